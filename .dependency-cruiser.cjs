@@ -131,6 +131,7 @@ const rules = [
       pathNot: [
         ...BROWSER_PACKING,
         '^runtime/errors\\.ts$',
+        '^sdk/client/installed/installed-programs\\.ts$',
         '^sdk/client/(api/|(exec-session|grid-api|transcription-stream)\\.ts$)',
         '^runtime/identity/(verify-pure|signature-law|canonical)\\.ts$',
       ],

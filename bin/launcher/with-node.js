@@ -102,7 +102,10 @@ if (file === undefined) {
 }
 if (IS_CLONE) installIfNeeded();
 const binary = nodeBinary();
-const searchPath = [pathOfNode(binary), ...(IS_CLONE ? [path.join(modules, '.bin')] : []), process.env.PATH ?? ''];
+// A folder such as /usr/bin must not move ahead of the user's virtual environment.
+const firstWithNode = process.env.PATH?.split(path.delimiter).find((folder) => existsSync(path.join(folder, path.basename(binary))));
+const nodePath = [pathOfNode(binary)].filter((folder) => folder !== firstWithNode);
+const searchPath = [...nodePath, ...(IS_CLONE ? [path.join(modules, '.bin')] : []), process.env.PATH ?? ''];
 // Any other binary is the Node 24 that the launcher downloaded.
 const major = binary === process.execPath ? undefined : 24;
 const flags = file === 'scripts/simulate.ts' ? simulationFlags(major) : nodeFlags(rest, major);

@@ -42,6 +42,7 @@ export interface ProgressOptions {
   readonly signal?: AbortSignal;
   /** Shows only why the job waits, because something else writes to the terminal while it runs. */
   readonly onlyWaiting?: boolean;
+  readonly onJob?: (job: JobSummary) => void;
   readonly logs?: JobListener['logs'];
   /** The progress line is erased before each call. */
   readonly onReports?: JobListener['onReports'];
@@ -53,7 +54,7 @@ export interface ProgressOptions {
 export function showJobProgress(
   client: GridClient,
   id: string,
-  { signal, onlyWaiting = false, logs, onReports, isMidLine }: ProgressOptions = {},
+  { signal, onlyWaiting = false, logs, onJob, onReports, isMidLine }: ProgressOptions = {},
 ): Promise<JobSummary> {
   return withHeartbeat(null, async (progress) => {
     let before: JobSummary | undefined;
@@ -69,6 +70,7 @@ export function showJobProgress(
           return onReports(reports, job);
         }),
       onProgress({ job, why, lacks }) {
+        onJob?.(job);
         buildLog.update(job);
         if (job.reused === 0) reuseNote ??= explainReuse(client, job, () => progress.clear());
         for (const line of isOver(job) ? [] : warningLines(job, { before })) {

@@ -23,7 +23,11 @@ const Packages = z
   .transform((given) => splitPackages([given].flat().join(',')))
   .refine((names) => names.length > 0, 'expected at least one package');
 
-const EXPECTED = 'expected `conda`, `pip`, `npm`, `image` or `lock`, as in `environment: { conda: [python=3.12, numpy] }`, or false';
+const Program = z.string().min(1, 'expected the name or the path of a program');
+const Programs = z.union([Program, z.array(Program).min(1)], { error: 'expected the name or the path of a program, or a list of them' });
+
+const EXPECTED =
+  'expected `conda`, `pip`, `npm`, `image`, `lock` or `bring`, as in `environment: { conda: [python=3.12, numpy] }`, or false';
 
 const Fields = z.strictObject(
   {
@@ -38,6 +42,8 @@ const Fields = z.strictObject(
     image: z.string().optional(),
     /** A file that `corpgrid environments lock` wrote. */
     lock: z.string().min(1).optional(),
+    /** Programs, installation folders or Debian packages of the client's machine, which are sent with what they need. */
+    bring: Programs.optional(),
   },
   { error: ({ code }) => (code === 'invalid_type' ? EXPECTED : undefined) },
 );

@@ -1,7 +1,7 @@
 import { lstatSync, readdirSync, readlinkSync } from 'node:fs';
 import path from 'node:path';
 
-import { type Entry, sortEntries } from '../files/file-set.ts';
+import { type Entry, type FileEntry, sortEntries } from '../files/file-set.ts';
 import { pathProblem } from '../files/relative-path.ts';
 import { checkDecoded, checkTotals, type Description, entryError } from './manifest.ts';
 import { CHUNK_BYTES, chunksOf, sha256Of } from './read-file.ts';
@@ -24,6 +24,23 @@ export async function packFolder({ folder, output, lock, ...description }: Folde
     output,
     lock,
   });
+}
+
+export interface FilesToPack extends Description, ArchiveTarget {
+  readonly files: readonly (Pick<FileEntry, 'path' | 'size' | 'executable'> & { readonly location: string })[];
+  /** The links, and all folders. */
+  readonly others: readonly Exclude<Entry, FileEntry>[];
+}
+
+/** Like `packFolder`, for files from anywhere on this machine. */
+export async function packFiles({ files, others, output, lock, ...description }: FilesToPack): Promise<PackedEnvironment> {
+  const buffer = Buffer.allocUnsafe(CHUNK_BYTES);
+  const locations = new Map(files.map((file) => [file.path, file.location]));
+  const hashed = files.map(({ path: name, size, executable, location }): Entry => {
+    return { type: 'file', path: name, size, executable, sha256: sha256Of(location) };
+  });
+  const manifest = { description, entries: sortEntries([...hashed, ...others]) };
+  return writeArchive(manifest, (file) => chunksOf(locations.get(file.path) ?? '', buffer), { output, lock });
 }
 
 function listFolder(root: string): Entry[] {

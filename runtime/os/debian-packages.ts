@@ -1,7 +1,8 @@
+import { existsSync, readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { nullIfMissing, readIfPresent } from './missing-file.ts';
+import { readIfPresent } from './missing-file.ts';
 import type { PackagedSetting } from './packaged-settings.ts';
 
 /** Reads dpkg's database. `root` is the folder that holds the system; the returned paths are as that system sees them. */
@@ -15,6 +16,7 @@ export interface DebianPackage {
   readonly isEssential: boolean;
   /** `Pre-Depends` and `Depends`. Each item lists the names of its alternatives, without versions. */
   readonly depends: readonly (readonly string[])[];
+  readonly recommends: readonly string[];
   readonly provides: readonly string[];
   readonly configurationFiles: readonly PackagedSetting[];
 }
@@ -35,6 +37,7 @@ function parsePackage(paragraph: string): DebianPackage[] {
       version: field('Version'),
       isEssential: field('Essential') === 'yes',
       depends: [...parseRelations(field('Pre-Depends')), ...parseRelations(field('Depends'))],
+      recommends: parseRelations(field('Recommends')).flat(),
       provides: parseRelations(field('Provides')).flat(),
       configurationFiles: files.map(([, file = '', digest = '']) => ({ path: file, digest })),
     },
@@ -47,15 +50,15 @@ export async function installedPackages(root = '/'): Promise<DebianPackage[]> {
   return status.split('\n\n').flatMap(parsePackage);
 }
 
-async function readInfo({ name, architecture }: DebianPackage, kind: 'list' | 'md5sums', root: string): Promise<Buffer> {
-  const read = (stem: string): Promise<Buffer | null> =>
-    readFile(path.join(root, `var/lib/dpkg/info/${stem}.${kind}`)).catch(nullIfMissing);
-  return (await read(`${name}:${architecture}`)) ?? (await read(name)) ?? Buffer.alloc(0);
+/** Thousands of these small files are read several times faster without the thread pool. */
+function readInfo({ name, architecture }: DebianPackage, kind: 'list' | 'md5sums', root: string): Buffer {
+  const file = [`${name}:${architecture}`, name].map((stem) => path.join(root, `var/lib/dpkg/info/${stem}.${kind}`)).find(existsSync);
+  return file === undefined ? Buffer.alloc(0) : readFileSync(file);
 }
 
 /** The files, links and folders that a package has installed. */
-export async function pathsOf(owner: DebianPackage, root = '/'): Promise<string[]> {
-  const lines = String(await readInfo(owner, 'list', root)).split('\n');
+export function pathsOf(owner: DebianPackage, root = '/'): string[] {
+  const lines = String(readInfo(owner, 'list', root)).split('\n');
   return lines.filter((line) => line !== '' && line !== '/.');
 }
 
@@ -76,7 +79,7 @@ export async function settingsOf(packages: readonly DebianPackage[], root = '/')
     const owner = packages.find((each) => each.name === name);
     const digest = digests.get(file);
     if (owner === undefined || digest === undefined) continue;
-    if ((await readInfo(owner, 'md5sums', root)).includes(`${digest}  `)) settings.push({ path: file, digest });
+    if (readInfo(owner, 'md5sums', root).includes(`${digest}  `)) settings.push({ path: file, digest });
   }
   return settings.filter((setting) => setting.path.startsWith('/etc/'));
 }

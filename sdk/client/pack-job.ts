@@ -234,7 +234,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const environment = await packEnvironment(packing, job);
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
     const bundles = await packBundles(packing, job, source.files);
-    if (environment?.bundle !== undefined) bundles.push(environment.bundle);
+    bundles.push(...(environment?.bundles ?? []));
     const { shards, fields = [] } = await source.pack();
     const stdin = await packStdin(packing, job);
     const times = takesFileTimes(job) ? packTimes(packing) : undefined;
@@ -248,6 +248,8 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       trust: overrides.quorum === undefined ? job.trust : countedTrust(job.trust, overrides.quorum),
       environment: environment?.request,
       ...(Object.keys(env).length > 0 && { env }),
+      ...(environment?.built && { builtEnvironment: environment.built }),
+      ...environment?.changes,
       bundles: bundles.length === 0 ? undefined : bundles,
       ...(times && { fileTimes: times.ref }),
       ...(stdin && { stdin }),
@@ -260,7 +262,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       ...bucketsOf(job, overrides),
     };
     const spec = checked(JobSpec, options.withEarlier?.(packed as Partial<JobSpec>) ?? packed);
-    const doubts = options.withEarlier === undefined ? reviewCommand(packing, job, source.files) : [];
+    const doubts = options.withEarlier === undefined ? reviewCommand(packing, { ...job, ...environment?.changes }, source.files) : [];
     const objects = new Map(packing.parts.flatMap((part) => part.objects).map((object) => [object.ref.sha256, object]));
     return {
       id,

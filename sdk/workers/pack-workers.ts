@@ -92,7 +92,7 @@ function fileSetOf(files: ReadonlyMap<string, Uint8Array>): PackedObject {
 
 /** The job's own environment, with the imported packages unless it names its npm packages or all its contents. */
 function environmentOf(given: WorkersOptions<string>['environment'], packages: ReadonlyMap<string, string>): unknown {
-  if (given === false || (given?.npm ?? given?.image ?? given?.lock) !== undefined) return given;
+  if (given === false || (given?.npm ?? given?.image ?? given?.lock ?? given?.bring) !== undefined) return given;
   if (packages.size > 0) return { ...given, npm: Array.from(packages, ([name, importer]) => pinnedPackage(name, importer)).sort() };
   const conda = [given?.conda ?? []].flat();
   return { ...given, conda: /\bnodejs\b/.test(JSON.stringify(conda)) ? conda : [...conda, DEFAULT_NODE] };

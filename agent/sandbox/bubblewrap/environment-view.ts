@@ -1,7 +1,7 @@
 import { globSync, lstatSync, readdirSync, readlinkSync } from 'node:fs';
 import path from 'node:path';
 
-import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
+import { AUTHORITIES_PATH, ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 
 import { type EnvironmentTree, LOADER_PRELOAD_FILE, SHARED_FOLDERS_PATH } from '../process-tree.ts';
 
@@ -9,6 +9,9 @@ import { type EnvironmentTree, LOADER_PRELOAD_FILE, SHARED_FOLDERS_PATH } from '
 
 /** The sandbox has its own, and hides those of an image. */
 const OWN_FOLDERS = ['/proc', '/dev', '/sys', '/tmp', '/run', '/work', '/corpgrid'];
+
+/** Brought programs link to the machine's certificate authorities. */
+export const IMAGE_AUTHORITIES = ['--ro-bind-try', '/etc/ssl/certs', AUTHORITIES_PATH];
 
 function statsOf(...names: string[]): ReturnType<typeof lstatSync> {
   return lstatSync(path.join(...names), { throwIfNoEntry: false });

@@ -13,7 +13,7 @@ import { canListen } from '../calls/supervisor-text.ts';
 import type { Cgroup, Cgroups } from '../cgroup.ts';
 import { CHECKPOINT_PATH, type CommandEnd, FILE_TIME, NETWORK_PORT, type ProcessTree, type TreeOptions } from '../process-tree.ts';
 import { DirectConnections } from './direct-connections.ts';
-import { hasTimeZone, imageMounts, prefixMounts } from './environment-view.ts';
+import { hasTimeZone, IMAGE_AUTHORITIES, imageMounts, prefixMounts } from './environment-view.ts';
 import { HostAddresses } from './host-addresses.ts';
 import type { HostPerl, Perl } from './host-perl.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
@@ -145,7 +145,7 @@ function systemOf(
   if (environment?.layout === 'root') {
     if (hostPerl === undefined) throw new Error('this machine cannot run container images');
     const image = imageMounts(environment.folder, sharedFolders.length > 0, gpus?.driverStore);
-    return { first: [...image, ...hostPerl.options], last: [], perl: hostPerl.argv };
+    return { first: [...image, ...hostPerl.options, ...(hasNetwork === true ? IMAGE_AUTHORITIES : [])], last: [], perl: hostPerl.argv };
   }
   const { first, last } = systemPrograms(settings);
   const parents = ['/var/cache', '/var/lib', '/corpgrid'].flatMap((folder) => ['--dir', folder]);

@@ -46,7 +46,7 @@ function limitYoungGeneration(): void {
 
 /** Packs with a progress line, then reports what was left out and the warnings. */
 export async function showPacking<Jobs extends readonly PackedJob[]>(
-  pack: (onProgress: (text: string) => void) => Promise<Jobs>,
+  pack: (onProgress: (text: string) => void, endProgress: () => void) => Promise<Jobs>,
 ): Promise<Jobs> {
   const timer = setTimeout(limitYoungGeneration, SHORT_PACKING_MS);
   const jobs = await step(pack).finally(() => clearTimeout(timer));

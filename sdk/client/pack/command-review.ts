@@ -30,6 +30,7 @@ const WRAPPER = /^(\w+=.*|exec|env|time|nice|nohup|then|do|else)$/;
 /** More words that may precede the name of a program. */
 const PREFIX = /^(if|while|!|\{|xargs|timeout|stdbuf|-.*|\d+[smh]?)$/;
 const INTERPRETER = /^(python[\d.]*|Rscript|julia|node|perl|ruby)$/;
+const ENV_START = /^#!\s*\S*\/env +(?:-\S+ +)*(\S+)/;
 const DIRECTIVE = /^#(PBS|BSUB|\$) +-/m;
 const TASK_VARIABLE = /\b(PBS_ARRAY_?(ID|INDEX)|SGE_TASK_ID|LSB_JOBINDEX)\b/;
 /** Those of GNU parallel, Snakemake, HTCondor and Slurm. */
@@ -69,7 +70,11 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
     ...variableWarnings(job, [...templatesOf(job).slice(0, MAX_WORDS), ...withNested(reviewed, scripts).map(({ start }) => start)]),
     ...importWarnings(reviewed, shardFiles),
     ...systemWarnings(job, root, commands.flat(), reviewed.sent),
-    ...shellDifferences(packing, job, { source: text, programs: programsOf(job.run, scripts), sent: reviewed.sent }),
+    ...shellDifferences(packing, job, {
+      source: text,
+      programs: programsOf(job.run, scripts).map((name) => path.basename(name)),
+      sent: reviewed.sent,
+    }),
   ];
 }
 
@@ -89,7 +94,14 @@ function commandsOf(run: string | readonly string[]): string[][] {
 /** The programs that a command and its shell scripts start. The `sort` of `samtools sort` is not one. */
 function programsOf(run: string | readonly string[], scripts: readonly Script[]): string[] {
   const commands = [run, ...scripts.map(shellTextOf)].flatMap(commandsOf);
-  return commands.map((words) => path.basename(words.find((word) => !WRAPPER.test(word) && !PREFIX.test(word)) ?? ''));
+  return commands.map((words) => words.find((word) => !WRAPPER.test(word) && !PREFIX.test(word)) ?? '');
+}
+
+/** The same before the job's files are listed, and with the interpreters that its scripts find on the PATH. */
+export function startedPrograms(root: string, run: string | readonly string[]): string[] {
+  const scripts = commandsOf(run).flatMap((words) => ifPossible(() => scriptOf({ root }, words)) ?? []);
+  const interpreters = scripts.flatMap(({ startedBy, start }) => (startedBy === 'system' && ENV_START.exec(start)?.[1]) || []);
+  return [...programsOf(run, scripts), ...interpreters];
 }
 
 function realOf(location: string): string | null {
@@ -104,7 +116,7 @@ interface Script {
   readonly isExecutable: boolean;
 }
 
-function scriptOf({ root, sent }: Reviewed, command: readonly string[]): Script | null {
+function scriptOf({ root, sent }: Pick<Reviewed, 'root'> & Partial<Reviewed>, command: readonly string[]): Script | null {
   const [program = '', ...words] = command.slice(
     Math.max(
       0,
@@ -115,7 +127,8 @@ function scriptOf({ root, sent }: Reviewed, command: readonly string[]): Script 
   const startedBy = isRead ? 'shell' : INTERPRETER.test(path.basename(program)) ? 'interpreter' : 'system';
   const name = startedBy === 'system' ? program : (words.find((word) => !word.startsWith('-')) ?? '');
   const location = realOf(path.resolve(root, name));
-  if (location === null || !sent.has(location) || isFolder(location) || (startedBy === 'system' && !name.includes('/'))) return null;
+  if (location === null || sent?.has(location) === false || isFolder(location) || (startedBy === 'system' && !name.includes('/')))
+    return null;
   return { name, startedBy, start: startOf(location), isExecutable: isExecutable(location, statSync(location).mode) };
 }
 
@@ -181,7 +194,7 @@ function unsentWarnings(reviewed: Reviewed, words: readonly string[]): string[] 
   const isElsewhere = (name: string): boolean =>
     name.startsWith('/data/') ? job.mounts === undefined : name.startsWith('../') || USER_PATH.test(name) || isOwn(name);
   // An image has its own folders, and an earlier job or a bucket may supply any file.
-  const hasOwnRoot = job.environment !== false && (job.environment?.image ?? job.environment?.lock) !== undefined;
+  const hasOwnRoot = job.environment !== false && (job.environment?.image ?? job.environment?.lock ?? job.environment?.bring) !== undefined;
   const outside = hasOwnRoot ? [] : names.filter((name) => isElsewhere(name) && realOf(path.resolve(root, name)) !== null);
   const unsent = job.from !== undefined || job.inputs?.some(isBucketUrl) === true ? [] : names.filter((name) => isUnsent(reviewed, name));
   return [

@@ -1,3 +1,4 @@
+import type { WantedEnvironment } from '#contract/api/environments.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { OuterInput } from '#contract/data/outer-inputs.ts';
@@ -7,6 +8,13 @@ import { Spool } from '#runtime/files/spool.ts';
 
 import { listed } from './amounts.ts';
 import { hashedObject, type PackedObject } from './packed-object.ts';
+
+/** Has the grid build an environment before the job is submitted. Its methods reject with a GridError if that is impossible. */
+export interface EnvironmentBuilder {
+  chooseArchitecture(): Promise<'x64' | 'arm64'>;
+  /** `name` is for messages. */
+  build(wanted: WantedEnvironment, name: string): Promise<void>;
+}
 
 export interface PackOptions {
   /** Absolute paths of the folders and files that results are written to. They are not uploaded again as part of a job. */
@@ -21,6 +29,8 @@ export interface PackOptions {
   readonly hasNoFile?: boolean;
   /** The variables of the user's shell, which a shard does not get. */
   readonly variables?: Readonly<Record<string, string | undefined>>;
+  /** With it, a command of the active virtual or conda environment gets the same packages. */
+  readonly builder?: EnvironmentBuilder;
   /** Opens what `stdin: -` stands for. */
   readonly standardInput?: () => AsyncIterable<Uint8Array>;
   /** For a step of a pipeline: its default working directory lacks the job `file`, other steps' files, and results that it does not read. */

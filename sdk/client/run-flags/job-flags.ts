@@ -21,6 +21,7 @@ export interface JobFlags {
   readonly npm?: readonly string[];
   readonly image?: string;
   readonly lock?: string;
+  readonly bring?: readonly string[];
   /** False with `--no-environment`. */
   readonly environment?: boolean;
   readonly okExit?: string;

@@ -36,6 +36,7 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['environment.npm', '--npm'],
   ['environment.image', '--image'],
   ['environment.lock', '--lock'],
+  ['environment.bring', '--bring'],
   ['okExitCodes', '--ok-exit'],
   ['network.allow', '--allow-host'],
   ['mounts', '--mount'],
@@ -226,9 +227,9 @@ function shardsOf({ each, csv, jsonl, array, grid }: JobFlags): object | undefin
   throw badFlag(`--${second}`, `cannot be combined with --${first}`, fix);
 }
 
-function environmentOf({ conda, channel, pip, npm, image, lock, environment }: JobFlags): object | false | undefined {
+function environmentOf({ conda, channel, pip, npm, image, lock, bring, environment }: JobFlags): object | false | undefined {
   const listOf = (texts?: readonly string[]): string[] | undefined => texts?.flatMap(splitPackages);
-  const fields = pruned({ conda: listOf(conda), channels: listOf(channel), pip: listOf(pip), npm: listOf(npm), image, lock });
+  const fields = pruned({ conda: listOf(conda), channels: listOf(channel), pip: listOf(pip), npm: listOf(npm), image, lock, bring });
   if (environment !== false) return fields;
   if (fields === undefined) return false;
   throw badFlag('--no-environment', 'cannot be combined with the options that name an environment', 'leave it out');

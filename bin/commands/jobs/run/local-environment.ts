@@ -4,17 +4,16 @@ import type { Environment } from '#agent/drivers/driver.ts';
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import { clientOf, type GridOptions } from '#bin/commands/settings.ts';
-import { CLI } from '#bin/terminal/cli-name.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { note } from '#bin/terminal/print.ts';
-import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import { environmentName } from '#contract/environments/environment-request.ts';
-import { shortId } from '#contract/jobs/short-id.ts';
+import type { ArchiveSource } from '#runtime/environments/archive.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
-import type { GridClient } from '#sdk/client/grid-client.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
+
+import { obtainEnvironment } from './grid-builder.ts';
 
 export interface EnvironmentPlace {
   /** A temporary folder of this run. A cache that outlived it could not be shared with other local runs. */
@@ -23,13 +22,38 @@ export interface EnvironmentPlace {
   readonly grid: GridOptions;
 }
 
-/** Calls `use` with the job's environment, if it has one. It comes from the grid's cache, so it is the one that the grid's shards get. */
+interface Source {
+  readonly tenant: string;
+  readonly id: string;
+  readonly archive: ArchiveSource;
+}
+
+/** Calls `use` with the job's environment, if it has one. It is the one that the grid's shards get. */
 export async function withLocalEnvironment<T>(
-  { spec }: PackedJob,
-  { folder, signal, grid, relocates }: EnvironmentPlace & { readonly relocates: boolean },
+  job: PackedJob,
+  place: EnvironmentPlace & { readonly relocates: boolean },
   use: (environment?: Environment) => Promise<T>,
 ): Promise<T> {
-  if (spec.environment === undefined) return use();
+  const { folder, signal, relocates } = place;
+  const source = broughtBy(job) ?? (await builtFor(job, place));
+  if (source === undefined) return use();
+  const { clock } = realHost();
+  const options = { folder: path.join(folder, 'environments'), maxBytes: Number.MAX_SAFE_INTEGER, now: () => clock.wall() };
+  const cache = await new EnvironmentCache({ ...options, relocates }).open();
+  return cache.with({ ...source, signal }, use);
+}
+
+function broughtBy({ spec: { builtEnvironment: built }, objects }: PackedJob): Source | undefined {
+  const object = objects.find(({ ref }) => ref.sha256 === built?.archive.sha256);
+  if (built === undefined || object === undefined) return undefined;
+  const read: ArchiveSource['read'] = async (start, end, take) => {
+    for await (const chunk of object.read(start, end)) await take(chunk);
+  };
+  return { tenant: 'local', id: built.id, archive: { size: object.ref.size, read } };
+}
+
+async function builtFor({ spec }: PackedJob, { signal, grid }: EnvironmentPlace): Promise<Source | undefined> {
+  if (spec.environment === undefined) return undefined;
   const name = environmentName(spec.environment);
   const { arch } = process;
   if (process.platform !== 'linux' || (arch !== 'x64' && arch !== 'arm64')) {
@@ -38,28 +62,11 @@ export async function withLocalEnvironment<T>(
   note(`the environment (${name}) comes from the grid`);
   const client = clientOf(grid);
   const wanted = { environment: spec.environment, platform: `linux-${arch}`, pools: spec.constraints?.pools } as const;
-  const { id, archive, tenant } = await obtain(client, wanted, signal);
+  const { id, archive, tenant } = await obtainEnvironment(client, wanted, (build) =>
+    showJobProgress(client, build, { signal, onlyWaiting: true }),
+  );
   note(`downloading the environment: ${sizeText(archive.size)}`);
-  const { scheduler, clock } = realHost();
+  const { scheduler } = realHost();
   const transfer = { gridUrl: client.url, signal, after: (ms: number, run: () => void) => scheduler.after(ms, run), random: Math.random };
-  const options = { folder: path.join(folder, 'environments'), maxBytes: Number.MAX_SAFE_INTEGER, now: () => clock.wall() };
-  const cache = await new EnvironmentCache({ ...options, relocates }).open();
-  return cache.with({ tenant, id, archive: remoteArchive(archive, transfer), signal }, use);
-}
-
-async function obtain(
-  client: GridClient,
-  wanted: WantedEnvironment,
-  signal: AbortSignal,
-): Promise<NonNullable<ProvidedEnvironment['order']>> {
-  for (;;) {
-    const { order, build } = await client.provideEnvironment(wanted);
-    if (order !== undefined) return order;
-    note(`waiting for its build: ${CLI} logs ${shortId(build)} --follow`);
-    const { state, reasons } = await showJobProgress(client, build, { signal, onlyWaiting: true });
-    if (state === 'done') continue;
-    throw new GridError('CONFLICT', `the environment could not be built: ${reasons[0]?.reason ?? `its build is ${state}`}`, {
-      fix: `its build: corpgrid logs ${shortId(build)} --stdout --stderr`,
-    });
-  }
+  return { tenant, id, archive: remoteArchive(archive, transfer) };
 }

@@ -17,6 +17,7 @@ import { badFlag } from '#sdk/client/run-flags/units.ts';
 
 import { findSources } from './find-sources.ts';
 import { checkWritable, writtenPaths } from './destinations.ts';
+import { gridBuilder } from './grid-builder.ts';
 import { localCommand } from './local-command.ts';
 import { planTerminal } from './local-terminal.ts';
 import type { RunOptions } from './run-options.ts';
@@ -50,12 +51,13 @@ export async function runJob(operands: readonly string[], typed: readonly string
   warnOfUnreadInput(options);
   const pack = (): Promise<readonly [PackedJob]> =>
     showPacking(
-      async (onProgress) =>
+      async (onProgress, endProgress) =>
         [
           await packJob(job, '.', randomUUID(), {
             outFolders: writtenPaths(options),
             fromFlags: true,
             variables: process.env,
+            builder: gridBuilder(options, endProgress),
             standardInput,
             onProgress,
           }),

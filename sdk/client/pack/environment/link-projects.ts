@@ -23,7 +23,7 @@ const ENTRY_POINT = /^\s*([\w.]+)\s*:\s*([\w.]+)/;
 export interface LinkedProjects {
   /** They replace the variables of the same names. */
   readonly variables: Readonly<Record<string, string>>;
-  readonly bundle: Bundle | undefined;
+  readonly bundles: readonly Bundle[];
 }
 
 /** `env` are the job's own variables. @throws GridError BAD_SPEC if a project is not in the working directory */
@@ -35,13 +35,20 @@ export function linkProjects(
 ): LinkedProjects {
   const files = new Map(projects.flatMap(generatedFiles));
   const roots = projects.flatMap(({ importRoots }) => importRoots.map((root) => placeInShard(packing, job, root)));
-  const paths = [env['PYTHONPATH'] ?? '', ...roots, files.size === 0 ? '' : `${WORK}/${PROJECT_FOLDER}`].filter((each) => each !== '');
+  const hasFiles = files.size > 0;
   const hasCommands = [...files.keys()].some((name) => name.startsWith('bin/'));
+  return { variables: projectVariables(env, roots, { hasFiles, hasCommands }), bundles: hasFiles ? [generatedBundle(packing, files)] : [] };
+}
+
+/** The variables through which a shard finds the modules in `roots`, and what PROJECT_FOLDER has. */
+export function projectVariables(
+  env: Readonly<Record<string, string>>,
+  roots: readonly string[],
+  { hasFiles, hasCommands }: { readonly hasFiles: boolean; readonly hasCommands: boolean },
+): Record<string, string> {
+  const paths = [env['PYTHONPATH'] ?? '', ...roots, hasFiles ? `${WORK}/${PROJECT_FOLDER}` : ''].filter((each) => each !== '');
   const programs = env['PATH'] ?? `${ENVIRONMENT_PATH}/bin:/usr/bin:/bin:/usr/local/bin`;
-  return {
-    variables: { PYTHONPATH: [...new Set(paths)].join(':'), ...(hasCommands && { PATH: `${WORK}/${PROJECT_FOLDER}/bin:${programs}` }) },
-    bundle: files.size === 0 ? undefined : bundleOf(packing, files),
-  };
+  return { PYTHONPATH: [...new Set(paths)].join(':'), ...(hasCommands && { PATH: `${WORK}/${PROJECT_FOLDER}/bin:${programs}` }) };
 }
 
 function placeInShard({ folder, options }: Packing, { workdir = '.' }: FileWork, root: string): string {
@@ -56,17 +63,22 @@ function placeInShard({ folder, options }: Packing, { workdir = '.' }: FileWork,
 function generatedFiles({ metadata, scripts }: PythonProject): [name: string, text: string][] {
   if (metadata === undefined) return [];
   const { name, version } = metadata;
-  const commands = Object.entries(scripts).flatMap(([command, entry]): [string, string][] => {
+  const record = `${name.replaceAll(/[-.]/g, '_')}-${version}.dist-info/METADATA`;
+  return [[record, `Metadata-Version: 2.1\nName: ${name}\nVersion: ${version}\n`], ...commandFiles(scripts)];
+}
+
+/** The programs for these entry points. */
+export function commandFiles(scripts: Readonly<Record<string, string>>): [name: string, text: string][] {
+  return Object.entries(scripts).flatMap(([command, entry]): [string, string][] => {
     const [, module, callable] = ENTRY_POINT.exec(entry) ?? [];
     if (module === undefined || !/^\w[\w.-]*$/.test(command)) return [];
     const call = `sys.exit(importlib.import_module("${module}").${callable}())`;
     return [[`bin/${command}`, `#!${ENVIRONMENT_PATH}/bin/python\nimport importlib, sys\nif __name__ == "__main__":\n    ${call}\n`]];
   });
-  const record = `${name.replaceAll(/[-.]/g, '_')}-${version}.dist-info/METADATA`;
-  return [[record, `Metadata-Version: 2.1\nName: ${name}\nVersion: ${version}\n`], ...commands];
 }
 
-function bundleOf(packing: Packing, files: ReadonlyMap<string, string>): Bundle {
+/** `files` are texts by their paths in PROJECT_FOLDER. */
+export function generatedBundle(packing: Packing, files: ReadonlyMap<string, string>): Bundle {
   const contents = new Map(Array.from(files, ([name, text]) => [`${PROJECT_FOLDER}/${name}`, Buffer.from(text)]));
   const entries = sortEntries(
     Array.from(contents, ([name, bytes]): FileEntry => {

@@ -1,9 +1,7 @@
 import type { EnvironmentFields } from '#contract/environments/environment-fields.ts';
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
-import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
 import { packageName } from '#contract/environments/packages.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
-import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { GridError } from '#runtime/errors.ts';
 import { path } from '#runtime/files/file-platform.ts';
 
@@ -12,31 +10,23 @@ import { condaChannels, condaPackage, readCondaFile } from './conda-file.ts';
 import { readNpm } from './npm-project.ts';
 import { linkProjects } from './link-projects.ts';
 import { PackageFiles, parsed } from './package-files.ts';
+import { DEFAULT_CUDA, type PackedEnvironment } from './packed-environment.ts';
 import { normalName, type PythonProject, readPythonProject } from './python-project.ts';
 import { type LocalRequirement, localRequirement, pipRequirement, RequirementsReader } from './requirements-file.ts';
 import { readScriptHeader, scriptOf, type ScriptNeeds } from './script-header.ts';
 
-export interface PackedEnvironment {
-  readonly request: EnvironmentRequest;
-  /** The job's variables, with those of an environment.yml and those that find its own projects. */
-  readonly variables: Readonly<Record<string, string>>;
-  /** The files that an installation of its own projects would have generated. */
-  readonly bundle?: Bundle | undefined;
-}
-
-const DEFAULT_CUDA = '12';
-
 type Lists = Record<'conda' | 'channels' | 'pip' | 'pipConstraints', string[]>;
 
 /**
- * Reads the files that a job's `environment` names. A job without one gets the environment that the header of its Python script asks for.
- * The spec's schema checks how the fields are combined.
+ * Reads the files that a job's `environment` names. A job without one gets the environment that the header of its Python script asks for,
+ * or else the user's active one. The spec's schema checks how the fields are combined.
  *
  * @throws GridError BAD_SPEC, NOT_FOUND, TOO_LARGE
  */
 export async function packEnvironment(packing: Packing, job: FileWork): Promise<PackedEnvironment | undefined> {
   if (job.environment === false) return undefined;
-  if (job.environment === undefined) return atField('run', fromScript(packing, job));
+  if (job.environment === undefined) return (await atField('run', fromScript(packing, job))) ?? fromActive(packing, job);
+  if (job.environment.bring !== undefined) return atField('environment.bring', fromPrograms(packing, job, job.environment));
   const { conda = [], channels = [], pip = [], npm, image, lock } = job.environment;
   const read = <T>(name: keyof Exclude<EnvironmentFields, false>, work: (files: PackageFiles) => Promise<T>): Promise<T> =>
     atField(`environment.${name}`, work(new PackageFiles(packing, `environment.${name}`)));
@@ -59,7 +49,26 @@ export async function packEnvironment(packing: Packing, job: FileWork): Promise<
   };
   if (projects.length === 0) return { request, variables };
   const linked = linkProjects(packing, job, projects, variables);
-  return { request, variables: { ...variables, ...linked.variables }, bundle: linked.bundle };
+  return { request, variables: { ...variables, ...linked.variables }, bundles: linked.bundles };
+}
+
+async function fromPrograms(packing: Packing, job: FileWork, fields: Exclude<EnvironmentFields, false>): Promise<PackedEnvironment> {
+  const { bring = [], ...others } = fields;
+  const [other] = Object.entries(others).find(([, value]) => value !== undefined) ?? [];
+  if (other !== undefined) {
+    throw new GridError('BAD_SPEC', `cannot be combined with ${other}: the brought programs are the whole environment`, {
+      fix: 'install the other programs on this machine, and bring them too',
+    });
+  }
+  const { bringPrograms } = await import('../../installed/installed-programs.ts');
+  return bringPrograms(packing, job, [bring].flat());
+}
+
+async function fromActive(packing: Packing, job: FileWork): Promise<PackedEnvironment | undefined> {
+  const { VIRTUAL_ENV, CONDA_PREFIX } = packing.options.variables ?? {};
+  if (!VIRTUAL_ENV && !CONDA_PREFIX) return undefined;
+  const { packActiveEnvironment } = await import('../../installed/installed-programs.ts');
+  return packActiveEnvironment(packing, job);
 }
 
 function withoutEmpty(lists: Partial<Lists>): Partial<Lists> {

@@ -52,7 +52,7 @@ it('lists the installed packages with their relations and paths', async () => {
   const packages = await installedPackages(root);
   const depends = [['libc6'], ['java', 'other-java'], ['python3']];
   expect(packages).toMatchObject([{ name: 'solver', version: '2:1.0-1', isEssential: false, provides: ['any-solver'], depends }]);
-  expect(await Promise.all(packages.map((each) => pathsOf(each, root)))).toEqual([['/usr', '/usr/template']]);
+  expect(packages.map((each) => pathsOf(each, root))).toEqual([['/usr', '/usr/template']]);
   expect(await installedPackages(`${root}/etc`)).toEqual([]);
 });
 

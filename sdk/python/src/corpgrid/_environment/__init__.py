@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import cloudpickle
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
@@ -110,7 +109,6 @@ def make_plan(
     defers: bool = False,
 ) -> Plan:
     """Reads only this machine. `limits` are pip's constraints; `built` and `is_alike` are the result of `built_environments`."""
-    python = _python_package(conda)
     packages = installed_packages()
     limited = {_name_of(line): line for line in limits}
     unmet = _unmet(limited, packages)
@@ -141,27 +139,9 @@ def make_plan(
     code.add_editable(chosen.copied)
     code.add_unimported()
 
-    named = sorted(chosen.named, key=lambda package: package.name)
+    request = package_request(selector, packages, pip, conda, limits)
     private = {package: why for package in packages.values() if (why := private_reason(package))}
     replaced = set(map(_name_of, pip + conda))
-    overrides = selector.overrides()
-    constraints = []
-    if pip or chosen.extra:
-        # The client does not know the dependencies of these.
-        overrides |= {never(package.name) for package in private if package.name not in replaced} | {never("corpgrid")}
-        constraints = [pip_pin(package) for package in chosen.copied if package not in private]
-    if any(" --hash" in line for line in pip):
-        # The builder then installs nothing that lacks a hash.
-        chosen.missing |= {package: "the requirements have hashes, and do not list it" for package in named if not package.conda}
-        named, chosen.extra = [package for package in named if package.conda], set()
-    request = {
-        "conda": [python, *(each for each in conda if _name_of(each) != "python"), *(conda_pin(each) for each in named if each.conda)],
-        "pip": [*pip, *sorted(chosen.extra), *(pip_pin(each) for each in named if not each.conda)],
-        "pipConstraints": sorted([*limits, *(pin for pin in constraints if _name_of(pin) not in limited)]),
-        "pipOverrides": sorted(overrides),
-    }
-    request = {key: value for key, value in request.items() if value and (key == "conda" or request["pip"])}
-
     missing = {package: f"it has compiled code, and {why}" for package, why in private.items() if not package.is_pure}
     missing = {package: why for package, why in {**missing, **chosen.missing}.items() if package.name not in replaced}
     absent = {module: f"{module} was not sent to the workers: {why}." for module, why in code.problems.items()}
@@ -176,8 +156,36 @@ def make_plan(
         note = f"{package.name} was not sent to the workers: {why}. {fix}."
         absent.update((module, note) for module in package.modules if package.name not in replaced)
     problems = {**{f"{package.name} {package.version}": why for package, why in missing.items()}, **chosen.unknown, **code.problems}
-    files = {**_files_of(chosen.copied - added, deferred), **_client_files(replaced)}
-    return Plan(request, files, _files_of(added), [name for each in deferred for name in each.modules], code.files, problems, absent)
+    files = {**files_of(chosen.copied - added, deferred), **_client_files(replaced)}
+    return Plan(request, files, files_of(added), [name for each in deferred for name in each.modules], code.files, problems, absent)
+
+
+def package_request(
+    selector: Selector, packages: Mapping[str, Package], pip: list[str], conda: list[str], limits: Sequence[str] = ()
+) -> dict[str, Any]:
+    """The `environment` of a job spec, with the given packages and those that the selector has named."""
+    chosen = selector.chosen
+    limited = set(map(_name_of, limits))
+    named = sorted(chosen.named, key=lambda package: package.name)
+    private = {package for package in packages.values() if private_reason(package)}
+    replaced = set(map(_name_of, pip + conda))
+    overrides = selector.overrides()
+    constraints = []
+    if pip or chosen.extra:
+        # The client does not know the dependencies of these.
+        overrides |= {never(package.name) for package in private if package.name not in replaced} | {never("corpgrid")}
+        constraints = [pip_pin(package) for package in chosen.copied if package not in private]
+    if any(" --hash" in line for line in pip):
+        # The builder then installs nothing that lacks a hash.
+        chosen.missing |= {package: "the requirements have hashes, and do not list it" for package in named if not package.conda}
+        named, chosen.extra = [package for package in named if package.conda], set()
+    request = {
+        "conda": [_python_package(conda), *(each for each in conda if _name_of(each) != "python"), *(conda_pin(each) for each in named if each.conda)],
+        "pip": [*pip, *sorted(chosen.extra), *(pip_pin(each) for each in named if not each.conda)],
+        "pipConstraints": sorted([*limits, *(pin for pin in constraints if _name_of(pin) not in limited)]),
+        "pipOverrides": sorted(overrides),
+    }
+    return {key: value for key, value in request.items() if value and (key == "conda" or request["pip"])}
 
 
 def _python_package(conda: list[str]) -> str:
@@ -233,7 +241,7 @@ def _unmet(limits: Mapping[str, str], packages: Mapping[str, Package]) -> list[s
     return [limits[name] for name, need in needs.items() if not need.specifier.contains(packages[name].version, prereleases=True)]
 
 
-def _files_of(packages: set[Package], metadata_only: Iterable[Package] = ()) -> dict[str, Path]:
+def files_of(packages: set[Package], metadata_only: Iterable[Package] = ()) -> dict[str, Path]:
     files: dict[str, Path] = {}
     for package in sorted([*packages, *metadata_only], key=lambda package: package.name):
         site = package.info.parent
@@ -246,6 +254,8 @@ def _files_of(packages: set[Package], metadata_only: Iterable[Package] = ()) -> 
 
 def _client_files(replaced: set[str]) -> dict[str, Path]:
     """These packages may be on the path without being installed."""
+    import cloudpickle  # The command line uses this module without it.
+
     files: dict[str, Path] = {}
     for name, folder in {"corpgrid": Path(__file__).parent.parent, "cloudpickle": Path(cloudpickle.__file__).parent}.items():
         if name not in replaced:

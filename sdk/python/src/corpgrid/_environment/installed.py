@@ -128,13 +128,16 @@ def installed_packages() -> dict[str, Package]:
     return packages
 
 
+def conda_records(prefix: Path) -> list[dict[str, Any]]:
+    return [record for file in sorted((prefix / "conda-meta").glob("*.json")) if "name" in (record := _json(file))]
+
+
 def _add_conda_records(packages: dict[str, Package]) -> None:
     # A record stays when pip replaces the conda package, even by a checkout with the same version.
     candidates = {package.info: package for package in packages.values() if package.text("INSTALLER").strip() in ("", "conda")}
     by_conda_name: dict[str, Package] = {}
     for prefix in {Path(sys.prefix), Path(sys.base_prefix)}:
-        for file in (prefix / "conda-meta").glob("*.json"):
-            record = _json(file)
+        for record in conda_records(prefix):
             for path in record.pop("files", []):
                 match = "-info" in path and re.match(r".*?site-packages/[^/]+\.(dist|egg)-info", path.replace("\\", "/"))
                 if match and (package := candidates.get(prefix / match[0])):

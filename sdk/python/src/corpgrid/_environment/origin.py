@@ -11,6 +11,7 @@ import re
 import sys
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlsplit
 
 from .installed import Package
@@ -45,17 +46,16 @@ def private_reason(package: Package) -> str | None:
     if package.name == "corpgrid" or any(text.startswith("Private ::") for text in package.headers.get("classifier", [])):
         return "it is marked as private"
     if package.conda is not None:
-        return None if conda_name(package) else "it is from a private conda channel"
+        return None if conda_name(package.conda) else "it is from a private conda channel"
     # The variants of PyTorch differ only in the accelerators that they support.
     if "+" in package.version and package.name not in ("torch", "torchvision", "torchaudio"):
         return f"its version {package.version} is a local build"
     return None
 
 
-def conda_name(package: Package) -> str | None:
+def conda_name(record: dict[str, Any]) -> str | None:
     """The package as the builder's conda finds it; None if its channel is not public."""
-    record = package.conda or {}
-    address = urlsplit(record["url"] or record["channel"] or "")
+    address = urlsplit(record.get("url") or record.get("channel") or "")
     folders = re.sub(r"/(noarch|(linux|osx|win)-\w+)(/.*)?$", "", address.path).strip("/").split("/")
     if folders[-1] in _DEFAULT_CHANNELS and address.scheme != "file":
         return str(record["name"])

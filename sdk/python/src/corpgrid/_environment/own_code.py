@@ -117,6 +117,10 @@ class OwnCode:
                 return
             self.files.setdefault(f"{package.replace('.', '/')}/{name}", file)
 
+    def own_places(self, top: str) -> list[Path]:
+        """Where a top-level module is, unless Python or a package that is not editable provides it."""
+        return self._locate(top) if all(owner.is_editable for owner in self.owners_of(top)) and self._is_own(top) else []
+
     def owners_of(self, module: str) -> list[Package]:
         """The packages that provide a module, unless a file of the project hides them."""
         owners = self._top_owners(module.partition(".")[0])

@@ -182,7 +182,7 @@ def pip_pin(package: Package) -> str:
 
 
 def conda_pin(package: Package) -> str:
-    return f"{conda_name(package)}=={(package.conda or {})['version']}"
+    return f"{conda_name(package.conda or {})}=={(package.conda or {})['version']}"
 
 
 def never(name: str) -> str:

@@ -1,0 +1,155 @@
+import { execFile } from 'node:child_process';
+import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
+import path from 'node:path';
+import { promisify } from 'node:util';
+
+import { z } from 'zod';
+
+import { ENVIRONMENT_PATH, PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
+import { EnvironmentRequest } from '#contract/environments/environment-request.ts';
+import type { FileWork } from '#contract/jobs/job-file.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
+import { Constraints } from '#contract/jobs/requirements.ts';
+import { parseJson } from '#contract/json-value.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
+import { ROOT } from '#runtime/programs/locations.js';
+
+import { counted } from '../pack/amounts.ts';
+import { startedPrograms } from '../pack/command-review.ts';
+import { commandFiles, generatedBundle, projectVariables } from '../pack/environment/link-projects.ts';
+import { parsed } from '../pack/environment/package-files.ts';
+import { DEFAULT_CUDA, type PackedEnvironment } from '../pack/environment/packed-environment.ts';
+import { packTree } from '../pack/pack-tree.ts';
+import type { Packing } from '../pack/packing.ts';
+import { byPath, type FoundFile } from '../pack/walk-files.ts';
+import { locateProgram, type Variables } from './locate-program.ts';
+import { foundFile } from './system-tree.ts';
+
+/** Gives a command the packages of the user's active virtual or conda environment. The Python client's code chooses how each travels. */
+
+const DESCRIBE = path.join(ROOT, 'sdk/python/src/corpgrid/_describe.py');
+const KINDS = { VIRTUAL_ENV: 'virtual', CONDA_PREFIX: 'conda' };
+const PYTHON_START = /^#!(?:.*python.*|\/bin\/sh\n'''exec'.*\n' ''')\n/;
+
+const Texts = z.record(z.string(), z.string()).default({});
+const Described = z.object({
+  request: EnvironmentRequest,
+  /** Why a package is neither built nor copied, by its name. */
+  problems: Texts,
+  /** The locations of the copied files, by their paths in PROJECT_FOLDER. */
+  files: Texts,
+  /** The entry points of the copied packages, by command. */
+  scripts: Texts,
+  /** The folders of the working directory that hold editable projects. */
+  importRoots: z.array(z.string()).default([]),
+});
+type Described = z.infer<typeof Described>;
+
+interface Active {
+  readonly prefix: string;
+  /** For messages. */
+  readonly name: string;
+  /** The words of the command and its scripts that start its programs. */
+  readonly programs: readonly string[];
+}
+
+function programFolders(prefix: string): string[] {
+  return ['bin', 'Scripts', '.'].flatMap((folder) => ifPossible(() => realpathSync(path.join(prefix, folder))) ?? []);
+}
+
+function findActive(root: string, run: NonNullable<FileWork['run']>, variables: Variables): Active | undefined {
+  for (const [variable, kind] of Object.entries(KINDS)) {
+    const prefix = variables[variable];
+    if (!prefix) continue;
+    const programs = startedPrograms(root, run).filter((name) => {
+      const file = locateProgram(name, root, variables);
+      return file !== undefined && programFolders(prefix).includes(realpathSync(path.dirname(file)));
+    });
+    if (programs.length > 0) return { prefix, programs, name: `the active ${kind} environment ${prefix}` };
+  }
+  return undefined;
+}
+
+async function describe({ prefix }: Active, workdir: string | null, isAlike: boolean, variables: Variables): Promise<Described> {
+  const own = locateProgram('python', '.', { PATH: programFolders(prefix).join(path.delimiter) });
+  const python = own ?? (variables['CONDA_PYTHON_EXE'] || locateProgram('python3', '.', variables));
+  if (python === undefined) throw new GridError('NOT_FOUND', 'listing its packages needs python3 on this machine');
+  const args = ['-E', '-B', DESCRIBE, JSON.stringify({ prefix, workdir, is_alike: isAlike })];
+  const { stdout } = await promisify(execFile)(python, args, { env: variables, maxBuffer: Infinity }).catch(
+    (cause: Error & { readonly stderr?: string }) => {
+      throw new GridError('BAD_CONFIGURATION', cause.stderr?.trim().split('\n').at(-1) || `${python} does not start`, { cause });
+    },
+  );
+  return parsed(Described, parseJson(stdout.trim().split('\n').at(-1) ?? ''), 'its list of packages');
+}
+
+/** Python runs this at its start. Unlike PYTHONPATH, it runs .pth files and keeps the standard library first. */
+function siteCustomization(importRoots: readonly string[]): string {
+  return `import os, site, sys, sysconfig
+here = os.path.dirname(__file__)
+packages = os.path.join(here, "packages")
+built = sysconfig.get_path("purelib")
+at = sys.path.index(built) if built in sys.path else len(sys.path)
+sys.path[at:at] = [packages] + [os.path.normpath(os.path.join(here, "..", root)) for root in ${JSON.stringify(importRoots)}]
+site.addsitedir(packages)
+os.environ.setdefault("JUPYTER_PATH", os.path.join(here, "share", "jupyter"))
+`;
+}
+
+async function packCopies(packing: Packing, { files, scripts, importRoots }: Described): Promise<Bundle[]> {
+  if (Object.keys(files).length + importRoots.length === 0) return [];
+  const generated = new Map([...commandFiles(scripts), ['sitecustomize.py', siteCustomization(importRoots)]]);
+  const copied: FoundFile[] = [];
+  for (const [name, location] of Object.entries(files)) {
+    if (generated.has(name)) continue;
+    const text = name.startsWith('bin/') ? readFileSync(location, 'utf8') : '';
+    if (PYTHON_START.test(text)) generated.set(name, text.replace(PYTHON_START, `#!${ENVIRONMENT_PATH}/bin/python\n`));
+    else copied.push(foundFile(`${PROJECT_FOLDER}/${name}`, location, statSync(location)));
+  }
+  const label = 'copied Python packages';
+  const object = await packTree(packing, label, { files: copied.sort(byPath), others: [] });
+  packing.parts.push({ label, contents: counted(copied.length, 'file'), objects: [object] });
+  return [{ object: object.ref, readOnly: true }, generatedBundle(packing, generated)];
+}
+
+/** @throws GridError if the environment cannot be reproduced */
+async function reproduce(packing: Packing, job: FileWork, active: Active, root: string): Promise<PackedEnvironment> {
+  const { builder, variables = {} } = packing.options;
+  const { run, constraints, env = {} } = job;
+  if (builder === undefined) throw new GridError('BAD_SPEC', 'only `corpgrid run` builds it');
+  if (constraints?.os?.some((system) => system !== 'linux')) throw new GridError('BAD_SPEC', 'the job is not only for Linux');
+  const arch = await builder.chooseArchitecture();
+  const workdir = job.workdir === false || !existsSync(root) ? null : realpathSync(root);
+  const described = await describe(active, workdir, process.platform === 'linux' && arch === process.arch, variables);
+  const request = { ...described.request, ...(job.resources?.gpu !== undefined && { cuda: DEFAULT_CUDA }) };
+  await builder.build({ environment: request, platform: `linux-${arch}`, pools: constraints?.pools }, active.name);
+  const bundles = await packCopies(packing, described);
+  for (const [name, why] of Object.entries(described.problems)) packing.warnings.push(`the shards lack ${name} of ${active.name}: ${why}`);
+  const byName = (word: string): string => (active.programs.includes(word) ? path.basename(word, '.exe') : word);
+  return {
+    request,
+    bundles,
+    variables: { ...env, ...(bundles.length > 0 && projectVariables(env, [], { hasFiles: true, hasCommands: true })) },
+    changes: { run: typeof run === 'string' ? run : run?.map(byName), constraints: Constraints.parse({ ...constraints, arch: [arch] }) },
+  };
+}
+
+/** Undefined if the command starts no program of an active environment, or, with a warning, if the shards cannot have that. */
+export async function packActiveEnvironment(packing: Packing, job: FileWork): Promise<PackedEnvironment | undefined> {
+  const { variables = {}, fromFlags } = packing.options;
+  const root = path.resolve(packing.folder, typeof job.workdir === 'string' ? job.workdir : '.');
+  const active = job.run === undefined ? undefined : findActive(root, job.run, variables);
+  if (active === undefined) return undefined;
+  try {
+    return await reproduce(packing, job, active, root);
+  } catch (error) {
+    if (!(error instanceof GridError)) throw error;
+    const [program = ''] = active.programs;
+    const send = process.platform === 'linux' ? `Send it with --bring ${shellWord(program)}` : 'Name the packages with --pip or --conda';
+    const fix =
+      fromFlags === true ? `${send}, or ignore it with --no-environment` : 'Name the packages in `environment`, or set that to false';
+    packing.warnings.push(`the shards run the machine’s ${program}, not that of ${active.name}: ${error.message}. ${fix}`);
+    return undefined;
+  }
+}

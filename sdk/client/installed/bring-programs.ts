@@ -1,0 +1,142 @@
+import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { homedir } from 'node:os';
+import path from 'node:path';
+
+import type { FileWork } from '#contract/jobs/job-file.ts';
+import { EnvironmentError, totalSize } from '#runtime/environments/manifest.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
+import { installedPackages, settingsOf } from '#runtime/os/debian-packages.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
+
+import { counted, listed, sizeText } from '../pack/amounts.ts';
+import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
+import type { Packing } from '../pack/packing.ts';
+import { isFolder } from '../pack/walk-files.ts';
+import { sharedReason } from './installation-folder.ts';
+import { locateProgram, type Variables } from './locate-program.ts';
+import { packSystemTree } from './pack-system-tree.ts';
+import { PackageIndex } from './package-index.ts';
+import { ProgramFiles } from './program-files.ts';
+import { shippedSettings } from './shipped-settings.ts';
+import { placeOf, SystemTree } from './system-tree.ts';
+
+/** The dynamic loader searches these without a cache. */
+const DEFAULT_LIBRARIES = /^(\/usr)?\/lib(32|64)?(\/[^/]+-linux-[^/]+)?$/;
+
+const realOf = (location: string): string => ifPossible(() => realpathSync(location)) ?? '';
+
+/** Adds a program, a folder or a Debian package. Returns the folders for the shard's PATH. */
+function addNamed(name: string, folder: string, files: ProgramFiles, index: PackageIndex, variables: Variables): string[] {
+  const given = name.replace(/^~(?=\/|$)/, () => homedir());
+  const program = locateProgram(given, folder, variables) ?? locateProgram(path.resolve(folder, given), folder, variables);
+  const location = path.resolve(folder, given);
+  if (program !== undefined) {
+    files.addProgram(program);
+    return [path.dirname(program)];
+  }
+  if (isFolder(location)) {
+    const reason = sharedReason(realOf(location));
+    const fix = 'name the program, or the folder that holds only its installation';
+    if (reason !== undefined) throw new GridError('BAD_SPEC', `${location} ${reason}, so it is not sent`, { fix });
+    files.addFolder(realOf(location));
+    return [path.join(location, 'bin'), location];
+  }
+  const packages = index.named([name]);
+  files.addPackages(packages);
+  if (packages.length > 0) return [];
+  if (existsSync(location)) throw new GridError('BAD_SPEC', `${name} is not executable`, { fix: 'name a program or its folder' });
+  throw new GridError('NOT_FOUND', `${name} is not a program, a folder or a Debian package on this machine`, {
+    fix: 'install it here, or give its path',
+  });
+}
+
+/** The search paths, and the user's variables that name a place in an installation, such as JAVA_HOME. */
+function variablesOf(tree: SystemTree, files: ProgramFiles, named: readonly string[], variables: Variables): Record<string, string> {
+  const used = new Set([...tree.files.keys(), ...tree.links.keys()].map((file) => path.dirname(file)));
+  function searchPath(folders: readonly string[]): string {
+    const sent = folders.filter((folder) => path.isAbsolute(folder) && used.has(realOf(folder)));
+    return [...new Set(sent.map((folder) => placeOf(tree.follow(folder) ?? folder)))].join(':');
+  }
+  const isInstalled = (location: string): boolean => [...files.installations].some((folder) => pathBelow(folder, location) !== null);
+  const places = Object.entries(variables).flatMap(([name, value = '']) => {
+    const real = /^(?!CORPGRID_|TMP)[A-Z]\w*(HOME|ROOT|DIR|PREFIX)$/.test(name) && path.isAbsolute(value) ? realOf(value) : '';
+    return tree.has(real) && (isInstalled(real) || tree.has(`${real}/bin/java`)) ? [[name, placeOf(real)] as const] : [];
+  });
+  // The loader's cache in /etc is not sent, and a run path does not lead to a moved folder.
+  const unlisted = [...files.libraryFolders].filter((folder) => !isInstalled(folder) || placeOf(folder) !== folder);
+  const configured = [...tree.files.keys()]
+    .filter((file) => file.startsWith('/etc/ld.so.conf.d/'))
+    .flatMap((file) => readFileSync(file, 'utf8').split('\n'));
+  const found = [...unlisted, ...configured].filter((folder) => !DEFAULT_LIBRARIES.test(folder));
+  const libraries = searchPath([...(variables['LD_LIBRARY_PATH']?.split(':') ?? []), ...found]);
+  const own = [...(variables['PATH']?.split(':') ?? []), '/usr/bin', '/bin'];
+  return {
+    ...Object.fromEntries(places),
+    PATH: searchPath([...named.filter((folder) => realOf(folder) !== '/usr/bin'), ...own]),
+    ...(libraries !== '' && { LD_LIBRARY_PATH: libraries }),
+  };
+}
+
+/** The command with the paths that brought files have in a shard. @throws GridError if it starts a program that is not brought */
+function commandOf({ folder, options }: Packing, { run, env }: FileWork, tree: SystemTree, searchPath = ''): FileWork['run'] {
+  if (run === undefined || typeof run === 'string') return run;
+  const [program = ''] = run;
+  const isSent = (location: string): boolean => tree.files.has(realOf(location)) && tree.follow(location) !== undefined;
+  const isFound = searchPath.split(':').some((each) => isSent(path.join(each.replace(/^\/brought/, ''), program)));
+  if (!isFound && !/[/{]/.test(program) && env?.['PATH'] === undefined) {
+    throw new GridError('BAD_SPEC', `the command starts ${program}, but its shards have only the brought programs and basic tools`, {
+      fix: options.fromFlags === true ? `add --bring ${shellWord(program)}` : `add ${program} to \`bring\``,
+    });
+  }
+  return run.map((word, n) => {
+    const location = path.resolve(folder, word);
+    return (n === 0 ? word.includes('/') : path.isAbsolute(word)) && isSent(location) ? placeOf(location) : word;
+  });
+}
+
+function contentsOf({ installations, packages }: ProgramFiles, { files }: SystemTree): string {
+  const places = Array.from(installations, (each) => {
+    return `${each}${files.has(each) ? ' without its folder' : ''}${placeOf(each) === each ? '' : ` (as ${placeOf(each)})`}`;
+  });
+  const parts = [...places, packages.size > 0 ? counted(packages.size, 'Debian package') : 'libraries'];
+  return `${parts.join(', ')}; ${counted(files.size, 'file')} (${sizeText(totalSize([...files.values()]))} unpacked)`;
+}
+
+/**
+ * Packs programs of this machine as an environment of the layout `root`, in which their files keep their paths.
+ *
+ * @throws GridError BAD_SPEC, NOT_FOUND, TOO_LARGE, BAD_CONFIGURATION
+ */
+export async function bringPrograms(packing: Packing, job: FileWork, names: readonly string[]): Promise<PackedEnvironment> {
+  const { arch } = process;
+  if (process.platform !== 'linux' || (arch !== 'x64' && arch !== 'arm64')) {
+    throw new GridError('BAD_SPEC', 'only Linux on x64 or arm64 can send its programs', {
+      fix: 'name a conda package or an image instead',
+    });
+  }
+  const { variables = process.env } = packing.options;
+  packing.step = `finding the files of ${listed(names)}`;
+  const index = new PackageIndex(await installedPackages());
+  const tree = new SystemTree(await settingsOf(index.all));
+  const files = new ProgramFiles(packing, index, tree, variables);
+  try {
+    files.addBasics();
+    await files.complete();
+    // Every system has changed some settings of its basic packages, such as /etc/profile.
+    tree.refused.clear();
+    const named = names.flatMap((name) => addNamed(name, packing.folder, files, index, variables));
+    await files.complete();
+    const kind = { layout: 'root', platform: `linux-${arch}` } as const;
+    const description = { ...kind, variables: variablesOf(tree, files, named, variables) };
+    const run = commandOf(packing, job, tree, description.variables['PATH']);
+    packing.step = `packing ${listed(names)}`;
+    const { id, object } = await packSystemTree(packing, tree, await shippedSettings(packing, files.packages, tree), description);
+    for (const [location, reason] of tree.refused) packing.leftOut.push({ path: location, reason });
+    packing.parts.push({ label: `brought ${listed(names)}`, contents: contentsOf(files, tree), objects: [object] });
+    return { built: { ...kind, id, archive: object.ref }, changes: { run }, variables: job.env ?? {} };
+  } catch (cause) {
+    if (!(cause instanceof EnvironmentError)) throw cause;
+    throw new GridError('TOO_LARGE', `${listed(names)} cannot be sent: ${cause.message}`, { fix: 'name a smaller folder', cause });
+  }
+}

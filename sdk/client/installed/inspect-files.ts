@@ -1,0 +1,87 @@
+import { execFile } from 'node:child_process';
+import { statSync } from 'node:fs';
+import path from 'node:path';
+
+import { GridError, ifPossible } from '#runtime/errors.ts';
+import { openSync } from '#runtime/files/file-platform.ts';
+
+import type { Packing } from '../pack/packing.ts';
+import { Scan } from '../pack/scan.ts';
+import type { FoundFile } from '../pack/walk-files.ts';
+import type { Variables } from './locate-program.ts';
+
+/** Reads the files that no package describes, to learn what they need and which of them look secret. */
+
+export interface Findings {
+  readonly secrets: string[];
+  /** As the dynamic loader finds them. */
+  readonly libraries: string[];
+  /** The interpreter of each executable script, as a name or a path. */
+  readonly interpreters: Record<string, string>;
+}
+
+const START_BYTES = 16 * 1024;
+const FILES_PER_CALL = 100;
+const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY[A-Z ]*-----(\s|\\n)+([\w+/]{40}|Proc-Type)/;
+const SECRET_PATH =
+  /\/\.(ssh|gnupg|aws|azure|kube|docker)\/|\/(\.(netrc|pgpass|npmrc|pypirc|envrc|env(\.\w+)?|\w*_history)|kubeconfig)$|\.(key|p12|pfx|ppk|jks|keytab|kdbx)(\.(bak|old|orig)|~)?$/i;
+const SECRET_WORD = /(^|[/_.-])(secrets?|credentials?|creds|passwords?|api[_-]?keys?|token|service[_-]?account)([/_.-]|$)/i;
+const SECRET_SETTING =
+  /^[ \t]*(export )?"?[\w.-]*(password|passwd|secret|_token|(api|access|secret)[_-]?key)"? *[=:] *["']?\w[^\s(]{5,}\r?$/im;
+/** A program's code has such words in its names too, as in token.go and secrets.py. */
+const SETTINGS_FILE = /\/\.?[^./]+$|\.(txt|json|ya?ml|toml|ini|cfg|conf|properties|xml|csv|sh|env|bak)$/i;
+
+function startOf(location: string): string {
+  const file = openSync(location);
+  try {
+    const bytes = Buffer.allocUnsafe(START_BYTES);
+    return bytes.toString('utf8', 0, file.read(bytes, START_BYTES, 0));
+  } finally {
+    file.close();
+  }
+}
+
+function looksSecret({ location, executable }: FoundFile, start: string): boolean {
+  if (SECRET_PATH.test(location) || PRIVATE_KEY.test(start)) return true;
+  const isScript = executable && start.startsWith('#!');
+  if (isScript || !SETTINGS_FILE.test(location)) return false;
+  return SECRET_SETTING.test(start) || SECRET_WORD.test(location.split('/').slice(-2).join('/'));
+}
+
+/** ldd exits with 1 if one of the files is linked statically. */
+function librariesOf(files: readonly string[], { LD_LIBRARY_PATH }: Variables): Promise<string[]> {
+  return new Promise((resolve, reject) => {
+    execFile('ldd', files, { env: { PATH: '/usr/bin:/bin', LD_LIBRARY_PATH }, maxBuffer: Infinity }, (cause, listing) => {
+      if (cause !== null && typeof cause.code !== 'number') {
+        return reject(new GridError('BAD_CONFIGURATION', `ldd cannot list the libraries: ${cause.message}`, { fix: 'install ldd', cause }));
+      }
+      const found = Array.from(listing.matchAll(/^\s+(?:(\S+) => )?(.+) \(0x[0-9a-f]+\)$/gm), ([, name = '', file = '']) => [name, file]);
+      resolve(found.flat().filter((file) => path.isAbsolute(file)));
+    });
+  });
+}
+
+export async function inspectFiles(packing: Packing, files: readonly FoundFile[], variables: Variables): Promise<Findings> {
+  const loaderSettings = [variables['LD_LIBRARY_PATH'], ifPossible(() => statSync('/etc/ld.so.cache').mtimeMs)];
+  const scan = new Scan(packing, files, ['installed files', 1, loaderSettings]);
+  if (scan.known !== null) return JSON.parse(scan.known.join('')) as Findings;
+  const secrets: string[] = [];
+  const binaries: string[] = [];
+  const interpreters: Record<string, string> = {};
+  for (const file of files) {
+    const start = startOf(file.location);
+    const interpreter = /^#!\s*(?:\S*\/env\s+(?:-\S+\s+)*)?(\S+)/.exec(start)?.[1];
+    if (start.startsWith('\x7fELF')) {
+      if (file.executable || /\.(so|node)\b/.test(file.location)) binaries.push(file.location);
+    } else if (looksSecret(file, start)) secrets.push(file.location);
+    else if (file.executable && interpreter !== undefined) interpreters[file.location] = interpreter;
+    await packing.pause();
+  }
+  const libraries = new Set<string>();
+  for (let at = 0; at < binaries.length; at += FILES_PER_CALL) {
+    for (const library of await librariesOf(binaries.slice(at, at + FILES_PER_CALL), variables)) libraries.add(library);
+  }
+  const findings = { secrets, libraries: [...libraries], interpreters };
+  scan.save([JSON.stringify(findings)]);
+  return findings;
+}

@@ -1,0 +1,180 @@
+import { type Dirent, existsSync, readdirSync, realpathSync } from 'node:fs';
+import path from 'node:path';
+
+import { ifPossible } from '#runtime/errors.ts';
+import { type DebianPackage, settingsOf } from '#runtime/os/debian-packages.ts';
+
+import { type Packing, unreadableReason } from '../pack/packing.ts';
+import { inspectFiles } from './inspect-files.ts';
+import { installationOf, virtualEnvironmentOf } from './installation-folder.ts';
+import { locateProgram, type Variables } from './locate-program.ts';
+import type { PackageIndex } from './package-index.ts';
+import type { SystemTree } from './system-tree.ts';
+
+/** What scripts take for granted. Debian has them in its essential packages. */
+const BASIC_PROGRAMS =
+  'sh bash env awk basename cat chmod cp cut date dirname expr find grep head ln ls mkdir mktemp mv readlink rm sed sleep sort tail tr uname wc xargs';
+const DOCUMENTATION = /^\/usr\/share\/(doc|man|info|lintian|bug)\//;
+/** Python would reject its bytecode, because an environment does not keep the times of files. */
+const NEVER_SENT = new Set(['.git', '.hg', '.svn', '__pycache__']);
+/** Where the installation of a package generates files. Other folders of /var hold the data of users. */
+const GENERATED = /^\/(usr\/(lib|libexec|share)\/|opt\/|var\/lib\/(texmf|ghostscript|libreoffice|aspell)\b)/;
+/** Where it creates links that choose among installed files, such as alternatives and font settings. */
+const LINKED = /^\/(usr\/(?!local\b)|etc\/(?!alternatives\b|systemd\b|rc.\.d\b))/;
+
+/** Collects the files that installed programs need (decision 0094). */
+export class ProgramFiles {
+  readonly packages = new Set<DebianPackage>();
+  /** The folders that are sent whole, and the programs that have neither such a folder nor a package. */
+  readonly installations = new Set<string>();
+  /** The folders in which the dynamic loader has found a library. */
+  readonly libraryFolders = new Set<string>();
+  readonly #programs = new Set<string>();
+  /** The packages, files, links and folders whose needs were added. */
+  readonly #examined = new Set<DebianPackage | string>();
+  readonly #packing: Packing;
+  readonly #index: PackageIndex;
+  readonly #tree: SystemTree;
+  readonly #variables: Variables;
+
+  constructor(packing: Packing, index: PackageIndex, tree: SystemTree, variables: Variables) {
+    this.#packing = packing;
+    this.#index = index;
+    this.#tree = tree;
+    this.#variables = variables;
+  }
+
+  addBasics(): void {
+    this.addPackages(this.#index.all.filter(({ isEssential }) => isEssential));
+    for (const name of BASIC_PROGRAMS.split(' ')) this.#addFile(`/bin/${name}`);
+    this.#walk('/usr/lib/locale/C.utf8');
+  }
+
+  addPackages(packages: readonly DebianPackage[]): void {
+    for (const each of packages) this.packages.add(each);
+  }
+
+  addFolder(folder: string): void {
+    if (!existsSync(folder) || [...this.installations].some((other) => `${folder}/`.startsWith(`${other}/`))) return;
+    this.installations.add(folder);
+    this.#walk(folder);
+  }
+
+  addProgram(program: string): void {
+    const real = this.#addFile(program);
+    const environment = virtualEnvironmentOf(program);
+    if (environment !== undefined) this.addFolder(environment);
+    if (real === undefined || this.#programs.has(real)) return;
+    this.#programs.add(real);
+    const owners = this.#index.ownersOf(real);
+    if (owners.length === 0) this.addFolder(installationOf(real) ?? real);
+    if (environment !== undefined) return;
+    const { packages, names } = this.#index.withExtensions([...owners, ...this.#index.ownersOf(this.#tree.add(program) ?? '')]);
+    this.addPackages(packages);
+    if (!real.startsWith('/usr/')) return;
+    // `make install`, pip and R put files there.
+    for (const name of [path.basename(real), ...names]) {
+      for (const kind of ['lib', 'libexec', 'share']) this.addFolder(`/usr/local/${kind}/${name}`);
+    }
+  }
+
+  /** Adds what the selected files need, until nothing is missing. */
+  async complete(): Promise<void> {
+    for (let before = -1; before < this.#examined.size;) {
+      before = this.#examined.size;
+      await this.#addPackageFiles();
+      this.#addGenerated();
+      this.#addLinkTargets();
+      await this.#addNeedsOfUnpackaged();
+    }
+  }
+
+  #isNew(item: DebianPackage | string): boolean {
+    if (this.#examined.has(item)) return false;
+    this.#examined.add(item);
+    return true;
+  }
+
+  #addFile(file: string): string | undefined {
+    const real = this.#tree.follow(file);
+    if (real !== undefined && this.#tree.files.has(real)) this.addPackages(this.#index.ownersOf(real));
+    return real;
+  }
+
+  #entriesOf(folder: string): Dirent[] {
+    try {
+      return readdirSync(folder, { withFileTypes: true }).filter(({ name }) => !NEVER_SENT.has(name));
+    } catch (error) {
+      this.#tree.refuse(folder, unreadableReason(error));
+      return [];
+    }
+  }
+
+  #walk(given: string): void {
+    const location = this.#tree.add(given);
+    if (location === undefined || !this.#tree.folders.has(location) || !this.#isNew(location)) return;
+    for (const { name } of this.#entriesOf(location)) this.#walk(`${location}/${name}`);
+  }
+
+  async #addPackageFiles(): Promise<void> {
+    const added: DebianPackage[] = [];
+    for (const each of this.packages) {
+      if (!this.#isNew(each)) continue;
+      added.push(each);
+      this.addPackages(this.#index.named(each.depends.flat()));
+      for (const file of this.#index.pathsOf(each)) if (!DOCUMENTATION.test(file)) this.#tree.add(file);
+      if (each.name === 'ca-certificates') this.#tree.add('/etc/ssl/certs/ca-certificates.crt');
+      if (each.name === 'fontconfig-config') {
+        // A program silently replaces a missing font with another one.
+        this.addPackages(this.#index.ownersOf('/usr/share/fonts'));
+        this.#walk('/usr/local/share/fonts');
+      }
+      await this.#packing.pause();
+    }
+    for (const setting of await settingsOf(added)) this.#tree.add(setting.path);
+  }
+
+  /** Adds the files without a package from folders that only selected packages use, and the links without a package that lead to selected files. */
+  #addGenerated(): void {
+    for (const folder of this.#tree.folders) {
+      if (this.#examined.has(folder) || DOCUMENTATION.test(`${folder}/`)) continue;
+      const owners = this.#index.ownersOf(folder);
+      if (GENERATED.test(folder) && owners.length > 0 && owners.every((owner) => this.packages.has(owner))) this.#walk(folder);
+      else if (LINKED.test(folder)) {
+        const links = this.#entriesOf(folder).flatMap((entry) => (entry.isSymbolicLink() ? `${folder}/${entry.name}` : []));
+        for (const link of links.filter((each) => !this.#tree.has(each) && this.#index.ownersOf(each).length === 0)) {
+          if (this.#tree.has(ifPossible(() => realpathSync.native(link)) ?? '')) this.#tree.follow(link);
+        }
+      }
+    }
+  }
+
+  #addLinkTargets(): void {
+    for (const link of this.#tree.links.keys()) {
+      if (!this.#isNew(link)) continue;
+      const folders = this.#tree.folders.size;
+      const real = this.#addFile(link);
+      const isOtherFolder = real !== undefined && this.#tree.folders.has(real) && this.#tree.folders.size > folders;
+      if (isOtherFolder && this.#index.ownersOf(link).length === 0) this.#tree.refuse(real, 'is a folder outside the installation');
+    }
+  }
+
+  async #addNeedsOfUnpackaged(): Promise<void> {
+    const files = [...this.#tree.files.values()].filter(
+      ({ location }) => this.#index.ownersOf(location).length === 0 && this.#isNew(location),
+    );
+    const { secrets, libraries, interpreters } = await inspectFiles(this.#packing, files, this.#variables);
+    for (const file of secrets) this.#tree.refuse(file, 'looks secret');
+    for (const library of libraries) {
+      this.#addFile(library);
+      this.libraryFolders.add(path.resolve(library, '..'));
+    }
+    for (const [script, name] of Object.entries(interpreters)) {
+      const isStarted = this.#programs.has(script) || this.installations.has(path.dirname(script).replace(/\/bin$/, ''));
+      const interpreter = isStarted ? locateProgram(name, '/', this.#variables) : undefined;
+      if (interpreter === undefined) continue;
+      if (this.#programs.has(script) || this.#index.ownersOf(realpathSync(interpreter)).length === 0) this.addProgram(interpreter);
+      else this.#addFile(interpreter);
+    }
+  }
+}

@@ -1,0 +1,89 @@
+import { lstatSync, readlinkSync, type Stats } from 'node:fs';
+import path from 'node:path';
+
+import { AUTHORITIES_PATH } from '#contract/environments/built-environment.ts';
+import { checkTotals } from '#runtime/environments/manifest.ts';
+import { checkReadable } from '#runtime/files/file-platform.ts';
+import { type PackagedSetting, readUnchanged } from '#runtime/os/packaged-settings.ts';
+
+import { unreadableReason } from '../pack/packing.ts';
+import type { FoundFile } from '../pack/walk-files.ts';
+
+/** A sandbox has its own folders at these paths. */
+const TAKEN = /^\/(tmp|run|work|data)(\/|$)/;
+const NEVER_SENT = /^\/(proc|sys|dev|corpgrid)(\/|$)/;
+const AUTHORITY_LISTS = /^\/etc\/ssl\/certs\/(ca-certificates\.crt|java\/cacerts)$/;
+const MAX_LINKS = 40;
+
+/** Where a shard sees a brought file. */
+export function placeOf(location: string): string {
+  return TAKEN.test(location) ? `/brought${location}` : location;
+}
+
+export function foundFile(name: string, location: string, { size, mtimeMs, ctimeMs, ino, mode }: Stats): FoundFile {
+  return { path: name, location, size, modifiedMs: mtimeMs, changedMs: ctimeMs, inode: ino, executable: (mode & 0o111) !== 0 };
+}
+
+/** A selection of this machine's files, links and folders, by absolute paths that lead through no link. */
+export class SystemTree {
+  readonly files = new Map<string, FoundFile>();
+  readonly links = new Map<string, string>();
+  readonly folders = new Set<string>();
+  /** With the reason. */
+  readonly refused = new Map<string, string>();
+  readonly #settings: ReadonlyMap<string, PackagedSetting>;
+
+  constructor(settings: readonly PackagedSetting[]) {
+    this.#settings = new Map(settings.map((setting) => [setting.path, setting]));
+  }
+
+  has(location: string): boolean {
+    return this.files.has(location) || this.folders.has(location) || this.links.has(location);
+  }
+
+  /** Adds one entry with the folders and links that lead to it. Returns its path in the tree, unless it is missing or refused. */
+  add(given: string, depth = 0): string | undefined {
+    if (given === '/' || this.has(given)) return given;
+    const parent = this.follow(path.dirname(given), depth);
+    if (parent === undefined) return undefined;
+    const location = path.join(parent, path.basename(given));
+    if (location === '/' || this.has(location)) return location;
+    if (this.refused.has(location) || NEVER_SENT.test(location)) return undefined;
+    checkTotals(this.files.size + this.folders.size + this.links.size, 0);
+    try {
+      const stats = lstatSync(location, { throwIfNoEntry: false });
+      if (stats?.isDirectory()) this.folders.add(location);
+      else if (stats?.isSymbolicLink()) this.links.set(location, readlinkSync(location));
+      else if (stats?.isFile()) this.#addFile(location, stats);
+      else if (location.includes('\ufffd')) this.refuse(location, 'has a name that is not UTF-8');
+    } catch (error) {
+      this.refuse(location, unreadableReason(error));
+    }
+    return this.has(location) ? location : undefined;
+  }
+
+  /** Like `add`, and continues to the end of a link. */
+  follow(given: string, depth = 0): string | undefined {
+    const location = depth > MAX_LINKS ? undefined : this.add(given, depth);
+    const target = this.links.get(location ?? '');
+    if (location === undefined || target === undefined) return location;
+    // `path.join` would remove a `..` that follows a link.
+    return this.follow(path.isAbsolute(target) ? target : `${path.dirname(location).replace(/\/$/, '')}/${target}`, depth + 1);
+  }
+
+  refuse(location: string, reason: string): void {
+    this.files.delete(location);
+    this.refused.set(location, reason);
+  }
+
+  #addFile(location: string, stats: Stats): void {
+    // These lists are generated, so the agent provides those of its machine.
+    if (AUTHORITY_LISTS.test(location)) return void this.links.set(location, location.replace('/etc/ssl/certs', AUTHORITIES_PATH));
+    if (location.startsWith('/etc/')) {
+      const setting = this.#settings.get(location);
+      if (setting === undefined || readUnchanged(setting) === null) return this.refuse(location, 'is not an unchanged file of a package');
+    }
+    checkReadable(location, stats);
+    this.files.set(location, foundFile(placeOf(location).slice(1), location, stats));
+  }
+}

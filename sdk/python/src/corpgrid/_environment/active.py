@@ -1,0 +1,96 @@
+"""Describes a whole virtual or conda environment for `corpgrid run`, whose command may use any of its packages."""
+
+from __future__ import annotations
+
+import csv
+import os
+import pkgutil
+import re
+import site
+import sys
+from collections.abc import Collection, Iterable
+from importlib.metadata import PathDistribution
+from pathlib import Path
+from typing import Any
+
+from . import files_of, package_request
+from .installed import Package, conda_records, installed_packages
+from .origin import conda_name, private_reason
+from .own_code import OwnCode
+from .selection import Selector, pip_pin
+
+
+def describe_active(prefix: str, workdir: str | None, is_alike: bool) -> dict[str, Any]:
+    """The result is `Described` in sdk/client/installed/active-environment.ts. `is_alike`: the client's compiled code suits the machines."""
+    conda, problems = _conda_packages(Path(prefix), is_alike)
+    if not os.path.samefile(prefix, sys.prefix):
+        # A conda environment without Python.
+        return {"request": {"conda": conda}, "problems": problems}
+    if sys.implementation.name != "cpython":
+        sys.exit("the grid builds only CPython")
+    packages = installed_packages()
+    from_conda = [name for name, package in packages.items() if conda and package.conda and not private_reason(package)]
+    # Many environments have this large package only because `venv` installs it.
+    tools = [each for each in packages.values() if each.name == "setuptools" and not each.conda and not private_reason(each)]
+    selector = Selector(packages, [*from_conda, "pip", *(each.name for each in tools)])
+    selector.add(packages.values())
+    chosen = selector.chosen
+    chosen.copied |= {each for each in chosen.missing if is_alike and not each.conda and each.info.is_relative_to(sys.prefix)}
+    request = package_request(selector, packages, [pip_pin(each) for each in tools], conda)
+    code, roots = _unpackaged_code(packages.values(), workdir)
+    problems |= {package.name: why for package, why in chosen.missing.items() if package not in chosen.copied}
+    for package in chosen.copied:
+        problems.pop((package.conda or {}).get("name", ""), None)
+    files = {f"packages/{path}": file for path, file in {**code.files, **files_of(chosen.copied)}.items()}
+    entries = [entry for package in chosen.copied for entry in PathDistribution(package.info).entry_points]
+    return {
+        "request": request,
+        "problems": {**problems, **chosen.unknown, **code.problems},
+        "files": {path: str(file.resolve()) for path, file in {**files, **_other_files(chosen.copied)}.items()},
+        "scripts": {entry.name: entry.value for entry in entries if entry.group == "console_scripts"},
+        "importRoots": roots,
+    }
+
+
+def _conda_packages(prefix: Path, is_alike: bool) -> tuple[list[str], dict[str, str]]:
+    """The pins, and the packages without one. Libraries differ between platforms and distributions, so there the builder chooses them."""
+    records = conda_records(prefix)
+    needed = {need.split()[0] for record in records for need in record.get("depends", [])}
+    pins: list[str] = []
+    problems: dict[str, str] = {}
+    for record in records:
+        is_python = record["name"] == "python" or any("site-packages" in path for path in record.get("files", []))
+        is_exact = is_alike and "/pkgs/" not in record.get("url", "")
+        if (name := conda_name(record)) is None:
+            problems[record["name"]] = "it is from a private conda channel"
+        elif is_exact or is_python or record["name"] not in needed:
+            pins.append(f"{name}=={record['version']}")
+    return pins, problems
+
+
+def _unpackaged_code(packages: Collection[Package], workdir: str | None) -> tuple[OwnCode, list[str]]:
+    """Editable projects and modules without a package. Those in the working directory are not copied; their folders are returned."""
+    code = OwnCode(packages)
+    sites = {Path(folder).resolve() for folder in [*site.getsitepackages(), site.getusersitepackages()]}
+    editable = sorted(name for package in packages if package.is_editable for name in package.modules)
+    roots: list[str] = []
+    for name in [*(module.name for module in pkgutil.iter_modules()), *editable]:
+        for folder in (place.parent.resolve() for place in code.own_places(name)):
+            if workdir is not None and folder.is_relative_to(workdir) and folder not in sites:
+                roots.append(folder.relative_to(workdir).as_posix())
+            else:
+                code.add([name])
+    code.add_unimported()
+    return code, list(dict.fromkeys(roots))
+
+
+def _other_files(packages: Iterable[Package]) -> dict[str, Path]:
+    """Their programs, their data outside site-packages, and their .pth files."""
+    files: dict[str, Path] = {}
+    for package in packages:
+        for path, *_ in filter(None, csv.reader(package.text("RECORD").splitlines())):
+            if match := re.fullmatch(r"(?:\.\./)+((?:bin|share|etc)/(?!.*__pycache__).+)", path):
+                files[match[1]] = package.info.parent / path
+            elif path.endswith(".pth") and "/" not in path and not package.is_editable:
+                files[f"packages/{path}"] = package.info.parent / path
+    return {path: file for path, file in files.items() if file.is_file()}
