@@ -5,7 +5,7 @@ import { startGrid } from '#tests/support/grid.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from './benchmark.ts';
 import { measureCorpgrid } from './commands/measure.ts';
-import { mixedTimes, type Scene, shortCommands, SLOTS, trivialModules } from './commands/short-shards.ts';
+import { mixedTimes, type Scene, shortCommands, SLOTS, trivialModules, watching } from './commands/short-shards.ts';
 import { roundTrip, submitFiles, submitRows } from './commands/sizes.ts';
 
 type Part = Partial<Findings>;
@@ -69,7 +69,7 @@ async function largeFiles({ grid, cwd, quick }: Scene): Promise<Part> {
   };
 }
 
-const PARTS = [largeFiles, shortCommands, trivialModules, mixedTimes, logDelay, largeSubmissions];
+const PARTS = [largeFiles, shortCommands, watching, trivialModules, mixedTimes, logDelay, largeSubmissions];
 
 async function run({ quick, note, share }: BenchmarkOptions): Promise<Findings> {
   const grid = await startGrid();

@@ -181,6 +181,8 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     const warnings = warningsOf(job);
     const submitted = await submitPacked({ ...client, submit }, [job], { onWarning: (text) => warnings.push(text) });
     for (const { id, module } of submitted) await protectInputs(job.locations, [id, module]);
+    const { rememberOrigin } = await import('./client/missed/job-misses.ts');
+    rememberOrigin(job.id, job.origin);
     return jobHandle(client, gridKey, job.id, warnings);
   }
 

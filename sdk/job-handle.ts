@@ -35,9 +35,24 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
     return reports;
   }
 
+  let hasCompared = false;
+  const missed: Job['missed'] = async ({ signal } = {}) => {
+    const { missedBy } = await import('./client/missed/job-misses.ts');
+    const { withFieldsOfFlags } = await import('./client/run-flags/job-of-flags.ts');
+    const found = await missedBy(client, await untilOver(signal), signal);
+    hasCompared = true;
+    return { warnings: found.warnings.map(withFieldsOfFlags), notes: found.notes.map(withFieldsOfFlags) };
+  };
+
+  async function warnOfMissed(signal: AbortSignal | undefined): Promise<void> {
+    if (hasCompared) return;
+    for (const text of (await missed(signal && { signal })).warnings) process.emitWarning(text, 'CorpGridWarning');
+  }
+
   return {
     id,
     warnings,
+    missed,
     status: () => client.job(id),
     describe: () => client.describeJob(id),
     wait: ({ signal } = {}) => untilOver(signal),
@@ -56,10 +71,15 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
           return emit({ shard, attempt, stream, bytes: Buffer.from(base64, 'base64') });
         }),
       ),
-    results: async ({ signal } = {}) => (await finalReports(signal)).map((report) => resultOf(client, id, report)),
+    async results({ signal } = {}) {
+      const reports = await finalReports(signal);
+      await warnOfMissed(signal);
+      return reports.map((report) => resultOf(client, id, report));
+    },
     async *stream({ signal } = {}) {
       for await (const { reports } of jobUpdates(client, id, { reports: true, signal }))
         yield* reports.map((report) => resultOf(client, id, report));
+      await warnOfMissed(signal);
     },
     async download(given, { signal } = {}) {
       refuseUrl(given, 'folder');
@@ -71,6 +91,7 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
           await staging.addEarly(reports, outputOpener(client, id, signal), signal);
         }
         const { outputs, missing = 0 } = await fetchResults(client, id, folder, { partial: true, signal, staging });
+        await warnOfMissed(signal);
         return { folder, outputs, missing };
       } finally {
         await staging.remove();
@@ -79,6 +100,7 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
     export: (prefix, { signal, prune } = {}) => untilOver(signal).then(() => client.exportResults(id, prefix, signal, prune)),
     async table({ signal } = {}) {
       await untilOver(signal);
+      await warnOfMissed(signal);
       const table = (await json(bytesOf(await client.openTable(id, 'json', signal), signal))) as ResultTable;
       const columns = table.columns.map(({ name }) => name);
       return { columns, rows: table.rows.map((row) => Object.fromEntries(columns.map((name, n) => [name, row[n] ?? null]))) };

@@ -67,6 +67,11 @@ export interface Job {
   readonly id: string;
   /** Files that were left out and likely mistakes, found while the job was packed. Empty for a handle from `jobs.get`. */
   readonly warnings: readonly string[];
+  /**
+   * Waits for the job's end, and says what its shards looked for that exists only on this machine. A warning has probably changed a result
+   * or caused a failure. Unless it is called first, `results`, `stream`, `download` and `table` emit the warnings with `process.emitWarning`.
+   */
+  missed(options?: Abortable): Promise<{ readonly warnings: readonly string[]; readonly notes: readonly string[] }>;
   status(): Promise<JobSummary>;
   /** What the job was submitted with: its command, inputs, variables and limits. */
   describe(): Promise<JobDescription>;

@@ -125,6 +125,30 @@ export async function shortCommands(scene: Scene): Promise<Part> {
   };
 }
 
+/** The same jobs with and without watching, in turns. The quickest run of each is the least disturbed. */
+export async function watching(scene: Scene): Promise<Part> {
+  async function compare(count: number, command: readonly string[]): Promise<Record<'on' | 'off', number>> {
+    const best = { on: Infinity, off: Infinity };
+    for (let round = 0; round < (scene.quick ? 1 : 3); round++)
+      for (const watch of ['off', 'on'] as const)
+        best[watch] = Math.min(best[watch], (await run(scene, count, command, '--watch', watch)).seconds);
+    return best;
+  }
+  const shards = scene.quick ? 200 : 5_000;
+  const lookUps = scene.quick ? 10_000 : 200_000;
+  const trivial = await compare(shards, ['/bin/echo', '{index}']);
+  const busy = await compare(scene.quick ? 2 : 20, busyFor(1));
+  const searching = await compare(1, ['/usr/bin/perl', '-e', `-e '/usr/bin/perl' for 1 .. ${lookUps}`]);
+  return {
+    figures: {
+      watchTrivialMs: ((trivial.on - trivial.off) * 1e3 * SLOTS) / shards,
+      watchLookUpMicroseconds: ((searching.on - searching.off) * 1e6) / lookUps,
+    },
+    ratios: { watchBusy: busy.on / busy.off },
+    targets: scene.quick ? {} : { watchTrivialMs: { atMost: 1 }, watchBusy: { atMost: 1.02 } },
+  };
+}
+
 export async function trivialModules({ grid, cwd, quick }: Scene): Promise<Part> {
   const count = quick ? 400 : 5_000;
   const job = { version: 1, name: 'modules', module: WORD_COUNT, args: ['count'], quorum: 1, shards: { count } };

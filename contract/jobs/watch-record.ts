@@ -89,6 +89,12 @@ export interface JobWatchRecord {
 
 export const NO_RECORD: JobWatchRecord = { observations: [], unwatched: 0, watchSeconds: 0, seconds: 0 };
 
+/** The record of a job that has only this attempt. */
+export function recordOfShard(shard: number, record: WatchRecord | undefined, seconds: number): JobWatchRecord {
+  const observations = record?.observations.map(([kind, subject, detail]) => ({ kind, subject, detail, shard, failed: record.failed }));
+  return { observations: observations ?? [], unwatched: record === undefined ? 1 : 0, watchSeconds: record?.seconds ?? 0, seconds };
+}
+
 /** A shorter delay is not worth a message. */
 const NOTICEABLE_SECONDS = 0.25;
 

@@ -28,6 +28,7 @@ import { packStdin } from './pack/pack-stdin.ts';
 import { packTimes } from './pack/pack-times.ts';
 import type { PackedObject } from './pack/packed-object.ts';
 import { type LeftOut, type PackedPart, Packing, type PackOptions, withPath } from './pack/packing.ts';
+import { type JobOrigin, originOf } from './pack/job-origin.ts';
 import { readBounded } from './pack/read-bounded.ts';
 import { optionsOfSteps } from './pack/step-options.ts';
 import { byPath, isFolder } from './pack/walk-files.ts';
@@ -68,6 +69,8 @@ export interface PackedJob {
   readonly warnings: readonly string[];
   /** A part of the command or its scripts that appears to depend on the times of files. */
   readonly timeReader?: string | undefined;
+  /** Of a job with a command. */
+  readonly origin?: JobOrigin | undefined;
   /** Frees the temporary storage. The operating system does so too when the process ends. */
   close(): void;
 }
@@ -283,6 +286,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
         ...doubts,
       ],
       timeReader: packing.times.size > 0 ? packing.timeReader : undefined,
+      origin: job.run === undefined ? undefined : originOf(packing, job, source.files),
       close: () => packing.close(),
     };
   } catch (error) {

@@ -3,6 +3,7 @@ import path from 'node:path';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { exitFor, jobLines, resultsLines } from '#bin/terminal/job-summary.ts';
+import { withMissed } from '#bin/terminal/missed-lines.ts';
 import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import { warningLines } from '#bin/terminal/warning-lines.ts';
@@ -53,10 +54,10 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
   if (outlivesTerminal()) process.once('SIGHUP', () => note(`hangup ignored; if this process ends, ${wayBack}`));
   await interruptible(async (signal) => {
     try {
-      const steps = await showPipelineProgress(client, submitted, signal);
+      const steps = await withMissed(client, await showPipelineProgress(client, submitted, signal));
       const say = options.json === true ? note : print;
       for (const line of await outcomeLines(client, steps, options)) say(line);
-      noteFields(steps.flatMap((job) => failureOfJob(job)?.message ?? []));
+      noteFields(steps.flatMap((job) => [failureOfJob(job)?.message ?? [], job.missed?.warnings ?? []].flat()));
       const results = new Map<string, FetchedResults>();
       for (const step of steps) {
         const out = folders.get(step.id);

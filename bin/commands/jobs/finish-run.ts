@@ -5,6 +5,7 @@ import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { type ProgressOptions, showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, exportLine, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
 import { LogPrinter } from '#bin/terminal/log-printer.ts';
+import { showMissed } from '#bin/terminal/missed-lines.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, onOneLine, print, printError, printJson } from '#bin/terminal/print.ts';
 import { withProgress } from '#bin/terminal/progress.ts';
@@ -73,6 +74,7 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
         ...(results === undefined ? [] : resultsLines(results, job.warning)),
       ])
         note(line);
+      const missed = await showMissed(client, job);
       // The coordinator has written to the job's own prefix, or has failed the job for it.
       const isWritten = prefix === job.buckets?.out && (options.cancels || (job.state === 'done' && options.prune !== true));
       const exports = prefix !== undefined && !isWritten && job.counts.provisional + job.counts.sealed > 0;
@@ -80,7 +82,7 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
       if (exported !== undefined) note(exportLine(exported));
       const table = options.table === undefined ? undefined : await writeTable(client, job.id, options.table, signal);
       for (const line of table === undefined ? [] : tableLines(table)) note(line);
-      if (options.json === true) printJson({ ...job, results: results ?? exported, table });
+      if (options.json === true) printJson({ ...job, ...missed, results: results ?? exported, table });
       exitFor(job);
       // Saved files are always those of the seal, but printed output cannot be taken back.
       if (prints && followed instanceof ResultsChanged) {

@@ -1,6 +1,7 @@
 import path from 'node:path';
 
 import { exportLine, resultsLines } from '#bin/terminal/job-summary.ts';
+import { showMissed } from '#bin/terminal/missed-lines.ts';
 import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { findJob, newest, newestCutShort, newestDone } from '#sdk/client/find-one.ts';
@@ -48,7 +49,8 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
       ...(exported ? [exportLine(exported)] : []),
       ...(written ? tableLines(written) : []),
     ];
-    if (options.json === true) printJson({ job: id, ...files, ...exported, table: written });
+    const missed = await showMissed(client, { id });
+    if (options.json === true) printJson({ job: id, ...missed, ...files, ...exported, table: written });
     else for (const line of lines) (table === TO_STDOUT ? note : print)(line);
     // A job that failed only because it could not write to its bucket has all its results.
     const isExported = exported !== undefined && job?.counts.failed === 0;

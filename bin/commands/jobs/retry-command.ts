@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 
+import { withMissed } from '#bin/terminal/missed-lines.ts';
 import { printOutcome } from '#bin/terminal/job-outcome.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor } from '#bin/terminal/job-summary.ts';
@@ -49,7 +50,7 @@ export async function retryCommand(ids: readonly string[], options: RetryOptions
   const jobs: JobSummary[] = [];
   for (const started of submitted.values()) {
     const job = options.wait ? await showJobProgress(client, started.id) : started;
-    jobs.push(job);
+    jobs.push(...(await withMissed(client, [job])));
     if (!options.json) await printOutcome(client, job);
     exitFor(job);
   }

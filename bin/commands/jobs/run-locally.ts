@@ -10,6 +10,7 @@ import type { DriverResult, Environment, Layer, PreparedProcess, WorkerSeat } fr
 import { createDrivers } from '#agent/drivers/registry.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
+import { missedLines } from '#bin/terminal/missed-lines.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, onOneLine, printJson } from '#bin/terminal/print.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
@@ -20,6 +21,7 @@ import { needsFullSandbox } from '#contract/jobs/job-systems.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { parametersOf, shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
+import { recordOfShard, type WatchRecord } from '#contract/jobs/watch-record.ts';
 import { TableRow } from '#contract/jobs/shard-table.ts';
 import { equalTimesWarning, staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
 import { OWN_SANDBOX_BARS } from '#contract/pools/own-sandbox.ts';
@@ -30,6 +32,7 @@ import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { readFileSet } from '#runtime/files/file-set.ts';
 import { realHost } from '#runtime/host.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
+import { compareRecord } from '#sdk/client/missed/compare-record.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
 import { protectInputs } from '#sdk/client/results/used-results.ts';
@@ -211,6 +214,8 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
     const order = { ...command, okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
     const worker = job.spec.worker && { ...job.spec.worker, index, values: Object.fromEntries(parametersOf(job.spec, index, row)), seat };
     const warn = ({ code, text }: ShardWarning): void => (code === 'logged' ? undefined : note(onOneLine(`warning: ${text}`)));
+    let watched: WatchRecord | undefined;
+    const record = job.spec.watch === false ? undefined : (given: WatchRecord): void => void (watched = given);
     const result = await driver.run({
       modulePath: '',
       args: [],
@@ -218,7 +223,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
       outputPath,
       limits,
       process: withLocalAccess(
-        { ...preparedProcessOf(order, layers, { outputPath, failedPath, limits, warn }), environment, worker, shell },
+        { ...preparedProcessOf(order, layers, { outputPath, failedPath, limits, warn }), environment, worker, shell, record },
         job.spec,
         grid,
       ),
@@ -226,6 +231,8 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
         void (stream === 'stderr' || (outputs ?? worker) !== undefined ? process.stderr.write(Buffer.from(bytes)) : undefined),
       signal,
     });
+    if (record !== undefined && job.origin !== undefined && !signal.aborted)
+      for (const line of missedLines(compareRecord(recordOfShard(index, watched, result.seconds ?? 0), job.origin))) note(line);
     const given = job.spec.fileTimes === undefined && result.ok ? layers.flatMap(({ entries }) => entries) : [];
     const check = staleOutputCheck(job.spec, given)(order.outputs ?? [], []);
     const unchanged = check && (await readFileSet(createReadStream(outputPath), ({ entries }) => check(entries)));

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { printOutcome } from '#bin/terminal/job-outcome.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, printJob } from '#bin/terminal/job-summary.ts';
+import { withMissed } from '#bin/terminal/missed-lines.ts';
 import { note, printJson } from '#bin/terminal/print.ts';
 import { failureOfJob } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -82,8 +83,9 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
 
 /** Follows the jobs one after another, and prints how they ended. */
 export async function followJobs(client: GridClient, submitted: readonly JobSummary[], options: SubmitOptions): Promise<void> {
-  const summaries: JobSummary[] = [];
-  for (const job of submitted) summaries.push(options.wait ? await showJobProgress(client, job.id) : job);
+  const followed: JobSummary[] = [];
+  for (const job of submitted) followed.push(options.wait ? await showJobProgress(client, job.id) : job);
+  const summaries = await withMissed(client, followed);
   if (options.json) printJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
   else {
     for (const summary of summaries) {
@@ -92,7 +94,7 @@ export async function followJobs(client: GridClient, submitted: readonly JobSumm
       else await printOutcome(client, summary);
     }
   }
-  noteFields(summaries.flatMap((job) => failureOfJob(job)?.message ?? []));
+  noteFields(summaries.flatMap((job) => [failureOfJob(job)?.message ?? [], job.missed?.warnings ?? []].flat()));
   for (const summary of summaries) exitFor(summary);
 }
 

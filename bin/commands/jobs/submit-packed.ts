@@ -2,6 +2,7 @@ import { EXIT, note, onOneLine } from '#bin/terminal/print.ts';
 import { createProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
+import { rememberOrigin } from '#sdk/client/missed/job-misses.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
 import { leftOutLines } from '#sdk/client/pack/packing.ts';
@@ -75,6 +76,7 @@ export async function showSubmission(client: GridClient, jobs: readonly PackedJo
     }),
   );
   for (const [n, { id, module }] of submitted.entries()) await protectInputs(jobs[n]?.locations ?? [], [id, module]);
+  for (const { id, origin } of jobs) rememberOrigin(id, origin);
   return submitted;
 }
 

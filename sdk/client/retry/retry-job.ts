@@ -4,6 +4,7 @@ import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from '../grid-client.ts';
+import { recallOrigin, rememberOrigin } from '../missed/job-misses.ts';
 import { sendWithFileTimes } from '../legacy/without-file-times.ts';
 import { leftOutLines } from '../pack/packing.ts';
 import { protectInputs } from '../results/used-results.ts';
@@ -34,6 +35,8 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
   const job = await client.job(id);
   // The grid explains why it refuses any other job.
   if (job.state !== 'failed' && job.state !== 'cancelled') return { job: await retry(), notes: [] };
+  const origin = recallOrigin(job.id);
+  rememberOrigin(order.id, origin && { ...origin, packedAt: Date.now() });
   if (!order.update) return { notes: await staleFilesNotes(client, job, order), job: await retry() };
 
   const files = await client.jobFiles(id);

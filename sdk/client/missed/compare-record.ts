@@ -1,0 +1,82 @@
+import { homedir } from 'node:os';
+import path from 'node:path';
+
+import { type JobObservation, type JobWatchRecord, recordNotes } from '#contract/jobs/watch-record.ts';
+import { ifPossible } from '#runtime/errors.ts';
+import { programDigest } from '#runtime/os/program-digest.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
+
+import { searchedFolders } from '../installed/locate-program.ts';
+import { listed } from '../pack/amounts.ts';
+import type { JobOrigin } from '../pack/job-origin.ts';
+import { describeMisses } from './describe-misses.ts';
+import { MissFinder, SYSTEM_PATH } from './find-misses.ts';
+import { omissionFinder } from './left-out.ts';
+import { LocalDisk, type Mounts } from './local-disk.ts';
+
+/** What a job's shards lacked that this machine has. Each text is one line without control characters. */
+export interface Missed {
+  /** What has probably changed a result, or caused a failure. */
+  readonly warnings: readonly string[];
+  /** Differences that are usually harmless, and the limits of the record. */
+  readonly notes: readonly string[];
+}
+
+interface Machine {
+  readonly home?: string;
+  readonly mounts?: Mounts;
+  readonly variables?: Readonly<Record<string, string | undefined>>;
+}
+
+/** It only reads, and its result stays on this machine. */
+export function compareRecord(record: JobWatchRecord, origin: JobOrigin, machine: Machine = {}): Missed {
+  const { home = homedir(), mounts, variables = process.env } = machine;
+  const disk = new LocalDisk(origin.root, mounts);
+  const around = { origin, disk, home, omissionOf: omissionFinder(origin, disk) };
+  const finder = new MissFinder(record.observations, around);
+  const misses = finder.all();
+  const likely = misses.filter(({ isDoubtful }) => !isDoubtful);
+  const doubtful = misses.filter(({ isDoubtful }) => isDoubtful);
+  const unchecked = finder.onNetwork();
+  return {
+    warnings: describeMisses(likely, around).map(printable),
+    notes: [
+      ...describeMisses(doubtful, around),
+      ...(unchecked.length === 0 ? [] : [`the shards did not find ${listed(unchecked)}. Paths on a network drive are not compared`]),
+      ...otherPrograms(record.observations, disk, searchedFolders(variables)),
+      ...recordNotes(record),
+    ].map(printable),
+  };
+}
+
+function printable(text: string): string {
+  return text.replaceAll(/[\p{C}\p{Zl}\p{Zp}]/gu, '\ufffd');
+}
+
+function otherPrograms(observations: readonly JobObservation[], disk: LocalDisk, searched: readonly string[]): string[] {
+  const differing = new Map<string, JobObservation>();
+  for (const observation of observations) {
+    const { kind, subject, detail } = observation;
+    if (kind !== 'started' || !/^[\w+./-]+$/.test(subject) || subject.includes('..')) continue;
+    const candidates = subject.includes('/')
+      ? [subject].filter((name) => SYSTEM_PATH.test(name))
+      : searched.map((folder) => path.resolve(folder, subject));
+    const location = candidates.find((each) => disk.find(each)?.stats.isFile() === true);
+    if (location === undefined || differing.has(location)) continue;
+    if ((ifPossible(() => programDigest(location)) ?? detail) !== detail) differing.set(location, observation);
+  }
+  // Shells and the tools of scripts differ between any two distributions, so they come last.
+  const locations = [...differing.keys()].sort((a, b) => Number(SCRIPT_TOOL.test(a)) - Number(SCRIPT_TOOL.test(b)));
+  const first = differing.get(locations[0] ?? '');
+  if (first === undefined) return [];
+  const fix = process.platform === 'linux' ? `--bring ${shellWord(first.subject)} sends yours` : '--conda chooses a version';
+  return [
+    `shard ${first.shard} ran its machine’s ${first.subject}, which differs from your ${locations[0]}; ${fix}${also(locations.slice(1))}`,
+  ];
+}
+
+const SCRIPT_TOOL = /\/((ba|da)?sh|env|cat|ls|cp|mv|rm|mkdir|basename|dirname|readlink|uname|expr|grep|sed|awk|tr|cut|head|tail|sleep)$/;
+
+function also(locations: readonly string[]): string {
+  return locations.length === 0 ? '' : `. Also different: ${listed(locations.map((location) => path.basename(location)))}`;
+}

@@ -1,0 +1,170 @@
+import path from 'node:path';
+
+import { RECORDS } from '#contract/jobs/results-layout.ts';
+import type { JobObservation } from '#contract/jobs/watch-record.ts';
+import { globMatcher } from '#runtime/files/glob.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+
+import { pathBelow } from '../pack/find-inputs.ts';
+import type { JobOrigin } from '../pack/job-origin.ts';
+import type { Omission } from './left-out.ts';
+import type { LocalDisk, LocalFile } from './local-disk.ts';
+
+/** Finds the files of this machine that a job's shards looked for in vain, or would have seen in a listing. */
+
+/** What tools keep for their own next run, and make again if it is missing. */
+const CACHE =
+  /(^|\/)(__pycache__|[^/]*\.pyc|\.(\w*_?cache|hypothesis|ipynb_checkpoints|gradle|ninja_(log|deps)|\w*history|corpgrid-[^/]*))(\/|$)/;
+/** The sandbox hides on purpose what identifies a machine, its users, its network and its desktop. */
+const MACHINE_STATE =
+  /^(\/etc\/(machine-id|hostname|host\.conf|resolv\.conf|gai\.conf|localtime|timezone|[mf]s?tab|selinux|ssl|pki|ld\.so\.[^/]*|[^/]*[-_](release|version))|\/var\/(run|tmp|log|cache|lib\/dbus)|~\/(\.Xauthority|\.X11-unix|hsperfdata_\w+))(\/|$)/;
+export const SYSTEM_PATH = /^\/(usr|s?bin|lib\w*|etc|var)(\/|$)/;
+/** In a sandbox, any number of `..` leads from the working directory to the root. */
+const LEVELS_ABOVE = ['..', '../..', '../../..'];
+
+export interface Place {
+  readonly area: 'project' | 'moved' | 'above' | 'home' | 'absolute';
+  /** The path as the user would write it. */
+  readonly name: string;
+  readonly location: string;
+}
+
+export interface Miss extends Place, LocalFile {
+  readonly observation: JobObservation;
+  /** Programs often look for such a file without needing it. */
+  readonly isDoubtful: boolean;
+}
+
+export interface Surroundings {
+  readonly origin: JobOrigin;
+  readonly disk: LocalDisk;
+  readonly home: string;
+  readonly omissionOf: (name: string) => Omission | undefined;
+}
+
+const stemOf = (name: string): string => name.replace(/(?<=.)\..*/s, '');
+
+export class MissFinder {
+  readonly #around: Surroundings;
+  readonly #observations: readonly JobObservation[];
+  /** What any shard had. */
+  readonly #present: ReadonlySet<string>;
+  /** The local folders of inputs from elsewhere: by their folder's place, or at the top by `./` and their stem. */
+  readonly #moved: ReadonlyMap<string, string>;
+  readonly #isOutput: (name: string) => boolean;
+  readonly #usesGit: boolean;
+  /** The folders of which the shards listed a subfolder. */
+  readonly #descended: ReadonlySet<string>;
+
+  constructor(observations: readonly JobObservation[], around: Surroundings) {
+    const { shardFiles, moved, outputs } = around.origin;
+    const subjects = (wanted: string): string[] => observations.flatMap(({ kind, subject }) => (kind === wanted ? subject : []));
+    this.#around = around;
+    this.#observations = observations;
+    this.#present = new Set([
+      ...subjects('present').map((name) => path.posix.normalize(name)),
+      ...shardFiles.flatMap((name) => parentsOf(`${name}/`)),
+    ]);
+    this.#moved = new Map(moved.map(([place, location]) => [movedKeyOf(place), path.dirname(location)]));
+    this.#isOutput = globMatcher(outputs);
+    this.#usesGit = subjects('started').some((name) => path.posix.basename(name) === 'git');
+    this.#descended = new Set(subjects('listed').flatMap((name) => (name === '.' ? [] : path.posix.dirname(name))));
+  }
+
+  /** Each file once, with the observation that says most about it. */
+  all(): Miss[] {
+    const of = (...kinds: string[]): JobObservation[] => this.#observations.filter(({ kind }) => kinds.includes(kind));
+    const misses = new Map<string, Miss>();
+    for (const miss of [
+      ...of('missing', 'created').flatMap((each) => this.#missOf(each, each.subject) ?? []),
+      ...of('listed', 'imported').flatMap((each) => this.#unlisted(each)),
+    ]) {
+      const earlier = misses.get(miss.location);
+      if (earlier === undefined || (earlier.isDoubtful && !miss.isDoubtful)) misses.set(miss.location, miss);
+    }
+    return [...misses.values()];
+  }
+
+  /** The missing paths that were not looked up. Programs try many in the home folder, which is often on a server. */
+  onNetwork(): string[] {
+    const places = this.#observations.flatMap(({ kind, subject }) => (kind === 'missing' ? (this.#placesOf(subject)[0] ?? []) : []));
+    const outside = places.filter(({ area, name }) => area !== 'home' && !SYSTEM_PATH.test(name));
+    return outside.flatMap(({ name, location }) => (this.#around.disk.isRemote(location) ? name : []));
+  }
+
+  /** What a path of a record may mean on this machine. */
+  #placesOf(subject: string): Place[] {
+    const { origin, home } = this.#around;
+    if (subject.split('/').includes('..') || subject.includes('//') || (path.sep !== '/' && /[\\:]/.test(subject))) return [];
+    const at = (area: Place['area'], name: string, ...parts: string[]): Place => ({
+      area,
+      name,
+      location: path.resolve(path.join(...parts)),
+    });
+    const absolute = (name: string): Place[] => (path.sep === '/' ? [at('absolute', name, name)] : []);
+    if (subject.startsWith('~/')) return [at('home', subject, home, subject.slice(1)), ...absolute(`/tmp${subject.slice(1)}`)];
+    if (subject.startsWith('/'))
+      return [...absolute(subject), ...LEVELS_ABOVE.map((up) => at('above', up + subject, origin.root, up, subject))];
+    const name = path.posix.normalize(subject);
+    const beside = this.#moved.get(movedKeyOf(name));
+    return [
+      ...(beside === undefined ? [] : [at('moved', name, beside, path.posix.basename(name))]),
+      at('project', name, origin.root, name),
+    ];
+  }
+
+  #missOf(observation: JobObservation, subject: string): Miss | undefined {
+    const { disk, origin } = this.#around;
+    if (CACHE.test(subject) || MACHINE_STATE.test(subject)) return undefined;
+    const place = this.#placesOf(subject).find(({ location }) => disk.find(location) !== undefined);
+    const file = place && disk.find(place.location);
+    if (place === undefined || file === undefined || Math.min(file.stats.birthtimeMs, file.stats.mtimeMs) > origin.packedAt + 1)
+      return undefined;
+    const weight = this.#weightOf({ ...place, ...file }, observation);
+    return weight === 'none' ? undefined : { ...place, ...file, observation, isDoubtful: weight === 'doubtful' };
+  }
+
+  #weightOf({ area, name, location, stats }: Place & LocalFile, { kind, failed }: JobObservation): 'none' | 'doubtful' | 'likely' {
+    const { disk, origin } = this.#around;
+    const has = (entry: string): boolean => disk.find(path.join(location, entry)) !== undefined;
+    const isResult = origin.outFolders.some((folder) => pathBelow(folder, location) !== null) || has(RECORDS.shards);
+    if (kind !== 'missing' && (isResult || has('pyvenv.cfg') || has('CACHEDIR.TAG'))) return 'none';
+    if (kind === 'created') return stats.isDirectory() ? 'none' : 'doubtful';
+    if (/(^|\/)\.git\w*(\/|$)/.test(name)) return this.#usesGit && area !== 'home' ? 'likely' : 'doubtful';
+    const isAround = area === 'home' || (area === 'absolute' && (SYSTEM_PATH.test(name) || name.lastIndexOf('/') === 0));
+    if (isAround && stats.isDirectory() && (/^~\/\.(config|local(\/\w+)?)$/.test(name) || disk.namesIn(location).length === 0))
+      return 'none';
+    if (failed) return 'likely';
+    // The job's environment provides the packages.
+    if (/(^|\/)node_modules(\/|$)/.test(name)) return 'none';
+    return this.#isOutput(name) || (isAround && (area === 'absolute' || stats.isDirectory())) ? 'doubtful' : 'likely';
+  }
+
+  /** The visible entries of a listed folder that no shard had. */
+  #unlisted(observation: JobObservation): Miss[] {
+    const { disk, origin } = this.#around;
+    const { kind, subject, detail } = observation;
+    if (/^[/~]/.test(subject)) return [];
+    const prefix = subject === '.' ? '' : `${path.posix.normalize(subject)}/`;
+    const folders = this.#placesOf(`${subject}/entry`).map(({ location }) => path.dirname(location));
+    if (prefix === '') for (const [key, folder] of this.#moved) if (key.startsWith('./')) folders.push(folder);
+    const visible = [...new Set(folders)].flatMap((folder) => disk.namesIn(folder)).filter((name) => !name.startsWith('.'));
+    const misses = visible.flatMap((name) => (this.#present.has(prefix + name) ? [] : (this.#missOf(observation, prefix + name) ?? [])));
+    return misses.flatMap((miss) => {
+      // Of a large folder the record has only the size, so only what the packer leaves out is known to be missing.
+      if (detail !== '' && (visible.length === Number(detail) || this.#around.omissionOf(miss.name) === undefined)) return [];
+      if (kind === 'imported') {
+        const isModule = /\.(py|so)$/.test(miss.name) || disk.find(path.join(miss.location, '__init__.py')) !== undefined;
+        return isModule && (!origin.isBare || observation.failed) ? miss : [];
+      }
+      // A program that enters no subfolder is unlikely to need one.
+      const isIncidental =
+        (origin.isBare && miss.area === 'project' && prefix === '') || (miss.stats.isDirectory() && !this.#descended.has(subject));
+      return { ...miss, isDoubtful: miss.isDoubtful || isIncidental };
+    });
+  }
+}
+
+function movedKeyOf(place: string): string {
+  return place.includes('/') ? path.posix.dirname(place) : `./${stemOf(place)}`;
+}

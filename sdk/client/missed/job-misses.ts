@@ -1,0 +1,44 @@
+import type { JobSummary } from '#contract/api/live.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
+import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
+
+import type { GridClient } from '../grid-client.ts';
+import { JobOrigin } from '../pack/job-origin.ts';
+import { compareRecord, type Missed } from './compare-record.ts';
+
+/** Compares a job's stored record with the folder that the job came from, also days later and from another folder. */
+
+/** For a user whose cache cannot be written. */
+const recent = new Map<string, JobOrigin>();
+const MAX_RECENT = 64;
+
+export function rememberOrigin(job: string, origin: JobOrigin | undefined): void {
+  if (origin === undefined) return;
+  recent.set(job, origin);
+  evictOldest(recent, MAX_RECENT);
+  writeScan(`origin-${job}`, JSON.stringify(origin));
+}
+
+export function recallOrigin(job: string): JobOrigin | undefined {
+  return recent.get(job) ?? ifPossible(() => JobOrigin.parse(JSON.parse(readScan(`origin-${job}`) ?? '')));
+}
+
+/** A job from another machine is compared with the current folder, which may have nothing to do with it. */
+function assumedOrigin(): JobOrigin {
+  const root = process.cwd();
+  return { root, folder: root, shardFiles: [], moved: [], outFolders: [], outputs: [], isBare: true, packedAt: Infinity };
+}
+
+/** It makes the same one request, whatever this machine has. */
+export async function missedBy(client: Pick<GridClient, 'watchRecord'>, { id }: Pick<JobSummary, 'id'>, signal?: AbortSignal): Promise<Missed> {
+  const origin = recallOrigin(id);
+  try {
+    return compareRecord(await client.watchRecord(id, signal), origin ?? assumedOrigin());
+  } catch (error) {
+    if (!(error instanceof GridError) || signal?.aborted === true) throw error;
+    if (error.code !== 'NOT_FOUND') return { warnings: [], notes: [`the files that the shards missed are not known: ${error.message}`] };
+    // Version 0.2.0 lacks the route.
+    return { warnings: [], notes: origin ? ['the shards were not watched for missing files, which needs a newer coordinator'] : [] };
+  }
+}

@@ -1,0 +1,93 @@
+import { lstatSync, readdirSync, readFileSync, readlinkSync, type Stats } from 'node:fs';
+import path from 'node:path';
+
+import { ifPossible } from '#runtime/errors.ts';
+
+import { pathBelow } from '../pack/find-inputs.ts';
+
+/** Looks up paths that another machine has chosen. A look-up on a network drive could tell a server of it, or send it credentials. */
+
+const LOCAL_TYPES = /^(ext\d|xfs|btrfs|zfs|f2fs|bcachefs|jfs|tmpfs|ramfs|rootfs|overlay|squashfs|erofs|ecryptfs|(v|ex)fat|ntfs3?|fuseblk|iso9660)$/;
+const MAX_LINKS = 16;
+
+/** Mount points, each with whether its file system is local. */
+export type Mounts = ReadonlyMap<string, boolean>;
+
+function mountsOfSystem(): Mounts {
+  if (process.platform !== 'linux') {
+    const foreign = ['/net', '/network', '/volumes', '/home', '/system/volumes', '/dev'];
+    return new Map(foreign.map((folder) => [folder, false]));
+  }
+  const lines = ifPossible(() => readFileSync('/proc/self/mounts', 'utf8').split('\n')) ?? [];
+  return new Map(
+    lines.map((line) => {
+      const [, point = '', type = ''] = line.split(' ');
+      return [point.replaceAll(/\\(\d{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8))), LOCAL_TYPES.test(type)];
+    }),
+  );
+}
+
+export interface LocalFile {
+  /** Its path without links. */
+  readonly real: string;
+  readonly stats: Stats;
+}
+
+/** `remote`: it was not looked up. */
+type Answer = LocalFile | 'remote' | undefined;
+
+export class LocalDisk {
+  readonly #project: string;
+  readonly #mounts: Mounts;
+  readonly #known = new Map<string, Answer>();
+
+  /** The user has chosen the `project`, so it is searched wherever it is. */
+  constructor(project: string, mounts: Mounts = mountsOfSystem()) {
+    this.#project = project;
+    this.#mounts = mounts;
+  }
+
+  /** A regular file or a folder at an absolute, normalized path. */
+  find(location: string): LocalFile | undefined {
+    const found = this.#resolve(location, 0);
+    return found !== 'remote' && (found?.stats.isFile() === true || found?.stats.isDirectory() === true) ? found : undefined;
+  }
+
+  isRemote(location: string): boolean {
+    return this.#resolve(location, 0) === 'remote';
+  }
+
+  namesIn(location: string): string[] {
+    const found = this.find(location);
+    return (found && ifPossible(() => readdirSync(found.real))) ?? [];
+  }
+
+  /** It follows links itself, so that each step is checked first. */
+  #resolve(location: string, links: number): Answer {
+    if (this.#known.has(location)) return this.#known.get(location);
+    const above = path.dirname(location);
+    const parent = above === location ? { real: location } : this.#resolve(above, links);
+    const found = typeof parent === 'object' ? this.#step(path.join(parent.real, location.slice(above.length)), links) : parent;
+    this.#known.set(location, found);
+    return found;
+  }
+
+  #step(real: string, links: number): Answer {
+    if (!this.#mayLookUp(real)) return 'remote';
+    const stats = ifPossible(() => lstatSync(real));
+    if (stats?.isSymbolicLink() !== true) return stats && { real, stats };
+    const target = links < MAX_LINKS ? ifPossible(() => readlinkSync(real)) : undefined;
+    return target === undefined ? undefined : this.#resolve(path.resolve(path.dirname(real), target), links + 1);
+  }
+
+  #mayLookUp(real: string): boolean {
+    if (pathBelow(real, this.#project) !== null) return true;
+    for (let at = real; at !== this.#project; at = path.dirname(at)) {
+      const isLocal = this.#mounts.get(process.platform === 'darwin' ? at.toLowerCase() : at);
+      if (isLocal !== undefined) return isLocal;
+      // On Windows, any other drive may be a share.
+      if (at === path.dirname(at)) return process.platform !== 'win32' || /^c:\\$/i.test(at);
+    }
+    return true;
+  }
+}

@@ -1,0 +1,46 @@
+import { z } from 'zod';
+
+import type { FileWork } from '#contract/jobs/job-file.ts';
+import { path } from '#runtime/files/file-platform.ts';
+
+import { placeOf } from './find-inputs.ts';
+import type { Packing } from './packing.ts';
+import { type FoundFile, isFolder } from './walk-files.ts';
+
+/** Beyond this number, a message about another shard's file only lacks its reason. */
+const MAX_FILES = 10_000;
+
+/** Where a job's files came from. It stays on this machine, for the comparison with what the job's shards missed. Paths are absolute. */
+export const JobOrigin = z.object({
+  /** The folder that stands for the working directory, and the one that the job's paths start from. */
+  root: z.string(),
+  folder: z.string(),
+  /** The places of the shards' own files. */
+  shardFiles: z.array(z.string()),
+  /** The place and the location of each input that does not come from its place below `root`. */
+  moved: z.array(z.tuple([z.string(), z.string()])),
+  outFolders: z.array(z.string()),
+  outputs: z.array(z.string()),
+  /** The user has said that the shards get no working directory, or one from an archive. */
+  isBare: z.boolean(),
+  /** Wall clock, ms. */
+  packedAt: z.number(),
+});
+export type JobOrigin = z.infer<typeof JobOrigin>;
+
+export function originOf(packing: Packing, { workdir, inputs = [], outputs = [] }: FileWork, shardFiles: readonly FoundFile[]): JobOrigin {
+  const { folder, options, startedAt } = packing;
+  const root = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
+  const own = shardFiles.slice(0, MAX_FILES);
+  const shared = inputs.map((given) => path.resolve(folder, given)).map((location) => ({ path: placeOf(packing, location), location }));
+  return {
+    root,
+    folder,
+    shardFiles: own.map((file) => file.path),
+    moved: [...shared, ...own].filter((file) => file.location !== path.join(root, file.path)).map((file) => [file.path, file.location]),
+    outFolders: [...(options.outFolders ?? [])],
+    outputs,
+    isBare: workdir === false || !isFolder(root),
+    packedAt: startedAt,
+  };
+}
