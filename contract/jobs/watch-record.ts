@@ -110,6 +110,8 @@ export function recordNotes({ observations, unwatched, watchSeconds, seconds }: 
   return [
     refused[0] &&
       `shard ${refused[0].shard} failed after the sandbox refused these system calls: ${subjects(refused, 12)}. docs/reference/sandbox.md has the reasons`,
+    refused.some(({ subject }) => subject === 'ptrace') &&
+      'a program built with -fsanitize=address needs ptrace only to find leaks. Add --env ASAN_OPTIONS=detect_leaks=0',
     denied[0] &&
       `shard ${denied[0].shard} failed after the sandbox grade "own" refused to write ${subjects(denied, 3)}. \`corpgrid doctor\` on its machine says how to get the full sandbox`,
     unwatched > 0 &&

@@ -2,7 +2,7 @@
 # supervisor looks up each new path itself before it lets the call continue. The record decides nothing, so a command gains nothing by
 # changing a path in between.
 
-my ($ACCESS_MODE, $O_WRONLY, $O_CREAT, $O_EXCL_OR_TRUNC) = (3, 1, 0x40, 0x280);
+my ($ACCESS_MODE, $O_WRONLY, $O_CREAT, $O_EXCL_OR_TRUNC, $O_APPEND) = (3, 1, 0x40, 0x280, 0x400);
 my ($READ_FILE, $READ_DIR, $MAKE_REG) = (0x4, 0x8, 0x100);
 # How a command has used a path. A higher value says more surely that it wanted the contents.
 my ($OVERWRITES, $CHECKS, $READS) = (0, 1, 2);
@@ -180,7 +180,10 @@ $HANDLERS{list} = sub {
   my ($pid, undef, $descriptor) = @_;
   my $link = folder_link($pid, $descriptor);
   my $folder = readlink $link;
-  return if !in_work($folder) || $entries{"listed\0$folder"} || contents($link =~ s{/fd/}{/fdinfo/}r) !~ /^pos:\s*0$/m;
+  return if !in_work($folder) || $entries{"listed\0$folder"};
+  # Only the start of a listing counts. The Python worker marks the scans for its own outputs with O_APPEND.
+  my ($flags) = contents($link =~ s{/fd/}{/fdinfo/}r) =~ /^pos:\s*0\nflags:\s*(\d+)/ or return;
+  return if oct($flags) & $O_APPEND;
   return note(is_import($pid, $folder) ? 'imported' : 'listed', $folder);
 };
 

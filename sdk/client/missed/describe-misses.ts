@@ -1,6 +1,6 @@
 import path from 'node:path';
 
-import { mountPointOf } from '#contract/jobs/outer-inputs.ts';
+import { mountPointOf } from '#contract/data/outer-inputs.ts';
 import { MIB } from '#contract/primitives.ts';
 import { isSecretPath } from '#runtime/files/secret-path.ts';
 import { groupBy } from '#contract/group-by.ts';
