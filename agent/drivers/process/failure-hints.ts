@@ -122,7 +122,8 @@ export function causeOf(code: number | null, stderr: string, surroundings: Surro
   // Ghostscript names the error on stdout, so only its last line is known here.
   if (/Ghostscript [\d.]+: (Unrecoverable error|\*+ Could not open)/.test(text) && exists(GHOSTSCRIPT_PROFILE))
     return 'AppArmor on this machine may keep /usr/bin/gs from opening files in the working directory: give the job its own with --conda ghostscript';
-  if (NO_PACKAGE.test(last)) return 'the job lacks a package: name it with --pip or --conda, or with --pip . if it is your own project';
+  if (NO_PACKAGE.test(last))
+    return 'the job lacks a package: name it with --pip or --conda, or with --pip . if it is your own project. A module that is a file of yours needs --input';
   if (surroundings.own?.protectsFiles === true && /^(?=.*Permission denied).*['"‘ ]\/etc\//im.test(last))
     return 'the sandbox grade "own" closes most of /etc: tell the program to skip that file, or send a copy with --input';
   const folder = /No such file|Permission denied/i.test(last) ? PRIVATE_PATH.exec(last)?.[1] : undefined;

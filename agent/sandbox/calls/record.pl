@@ -115,7 +115,9 @@ sub forget_seen {
 sub check_creation {
   my $path = shift;
   return if !%allowed || $path =~ $ignored || -e $path;
-  return is_allowed($path =~ s{[^/]+/*\z}{}r, $MAKE_REG) ? () : note('denied', $path);
+  return if is_allowed($path =~ s{[^/]+/*\z}{}r, $MAKE_REG);
+  on_denied($path);
+  return note('denied', $path);
 }
 
 sub opened {

@@ -134,7 +134,8 @@ export class MissFinder {
     const isAround = area === 'home' || (area === 'absolute' && (SYSTEM_PATH.test(name) || name.lastIndexOf('/') === 0));
     if (isAround && stats.isDirectory() && (/^~\/\.(config|local(\/\w+)?)$/.test(name) || disk.namesIn(location).length === 0))
       return 'none';
-    if (failed) return 'likely';
+    // Libraries try many optional settings.
+    if (failed) return /^\/(etc|var)\//.test(name) ? 'doubtful' : 'likely';
     // The job's environment provides the packages.
     if (/(^|\/)node_modules(\/|$)/.test(name)) return 'none';
     return this.#isOutput(name) || (isAround && (area === 'absolute' || stats.isDirectory())) ? 'doubtful' : 'likely';
