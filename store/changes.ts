@@ -23,6 +23,9 @@ export interface ReputationUpdates {
   readonly updates: readonly ReputationUpdate[];
 }
 
+/** What happens to a doubted failure: another machine may run its shard, it no longer counts, or it becomes an ordinary failure. */
+export type Ruling = 'check' | 'overrule' | 'uphold';
+
 /** A change that the owner of a job commits. Each change is atomic, and many changes share one transaction. */
 export type Change = Operation & { readonly partition: number; readonly epoch: number };
 
@@ -75,6 +78,8 @@ type Operation =
       readonly at: number;
       readonly ranMs?: number | undefined;
     }
+  /** Rules on a doubted failure. `failShardAt` is as in `end`, and applies once the shard has no doubted failure left. */
+  | { readonly type: 'rule'; readonly fence: Fence; readonly ruling: Ruling; readonly failShardAt?: number }
   /**
    * Ends an attempt without a vote. If it was still leased and has no copy, its shard needs one more attempt.
    * `failed` counts as a failure of the shard.
@@ -90,6 +95,8 @@ type Operation =
       readonly pause?: { readonly firstMs: number; readonly maxMs: number };
       /** The shard fails, while its job continues, when this many of its attempts have failed. */
       readonly failShardAt?: number;
+      /** The failure is doubted, so it does not fail the shard. With this many failures, the shard is not leased before a ruling. */
+      readonly deferShardAt?: number;
       /** Its run time at its last checkpoint, if the job's owner has seen that. */
       readonly checkpointMs?: number | undefined;
       /** The shard's own memory limit from now on. */
@@ -111,6 +118,8 @@ export interface Outcome {
   readonly shardState: ShardState | null;
   /** The number of the shard's attempts that have failed so far. */
   readonly failures: number;
+  /** After `end`: the attempt's failure is doubted. After `rule`: a failure of the shard still is. */
+  readonly isDoubted?: true;
   /** The reputations after the change; absent if it updated none. */
   readonly reputations?: readonly ReputationRow[];
   /** After `hold`: the shard's attempts that may still vote. */

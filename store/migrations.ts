@@ -53,6 +53,7 @@ import { Schedules } from './migrations/2026-12-31-schedules.ts';
 import { Suspensions } from './migrations/2026-12-31-suspensions.ts';
 import { UnattendedRuns } from './migrations/2026-12-31-unattended-runs.ts';
 import { Peers } from './migrations/2026-12-31-peers.ts';
+import { MachineFaults } from './migrations/2026-12-31-machine-faults.ts';
 import { PoolSettings } from './migrations/2026-12-31-pool-settings.ts';
 import { WatchRecords } from './migrations/2026-12-31-watch-records.ts';
 import { EntityLifetimes } from './migrations/2026-12-31-entity-lifetimes.ts';
@@ -127,4 +128,5 @@ export const migrations = [
   { name: '2026-12-31-retired-devices', class: RetiredDevices },
   { name: '2026-12-31-pool-settings', class: PoolSettings },
   { name: '2026-12-31-watch-records', class: WatchRecords },
+  { name: '2026-12-31-machine-faults', class: MachineFaults },
 ];

@@ -66,6 +66,9 @@ export interface AttemptKey {
   readonly device: string;
 }
 
+/** A doubted failure cannot fail its shard yet. An overruled one was the fault of its machine, and does not count. */
+export type DoubtState = 'doubted' | 'overruled';
+
 /** What interruptions have done to an attempt. Single suspensions are not kept, because they would record a user's presence. */
 export interface Interruptions {
   /** The fence number of the attempt that this one is a copy of. */
@@ -74,6 +77,7 @@ export interface Interruptions {
   suspendedAt?: number | undefined;
   /** The sum of its earlier suspensions and silences. */
   suspendedMs?: number | undefined;
+  doubt?: DoubtState | undefined;
 }
 
 export interface AttemptRow extends AttemptKey, Readonly<Interruptions> {

@@ -10,6 +10,7 @@ import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { clusterReport } from './cluster-report.ts';
+import { withFaults } from './device-faults.ts';
 import { deviceSummary } from './device-view.ts';
 import type { DeviceRef } from './device.protocol.ts';
 import type { DeviceService, DevicesRef } from './devices.protocol.ts';
@@ -47,12 +48,15 @@ export function createDeviceService({ store, devices, placement, clock }: Device
     const apps = reputations.map(({ app, a, b, results, strikes, quarantine, updatedAt }) => {
       return { app, belief: a / (a + b), results, strikes, quarantine, updatedAt };
     });
-    return { device: id, principal, trusted, classes: capabilities && machineClasses(capabilities), apps, pauses: [...pauses] };
+    // Every coordinator reports the pauses that a job has ordered.
+    const longest = new Map(pauses.toSorted((a, b) => a.until - b.until).map((pause) => [pause.job ?? pause.app, pause]));
+    return { device: id, principal, trusted, classes: capabilities && machineClasses(capabilities), apps, pauses: [...longest.values()] };
   }
 
   return {
     find,
     trust,
+    withFaults: (summaries, tenant) => withFaults({ store, placement }, summaries, tenant, clock.wall()),
     async activity(id, tenant) {
       await rowOf(id);
       const [running, ledgers] = await Promise.all([store.runningAttempts(id), placement.ledgers(id, ASK)]);

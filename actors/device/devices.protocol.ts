@@ -48,6 +48,8 @@ export type DevicesRef = Ref<typeof DevicesProtocol>;
 export interface DeviceService {
   list(): Promise<DeviceSummary[]>;
   find(device: string): Promise<DeviceSummary>;
+  /** Adds the field `faults`. It names only the jobs of `tenant`, or of all tenants for null. */
+  withFaults(devices: readonly DeviceSummary[], tenant: string | null): Promise<DeviceSummary[]>;
   /** Names only the attempts of `tenant`, or of all tenants for null. */
   activity(device: string, tenant: string | null): Promise<DeviceActivity>;
   /** The CPU and memory use of one of the device's attempts, or for null of the machine. Empty if it is not connected. */

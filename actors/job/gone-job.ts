@@ -24,6 +24,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     recall: ignore,
     paced: ignore,
     disturbed: ignore,
+    doubted: ignore,
     leaseEvent: ignore,
     appendForCalls: ignore,
     checkpoint: ignore,

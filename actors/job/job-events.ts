@@ -95,6 +95,14 @@ export interface AttemptEvent {
   readonly nextLimitMiB?: number | undefined;
   /** For a silence: the session that it concerns. */
   readonly sessionEpoch?: number;
+  /** The device, if its agent has reported the end. Coordinators up to version 0.2.0 omit it. */
+  readonly device?: string;
+  /** Set by the JobActor: the device, if it may be at fault for this failure. */
+  readonly doubtedOn?: string | undefined;
+}
+
+export interface FailedAttempt extends Pick<AttemptEvent, 'index' | 'fence' | 'reason' | 'failure' | 'seconds'> {
+  readonly device: string;
 }
 
 /** A session's report on whether its device still holds an attempt. If not, the attempt is lost. */

@@ -12,6 +12,7 @@ import type { ActiveJob, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { LOSING, losingWarning } from './explain/losing-progress.ts';
+import { isFaultWarning } from './faults/fault-warnings.ts';
 import { InterruptionCounter } from './interruption-counter.ts';
 import { JobProgress } from './views/job-progress.ts';
 import { jobSummary } from './views/job-view.ts';
@@ -41,13 +42,15 @@ export class JobRecord {
   votes: number;
   /** The number of shards that a trusted device decided. Known once the job is sealed. */
   byTrusted: number | undefined;
+  /** The job is not sealed before the rulings on its doubted failures are stored. */
+  awaitsRulings = false;
   shards: ShardTable;
   progress: JobProgress;
   readonly interruptions: InterruptionCounter;
   /** Resolves when the warnings so far are stored, or the store has failed. */
   warningsStored = Promise.resolve();
-  /** By topic. The job's `warning` has one line for each. */
-  readonly #warnings = new Map<string, string>();
+  /** By topic. The job's `warning` has all their lines. */
+  readonly #warnings = new Map<string, readonly string[]>();
   readonly #options: JobRecordOptions;
   /** Unique among the incarnations of this job's actor: an epoch belongs to one process, whose clock is monotonic. */
   readonly #incarnation: string;
@@ -63,7 +66,8 @@ export class JobRecord {
     this.#options = options;
     const count = () => options.store.countInterruptions(active.job.id);
     this.interruptions = new InterruptionCounter(options.context, active.interruptions, count, () => this.publish());
-    if (active.job.warning !== undefined) this.#warnings.set('earlier', active.job.warning);
+    const stored = Map.groupBy(active.job.warning?.split('\n') ?? [], (line) => (isFaultWarning(line) ? 'faults' : 'earlier'));
+    for (const [topic, lines] of stored) this.#warnings.set(topic, lines);
     this.#incarnation = `${options.epoch}.${options.context.clock.now()}`;
   }
 
@@ -109,7 +113,7 @@ export class JobRecord {
   notes(isIdle: boolean): { notes?: string[] } {
     const text = this.interruptions.sums && interruptionsText(this.interruptions.sums);
     const losing = (this.row.warning ?? '').split('\n').flatMap((line) => (line.includes(LOSING) ? `warning: ${line}` : []));
-    const notes = [text === null ? [] : [text, ...losing], this.#warnings.get('memory') ?? []].flat();
+    const notes = [text === null ? [] : [text, ...losing], this.#warnings.get('memory') ?? [], this.#warnings.get('faults') ?? []].flat();
     if (notes.length === 0) return {};
     const [words, at] = [notes.join().replaceAll(/[\d.]+/g, ''), this.#options.context.clock.now()];
     if (isIdle || words !== this.#noted?.words || at - this.#noted.at >= NOTE_FIGURES_MS) this.#noted = { notes, words, at };
@@ -120,11 +124,15 @@ export class JobRecord {
     return this.#warnings.has(topic);
   }
 
-  /** Replaces the warning on this topic. The text may come from a device, so it is kept to one inert line. */
-  warn(topic: string, text: string): void {
+  /** Replaces the warnings on this topic. A text may come from a device, so it is kept to one inert line. */
+  warn(topic: string, ...texts: string[]): void {
     const { store, log } = this.#options;
-    this.#warnings.set(topic, text.replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, ' '));
-    const warning = [...new Set([...this.#warnings.values()].flatMap((lines) => lines.split('\n')))].join('\n');
+    this.#warnings.set(
+      topic,
+      texts.map((text) => text.replaceAll(/[\p{Cc}\p{Cf}\u2028\u2029]/gu, ' ')),
+    );
+    const warning = [...new Set([...this.#warnings.values()].flat())].filter((line) => line !== '').join('\n');
+    if (warning === (this.row.warning ?? '')) return;
     this.update({ warning });
     this.warningsStored = this.warningsStored
       .then(() => store.noteWarning(this.row.id, warning))

@@ -42,7 +42,7 @@ export function createJobSealing(
   let reviews = 0;
 
   function advance(): void {
-    if (isStepping) return;
+    if (isStepping || job.awaitsRulings) return;
     const next = nextStep(job.row.spec, job.state, job.shards);
     if (next === 'none') return;
     isStepping = true;

@@ -4,6 +4,7 @@ import { continuesOnFailure, needsOf } from '#contract/jobs/job-spec.ts';
 import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
 import { isStaleEpoch } from '#store/stale-epoch.ts';
 
+import { FaultReview } from './faults/fault-review.ts';
 import { goneJob, takenJob } from './gone-job.ts';
 import { JobLeases } from './job-leases.ts';
 import { JobLifecycle } from './job-lifecycle.ts';
@@ -33,17 +34,26 @@ export const jobActor = defineActor({
       context.stop();
       return goneJob(args.job);
     }
+    const hasStarted = active.voteCount > 0 || active.attempts.length > 0 || active.interruptions !== null;
+    const evidence = hasStarted ? await services.retrying(() => services.store.faultEvidence(args.job)) : null;
     const parts = await openJob(context, args, active);
     const lifecycle = new JobLifecycle(parts, () => open.changed());
     const open: OpenJob = new OpenJob(parts, lifecycle);
+    const faults = new FaultReview(parts, evidence, lifecycle.advance);
     lifecycle.tellPlacement();
     const leases = new JobLeases(parts, active.attempts);
     lifecycle.resume();
-    return handlersOf(parts, lifecycle, leases, open);
+    return handlersOf(parts, lifecycle, leases, open, faults);
   },
 });
 
-function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases, open: OpenJob): Handlers<typeof JobProtocol> {
+function handlersOf(
+  parts: JobParts,
+  lifecycle: JobLifecycle,
+  leases: JobLeases,
+  open: OpenJob,
+  faults: FaultReview,
+): Handlers<typeof JobProtocol> {
   const { context, job, results, commands, quorum, shards } = parts;
   const { placement, job: id } = parts.args;
   const calls = new WorkerCalls(parts, open);
@@ -61,8 +71,11 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases,
     attempt(event) {
       // An agent must not escape the count of failures by claiming that its attempt was entered.
       const isUnfounded = event.reason === ENTERED && !wasEntered(job.row, event.index, event.fence);
-      if (event.index < job.shards.states.length) shards.attempt(isUnfounded ? { ...event, event: 'failed' } : event);
+      if (event.index >= job.shards.states.length) return;
+      if (isUnfounded) shards.attempt({ ...event, event: 'failed' });
+      else shards.attempt(faults.ended(event) ? { ...event, doubtedOn: event.device } : event);
     },
+    doubted: (attempt) => faults.doubted(attempt),
     checkpoint: (event) => void shards.checkpoint(event),
     failedFiles: (event) => void shards.failedFiles(event),
     decided({ counted, provisional, outcomes }) {
@@ -72,6 +85,7 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases,
       for (const { index, output } of provisional) results.accepted(index, output);
       results.announce(quorum);
       shards.decided({ voted: counted.map(({ fence }) => fence), settled: provisional.map(({ index }) => index) });
+      faults.voted(counted);
       job.publish();
       if (provisional.length === 0) return;
       open.changed(outcomes);
@@ -97,6 +111,7 @@ function handlersOf(parts: JobParts, lifecycle: JobLifecycle, leases: JobLeases,
       await commands.removeDamagedInput(index, damagedObject);
       results.failed(index);
       quorum.failed(index);
+      faults.shardsChanged();
       placement.wake(id);
       job.publish();
       open.changed();

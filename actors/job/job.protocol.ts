@@ -3,6 +3,7 @@ import type {
   AttemptRecall,
   AttemptReport,
   CheckpointEvent,
+  FailedAttempt,
   FailedFilesEvent,
   LeaseEvent,
   PlacedLease,
@@ -106,13 +107,15 @@ export const JobProtocol = protocol('job', {
   disturbed: tell(),
   /** From the QuorumActor: votes that are durable and count, and the results that they decided. */
   decided: tell<{
-    readonly counted: readonly { readonly index: number; readonly fence: Fence }[];
+    readonly counted: readonly { readonly index: number; readonly fence: Fence; readonly device: string }[];
     readonly provisional: readonly { readonly index: number; readonly output: ObjectRef }[];
     /** For an open job: those of the results on which their vote has said everything. */
     readonly outcomes?: readonly ShardOutcome[];
   }>(),
   /** From the ShardActor: too many attempts failed. In a job that continues on failure, the store already has the shard as failed. */
   shardFailed: tell<FailedShard>(),
+  /** From the ShardActor: it has committed a failure as doubted. */
+  doubted: tell<FailedAttempt>(),
   /** The job cannot succeed because of this shard, whether or not it continues on failure. */
   abort: tell<FailedShard>(),
   warn: tell<string>(),

@@ -15,6 +15,7 @@ type StateMethods =
   | 'resolveSpec'
   | 'noteWarning'
   | 'countInterruptions'
+  | 'faultEvidence'
   | 'unblockMerge'
   | 'noteDecided'
   | 'seal';

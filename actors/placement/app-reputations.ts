@@ -1,9 +1,10 @@
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 
 import type { Demand } from './demand.ts';
+import { Exclusions } from './exclusions.ts';
 import type { FleetNode } from './fleet-node.ts';
 import { reputationBlock } from './hard-filters.ts';
-import { HostBackoff } from './host-backoff.ts';
+import { HostBackoff, type Pause } from './host-backoff.ts';
 import type { OpenJob } from './job-order.ts';
 import type { AttemptOutcome } from './placement.protocol.ts';
 import { NEW_DEVICE_CREDIBILITY } from './score.ts';
@@ -11,6 +12,7 @@ import { NEW_DEVICE_CREDIBILITY } from './score.ts';
 /** The standing of each device with each app (module) of the open jobs: credibility, quarantine and backoff. */
 export class AppReputations {
   readonly backoff = new HostBackoff();
+  readonly exclusions = new Exclusions();
   readonly #known = new Map<string, { readonly credibility: number; readonly quarantined: boolean }>();
 
   set(device: string, app: string, reputation: { readonly credibility: number; readonly quarantined: boolean }): void {
@@ -31,9 +33,25 @@ export class AppReputations {
     else if (outcome !== 'none') this.backoff.failed(device, task, at, outcome === 'unserved');
   }
 
+  /** The device's current pauses, for apps and for these jobs. */
+  pauses(device: string, jobs: ReadonlyMap<string, OpenJob>, at: number): Pause[] {
+    const backoffs = this.backoff.pauses(device, at).filter(({ job }) => job === null || jobs.has(job));
+    const excluded = Array.from(jobs.values(), ({ job, demand: { app } }) => ({
+      app,
+      job,
+      until: this.exclusions.pausedUntil(job, device),
+    }));
+    return [...backoffs, ...excluded.filter(({ until }) => until > at)];
+  }
+
+  pardon(device: string, app: string, jobs: Iterable<OpenJob>): void {
+    this.backoff.pardon(device, app);
+    for (const { job, demand } of jobs) if (demand.app === app) this.exclusions.pardon(job, device);
+  }
+
   /** Why this machine may not run the job, regardless of its load; null if it may. */
   block(node: FleetNode, { job, demand }: Pick<OpenJob, 'job' | 'demand'>, at: number): DeviceReason | null {
-    const backoffUntil = this.backoff.until(node.device, { job, app: demand.app });
+    const backoffUntil = Math.max(this.backoff.until(node.device, { job, app: demand.app }), this.exclusions.pausedUntil(job, node.device));
     const quarantined = this.#known.size > 0 && this.#known.get(`${node.device} ${demand.app}`)?.quarantined === true;
     return reputationBlock(node, demand, backoffUntil === 0 && !quarantined ? undefined : { quarantined, backoffUntil }, at);
   }

@@ -17,7 +17,10 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
   const spreads = job.demand.constraints.spread === 'site';
   const sites = new Set(spreads ? Array.from(barred.keys()).flatMap((device) => placement.siteOf(device) ?? []) : []);
   const bars = { devices: new Set(barred.keys()), sites, owners: placement.record.ownerBar(job.demand, barred.keys()), ...alike };
-  for (const device of shard === null ? [] : placement.failed.barred(id, shard, at)) {
+  const { exclusions } = placement.reputations;
+  for (const device of shard === null
+    ? []
+    : [...placement.failed.barred(id, shard, at), ...exclusions.barred(id, shard, placement.nodes)]) {
     bars.devices.add(device);
     if (!barred.has(device)) barred.set(device, 'failed');
   }

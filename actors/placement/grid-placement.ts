@@ -48,6 +48,7 @@ export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPl
     open: (job) => tell((placement) => placement.open(job)),
     closed: (job) => tell((placement) => placement.closed(job)),
     outlook: (outlook) => tell((placement) => placement.outlook(outlook)),
+    exclude: (exclusion) => tell((placement) => placement.exclude(exclusion)),
     adopted: (of) => tell((placement) => placement.adopted(of)),
     wake: (job) => tell((placement) => placement.wake(job)),
     lost: (job) => tell((placement) => placement.lost(job)),
@@ -61,6 +62,7 @@ export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPl
     completeLedgers: async () => (await ask((placement) => placement.ledgers(undefined, FORWARDED_ASK), 'all')).flat(),
     attemptCounts: async () => sumByKey(await ask((placement) => placement.attemptCounts(undefined, FORWARDED_ASK))),
     ableDevices: async (job) => (await ask((placement) => placement.ableDevices(job, FORWARDED_ASK))).reduce((sum, count) => sum + count),
+    suitableDevices: async (job) => (await ask((placement) => placement.suitableDevices(job, FORWARDED_ASK))).flat(),
     memoryOffers: async (job) => (await ask((placement) => placement.memoryOffers(job, FORWARDED_ASK), 'all')).flat(),
     blocks: async (of) => together(await ask((placement) => placement.blocks(of, FORWARDED_ASK))),
   };

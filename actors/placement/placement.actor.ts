@@ -3,11 +3,11 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import { isMeteredOut, isWantedBack } from '#contract/agent/vitals.ts';
 
 import { type ClaimArgs, ClaimLoop } from './claim-loop.ts';
-import { demandOf } from './demand.ts';
+import { type Demand, demandOf } from './demand.ts';
 import { DeviceSessions } from './device-sessions.ts';
 import { explainBlocks } from './explain-blocks.ts';
-import { fleetNode, readLoad, readTaken, readVitals } from './fleet-node.ts';
-import { memoryOffers, reputationBlock } from './hard-filters.ts';
+import { type FleetNode, fleetNode, readLoad, readTaken, readVitals } from './fleet-node.ts';
+import { hasRoomAlone, memoryOffers, reputationBlock } from './hard-filters.ts';
 import { nodeLedger } from './node-ledger.ts';
 import { PlacementProtocol } from './placement.protocol.ts';
 import { PlacementState } from './placement.state.ts';
@@ -23,6 +23,8 @@ export const placementActor = defineActor({
     const sessions = new DeviceSessions(placement.nodes);
     const loop = new ClaimLoop(context, args, placement, sessions);
     const reads = new StoreReads(context, args.services, placement, loop);
+    const ableNodes = (demand: Demand): FleetNode[] =>
+      [...placement.nodes.values()].filter((node) => reputationBlock(node, demand, undefined, clock.wall()) === null);
 
     return {
       session({ sessionEpoch, ref, held, source, ...node }) {
@@ -124,6 +126,10 @@ export const placementActor = defineActor({
         if (wishes.length > 0) placement.copies.due.add(job);
         if ((isFreer || wishes.length > 0) && !loop.isClaiming) loop.claim();
       },
+      exclude(exclusion) {
+        placement.reputations.exclusions.set(exclusion, clock.now());
+        context.self.wake(exclusion.job);
+      },
       returned: ({ job, device }) => placement.outlooks.returned(job, device),
       adopted({ job, device }) {
         if (placement.outlooks.adopted(job, device)) context.self.wake(job);
@@ -144,10 +150,9 @@ export const placementActor = defineActor({
       appendLeased: (append) => context.answerLater<boolean>((reply) => loop.appendLeased(append, (isDone) => reply.resolve(isDone))),
       turnEnded: loop.claim,
       policiesChanged: () => reads.policies(),
-      pauses: (device) =>
-        placement.reputations.backoff.pauses(device, clock.wall()).filter(({ job }) => job === null || placement.jobs.has(job)),
+      pauses: (device) => placement.reputations.pauses(device, placement.jobs, clock.wall()),
       pardoned({ device, app }) {
-        placement.reputations.backoff.pardon(device, app);
+        placement.reputations.pardon(device, app, placement.jobs.values());
         loop.rescan();
       },
       ledgers: (device) => [...placement.nodes.values()].filter((node) => device === undefined || node.device === device).map(nodeLedger),
@@ -156,9 +161,10 @@ export const placementActor = defineActor({
         const held = placement.held.countByJob();
         return new Map(Array.from(placement.jobs.keys(), (job) => [job, held.get(job) ?? 0]));
       },
-      ableDevices({ spec, tenant }) {
+      ableDevices: ({ spec, tenant }) => ableNodes(demandOf(spec, tenant)).length,
+      suitableDevices({ spec, tenant }) {
         const demand = demandOf(spec, tenant);
-        return [...placement.nodes.values()].filter((node) => reputationBlock(node, demand, undefined, clock.wall()) === null).length;
+        return ableNodes(demand).flatMap((node) => (hasRoomAlone(node, demand) ? node.device : []));
       },
       blocks: (question) => explainBlocks(placement, question, clock.wall()),
     };

@@ -29,6 +29,18 @@ export interface SessionOf {
  */
 export type AttemptOutcome = 'accepted' | 'failed' | 'programFailed' | 'unserved' | 'needsChunks' | 'needsRegularInputs' | 'none';
 
+/** The machines that a job avoids because of their failures. It replaces the job's earlier exclusion. */
+export interface Exclusion {
+  readonly job: string;
+  /** By device: the end of its pause. Wall clock, ms. */
+  readonly paused: ReadonlyMap<string, number>;
+  /** By shard: the devices of its doubted failures. */
+  readonly failedOn: ReadonlyMap<number, readonly string[]>;
+  /** The shards that only the `proven` devices may run, which have a result of the job. */
+  readonly forProven: readonly number[];
+  readonly proven: readonly string[];
+}
+
 export interface BlocksQuestion {
   readonly job: string;
   /** The index of the shard to explain, or null for any unassigned shard. */
@@ -98,6 +110,7 @@ export const PlacementProtocol = protocol('placement', {
   open: tell<Pick<JobRow, 'id' | 'tenant' | 'spec' | 'submittedAt' | 'priority'>>(),
   closed: tell<string>(),
   outlook: tell<Outlook>(),
+  exclude: tell<Exclusion>(),
   /** The device has returned with attempts of the job. It gets no further ones until they are `adopted`. */
   returned: tell<{ job: string; device: string }>(),
   adopted: tell<{ job: string; device: string }>(),
@@ -128,6 +141,8 @@ export const PlacementProtocol = protocol('placement', {
   attemptCounts: ask<void, ReadonlyMap<string, number>>(),
   /** The number of connected devices that may run such a job now, whether or not they have room. */
   ableDevices: ask<Pick<JobRow, 'tenant' | 'spec'>, number>(),
+  /** The ids of those of them that would have room if they ran nothing else. */
+  suitableDevices: ask<Pick<JobRow, 'tenant' | 'spec'>, string[]>(),
   /** Null if the job is not open here. */
   blocks: ask<BlocksQuestion, Blocks | null>(),
 });
@@ -139,6 +154,8 @@ export type GridPlacement = Pick<
   | 'open'
   | 'closed'
   | 'outlook'
+  | 'exclude'
+  | 'suitableDevices'
   | 'adopted'
   | 'wake'
   | 'lost'

@@ -121,6 +121,7 @@ export class PlacementState extends Fleet {
   rescan(): void {
     this.retrySetAside();
     this.outlooks.expire();
+    this.reputations.exclusions.expire(this.now());
     this.copies.rescan();
     this.ahead.forget();
     this.held.dropEmptyQueues();
@@ -329,6 +330,7 @@ export class PlacementState extends Fleet {
       this.failed.addLarge(job.job, candidate.index, large);
     }
     const bars = { owners, large, ...barsOf(candidate, job, (device) => this.siteOf(device), beginning) };
+    for (const device of this.reputations.exclusions.barred(job.job, candidate.index, this.nodes)) bars.devices.add(device);
     const failed = this.failed.bar(job.job, candidate.index, at, (than) => this.#othersMayRun(job, bars, than, at));
     for (const device of failed) bars.devices.add(device);
     return { candidate, job, placed: 0, bars };

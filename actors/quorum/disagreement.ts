@@ -8,6 +8,8 @@ import type { AppTrust } from './trust-registry.ts';
 const SUSPICIOUS_RESULTS = 3;
 /** A `run` job fails at this many different results, instead of trying every device of the grid. */
 const MAX_DIFFERING_RESULTS = 5;
+/** It also fails when no connected device could decide for this long, which allows for the restart of an agent. */
+const ABSENCE_MS = 60_000;
 
 /** The size of the largest set of comparable votes in which no two agree; 0 if some do. */
 export function differingResults({ votes }: Pick<ShardBallot, 'votes'>): number {
@@ -49,32 +51,45 @@ export interface DisagreementScope {
   readonly rule: Rule;
   readonly fleet: Pick<AppTrust, 'hasDeviceBesides' | 'hasPresentDeviceBesides'>;
   readonly owner: Pick<JobRef, 'warn' | 'abort'>;
+  /** Monotonic, ms. */
+  readonly now: () => number;
 }
 
 /**
  * Returns a function that checks a shard's votes and reports replicas that keep disagreeing: once as a warning, and for a `run` job as its
- * failure when no further vote can help. Other jobs wait for further devices.
+ * failure when no connected device can help. Other jobs wait for further devices.
  */
 export function watchDisagreement({
   spec,
   rule,
   fleet,
   owner,
+  now,
 }: DisagreementScope): (index: number, ballot: ShardBallot, isAccepted: boolean) => void {
   let hasWarned = false;
+  const stuckSince = new WeakMap<ShardBallot, number>();
+
+  function hasWaitedInVain(ballot: ShardBallot): boolean {
+    const since = stuckSince.get(ballot) ?? now();
+    if (rule.type !== 'quorum' || fleet.hasPresentDeviceBesides(ballot.votes)) stuckSince.delete(ballot);
+    else stuckSince.set(ballot, since);
+    return stuckSince.has(ballot) && now() - since >= ABSENCE_MS;
+  }
+
   return (index, ballot, isAccepted) => {
     const count = differingResults(ballot);
     const results = count > 0 || isAccepted ? count : distinctResults(ballot);
     const platforms = results < 2 && !isAccepted ? differingPlatforms(ballot) : [];
     if (results < 2 && platforms.length < 2) return;
     const voters = ballot.votes;
+    const reason = results < 2 ? platformExplanation(platforms) : explanation(count > 0 ? count : voters.length, results);
+    if (spec.run !== undefined && !isAccepted && hasWaitedInVain(ballot))
+      return void owner.abort({ index, reason: `${reason}. No other device has been connected for a minute` });
     if (results < 2) {
-      const reason = platformExplanation(platforms);
       if (spec.run !== undefined && !fleet.hasDeviceBesides(voters)) return void owner.abort({ index, reason });
       if (!hasWarned && (hasWarned = !fleet.hasPresentDeviceBesides(voters))) owner.warn(`shard ${index}: ${reason}`);
       return;
     }
-    const reason = explanation(count > 0 ? count : voters.length, results);
     const cannotAgree = count >= MAX_DIFFERING_RESULTS || (count > 0 && !fleet.hasDeviceBesides(voters));
     if (spec.run !== undefined && !isAccepted && cannotAgree) return void owner.abort({ index, reason });
     // Under `maxError`, two different results are an audit that found a wrong one.

@@ -9,7 +9,7 @@ import type { QuorumScope } from './quorum-scope.ts';
 export class VoteCommits {
   readonly #scope: QuorumScope;
   readonly #onCommitted: () => void;
-  readonly #counted: { index: number; fence: Fence }[] = [];
+  readonly #counted: { index: number; fence: Fence; device: string }[] = [];
   readonly #provisional: { index: number; output: ObjectRef }[] = [];
   readonly #outcomes: ShardOutcome[] = [];
 
@@ -46,8 +46,8 @@ export class VoteCommits {
   }
 
   /** In a `committed` callback: this vote counts. */
-  counted(index: number, fence: Fence): void {
-    this.#counted.push({ index, fence });
+  counted(index: number, fence: Fence, device: string): void {
+    this.#counted.push({ index, fence, device });
   }
 
   /** In a `committed` callback: this output is accepted. */

@@ -43,7 +43,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
   const { partition } = job;
   const commits = new VoteCommits(scope, onCommitted);
   const refuse = createVoteRefuser(scope, commits);
-  const noteDisagreement = watchDisagreement({ spec: job.spec, rule, fleet: trust, owner });
+  const noteDisagreement = watchDisagreement({ spec: job.spec, rule, fleet: trust, owner, now: () => context.clock.now() });
   const noteSameOwner = watchSameOwner(rule, owner);
 
   function reputationUpdates(vote: PreparedVote, ballot: ShardBallot, verdict: Verdict): readonly ReputationUpdate[] {
@@ -83,7 +83,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
       }
       leaves.voted(row, vote.publicKey);
       noteDisagreement(index, ballot, decision === 'accept');
-      commits.counted(index, message.fence);
+      commits.counted(index, message.fence, vote.device);
       if (decision === 'another' || decision === 'core') {
         ballot.planned += 1;
         if (decision === 'core' && shard !== undefined) open.open({ ...shard, coreOnly: true });

@@ -30,7 +30,7 @@ export function createEndCommitter(
   const pause = retry === undefined ? {} : { pause: { firstMs: retry.pauseSeconds * 1_000, maxMs: retry.maxPauseSeconds * 1_000 } };
   const limit = continuesOnFailure(job.spec) ? { failShardAt: job.spec.maxFailures } : {};
 
-  return ({ index, fence, state, reason, damagedObject, seconds, failure, nextLimitMiB, checkpointMs }) => {
+  return ({ index, fence, state, reason, damagedObject, seconds, failure, nextLimitMiB, checkpointMs, doubtedOn }) => {
     const at = context.clock.wall();
     const change = {
       type: 'end',
@@ -46,6 +46,7 @@ export function createEndCommitter(
       nextLimitMiB,
       ...pause,
       ...limit,
+      ...(doubtedOn !== undefined && { deferShardAt: job.spec.maxFailures }),
     } as const;
     // Failures may wait for a group commit. Lost or released work is committed at once, so that it is leased again soon.
     const lost = state !== 'failed';
@@ -56,6 +57,8 @@ export function createEndCommitter(
       }
       const [{ applied, shardState, failures } = { applied: false, shardState: null, failures: 0 }] = result.value;
       if (reason !== RECLAIMED) owner.disturbed();
+      if (doubtedOn !== undefined && result.value[0]?.isDoubted === true)
+        return void owner.doubted({ index, fence, device: doubtedOn, reason, failure, seconds });
       const hasFailed = state === 'failed' && failures >= job.spec.maxFailures;
       // A commit whose answer was lost is repeated, and then applies nothing. The job must still learn that the shard has failed.
       const isClosed = hasFailed && shardState === 'failed';

@@ -18,7 +18,7 @@ const ABSENCE_MS = 4 * 60_000;
 const OWN_HEAP = /-Xmx\d|--max[-_]old[-_]space[-_]size=/;
 
 export type GrowthArgs = EndArgs & { readonly placement: Pick<GridPlacement, 'memoryOffers'> };
-export type Reported = Pick<AttemptEvent, 'damagedObject' | 'seconds' | 'failure' | 'limitMiB' | 'nextLimitMiB'>;
+export type Reported = Pick<AttemptEvent, 'damagedObject' | 'seconds' | 'failure' | 'limitMiB' | 'nextLimitMiB' | 'doubtedOn'>;
 type End = (attempt: LiveAttempt, state: EndState, reason: string, reported: Reported) => void;
 
 /** Node or Java has ended by itself, below the limit. */

@@ -105,16 +105,16 @@ export class ShardAttempts {
     });
   }
 
-  end({ index, fence }: Named, state: EndState, reason: string, { damagedObject, seconds, failure, nextLimitMiB }: Reported = {}): void {
+  end({ index, fence }: Named, state: EndState, reason: string, reported: Reported = {}): void {
     const attempt = this.live.get(fence);
     if (state === 'expired' && this.#releasing.has(fence.seq)) return;
     if (attempt !== undefined && !moves(attempt, state)) return;
-    if (attempt?.state === 'leased' && state !== 'failed' && nextLimitMiB === undefined) this.pacer.interrupted(attempt);
+    if (attempt?.state === 'leased' && state !== 'failed' && reported.nextLimitMiB === undefined) this.pacer.interrupted(attempt);
     if (state === 'expired') this.live.forget(fence);
     else if (state !== 'suspect') this.#forget(fence);
     else if (attempt !== undefined) Object.assign(attempt, { state, clock: clockAfter(attempt.clock, {}, this.#context.clock.now()) });
     this.pacer.changed();
-    this.#commitEnd({ index, fence, state, reason, damagedObject, seconds, failure, nextLimitMiB, checkpointMs: attempt?.checkpointMs });
+    this.#commitEnd({ ...reported, index, fence, state, reason, checkpointMs: attempt?.checkpointMs });
   }
 
   /** The slots become free only when the shard can be leased again, or less urgent work would take them. */

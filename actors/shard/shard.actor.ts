@@ -86,6 +86,8 @@ export const shardActor = defineActor({
           attempts.release(ofShard, 'a user restarted the shard', () => reply.resolve(ofShard.length));
           if (ofShard.length > 0) attempts.pacer.pastOf(index).losses.clear();
         }),
+      running: () =>
+        live.all().flatMap(({ index, state, stored }) => (state === 'leased' && stored ? { index, device: stored.device } : [])),
       ended(reason) {
         // A cancellation or a failure has already ended the job's attempts in the store.
         for (const attempt of live.all()) {

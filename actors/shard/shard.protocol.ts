@@ -19,6 +19,8 @@ export const ShardProtocol = protocol('shard', {
   stopShard: tell<number>(),
   /** Stops and releases the shard's live attempts, and replies with their number. */
   restart: ask<number, number>(),
+  /** The leased attempts. */
+  running: ask<void, { index: number; device: string }[]>(),
   /** The job has ended: the actor stops all attempts, and then itself. */
   ended: tell<'superseded' | 'cancelled'>(),
 });

@@ -11,6 +11,7 @@ const UNHEARD = {
   recall: ignore,
   paced: ignore,
   disturbed: ignore,
+  doubted: ignore,
   warn: ignore,
   shardWarned: ignore,
   grew: ignore,

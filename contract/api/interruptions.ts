@@ -11,10 +11,11 @@ export function roughDuration(seconds: number): string {
 }
 
 /** The open shards by what they do now. Their stored states do not tell that. */
-export function shardActivity({ counts, interruptions }: Pick<JobSummary, 'counts' | 'interruptions'>) {
+export function shardActivity({ counts, interruptions, waiting }: Pick<JobSummary, 'counts' | 'interruptions' | 'waiting'>) {
   const started = counts.leased + counts.voting;
   const suspended = Math.min(started, interruptions?.suspended ?? 0);
-  const requeued = Math.min(started - suspended, interruptions?.requeued ?? 0);
+  // No shard of a waiting job runs. That includes those that need a further vote, which is no interruption.
+  const requeued = Math.min(started - suspended, waiting === undefined ? (interruptions?.requeued ?? 0) : started);
   return { running: started - suspended - requeued, suspended, waiting: counts.pending + counts.blocked + requeued };
 }
 
@@ -40,8 +41,8 @@ export function interruptionsText({ suspended = 0, suspendedSeconds = 0, ...othe
   return joined([some(suspended, 'shard suspended', 'shards suspended') || past, repetitionsText(others) ?? false]);
 }
 
-export function attemptText(stateWord: string, { copy, suspended, suspendedSeconds = 0 }: AttemptMarks): string {
-  const notes = joined([copy && 'copy', !suspended && (interruptionsText({ suspendedSeconds }) ?? false)]);
+export function attemptText(stateWord: string, { copy, overruled, suspended, suspendedSeconds = 0 }: AttemptMarks): string {
+  const notes = joined([copy && 'copy', overruled && 'overruled', !suspended && (interruptionsText({ suspendedSeconds }) ?? false)]);
   return `${suspended ? 'suspended' : stateWord}${notes === null ? '' : ` (${notes})`}`;
 }
 

@@ -34,8 +34,10 @@ export const JobInterruptions = z.strictObject({
 });
 export type JobInterruptions = z.infer<typeof JobInterruptions>;
 
-/** Whether an attempt is a spare copy, whether it is suspended now, and the sum of its earlier suspensions. */
-const AttemptMarks = z.strictObject({ copy: z.literal(true), suspended: z.literal(true), suspendedSeconds: z.number() }).partial();
+/** Whether an attempt is a spare copy or suspended now, the sum of its earlier suspensions, and whether its failure was overruled. */
+const AttemptMarks = z
+  .strictObject({ copy: z.literal(true), suspended: z.literal(true), suspendedSeconds: z.number(), overruled: z.literal(true) })
+  .partial();
 export type AttemptMarks = z.infer<typeof AttemptMarks>;
 
 const NoEstimate = z.enum(['suspended', 'overdue']);
@@ -213,6 +215,17 @@ export const GpuSummary = z.strictObject({
 });
 export type GpuSummary = z.infer<typeof GpuSummary>;
 
+/** The overruled failures of a device in one job. Times are in ms since 1970. */
+const DeviceFault = z.strictObject({
+  /** Null for a job that the caller may not see. */
+  job: JobId.nullable(),
+  failures: z.number().int(),
+  lastAt: z.number(),
+  /** Present while the device gets no shards of the job. */
+  pausedUntil: z.number().optional(),
+});
+export type DeviceFault = z.infer<typeof DeviceFault>;
+
 export const DeviceSummary = z.strictObject({
   id: DeviceId,
   name: z.string(),
@@ -233,6 +246,8 @@ export const DeviceSummary = z.strictObject({
   limits: LimitSets.optional(),
   /** The disk of its agent's state folder is full: it takes no jobs. */
   diskFull: z.literal(true).optional(),
+  /** The latest jobs of the last 24 hours in which it failed what other devices completed. Events omit it. */
+  faults: z.array(DeviceFault).optional(),
   /** It takes no new work, because its network is metered. */
   metered: z.literal(true).optional(),
   /** For an absent device of a pool with wake-on-LAN, if it fell silent while no shard ran. */

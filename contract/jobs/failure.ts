@@ -25,6 +25,12 @@ export const ShardFailure = z.object({
   /** The item that the worker marked last. */
   item: z.uint32().optional(),
   signal: z.string().max(32).optional(),
+  /** Present if the program never started: the system's error, such as `ENOENT`. */
+  startError: z
+    .string()
+    .regex(/^\w{1,32}$/)
+    .optional()
+    .catch(undefined),
   /** The limit that was exceeded. With another cause than `limit`, the program's output suggests that it was reached. */
   limit: z.object({ name: LimitName, value: z.number() }).optional().catch(undefined),
   /** The program's last lines, joined into one. Its log has them with their line breaks. */

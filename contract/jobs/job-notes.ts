@@ -2,7 +2,7 @@
 export const NOTE = 'note: ';
 
 export function splitNotes(stored: string | null | undefined): { readonly warnings: string[]; readonly notes: string[] } {
-  const lines = stored?.split('\n') ?? [];
+  const lines = stored ? stored.split('\n') : [];
   const notes = lines.filter((line) => line.startsWith(NOTE)).map((line) => line.slice(NOTE.length));
   return { warnings: lines.filter((line) => !line.startsWith(NOTE)), notes };
 }

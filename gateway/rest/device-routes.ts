@@ -11,12 +11,16 @@ import type { Serve } from '../http/router.ts';
 const PACKAGE_URL_SECONDS = 3_600;
 
 export function deviceRoutes(serve: Serve, { deviceService, pools, services, host, randomId, models }: GatewayArgs): void {
-  serve('GET /api/devices', async () => {
-    const [devices, system] = await Promise.all([deviceService.list(), defaultSystem(services)]);
+  serve('GET /api/devices', async ({ scope }) => {
+    const [listed, system] = await Promise.all([deviceService.list(), defaultSystem(services)]);
+    const devices = await deviceService.withFaults(listed, scope);
     return system === undefined ? devices : devices.map((device) => ({ ...device, defaultSystem: system }));
   });
 
-  serve('GET /api/devices/:id', ({ params }) => deviceService.find(params.id));
+  serve('GET /api/devices/:id', async ({ params, scope }) => {
+    const device = await deviceService.find(params.id);
+    return (await deviceService.withFaults([device], scope))[0] ?? device;
+  });
 
   serve('PUT /api/devices/:id', async ({ params: { id }, body }) => {
     await pools.changeDevice(id, body);

@@ -220,6 +220,8 @@ export const ShardAttempt = defineEntity({
     suspendedAt: p.bigint('number').nullable(),
     suspendedMs: p.bigint('number').nullable(),
     replacedAfter: p.bigint('number').nullable(),
+    /** For a failure: `doubted` while another machine checks it, and `overruled` if its machine was at fault. */
+    doubt: p.text().nullable(),
   },
   indexes: [
     { name: 'shard_attempts_of_shard', properties: ['shard'] },
@@ -227,6 +229,7 @@ export const ShardAttempt = defineEntity({
     /** Finds outputs that are stored as objects. Small outputs are inline in `bytes`. */
     { name: 'shard_attempts_objects', properties: ['sha256'], where: "state = 'voted' and bytes is null" },
     { name: 'shard_attempts_disturbed', properties: ['job'], where: DISTURBED },
+    { name: 'shard_attempts_overruled', properties: ['endedAt'], where: "doubt = 'overruled'" },
     { name: 'shard_attempts_failures', properties: ['endedAt'], where: "state in ('failed', 'refused', 'expired')" },
   ],
   uniques: [

@@ -25,6 +25,7 @@ import { erasureMethods } from './devices/erasures.ts';
 import { manifestMethods } from './jobs/manifest-log.ts';
 import { moveJob, setPriority } from './jobs/move-job.ts';
 import { gridHistoryMethods } from './grid-history.ts';
+import { machineFaultMethods } from './jobs/machine-faults.ts';
 import { historyOf } from './jobs/history.ts';
 import { objectInventoryMethods } from './object-inventory.ts';
 import { chunkListMethods } from './chunk-lists.ts';
@@ -106,6 +107,7 @@ export function createPostgresStore(orm: MikroORM): Store {
     commit: (changes) => commit(db, changes),
 
     votesOf: (job, range) => votesOf(db, job, range),
+    ...machineFaultMethods(db),
     countInterruptions: (job) => countInterruptions(db, job),
     attemptsOf: (job, range) => attemptsOf(db, job, range),
     historyOf: (job, query) => historyOf(db, job, query),

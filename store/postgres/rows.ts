@@ -4,7 +4,7 @@ import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { AttemptState } from '#contract/jobs/job-states.ts';
 
 import { poolsField } from '../pools.ts';
-import type { AttemptRow, Interruptions, Decided, DeviceRow, JobRow, ShardRow } from '../rows.ts';
+import type { AttemptRow, Interruptions, Decided, DeviceRow, DoubtState, JobRow, ShardRow } from '../rows.ts';
 import { storableFailure } from '../rules/storable-text.ts';
 
 /**
@@ -68,7 +68,7 @@ export function shardRow(r: ShardRecord): ShardRow {
 }
 
 export const ATTEMPT_COLUMNS = sql`a.epoch, a.seq, a.job_id, a.shard_id, a.shard_index, a.device, a.state, a.leased_at, a.ended_at, a.reason, a.failure, a.machine_class,
-  a.copy_of, a.suspended_at, a.suspended_ms`;
+  a.copy_of, a.suspended_at, a.suspended_ms, a.doubt`;
 
 export interface AttemptRecord {
   epoch: number;
@@ -86,13 +86,15 @@ export interface AttemptRecord {
   copy_of: number | null;
   suspended_at: number | null;
   suspended_ms: number | null;
+  doubt: DoubtState | null;
 }
 
-export function interruptionsOf(r: Pick<AttemptRecord, 'copy_of' | 'suspended_at' | 'suspended_ms'>): Interruptions {
+export function interruptionsOf(r: Pick<AttemptRecord, 'copy_of' | 'suspended_at' | 'suspended_ms' | 'doubt'>): Interruptions {
   return {
     ...(r.copy_of !== null && { copyOf: r.copy_of }),
     ...(r.suspended_at !== null && { suspendedAt: r.suspended_at }),
     ...(r.suspended_ms !== null && { suspendedMs: r.suspended_ms }),
+    ...(r.doubt !== null && { doubt: r.doubt }),
   };
 }
 

@@ -57,9 +57,10 @@ export function adoptionOf<T extends GroupedAttempt>(
 }
 
 /** What clients learn of an attempt's interruptions. That excludes when a suspension began. */
-export function marksOf({ state, copyOf, suspendedAt, suspendedMs = 0 }: Interruptions & { readonly state: string }): AttemptMarks {
+export function marksOf({ state, copyOf, doubt, suspendedAt, suspendedMs = 0 }: Interruptions & { readonly state: string }): AttemptMarks {
   return {
     ...(copyOf !== undefined && { copy: true }),
+    ...(doubt === 'overruled' && { overruled: true }),
     ...(state === 'leased' && suspendedAt !== undefined && { suspended: true }),
     ...(suspendedMs >= 500 && { suspendedSeconds: Math.round(suspendedMs / 1_000) }),
   };

@@ -84,6 +84,8 @@ export const FINISHED_SHARD_STATES: readonly ShardState[] = ['provisional', 'fai
 export const STARTED_SHARD_STATES: readonly ShardState[] = ['leased', 'voting'];
 /** States in which an attempt may still vote. */
 export const VOTING_ATTEMPT_STATES: readonly AttemptState[] = ['leased', 'suspect', 'expired'];
+/** The `retryAt` of a shard that waits for a ruling on its doubted failures. */
+export const DEFERRED = Number.MAX_SAFE_INTEGER;
 const UNKNOWN: Outcome = { applied: false, shardState: null, failures: 0 };
 
 /** Applies one change atomically. */
@@ -95,6 +97,8 @@ export function applyChange(workingSet: WorkingSet, change: Change): Outcome {
       return applyRefusal(workingSet, change);
     case 'end':
       return applyEnd(workingSet, change);
+    case 'rule':
+      return applyRuling(workingSet, change);
     case 'hold':
       return applyHold(workingSet, change);
     case 'reopen':
@@ -107,6 +111,7 @@ export function applyChange(workingSet: WorkingSet, change: Change): Outcome {
 type VoteChange = Extract<Change, { type: 'vote' }>;
 type RefuseChange = Extract<Change, { type: 'refuse' }>;
 type EndChange = Extract<Change, { type: 'end' }>;
+type RuleChange = Extract<Change, { type: 'rule' }>;
 type HoldChange = Extract<Change, { type: 'hold' }>;
 type ReopenChange = Extract<Change, { type: 'reopen' }>;
 type AcceptChange = Extract<Change, { type: 'accept' }>;
@@ -220,7 +225,7 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
   if (!found) return UNKNOWN;
   const { shard, attempt } = found;
   const live = attempt.state === 'leased' || attempt.state === 'suspect';
-  if (!live || attempt.state === change.state) return outcome(false, shard);
+  if (!live || attempt.state === change.state) return outcome(false, shard, attempt.doubt === 'doubted');
 
   if (isOpen(shard)) {
     requestReplacement(workingSet, found);
@@ -229,9 +234,10 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
       shard.failures += 1;
       if (change.pause !== undefined) shard.retryAt = change.at + pauseAfter(shard.failures, change.pause);
       // In the same commit, so that no claim starts a further attempt.
-      if (shard.failures >= (change.failShardAt ?? Number.POSITIVE_INFINITY)) {
-        shard.state = 'failed';
-        shard.wanted = 0;
+      if (change.deferShardAt === undefined) failAt(shard, change.failShardAt);
+      else {
+        attempt.doubt = 'doubted';
+        if (shard.failures >= change.deferShardAt) shard.retryAt = DEFERRED;
       }
     }
   }
@@ -243,7 +249,30 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
   if (change.state === 'failed' && change.failure !== undefined) attempt.failure = mapTexts(change.failure, storableText);
   close(attempt, change.state, storableText(change.reason), at);
   workingSet.touch(shard, attempt);
-  return outcome(true, shard);
+  return outcome(true, shard, attempt.doubt === 'doubted');
+}
+
+function applyRuling(workingSet: WorkingSet, { partition, fence, ruling, failShardAt }: RuleChange): Outcome {
+  const found = find(workingSet, partition, fence);
+  if (!found) return UNKNOWN;
+  const { shard, attempt } = found;
+  const hasDoubts = (): boolean => workingSet.attemptsOf(shard.id).some(({ doubt }) => doubt === 'doubted');
+  if (attempt.doubt !== 'doubted' || shard.state === 'sealed') return outcome(false, shard, hasDoubts());
+  if (ruling === 'uphold') attempt.doubt = undefined;
+  if (ruling === 'overrule') {
+    attempt.doubt = 'overruled';
+    shard.failures -= 1;
+  }
+  if (shard.retryAt === DEFERRED && (ruling === 'check' || !hasDoubts())) shard.retryAt = undefined;
+  if (isOpen(shard) && !hasDoubts()) failAt(shard, failShardAt);
+  workingSet.touch(shard, attempt);
+  return outcome(true, shard, hasDoubts());
+}
+
+function failAt(shard: ShardUnderChange, failures = Number.POSITIVE_INFINITY): void {
+  if (shard.failures < failures) return;
+  shard.state = 'failed';
+  shard.wanted = 0;
 }
 
 /** The attempt is about to end without a counted vote. */
@@ -323,6 +352,6 @@ function mayVote(attempt: AttemptUnderChange): boolean {
   return VOTING_ATTEMPT_STATES.includes(attempt.state);
 }
 
-function outcome(applied: boolean, shard: ShardUnderChange): Outcome {
-  return { applied, shardState: shard.state, failures: shard.failures };
+function outcome(applied: boolean, shard: ShardUnderChange, isDoubted = false): Outcome {
+  return { applied, shardState: shard.state, failures: shard.failures, ...(isDoubted && { isDoubted }) };
 }

@@ -95,6 +95,36 @@ export function storeCommandsContract(open: OpenStore): void {
       expect(await scene.claim(['a', 'b'])).toHaveLength(1);
     });
 
+    it('defers the shards of doubted failures until their rulings, which may be repeated', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      await scene.runningJob({ shards: { count: 3 }, quorum: 1 });
+      const leases = await scene.claim(['a']);
+      const doubts = leases.map((lease) => ({ ...scene.end(lease, 'failed'), failShardAt: 1, deferShardAt: 1 }));
+      const rulings = (['check', 'overrule', 'uphold'] as const).flatMap((ruling, n) =>
+        doubts.slice(n, n + 1).map(({ partition, epoch, fence }) => ({ type: 'rule', partition, epoch, fence, ruling, failShardAt: 1 }) as const),
+      );
+      for (const applied of [true, false])
+        expect(await store.commit(doubts)).toEqual(leases.map(() => ({ applied, shardState: 'leased', failures: 1, isDoubted: true })));
+      expect(await scene.claim(['b'])).toEqual([]);
+      for (const applied of [true, false])
+        expect(await store.commit(rulings)).toEqual([
+          { applied: true, shardState: 'leased', failures: 1, isDoubted: true },
+          { applied, shardState: 'leased', failures: 0 },
+          { applied, shardState: 'failed', failures: 1 },
+        ]);
+      const again = await scene.claim(['b']);
+      expect(again.map(({ index }) => index)).toEqual([0, 1]);
+      await store.commit(again.map((lease) => scene.vote(lease, 'accept')));
+      const { lastResults, failures } = await store.faultEvidence(JOB);
+      expect([...lastResults]).toEqual([['b', expect.any(Number)]]);
+      expect(failures.map(({ index, device, doubt }) => `${index} ${device} ${doubt}`)).toEqual(['0 a doubted', '1 a overruled']);
+      expect(await store.historyOf(JOB, { index: 1, limit: 9, trouble: true })).toMatchObject([{ event: 'failed', overruled: true }]);
+      const at = failures[1]?.at ?? 0;
+      expect(await store.overruledFailures(at)).toMatchObject([{ device: 'a', job: JOB, isRunning: true, failures: 1, at }]);
+      expect(await store.overruledFailures(at + 1)).toEqual([]);
+    });
+
     it('fails a shard with its last attempt, seals the job as failed, and keeps it for a retry that inherits from it', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;

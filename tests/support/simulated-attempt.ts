@@ -72,8 +72,8 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
       let program: SimulatedProgram | undefined;
       context.onStop(() => program?.become('stopped'));
 
-      function fail(reason: string): void {
-        owner.failed({ fence, job, shard, reason });
+      function fail(reason: string, fault?: 'program'): void {
+        owner.failed({ fence, job, shard, reason, fault });
         context.stop();
       }
 
@@ -147,7 +147,7 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
 
       function end(made: Uint8Array | { readonly fails: string }): void {
         owner.vacated(fence);
-        if (!(made instanceof Uint8Array)) return fail(made.fails);
+        if (!(made instanceof Uint8Array)) return fail(made.fails, 'program');
         vote({ output: { sha256: sha256Hex(made), size: made.length }, bytes: made });
       }
 

@@ -319,7 +319,7 @@ export class DeviceAttempts {
     const memory = held?.memory && { limitMiB: held.memory.limitMiB, ...(isCrowded && { nextLimitMiB: DEFAULT_RUN_MIB }) };
     const { outcome, ...end } = attemptEndOf(message, mayRelease || isCrowded);
     const failure = message.type === 'attemptFailed' ? message.cause?.failure : undefined;
-    const event = { ...end, ...memory, reason: message.reason, ...(failure && { failure }) };
+    const event = { ...end, ...memory, reason: message.reason, device: this.#options.voter.device, ...(failure && { failure }) };
     for (const { job, index, fence, seconds } of this.#release([message.fence], outcome))
       this.#options.jobs().attempt({ job, index, fence, ...event, ...(seconds !== undefined && { seconds }) });
   }

@@ -6,6 +6,7 @@ import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import { REASON_TEXT, type DeviceReason, type JobHold, type WhyPending } from '#contract/jobs/why-pending.ts';
 import { deviceMayHave, NO_RULES, type PoolRules } from '#contract/pools/pool-rules.ts';
 import type { DeviceRow } from '#store/rows.ts';
+import { DEFERRED } from '#store/rules/shard-rules.ts';
 
 import { outsideText, type PoolFacts, poolLack } from './explain-pools.ts';
 import type { JobOutline } from './job-outline.ts';
@@ -85,6 +86,8 @@ function holdOf({
   }
   if (shard !== null && shard.wanted === 0)
     return { hold: 'none', text: `the shard is ${stateWord(shard.state)}: it is not waiting for a device` };
+  if (shard?.retryAt === DEFERRED)
+    return { hold: 'retry', text: 'an attempt failed: other machines check whether its machine is at fault' };
   if (shard !== null && shard.retryAt !== undefined && shard.retryAt > at) {
     return { hold: 'retry', text: `an attempt failed: the shard is retried in ${Math.ceil((shard.retryAt - at) / 1_000)} s` };
   }

@@ -1,11 +1,23 @@
 import { MAX_SUSPENSION_MS } from '#contract/agent/agent-link.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
-import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import type { ShardFailure } from '#contract/jobs/failure.ts';
+import { continuesOnFailure, type JobSpec } from '#contract/jobs/job-spec.ts';
+import { shardFailureOf, startErrorOf } from '#contract/jobs/legacy/failure-texts.ts';
 
 import { MINUTE_MS } from './estimates.ts';
 
 /** A lost connection that resumed at once is no suspension that a program could notice. */
 const MIN_NOTICED_MS = 1_000;
+/** Shells and the dynamic loader end with this code if a command or a library is missing. */
+const NOT_FOUND = /^the program ended with exit code 127\b/;
+/** After a longer run, it would cost too much to try a shard on every machine. */
+const MAX_NOT_FOUND_SECONDS = 10;
+
+interface ReportedFailure {
+  readonly reason: string;
+  readonly failure?: ShardFailure | undefined;
+  readonly seconds?: number | undefined;
+}
 
 /** Callers wait for the job's attempts, so they move at once instead of being suspended. */
 export function isInteractive({ deployment, open }: JobSpec): boolean {
@@ -20,6 +32,23 @@ export function allowsCopies(spec: JobSpec): boolean {
 /** Whether a shard whose program has failed may run again without the submitter's request. */
 export function allowsRepetition(spec: JobSpec): boolean {
   return !isInteractive(spec) && (!hasEffects(spec) || spec.maxFailures > 1);
+}
+
+/**
+ * Whether another machine may check this failure. A job's limits and objects are the same everywhere. Modules and kernels use nothing that
+ * is installed on a machine, and placement backs off from their failures unless their job continues.
+ */
+export function mayBeMachineFault(spec: JobSpec, reported: ReportedFailure): boolean {
+  const failure = shardFailureOf(reported);
+  if (spec.build !== undefined || isInteractive(spec) || (spec.kind !== 'process' && !continuesOnFailure(spec))) return false;
+  if (failure.limit !== undefined || ['limit', 'transfer', 'damaged-object'].includes(failure.cause)) return false;
+  return allowsRepetition(spec) || startErrorOf(failure) !== undefined;
+}
+
+/** Whether the machine lacks the program, a library of it, or a command at the start of a script. */
+export function lacksProgram(reported: ReportedFailure): boolean {
+  const failure = shardFailureOf(reported);
+  return startErrorOf(failure) === 'ENOENT' || (NOT_FOUND.test(failure.message) && (reported.seconds ?? 0) <= MAX_NOT_FOUND_SECONDS);
 }
 
 /** Whether a suspension may have caused a failure. It makes a program's own timeout pass earlier, by as much as it has lasted. */

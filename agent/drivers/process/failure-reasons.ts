@@ -1,5 +1,8 @@
+import path from 'node:path';
+
 import type { CommandExit } from '#agent/sandbox/process-tree.ts';
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
+import { shellWord } from '#contract/jobs/command-text.ts';
 import { headlineOf, mapTexts, quoteNote } from '#contract/jobs/failure-words.ts';
 import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
 
@@ -69,9 +72,41 @@ const IN_ENVIRONMENT: Readonly<Record<EnvironmentLayout, string>> = {
 const INTERPRETER = 'the interpreter in its first line, or the loader that it was linked for, must be installed on the machine, in /usr';
 /** The exit code with which shells report an unknown command. */
 const NOT_FOUND = 127;
+/** As dash, Bash and `env` name it. */
+const UNKNOWN_COMMAND = /(?:^|: )['‘]?([^\s:'‘’][^:\n'‘’]{0,199})['’]?: (?:command not found|not found|No such file or directory)\s*$/;
+/** As the dynamic loader names a program and the library that is missing, or too old. */
+const NO_LIBRARY = [
+  /^([^:\n]{1,200}): error while loading shared libraries: ([^:\n]{1,200}): cannot open shared object file/m,
+  /^([^:\n]{1,200}): [^:\n]{1,200}: version `([\w.]{1,40})' not found \(required by /m,
+];
+
+/** The options that give a job this program. Nothing for a relative path, which is a file of the job. */
+function supplyAdvice(command: string | undefined): string {
+  if (command === undefined || process.platform === 'win32' || /^(\/work\/|[^/]+\/)/.test(command)) return '';
+  const program = oneLine(command, 200);
+  const name = path.posix.basename(program);
+  const bring = process.platform === 'linux' ? `; to send yours, add \`--bring ${shellWord(program)}\`` : '';
+  const byName = name === program ? '' : ' and call it without its folder';
+  return /^\w[\w.+-]*$/.test(name)
+    ? `${bring}; if conda-forge has a package of that name, add \`--conda ${name.toLowerCase()}\`${byName}`
+    : bring;
+}
+
+function libraryHint(stderr: string, layout: EnvironmentLayout | undefined): string | null {
+  const end = stderr.trimEnd().split('\n').slice(-MAX_STDERR_LINES).join('\n');
+  const [, program, library] = NO_LIBRARY.map((pattern) => pattern.exec(end)).find((match) => match !== null) ?? [];
+  if (program === undefined || library === undefined) return null;
+  const lacks = `${JSON.stringify(program)} needs the library ${library}`;
+  if (layout !== undefined) return `${lacks}: add its package to the job’s ${layout === 'root' ? 'image' : 'environment'}`;
+  return `${lacks}, which the machine lacks: to send the program with its libraries, add \`--bring ${shellWord(program.replace(/^\/work\//, './'))}\``;
+}
 
 /** `command` is the first word of the command, or undefined for a module. */
-export function startReason(errno: string, command: string | undefined, surroundings: Surroundings = {}): string {
+export function startFailure(errno: string, command: string | undefined, surroundings: Surroundings = {}): ShardFailure {
+  return { cause: 'other', message: startReason(errno, command, surroundings), startError: errno };
+}
+
+function startReason(errno: string, command: string | undefined, surroundings: Surroundings): string {
   const layout = surroundings.environment?.layout;
   const name = command === undefined ? 'the program' : JSON.stringify(oneLine(command, 200));
   const problem = command !== undefined && (errno === 'ENOENT' || errno === 'EACCES') ? commandProblem(command, surroundings) : null;
@@ -84,7 +119,10 @@ export function startReason(errno: string, command: string | undefined, surround
     return `${command === undefined ? name : `the command ${name}`} was not found: ${IN_ENVIRONMENT[layout]}`;
   if (command === undefined) return `${name} cannot be started: ${INTERPRETER}`;
   if (process.platform === 'win32' && command === '/bin/sh') return 'Windows has no /bin/sh: give `run` as a list, such as [cmd, /c, dir]';
-  if (process.platform === 'win32' || !command.includes('/')) return `the command ${name} was not found: ${INSTALL}`;
+  if (process.platform === 'win32' || !command.includes('/'))
+    return `the command ${name} was not found: ${INSTALL}${supplyAdvice(command)}`;
+  if (supplyAdvice(command) !== '')
+    return `the command ${name} was not found: the machine lacks it, or its sandbox hides that folder${supplyAdvice(command)}`;
   return `the command ${name} was not found: it must be in the working directory or be installed on the machine, in /usr, and so must the interpreter in its first line`;
 }
 
@@ -110,10 +148,12 @@ export function exitFailure(
   });
   // The program's stderr can explain a failure, but never decides whether the machine is at fault.
   if (FULL_HEAP.test(stderr)) return { ...failure(null), limit: { name: 'memoryMiB', value: memoryMiB } };
-  const known = causeOf(code, stderr, surroundings);
+  const known = libraryHint(stderr, layout) ?? causeOf(code, stderr, surroundings);
   if (known !== null) return failure(known);
   if (code === NOT_FOUND && /not found|no such file/i.test(last))
-    return failure(`a command was not found: ${layout === undefined ? INSTALL : IN_ENVIRONMENT[layout]}`);
+    return failure(
+      `a command was not found: ${layout === undefined ? INSTALL + supplyAdvice(UNKNOWN_COMMAND.exec(last)?.[1]) : IN_ENVIRONMENT[layout]}`,
+    );
   if (!/can(no|')t (fork|start new thread)|fork.*temporarily unavailable|BlockingIOError: \[Errno 11\]/i.test(last)) return failure(null);
   const hint = `it may have reached its limit of ${processes} processes and threads: ${raiseAdvice('processes', processes)}`;
   return { ...failure(hint), limit: { name: 'processes', value: processes } };

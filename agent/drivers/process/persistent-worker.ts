@@ -12,7 +12,7 @@ import type { Outcome } from '../complete-output.ts';
 import type { DriverHost, KeptWorker, LeasedCalls, PreparedAttempt } from '../driver.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
-import { exitFailure, failureFor, reportFailure, startReason } from './failure-reasons.ts';
+import { exitFailure, failureFor, reportFailure, startFailure } from './failure-reasons.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
 import type { Lease, SandboxNeeds, SandboxPool } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
@@ -302,7 +302,7 @@ class PersistentWorker implements KeptWorker {
       return { at, failure: failureFor(cause, limits), machineFailed: ['disk', 'diskLimit', 'stopped'].includes(cause) };
     if (cause !== null) return other(`it broke the worker protocol: ${cause.protocol}`);
     if (end.kind === 'lost') return { ...other(`the sandbox ended unexpectedly: ${end.reason}`), machineFailed: true };
-    if (end.startError !== null) return other(startReason(end.startError, commandOf(shard.request).argv[0], process));
+    if (end.startError !== null) return { at, failure: startFailure(end.startError, commandOf(shard.request).argv[0], process) };
     if (isOomVictim(end, this.#lease.oomKills)) return { ...other(OOM_REASON), machineFailed: true };
     const failure = exitFailure(end, { stderr: shard.output.tail('stderr') }, limits, process);
     return { at, failure, ...(end.code !== null && { exitCode: end.code }) };

@@ -16,7 +16,7 @@ import type { CheckpointStore } from './checkpoint-set.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
 import { ownLimitIn } from './failure-hints.ts';
-import { type Cause, exitFailure, failureFor, reportFailure, startReason } from './failure-reasons.ts';
+import { type Cause, exitFailure, failureFor, reportFailure, startFailure } from './failure-reasons.ts';
 import { machineDifferences } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
@@ -99,7 +99,7 @@ async function outcomeOf(ran: Ran, lease: Lease, { request, limits, own }: Sandb
   if (cause !== null) return failed(failureFor(cause, limits), cause === 'disk' || cause === 'diskLimit');
   if (end.kind === 'lost') return failed(`the sandbox ended unexpectedly: ${end.reason}`, true);
   if (end.startError !== null)
-    return failed(startReason(end.startError, request.process?.argv && commandOf(request).argv[0], surroundings));
+    return failed(startFailure(end.startError, request.process?.argv && commandOf(request).argv[0], surroundings));
   if (!isSuccess(end, request)) {
     return isOomVictim(end, lease.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, ran, limits, surroundings));
   }

@@ -15,9 +15,11 @@ import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.
 import { gib } from '#contract/gib.ts';
 import { FULL_SANDBOX_HINT, ownSandboxText } from '#contract/pools/own-sandbox.ts';
 import { groupBy } from '#contract/group-by.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 import { listCoordinators } from '#sdk/client/list-coordinators.ts';
 import { findDevice } from '#sdk/client/find-one.ts';
+import { counted } from '#sdk/client/pack/amounts.ts';
 
 import { printColumns, printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';
@@ -26,6 +28,7 @@ import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
 import type { HistoryOptions } from './usage-totals.ts';
 
 const DEVICE = 'id, id prefix or name of a device';
+const MAX_FAULTS = 10;
 
 const size = (bytes: number | null): string | null => (bytes === null ? null : gib(bytes));
 
@@ -49,6 +52,7 @@ function printDevices(devices: readonly DeviceSummary[]): void {
     const subject = alike.length === 1 ? `${alike[0]?.name} has` : `${alike.length} devices have`;
     if (text) print(onOneLine(`${subject} the sandbox grade ${text}; ${FULL_SANDBOX_HINT}`));
   }
+  printFaults(devices);
   for (const [why, alike] of groupBy(devices, (d) => d.whyNotWoken)) {
     const names = alike
       .slice(0, 5)
@@ -56,6 +60,17 @@ function printDevices(devices: readonly DeviceSummary[]): void {
       .join(', ');
     if (why) print(onOneLine(`cannot wake ${names}${alike.length > 5 ? ` and ${alike.length - 5} more` : ''}: ${why}`));
   }
+}
+
+function printFaults(devices: readonly DeviceSummary[]): void {
+  const faults = devices.flatMap(({ name, faults: own = [] }) => own.map((fault) => ({ name, ...fault })));
+  for (const { name, job, failures, pausedUntil } of faults.sort((a, b) => b.lastAt - a.lastAt).slice(0, MAX_FAULTS)) {
+    const what = `${counted(failures, 'shard')} of ${job === null ? 'a job' : `job ${shortId(job)}`}`;
+    const paused = pausedUntil === undefined ? '' : `, and is paused for that job${untilWords(pausedUntil)}`;
+    const why = job === null ? '' : `; see \`${CLI} logs ${shortId(job)} --trouble\``;
+    print(onOneLine(`${name} failed ${what}, which works on other machines${paused}${why}`));
+  }
+  if (faults.length > MAX_FAULTS) print(`and ${faults.length - MAX_FAULTS} more; \`${CLI} devices --json\` lists them as "faults"`);
 }
 
 function stateWords(device: DeviceSummary): string {

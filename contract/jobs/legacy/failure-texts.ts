@@ -41,3 +41,12 @@ export function jobFailureOf(reason: string, failure: JobFailure | undefined): J
   const [, shard] = /^(?:\d+ of \d+ shards failed; )?shard (\d+): /.exec(reason) ?? [];
   return { message: reason.slice(0, QUOTE.exec(reason)?.index), ...(shard !== undefined && { shard: Number(shard) }) };
 }
+
+const NOT_STARTED = /^(?:the program|(?:the command )?"(?:[^"\\]|\\.)*") (?:was not found|cannot be started): /;
+const NOT_INSTALLED = / was not found: |: (?:the interpreter in its first line|write python3)/;
+
+/** Agents up to version 0.2.0 say only in the message that a program never started. */
+export function startErrorOf({ startError, cause, message }: ShardFailure): string | undefined {
+  if (startError !== undefined || cause !== 'other' || !NOT_STARTED.test(message)) return startError;
+  return NOT_INSTALLED.test(message) ? 'ENOENT' : 'UNKNOWN';
+}

@@ -6,11 +6,12 @@ import { chunkedAttempts, chunkedIn } from '../shards/chunks.ts';
 import { ATTEMPT_COLUMNS, type AttemptRecord, interruptionsOf, isJobId } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 
-type Row = Omit<HistoryRow, 'fence'> & Pick<AttemptRecord, 'epoch' | 'seq' | 'state' | 'copy_of' | 'suspended_at' | 'suspended_ms'>;
+type Row = Omit<HistoryRow, 'fence'> &
+  Pick<AttemptRecord, 'epoch' | 'seq' | 'state' | 'copy_of' | 'suspended_at' | 'suspended_ms' | 'doubt'>;
 
 export async function historyOf(db: Database, job: string, { index, limit, trouble }: HistoryQuery): Promise<readonly HistoryRow[]> {
   if (!isJobId(job)) return [];
-  const marks = sql`state, copy_of, suspended_at, suspended_ms`;
+  const marks = sql`state, copy_of, suspended_at, suspended_ms, doubt`;
   const { rows } = await sql<Row>`
     with attempts as (
       select ${ATTEMPT_COLUMNS} from job_shards s join shard_attempts a on a.shard_id = s.id
@@ -22,7 +23,7 @@ export async function historyOf(db: Database, job: string, { index, limit, troub
       union all
       select ended_at, shard_index, device, epoch, seq, state, reason, ${marks} from attempts where ended_at is not null
       union all
-      select at, shard_index, device, epoch, seq, 'vote refused', refusal, null, null, null, null from refused_votes
+      select at, shard_index, device, epoch, seq, 'vote refused', refusal, null, null, null, null, null from refused_votes
       where job_id = ${job} and (${index}::int is null or shard_index = ${index}::int)
     )
     select at, index::float8 as index, device, epoch, seq, event, reason, ${marks} from happened

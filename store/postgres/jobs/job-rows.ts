@@ -36,7 +36,7 @@ export function jobRowMethods(db: Database): Methods {
       return rows;
     },
     async noteWarning(job, warning) {
-      if (isJobId(job)) await sql`update jobs set warning = ${storableText(warning)} where id = ${job}`.execute(db);
+      if (isJobId(job)) await sql`update jobs set warning = nullif(${storableText(warning)}, '') where id = ${job}`.execute(db);
     },
     async markEntered(job, mark) {
       await sql`update jobs set entered = coalesce(entered, '[]') || ${JSON.stringify([mark])}::jsonb where id = ${job}`.execute(db);

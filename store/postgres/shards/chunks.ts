@@ -38,7 +38,7 @@ export function chunkedAttempts(where: RawBuilder<unknown>) {
       d.state, c.leased_at, d.ended_at, null::text as reason, null::jsonb as failure, null::text as machine_class,
       d.signature_seq, d.places[i + 1] as place,
       encode(substring(d.sha256s from i * 32 + 1 for 32), 'hex') as sha256, d.sizes[i + 1] as size, d.bytes[i + 1] as bytes,
-      c.queued, null::bigint as copy_of, null::bigint as suspended_at, null::bigint as suspended_ms
+      c.queued, null::bigint as copy_of, null::bigint as suspended_at, null::bigint as suspended_ms, null::text as doubt
     from shard_chunks c join chunk_attempts d on d.chunk = c.first_id cross join lateral generate_series(0, c.shards - 1) i
     where ${where}
   `;

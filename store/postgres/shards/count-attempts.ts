@@ -47,7 +47,7 @@ export function endSuspension(at: number): RawBuilder<unknown> {
   return sql`suspended_at = null, suspended_ms = nullif(coalesce(suspended_ms, 0) + greatest(0, ${at}::bigint - suspended_at), 0)`;
 }
 
-interface StoppedRecord extends Pick<AttemptRecord, 'copy_of' | 'suspended_at' | 'suspended_ms'> {
+interface StoppedRecord extends Pick<AttemptRecord, 'copy_of' | 'suspended_at' | 'suspended_ms' | 'doubt'> {
   epoch: number;
   seq: number;
   job: string;
@@ -58,7 +58,7 @@ interface StoppedRecord extends Pick<AttemptRecord, 'copy_of' | 'suspended_at' |
 
 async function countStops(tx: Tx, where: RawBuilder<unknown>, stopOfRow: (row: StoppedRecord) => Stop | undefined): Promise<void> {
   const attempts = await sql<StoppedRecord>`
-    select a.epoch, a.seq, a.job_id as job, a.device, a.leased_at as "leasedAt", a.copy_of, a.suspended_at, a.suspended_ms, (
+    select a.epoch, a.seq, a.job_id as job, a.device, a.leased_at as "leasedAt", a.copy_of, a.suspended_at, a.suspended_ms, a.doubt, (
       select at from checkpoints c where (c.job_id, c.shard_index, c.device, c.seq) = (a.job_id, a.shard_index, a.device, a.seq)
     ) as "checkpointAt"
     from shard_attempts a where ${where}

@@ -157,7 +157,7 @@ async function readAttempts(
   const { rows } = await sql<CountedRecord>`
     select a.* from unnest(${numbers(shardIds)}::bigint[]) shard (id) cross join lateral (
       select epoch, seq, shard_id, device, state, ended_at, reason, leased_at, queued, used_ms, lost_ms,
-        copy_of, suspended_at, suspended_ms, replaced_after
+        copy_of, suspended_at, suspended_ms, replaced_after, doubt
       from shard_attempts where shard_id = shard.id offset 0
     ) a
   `.execute(tx);

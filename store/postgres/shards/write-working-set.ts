@@ -73,7 +73,7 @@ function writeAttempts(tx: Tx, attempts: readonly AttemptUnderChange[], signed: 
     update shard_attempts a
     set state = c.state, ended_at = c.ended_at, reason = c.reason, signature_seq = c.signature, place = c.place, sha256 = c.sha256,
       size = c.size, bytes = c.bytes, failure = coalesce(c.failure::jsonb, a.failure), copy_of = c.copy_of, suspended_at = c.suspended_at,
-      suspended_ms = c.suspended_ms, replaced_after = c.replaced_after,
+      suspended_ms = c.suspended_ms, replaced_after = c.replaced_after, doubt = c.doubt,
       used_ms = case when not c.is_reversed then a.used_ms end, lost_ms = case when not c.is_reversed then a.lost_ms end
     from unnest(
       ${numbers(attempts.map(({ fence }) => fence.epoch))}::bigint[],
@@ -91,9 +91,10 @@ function writeAttempts(tx: Tx, attempts: readonly AttemptUnderChange[], signed: 
       ${numbers(attempts.map(({ suspendedAt }) => suspendedAt ?? null))}::bigint[],
       ${numbers(attempts.map(({ suspendedMs }) => suspendedMs ?? null))}::bigint[],
       ${numbers(attempts.map(({ replacedAfter }) => replacedAfter ?? null))}::bigint[],
+      ${words(attempts.map(({ doubt }) => doubt ?? null))}::text[],
       ${words(attempts.map(({ reversed }) => String(reversed !== undefined)))}::boolean[]
     ) c (epoch, seq, state, ended_at, reason, failure, signature, place, sha256, size, bytes,
-      copy_of, suspended_at, suspended_ms, replaced_after, is_reversed)
+      copy_of, suspended_at, suspended_ms, replaced_after, doubt, is_reversed)
     where a.epoch = c.epoch and a.seq = c.seq
   `);
 }

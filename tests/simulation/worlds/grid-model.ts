@@ -9,6 +9,7 @@ import type { Trace } from '#tests/support/simulation-trace.ts';
 import type { VirtualProcess } from '#tests/support/virtual-process.ts';
 
 import type { GridPromises } from './grid-invariants.ts';
+import type { PlannedJob } from './grid-plan.ts';
 import type { SealPromises } from './grid-seals.ts';
 import type { VotePromises } from './grid-votes.ts';
 import type { Violations } from './world.ts';
@@ -87,6 +88,10 @@ export function anyOf({ coordinators, host }: Grid): SimulatedCoordinator | unde
 /** Replaces the random faults of a run. */
 export interface FaultPlan {
   readonly coordinators: number;
+  /** Replaces the planned jobs. No machine lies then. */
+  jobs?(planned: readonly PlannedJob[]): PlannedJob[];
+  /** Rejects if the attempt fails on this machine. */
+  failure?(grid: Grid, machine: number, command: AttemptSpec): Promise<never> | undefined;
   /** Returns the time within which the faults begin. */
   schedule(grid: Grid): number;
   /** Called when the work has ended. */

@@ -178,11 +178,11 @@ export async function raise(
   const objects = memoryObjects();
   const key = generateKeyPair(random);
   /** In some runs one machine returns wrong results. Every shard then needs two equal votes. */
-  const lies = chance() < 0.2;
+  const lies = chance() < 0.2 && plan?.jobs === undefined;
   const machines = lies ? 4 : 2 + Math.floor(chance() * 3);
   const planned = planJobs(seed, chance, { module: objects.keep(MODULE), maxQuorum: 2, minQuorum: lies ? 2 : 1 });
   const work = queueing(seed, planned);
-  const jobs = workload ? [] : isOpen ? work.jobs.map(asOpenJob) : believing(seed, chained(seed, work.jobs));
+  const jobs = workload ? [] : isOpen ? work.jobs.map(asOpenJob) : (plan?.jobs?.(work.jobs) ?? believing(seed, chained(seed, work.jobs)));
   const { epochs } = database.tables;
   const partitions = partitionsFor(seed, jobs, epochs.keys());
   for (const partition of epochs.keys()) if (!partitions.has(partition) && partition !== workload?.partition) epochs.delete(partition);
@@ -232,7 +232,9 @@ export async function raise(
       attempt: {
         compute(command: AttemptSpec) {
           if (lies && index === 0) return new TextEncoder().encode(`a lie ${host.random()}`);
-          return workload && agent.process ? workload.compute(command, agent.process) : compute(jobs, command);
+          return workload && agent.process
+            ? workload.compute(command, agent.process)
+            : (plan?.failure?.(grid, index, command) ?? compute(jobs, command));
         },
         durationMs: () => (workload ? 1 + host.random() ** 2 * 300 : work.durationMs(host.random())),
         async upload(bytes, put) {

@@ -1,4 +1,5 @@
 import { bankWorld } from './bank-world.ts';
+import { brokenWorld } from './broken-world.ts';
 import { clusterWorld } from './cluster-world.ts';
 import { gridWorld, openJobsWorld } from './grid-world.ts';
 import { hourWorld } from './hour-world.ts';
@@ -11,6 +12,7 @@ export const WORLDS: Readonly<Record<string, World>> = {
   grid: gridWorld,
   open: openJobsWorld,
   bank: bankWorld,
+  broken: brokenWorld,
   link: linkWorld,
   cluster: clusterWorld,
   partitions: partitionsWorld,

@@ -120,7 +120,8 @@ async function writeWorkingSet(tx: Transaction, tables: Tables, workingSet: Memo
       const { fence, state, endedAt, reason, failure, copyOf, suspendedAt, suspendedMs, queued, counted, replacedAfter } = attempt;
       await tx.lock('attempt', [fenceText(fence)], 'no key update');
       const row = tables.attempts.get(fenceText(fence));
-      if (row !== undefined) tx.set(row, { state, endedAt, reason, copyOf, suspendedAt, suspendedMs, ...(failure && { failure }) });
+      if (row !== undefined)
+        tx.set(row, { state, endedAt, reason, copyOf, suspendedAt, suspendedMs, doubt: attempt.doubt, ...(failure && { failure }) });
       tx.put(tables.attemptUsage, fenceText(fence), { queued, counted, replacedAfter });
       countEnded(tx, tables, attempt);
     }

@@ -21,6 +21,7 @@ import { environmentMethods } from './environments.ts';
 import { erasureMethods } from './erasures.ts';
 import { gridHistoryMethods } from './grid-history.ts';
 import { deviceMethods } from './devices.ts';
+import { machineFaultMethods } from './machine-faults.ts';
 import { historyMethods } from './history.ts';
 import { jobMethods } from './jobs.ts';
 import { modelMethods } from './models.ts';
@@ -107,6 +108,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
         ...openWorkMethods(connection, tables),
         ...recordMethods(connection, tables),
         ...historyMethods(connection, tables),
+        ...machineFaultMethods(connection, tables),
         ...objectMethods(connection, tables),
         ...chunkListMethods(connection, tables),
         ...objectInventoryMethods(connection, tables),

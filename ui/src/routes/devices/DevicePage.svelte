@@ -18,6 +18,7 @@
   import AvailabilityStrip from './AvailabilityStrip.svelte';
   import DeviceActions from './DeviceActions.svelte';
   import DeviceFacts from './DeviceFacts.svelte';
+  import DeviceFaults from './DeviceFaults.svelte';
   import DeviceGpus from './DeviceGpus.svelte';
   import DeviceReputation from './DeviceReputation.svelte';
   import DeviceWork from './DeviceWork.svelte';
@@ -68,6 +69,7 @@
   {#if action.problem}<Problem problem={action.problem} />{/if}
   {#if readProblem && !isMissing}<Problem problem={readProblem} title="The device could not be read." again={isTransient(readProblem)} />{/if}
   {#if device}
+    {#if device.faults}<DeviceFaults faults={device.faults} />{/if}
     <DeviceFacts {device} principal={trust.value?.principal} />
     {#if resources.value?.times.length}<Section title="CPU and memory" hint="of the whole machine, since it connected"><ResourceCharts use={resources.value} cpu="Load average" cpuUnit={device.os === 'win32' ? 'busy cores' : 'running or waiting processes'} /></Section>{/if}
     {#if activity.value}<DeviceWork {device} activity={activity.value} />{/if}
