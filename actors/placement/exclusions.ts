@@ -34,7 +34,7 @@ export class Exclusions {
     const exclusion = this.#ofJobs.get(job);
     const failedOn = exclusion?.failedOn.get(index) ?? [];
     if (exclusion?.forProven.includes(index) !== true) return failedOn;
- const proven = new Set(exclusion.proven);
+    const proven = new Set(exclusion.proven);
     return [...failedOn, ...[...connected.keys()].filter((device) => !proven.has(device))];
   }
 }

@@ -1,6 +1,7 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 
+import type { OpenShards } from './open-shards.ts';
 import { type BallotVote, type Rule, type ShardBallot, USUAL_PLATFORM } from './quorum.state.ts';
 import type { AppTrust } from './trust-registry.ts';
 
@@ -12,7 +13,7 @@ const MAX_DIFFERING_RESULTS = 5;
 const ABSENCE_MS = 60_000;
 
 /** The size of the largest set of comparable votes in which no two agree; 0 if some do. */
-export function differingResults({ votes }: Pick<ShardBallot, 'votes'>): number {
+function differingResults({ votes }: Pick<ShardBallot, 'votes'>): number {
   if (votes.length < 2 || new Set(votes.map(({ group }) => group)).size < votes.length) return 0;
   const bySandbox = Map.groupBy(votes, ({ sandbox }: BallotVote) => sandbox);
   const count = Math.max(...Array.from(bySandbox.values(), ({ length }) => length));
@@ -51,6 +52,7 @@ export interface DisagreementScope {
   readonly rule: Rule;
   readonly fleet: Pick<AppTrust, 'hasDeviceBesides' | 'hasPresentDeviceBesides'>;
   readonly owner: Pick<JobRef, 'warn' | 'abort'>;
+  readonly open: Pick<OpenShards, 'every'>;
   /** Monotonic, ms. */
   readonly now: () => number;
 }
@@ -64,16 +66,19 @@ export function watchDisagreement({
   rule,
   fleet,
   owner,
+  open,
   now,
 }: DisagreementScope): (index: number, ballot: ShardBallot, isAccepted: boolean) => void {
   let hasWarned = false;
-  const stuckSince = new WeakMap<ShardBallot, number>();
+  const stuckSince = new Map<number, number>();
 
-  function hasWaitedInVain(ballot: ShardBallot): boolean {
-    const since = stuckSince.get(ballot) ?? now();
-    if (rule.type !== 'quorum' || fleet.hasPresentDeviceBesides(ballot.votes)) stuckSince.delete(ballot);
-    else stuckSince.set(ballot, since);
-    return stuckSince.has(ballot) && now() - since >= ABSENCE_MS;
+  /** While other shards can finish, the wait costs nothing. */
+  function hasWaitedInVain(index: number, { votes }: ShardBallot): boolean {
+    const since = stuckSince.get(index) ?? now();
+    if (rule.type !== 'quorum' || fleet.hasPresentDeviceBesides(votes)) stuckSince.delete(index);
+    else stuckSince.set(index, since);
+    const mapShards = spec.merge === undefined ? Infinity : mapShardCount(spec);
+    return stuckSince.has(index) && now() - since >= ABSENCE_MS && open.every(mapShards, (other) => stuckSince.has(other));
   }
 
   return (index, ballot, isAccepted) => {
@@ -83,7 +88,7 @@ export function watchDisagreement({
     if (results < 2 && platforms.length < 2) return;
     const voters = ballot.votes;
     const reason = results < 2 ? platformExplanation(platforms) : explanation(count > 0 ? count : voters.length, results);
-    if (spec.run !== undefined && !isAccepted && hasWaitedInVain(ballot))
+    if (spec.run !== undefined && !isAccepted && hasWaitedInVain(index, ballot))
       return void owner.abort({ index, reason: `${reason}. No other device has been connected for a minute` });
     if (results < 2) {
       if (spec.run !== undefined && !fleet.hasDeviceBesides(voters)) return void owner.abort({ index, reason });

@@ -42,6 +42,13 @@ export class OpenShards {
     return !this.#open.includes(1);
   }
 
+  /** Whether this holds for all open shards below `count`. It starts with the last one, which is the least likely to have run. */
+  every(count: number, holds: (index: number) => boolean): boolean {
+    const open = this.#open.subarray(0, count);
+    for (let index = open.lastIndexOf(1); index >= 0; index--) if (open[index] === 1 && !holds(index)) return false;
+    return true;
+  }
+
   /** Undefined for a closed shard, and for one that was never leased and so has no votes. */
   get(index: number): OpenShard | undefined {
     const id = this.#ids.get(index);

@@ -1,5 +1,4 @@
 import type { Ballots } from './ballots.ts';
-import { differingResults } from './disagreement.ts';
 import type { OpenShard } from './open-shards.ts';
 import { judge, type Rule, type ShardBallot, type Verdict } from './quorum.state.ts';
 import type { AppTrust } from './trust-registry.ts';
@@ -33,7 +32,8 @@ export class StalledShards {
   /** Under a fixed quorum, this is false unless a shard has differing results or a trusted device's vote. */
   mayNeedHelp(): boolean {
     if (this.#rule.type === 'belief') return true;
-    for (const [, { votes }] of this.#ballots.entries()) if (votes.some(({ core }) => core) || differingResults({ votes }) > 0) return true;
+    for (const [, { votes }] of this.#ballots.entries())
+      if (votes.some(({ core, group }) => core || group !== votes[0]?.group)) return true;
     return false;
   }
 

@@ -43,7 +43,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
   const { partition } = job;
   const commits = new VoteCommits(scope, onCommitted);
   const refuse = createVoteRefuser(scope, commits);
-  const noteDisagreement = watchDisagreement({ spec: job.spec, rule, fleet: trust, owner, now: () => context.clock.now() });
+  const noteDisagreement = watchDisagreement({ spec: job.spec, rule, fleet: trust, owner, open, now: () => context.clock.now() });
   const noteSameOwner = watchSameOwner(rule, owner);
 
   function reputationUpdates(vote: PreparedVote, ballot: ShardBallot, verdict: Verdict): readonly ReputationUpdate[] {

@@ -1,3 +1,4 @@
+import { missingProgramAdvice } from '#bin/advice/missing-program.ts';
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import { failureOfJob } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -112,6 +113,7 @@ export async function failureSummary(
   const words = await lastWords(client, job.id, first, quotesLog ? undefined : failure.quote?.stream);
   const quote = quotesLog && words.length === 0 ? (failure.quote?.text ?? '') : '';
   const local = localCommand?.(first.shard);
+  const advice = missingProgramAdvice(failure);
   const lines = [
     // The reason of the job already names a single one.
     count === 1 ? [] : [`${count} failed shards:`, ...named],
@@ -119,6 +121,7 @@ export async function failureSummary(
       ? `  and ${count - named.length} more; all: ${CLI} results ${shortId(job.id)} --partial --table -`
       : [],
     quote === '' ? words : `  the output of shard ${first.shard} ends: ${onOneLine(quote)}`,
+    advice === null ? [] : `  ${onOneLine(advice)}`,
     `  logs:  ${CLI} logs ${shortId(job.id)} --stdout --stderr --shard ${first.shard}`,
     local === undefined ? [] : `  here:  ${local}`,
     isStep ? [] : `  retry: ${CLI} retry ${shortId(job.id)} --failed${raisedLimits(failed.map(shardFailureOf))}`,

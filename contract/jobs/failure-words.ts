@@ -25,7 +25,10 @@ export function quoteNote({ quote }: Pick<ShardFailure, 'quote'>): string {
 }
 
 /** Applies `change` to the texts that a machine or a program has chosen. */
-export function mapTexts({ message, signal, quote, ...rest }: ShardFailure, change: (text: string) => string): ShardFailure {
+export function mapTexts(
+  { message, signal, quote, missingProgram, ...rest }: ShardFailure,
+  change: (text: string) => string,
+): ShardFailure {
   const changed = { ...(signal && { signal: change(signal) }), ...(quote && { quote: { ...quote, text: change(quote.text) } }) };
-  return { ...rest, message: change(message), ...changed };
+  return { ...rest, message: change(message), ...changed, ...(missingProgram && { missingProgram: change(missingProgram) }) };
 }

@@ -31,6 +31,8 @@ export const ShardFailure = z.object({
     .regex(/^\w{1,32}$/)
     .optional()
     .catch(undefined),
+  /** The program that the machine lacks, or whose library it lacks, in a job without an environment. */
+  missingProgram: z.string().max(200).optional().catch(undefined),
   /** The limit that was exceeded. With another cause than `limit`, the program's output suggests that it was reached. */
   limit: z.object({ name: LimitName, value: z.number() }).optional().catch(undefined),
   /** The program's last lines, joined into one. Its log has them with their line breaks. */

@@ -102,7 +102,9 @@ export function storeCommandsContract(open: OpenStore): void {
       const leases = await scene.claim(['a']);
       const doubts = leases.map((lease) => ({ ...scene.end(lease, 'failed'), failShardAt: 1, deferShardAt: 1 }));
       const rulings = (['check', 'overrule', 'uphold'] as const).flatMap((ruling, n) =>
-        doubts.slice(n, n + 1).map(({ partition, epoch, fence }) => ({ type: 'rule', partition, epoch, fence, ruling, failShardAt: 1 }) as const),
+        doubts
+          .slice(n, n + 1)
+          .map(({ partition, epoch, fence }) => ({ type: 'rule', partition, epoch, fence, ruling, failShardAt: 1 }) as const),
       );
       for (const applied of [true, false])
         expect(await store.commit(doubts)).toEqual(leases.map(() => ({ applied, shardState: 'leased', failures: 1, isDoubted: true })));

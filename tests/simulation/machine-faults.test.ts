@@ -70,7 +70,7 @@ describe('a machine that fails what others complete', () => {
 
   it('is noticed after five failures if it breaks during the job', async () => {
     const grid = await gridOf();
-    await grid.machine(({ shard }) => (shard >= 4 ? EXIT : undefined), 0.01);
+    await grid.machine(({ shard }) => (shard >= 4 ? EXIT : undefined), 0.1);
     await grid.machine();
     expect((await grid.outcome(await grid.run(20))).failed).toHaveLength(5);
   });

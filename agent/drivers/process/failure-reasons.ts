@@ -1,8 +1,5 @@
-import path from 'node:path';
-
 import type { CommandExit } from '#agent/sandbox/process-tree.ts';
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
-import { shellWord } from '#contract/jobs/command-text.ts';
 import { headlineOf, mapTexts, quoteNote } from '#contract/jobs/failure-words.ts';
 import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
 
@@ -11,6 +8,7 @@ import { exceeded, memoryReason, outputReason, raiseAdvice, timeReason } from '.
 import { oneLine } from '../one-line.ts';
 import { causeOf, commandProblem, type Surroundings } from './failure-hints.ts';
 import { maskText } from './mask-secrets.ts';
+import { bringAdvice, condaAdvice, installable, missingLibraryIn, unknownCommandIn } from './missing-programs.ts';
 import type { ProgramLimits } from './program-limits.ts';
 
 /** Why the driver ended a program, or rejects its result. Only `disk` and `diskLimit` are faults of the machine. */
@@ -72,58 +70,39 @@ const IN_ENVIRONMENT: Readonly<Record<EnvironmentLayout, string>> = {
 const INTERPRETER = 'the interpreter in its first line, or the loader that it was linked for, must be installed on the machine, in /usr';
 /** The exit code with which shells report an unknown command. */
 const NOT_FOUND = 127;
-/** As dash, Bash and `env` name it. */
-const UNKNOWN_COMMAND = /(?:^|: )['‘]?([^\s:'‘’][^:\n'‘’]{0,199})['’]?: (?:command not found|not found|No such file or directory)\s*$/;
-/** As the dynamic loader names a program and the library that is missing, or too old. */
-const NO_LIBRARY = [
-  /^([^:\n]{1,200}): error while loading shared libraries: ([^:\n]{1,200}): cannot open shared object file/m,
-  /^([^:\n]{1,200}): [^:\n]{1,200}: version `([\w.]{1,40})' not found \(required by /m,
-];
 
-/** The options that give a job this program. Nothing for a relative path, which is a file of the job. */
-function supplyAdvice(command: string | undefined): string {
-  if (command === undefined || process.platform === 'win32' || /^(\/work\/|[^/]+\/)/.test(command)) return '';
-  const program = oneLine(command, 200);
-  const name = path.posix.basename(program);
-  const bring = process.platform === 'linux' ? `; to send yours, add \`--bring ${shellWord(program)}\`` : '';
-  const byName = name === program ? '' : ' and call it without its folder';
-  return /^\w[\w.+-]*$/.test(name)
-    ? `${bring}; if conda-forge has a package of that name, add \`--conda ${name.toLowerCase()}\`${byName}`
-    : bring;
-}
-
-function libraryHint(stderr: string, layout: EnvironmentLayout | undefined): string | null {
-  const end = stderr.trimEnd().split('\n').slice(-MAX_STDERR_LINES).join('\n');
-  const [, program, library] = NO_LIBRARY.map((pattern) => pattern.exec(end)).find((match) => match !== null) ?? [];
-  if (program === undefined || library === undefined) return null;
-  const lacks = `${JSON.stringify(program)} needs the library ${library}`;
-  if (layout !== undefined) return `${lacks}: add its package to the job’s ${layout === 'root' ? 'image' : 'environment'}`;
-  return `${lacks}, which the machine lacks: to send the program with its libraries, add \`--bring ${shellWord(program.replace(/^\/work\//, './'))}\``;
+/** How to supply a command that was not found. */
+function notFound(command: string | undefined, layout: EnvironmentLayout | undefined): { fix: string; missingProgram?: string } {
+  const program = installable(command);
+  if (layout === 'prefix') return { fix: IN_ENVIRONMENT.prefix };
+  if (layout === 'root') return { fix: IN_ENVIRONMENT.root + bringAdvice(program, 'if the job brings its programs') };
+  if (program === undefined) return { fix: INSTALL };
+  const cause = program.includes('/') ? 'the machine lacks it, or its sandbox hides that folder' : INSTALL;
+  return { fix: cause + bringAdvice(program) + condaAdvice(program), missingProgram: program };
 }
 
 /** `command` is the first word of the command, or undefined for a module. */
 export function startFailure(errno: string, command: string | undefined, surroundings: Surroundings = {}): ShardFailure {
-  return { cause: 'other', message: startReason(errno, command, surroundings), startError: errno };
-}
-
-function startReason(errno: string, command: string | undefined, surroundings: Surroundings): string {
   const layout = surroundings.environment?.layout;
   const name = command === undefined ? 'the program' : JSON.stringify(oneLine(command, 200));
+  const failure = (message: string): ShardFailure => ({ cause: 'other', message, startError: errno });
+  const refused = (why: string): ShardFailure => failure(`${name} cannot be started: ${why}`);
+  const missing = (fix: string): ShardFailure => failure(`${command === undefined ? name : `the command ${name}`} was not found: ${fix}`);
   const problem = command !== undefined && (errno === 'ENOENT' || errno === 'EACCES') ? commandProblem(command, surroundings) : null;
-  if (problem !== null) return `${name} cannot be started: ${problem}`;
-  if (errno === 'EACCES') return `${name} cannot be started: it is not an executable file (chmod +x)`;
+  if (problem !== null) return refused(problem);
+  if (errno === 'EACCES') return refused('it is not an executable file (chmod +x)');
   if (errno === 'E2BIG')
-    return `${name} cannot be started: its arguments and variables exceed the limit of the system: pass a pattern or a list in a file instead`;
-  if (errno !== 'ENOENT') return `${name} cannot be started: ${errno}`;
-  if (layout === 'root' || (layout === 'prefix' && command?.includes('/') === false))
-    return `${command === undefined ? name : `the command ${name}`} was not found: ${IN_ENVIRONMENT[layout]}`;
-  if (command === undefined) return `${name} cannot be started: ${INTERPRETER}`;
-  if (process.platform === 'win32' && command === '/bin/sh') return 'Windows has no /bin/sh: give `run` as a list, such as [cmd, /c, dir]';
-  if (process.platform === 'win32' || !command.includes('/'))
-    return `the command ${name} was not found: ${INSTALL}${supplyAdvice(command)}`;
-  if (supplyAdvice(command) !== '')
-    return `the command ${name} was not found: the machine lacks it, or its sandbox hides that folder${supplyAdvice(command)}`;
-  return `the command ${name} was not found: it must be in the working directory or be installed on the machine, in /usr, and so must the interpreter in its first line`;
+    return refused('its arguments and variables exceed the limit of the system: pass a pattern or a list in a file instead');
+  if (errno !== 'ENOENT') return refused(errno);
+  const { fix, ...facts } = notFound(command, layout);
+  if (layout === 'root') return missing(fix);
+  if (command === undefined) return refused(INTERPRETER);
+  if (facts.missingProgram !== undefined || !command.includes('/')) return { ...missing(fix), ...facts };
+  if (process.platform !== 'win32')
+    return missing(
+      'it must be in the working directory or be installed on the machine, in /usr, and so must the interpreter in its first line',
+    );
+  return command === '/bin/sh' ? failure('Windows has no /bin/sh: give `run` as a list, such as [cmd, /c, dir]') : missing(INSTALL);
 }
 
 function lastLines(text: string): string {
@@ -148,12 +127,21 @@ export function exitFailure(
   });
   // The program's stderr can explain a failure, but never decides whether the machine is at fault.
   if (FULL_HEAP.test(stderr)) return { ...failure(null), limit: { name: 'memoryMiB', value: memoryMiB } };
-  const known = libraryHint(stderr, layout) ?? causeOf(code, stderr, surroundings);
-  if (known !== null) return failure(known);
-  if (code === NOT_FOUND && /not found|no such file/i.test(last))
-    return failure(
-      `a command was not found: ${layout === undefined ? INSTALL + supplyAdvice(UNKNOWN_COMMAND.exec(last)?.[1]) : IN_ENVIRONMENT[layout]}`,
-    );
+  const unlinked = missingLibraryIn(stderr.trimEnd().split('\n').slice(-MAX_STDERR_LINES).join('\n'));
+  if (unlinked !== undefined) {
+    const { program, library } = unlinked;
+    const needs = `${JSON.stringify(program)} needs the library ${library}`;
+    if (layout !== undefined) return failure(`${needs}, which the job’s environment lacks`);
+    return { ...failure(`${needs}, which the machine lacks${bringAdvice(program, 'to send both')}`), missingProgram: program };
+  }
+  const isNotFound = code === NOT_FOUND && /not found|no such file/i.test(last);
+  const known = causeOf(code, stderr, surroundings);
+  const command = isNotFound ? unknownCommandIn(last) : undefined;
+  const { fix, ...facts } = notFound(command, layout);
+  // For a program in a home folder, `causeOf` would recommend --input, which leaves its libraries behind.
+  const isElsewhere = facts.missingProgram?.startsWith('/') === true && commandProblem(facts.missingProgram, surroundings) === null;
+  if (known !== null && (!isElsewhere || stderr.includes('\r'))) return failure(known);
+  if (isNotFound) return { ...failure(`a command was not found: ${fix}`), ...facts };
   if (!/can(no|')t (fork|start new thread)|fork.*temporarily unavailable|BlockingIOError: \[Errno 11\]/i.test(last)) return failure(null);
   const hint = `it may have reached its limit of ${processes} processes and threads: ${raiseAdvice('processes', processes)}`;
   return { ...failure(hint), limit: { name: 'processes', value: processes } };

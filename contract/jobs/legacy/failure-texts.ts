@@ -50,3 +50,10 @@ export function startErrorOf({ startError, cause, message }: ShardFailure): stri
   if (startError !== undefined || cause !== 'other' || !NOT_STARTED.test(message)) return startError;
   return NOT_INSTALLED.test(message) ? 'ENOENT' : 'UNKNOWN';
 }
+
+const MISSING_PROGRAM = /^the command "([^"\\/]+|\/(?!work\/)[^"\\]+)" was not found: it must be (?:installed|in the working)/;
+
+/** Agents up to version 0.2.0 name it only in the message. */
+export function missingProgramOf({ missingProgram, message }: ShardFailure): string | undefined {
+  return missingProgram ?? MISSING_PROGRAM.exec(message)?.[1];
+}

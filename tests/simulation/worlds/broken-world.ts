@@ -14,6 +14,8 @@ function brokenMachine(seed: number): FaultPlan {
   const changes = { shards: { count: 6 + (seed % 7) }, quorum: 1, maxFailures: 1, onFailure: 'continue' } as const;
   return {
     coordinators: 1 + (seed % 3),
+    // Without them, an agent cannot report a full disk as the fault of its machine.
+    features: ['attempt-reports', 'failure-codes'],
     jobs: (planned) => planned.map((job) => ({ ...job, large: false, spec: { ...job.spec, ...changes } })),
     failure: (grid, machine, { job }) => (machine === 0 ? failOnceWitnessed(grid, job) : undefined),
     schedule: (grid) => scheduleAllFaults(grid, seed),

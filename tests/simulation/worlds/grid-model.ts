@@ -88,6 +88,8 @@ export function anyOf({ coordinators, host }: Grid): SimulatedCoordinator | unde
 /** Replaces the random faults of a run. */
 export interface FaultPlan {
   readonly coordinators: number;
+  /** Further link features of all agents. */
+  readonly features?: string[];
   /** Replaces the planned jobs. No machine lies then. */
   jobs?(planned: readonly PlannedJob[]): PlannedJob[];
   /** Rejects if the attempt fails on this machine. */

@@ -224,6 +224,7 @@ export async function raise(
       random,
       drift,
       serverKey: key.publicKey,
+      ...(plan?.features && { capabilities: { features: plan.features } }),
       ...(isOpen && { capabilities: { kinds: ['process'], features: [PROCESS_TREE] } }),
       ...(workload && { capabilities: { kinds: ['process'], features: workload.featuresOf(index) } }),
       replyTimes: workload && (() => workload.replyTimes()),

@@ -7,15 +7,18 @@ import { JobSpec } from '#contract/jobs/job-spec.ts';
 const MINUTE = 60_000;
 const specOf = (fields = {}) => JobSpec.parse({ version: 1, name: 'solve', run: ['solver'], shards: { count: 1 }, ...fields });
 
-it.each([{ network: { allow: ['example.com:443'] } }, { secrets: ['TOKEN'] }])('work with %j repeats only with retries, or if it never started', (access) => {
-  const started = { reason: 'the program ended with exit code 127; its stderr ends: the command "x" was not found: ' };
-  const unstarted = [
-    { reason: '', failure: { cause: 'other', message: '', startError: 'EACCES' } },
-    { reason: 'the command "solver" was not found: it must be installed on the machine, in /usr/bin or /usr/local/bin' },
-  ] as const;
-  expect([started, ...unstarted].map((failure) => mayBeMachineFault(specOf(access), failure))).toEqual([false, true, true]);
-  expect(mayBeMachineFault(specOf({ ...access, maxFailures: 2 }), started)).toBe(true);
-});
+it.each([{ network: { allow: ['example.com:443'] } }, { secrets: ['TOKEN'] }])(
+  'work with %j repeats only with retries, or if it never started',
+  (access) => {
+    const started = { reason: 'the program ended with exit code 127; its stderr ends: the command "x" was not found: ' };
+    const unstarted = [
+      { reason: '', failure: { cause: 'other', message: '', startError: 'EACCES' } },
+      { reason: 'the command "solver" was not found: it must be installed on the machine, in /usr/bin or /usr/local/bin' },
+    ] as const;
+    expect([started, ...unstarted].map((failure) => mayBeMachineFault(specOf(access), failure))).toEqual([false, true, true]);
+    expect(mayBeMachineFault(specOf({ ...access, maxFailures: 2 }), started)).toBe(true);
+  },
+);
 
 it('an exceeded limit is not the fault of a machine, and a long run is not tried on every machine', () => {
   expect(mayBeMachineFault(specOf(), { reason: '', failure: { cause: 'limit', message: '' } })).toBe(false);
@@ -28,7 +31,11 @@ it.each([
   { failures: 3, witness: afterResult(NEW_MACHINE), waitMs: 720 * MINUTE },
 ])('up to three of $failures failures wait $waitMs ms for an absent witness', ({ failures, witness, waitMs }) => {
   const view: Omit<FaultView, 'stalledMs'> = {
-    shards: Array.from({ length: failures }, (_, index) => ({ index, state: 'deferred', failures: [{ device: 'a', lacksProgram: false }] })),
+    shards: Array.from({ length: failures }, (_, index) => ({
+      index,
+      state: 'deferred',
+      failures: [{ device: 'a', lacksProgram: false }],
+    })),
     machines: new Map(Object.entries({ a: { ...NEW_MACHINE, failures }, b: witness })),
     able: new Set(['a']),
     working: new Set(),

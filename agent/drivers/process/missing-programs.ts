@@ -1,0 +1,39 @@
+import path from 'node:path';
+
+import { shellWord } from '#contract/jobs/command-text.ts';
+
+import { oneLine } from '../one-line.ts';
+
+/** Finds the program or library that a command lacks, and names the options that supply it. */
+
+/** As dash, Bash and `env` name it. */
+const UNKNOWN_COMMAND = /(?:^|: )['‘]?([^\s:'‘’][^:\n'‘’]{0,199})['’]?: (?:command not found|not found|No such file or directory)\s*$/;
+/** As the dynamic loader names a program and the library that is missing, or too old. */
+const NO_LIBRARY = [
+  /^([^:\n]{1,200}): error while loading shared libraries: ([^:\n]{1,200}): cannot open shared object file/m,
+  /^([^:\n]{1,200}): [^:\n]{1,200}: version `([\w.]{1,40})' not found \(required by /m,
+];
+
+export function unknownCommandIn(stderr: string): string | undefined {
+  return UNKNOWN_COMMAND.exec(stderr)?.[1];
+}
+
+export function missingLibraryIn(stderr: string): { readonly program: string; readonly library: string } | undefined {
+  const [, program, library] = NO_LIBRARY.map((pattern) => pattern.exec(stderr)).find((match) => match !== null) ?? [];
+  return program === undefined || library === undefined ? undefined : { program: program.replace(/^\/work\//, './'), library };
+}
+
+/** Undefined for a relative path, which is a file of the job, and on Windows, where many commands belong to the shell. */
+export function installable(command: string | undefined): string | undefined {
+  return command === undefined || process.platform === 'win32' || /^(\/work\/|[^/]+\/)/.test(command) ? undefined : oneLine(command, 200);
+}
+
+export function bringAdvice(program: string | undefined, purpose = 'to send yours'): string {
+  return program === undefined || process.platform !== 'linux' ? '' : `; ${purpose}, add \`--bring ${shellWord(program)}\``;
+}
+
+export function condaAdvice(program = ''): string {
+  const name = path.posix.basename(program);
+  const byName = name === program ? '' : ' and call it without its folder';
+  return /^\w[\w.+-]*$/.test(name) ? `; if conda-forge has it, add \`--conda ${name.toLowerCase()}\`${byName}` : '';
+}
