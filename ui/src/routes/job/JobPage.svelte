@@ -22,6 +22,7 @@
   import JobFailure from './JobFailure.svelte';
   import JobHead from './JobHead.svelte';
   import JobProgress from './JobProgress.svelte';
+  import JobRecord from './JobRecord.svelte';
   import JobTimeline from './JobTimeline.svelte';
   import { loaded } from './loaded.svelte.ts';
   import LogViewer from './logs/LogViewer.svelte';
@@ -110,6 +111,7 @@
     {/if}
     <JobProgress {summary} />
     <JobFailure {summary} {report} />
+    {#if summary.finishedAt !== null && description.value?.kind === 'command'}<JobRecord job={id} />{/if}
     <StepGraph {summary} />
   {/if}
   {#if summary?.shardsUnknown}

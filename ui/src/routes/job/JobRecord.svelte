@@ -1,0 +1,62 @@
+<script lang="ts">
+  import { recordNotes } from '#contract/jobs/watch-record.ts';
+
+  import { useSession } from '../../app/context.ts';
+  import { isTransient } from '../../live/problem.ts';
+  import { count, counted } from '../../parts/format.ts';
+  import Problem from '../../parts/Problem.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
+  import { loaded } from './loaded.svelte.ts';
+
+  /** What the sandboxes observed of a finished command. */
+  const { job }: { job: string } = $props();
+  const { http } = useSession();
+  const MAX_PATHS = 200;
+
+  const record = loaded(() => job, () => http.watchRecord(job));
+  const notes = $derived(record.value ? recordNotes(record.value, '`--watch off`') : []);
+  const missing = $derived(
+    (record.value?.observations ?? [])
+      .filter(({ kind, subject }) => kind === 'missing' && !/^[/~]/.test(subject))
+      .sort((a, b) => Number(b.failed) - Number(a.failed)),
+  );
+
+  /** A machine has chosen the text, and could otherwise hide or reorder its characters. */
+  function visible(text: string): string {
+    return text.replaceAll(/\p{C}/gu, '\ufffd');
+  }
+</script>
+
+{#if record.problem && !isTransient(record.problem)}
+  <Problem problem={record.problem} title="The paths that the command did not find could not be read." />
+{/if}
+{#each notes as note (note)}<p class="quiet"><Sentence text={visible(note)} /></p>{/each}
+{#if missing.length > 0}
+  <details class="secondary">
+    <summary>The command did not find {counted(missing.length, 'path')} in its working directory</summary>
+    <p>Programs also look for files that they do not need. If your folder has one of these, send it with the job.</p>
+    <ul aria-label="Paths that were not found">
+      {#each missing.slice(0, MAX_PATHS) as { subject, shard, failed }, index (index)}
+        <li><code>{visible(subject)}</code> <span class="footnote">shard {shard}{failed ? ', which failed' : ''}</span></li>
+      {/each}
+      {#if missing.length > MAX_PATHS}<li>and {count(missing.length - MAX_PATHS)} more</li>{/if}
+    </ul>
+  </details>
+{/if}
+
+<style>
+  summary {
+    width: fit-content;
+  }
+  details > p,
+  ul {
+    margin-top: var(--sp-2);
+  }
+  p,
+  code {
+    overflow-wrap: anywhere;
+  }
+  span {
+    margin-left: var(--sp-2);
+  }
+</style>
