@@ -12,13 +12,15 @@ export const OBSERVATION_KINDS = [
   'missing',
   /** The command checked for this path, and then created it. */
   'created',
+  /** A path such as `../lib`, which led the command to a folder of the sandbox itself. */
+  'shadowed',
   /** The grade `own` did not let the command write to this path. */
   'denied',
   /** The command listed this folder. The detail is the number of its visible entries, if they are too many for `present`. */
   'listed',
   /** Python listed this folder to find modules. The detail is that of `listed`. */
   'imported',
-  /** A visible entry of such a folder, when the command ended. */
+  /** A visible entry of such a folder, when the command ended. The detail is `used` if the command opened or checked it. */
   'present',
   /** The name or path by which the command started a program of the machine. The detail is its `programDigest`. */
   'started',

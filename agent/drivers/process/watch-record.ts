@@ -48,7 +48,7 @@ function nameOf(file: string, { tree }: Lease): string {
 }
 
 function observationOf({ kind, subject, detail }: Observed, lease: Lease, { process }: PreparedAttempt): Observation | undefined {
-  if (kind === 'refused' || kind === 'incomplete') return [kind, subject, ''];
+  if (kind === 'refused' || kind === 'incomplete' || kind === 'shadowed') return [kind, subject, ''];
   const name = nameOf(maskText(subject, process?.secrets ?? []), lease);
   if (kind === 'started') {
     const digest = process?.environment?.layout === 'root' ? undefined : ifPossible(() => digestOf(name));

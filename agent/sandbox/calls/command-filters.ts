@@ -43,7 +43,7 @@ function lookUpUnlessEmpty(calls: Calls, flags: number): Handled {
   return { rule: [calls, [loadArgument(flags), ...answerIf(OP.anyBit, AT_EMPTY_PATH, ALLOW), answer(NOTIFY)]], handler: 'look', option: 1 };
 }
 
-/** These come from a fault of the thread itself or from a terminal, so they interrupt no call of a command. */
+/** These come from a fault of the thread itself or from a terminal, so they interrupt no call. See also `INTERRUPTS`. */
 const UNDELAYED_SIGNALS = [
   'INT',
   'QUIT',
@@ -67,6 +67,16 @@ function signalHandlers(): Handled {
   const [calls, bySignal] = byArgument({ rt_sigaction: [13, 134] }, 0, numbers, ALLOW, NOTIFY);
   return { rule: [calls, [loadArgument(1), ...answerIf(OP.equal, 0, ALLOW), ...bySignal]], handler: 'sigaction' };
 }
+
+const { SIGINT, SIGQUIT } = constants.signals;
+const KILL: Calls = { kill: [62, 129] };
+const SIGNALLING: Calls = { ...KILL, tkill: [200, 130], rt_sigqueueinfo: [129, 138], pidfd_send_signal: [424, 424] };
+
+/** `timeout -s INT` and Jupyter send these signals without a terminal. */
+const INTERRUPTS: readonly Handled[] = [
+  { rule: byArgument(SIGNALLING, 1, [SIGINT, SIGQUIT], NOTIFY, ALLOW), handler: 'interrupt' },
+  { rule: byArgument({ tgkill: [234, 131] }, 2, [SIGINT, SIGQUIT], NOTIFY, ALLOW), handler: 'interrupt' },
+];
 
 const PATHS: readonly Handled[] = [
   handled('open', { openat: [257, 56] }, 1),
@@ -105,7 +115,7 @@ function ofMainCommand({ isWatched, exactCores, cores = 1 }: TreeOptions): Handl
     handled('affinity', { sched_getaffinity: [204, 123] }, Math.ceil(cores)),
     handled('ignore', { sched_setaffinity: [203, 122] }),
   ];
-  return [...(isWatched === true ? [...PATHS, signalHandlers()] : []), ...(exactCores === true ? affinity : [])];
+  return [...(isWatched === true ? [...PATHS, signalHandlers(), ...INTERRUPTS] : []), ...(exactCores === true ? affinity : [])];
 }
 
 /** The supervisor refuses in the kernel's place, and records it. The C library tries `clone3` for every thread, and then uses `clone`. */
@@ -153,8 +163,11 @@ export function treeFilters(
   const shared = [...inotifyCaps(options), ...(options.overlay ? [OVERLAY] : []), ...(hasCgroup ? [] : [handled('system_v', SYSTEM_V)])];
   const timers = listsTimers && !hasCgroup ? [handled('timer', TIMERS)] : [];
   const main = [...ofMainCommand(options), ...shared, ...timers, ...refusals(mainRules)];
-  // A shared folder may be on a file server that does not answer.
-  const ignored = options.sharedFolders?.map(({ name }) => `${SHARED_FOLDERS_PATH}/${name}`) ?? [];
+  // These may be on a file server that does not answer.
+  const ignored = [
+    ...(options.sharedFolders ?? []).map(({ name }) => `${SHARED_FOLDERS_PATH}/${name}`),
+    ...(options.software ?? []).map(({ target }) => target),
+  ];
   return {
     main: filterOf(arch, main),
     entered: filterOf(arch, shared, enteredRules),
@@ -170,7 +183,7 @@ export function ownFilter(
   view: View | null,
 ): { readonly filter: string; readonly listening: Listening } {
   if (view === null) return { filter: filterOf(arch, [], rules), listening: [] };
-  const creations = options.isWatched === true ? CREATIONS : [];
-  const all = [...ofMainCommand(options), ...creations, ...inotifyCaps(options), handled('timer', TIMERS), ...refusals(rules)];
+  const own = options.isWatched === true ? [...CREATIONS, handled('kill', KILL)] : [];
+  const all = [...own, ...ofMainCommand(options), ...inotifyCaps(options), handled('timer', TIMERS), ...refusals(rules)];
   return { filter: filterOf(arch, all), listening: listeningOf(arch, all, options, view) };
 }

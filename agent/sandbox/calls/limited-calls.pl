@@ -24,7 +24,12 @@ sub count_inotify {
 
 sub grant_inotify {
   my ($what, $cap, $errno) = @_;
-  count_inotify() if $inotify{$what} >= $cap;
+  # Thousands of watches take long to count, and a program may ask for thousands more.
+  state $counted_at = 0;
+  if ($inotify{$what} >= $cap && ($inotify{watches} < 1000 || now() - $counted_at > 1)) {
+    count_inotify();
+    $counted_at = now() if $inotify{$what} > 0.9 * $cap;
+  }
   return refused($errno) if $inotify{$what} >= $cap;
   $inotify{$what} += 1;
   return;

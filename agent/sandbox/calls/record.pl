@@ -5,7 +5,7 @@
 my ($ACCESS_MODE, $O_WRONLY, $O_CREAT, $O_EXCL_OR_TRUNC, $O_APPEND) = (3, 1, 0x40, 0x280, 0x400);
 my ($READ_FILE, $READ_DIR, $MAKE_REG) = (0x4, 0x8, 0x100);
 # How a command has used a path. A higher value says more surely that it wanted the contents.
-my ($OVERWRITES, $CHECKS, $READS) = (0, 1, 2);
+my ($OVERWRITES, $CHECKS, $APPENDS, $READS) = (0, 1, 2, 3);
 # Each area of a record has this many bytes, so that the searches of a compiler cannot displace the files of the project.
 my ($AREA_BYTES, $ENTRY_BYTES, $MAX_PATH, $MAX_NAMES, $MAX_SEEN_BYTES) = (48_000, 40, 1024, 300, 4_000_000);
 # The time of a call in the caller's own context, which the supervisor cannot measure.
@@ -14,22 +14,24 @@ my $SWITCH_SECONDS = 3e-6;
 # The kernel's files, and what the C library and Python look for in every run.
 my $ROUTINE = qr{^/(?:proc|sys|dev|run|corpgrid|usr/(?:lib|share)/locale[^/]*|etc/ld\.so\.\w+)(?:/|\z)};
 my $ROUTINE_PART = qr{/(?:__pycache__|glibc-hwcaps)};
+# A path above the working directory that leads to a folder of the sandbox itself.
+my $SHADOWED = qr{^/((?:\.\./){1,3}(?:s?bin|lib|usr|etc|var|opt|run|dev|tmp))\z};
 my $SOFTWARE = qr{^/(?:usr|s?bin|lib[^/]*)/(?!local/(?:etc|share)/)};
 
 # $work is empty if the command is not watched. %allowed has the rights of Landlock's rules by their paths.
 my ($work, $ignored, %allowed);
-# By path: whether it was examined, and the use of a missing one.
-my (%seen, %missing);
+# By path: whether it was examined, the use of a missing one, and whether one of the working directory was found.
+my (%seen, %missing, %used);
 # By last name: the missing paths of installed software, or 1 if the search for that name has ended in another folder.
 my %searches;
-my (%entries, %area_bytes, $seen_bytes, $is_bounded);
-# By thread: the path that it checked last, how often in a row, and the `attributes` of the folders that it listed for modules.
-my (%last_checked, %checks, %imported);
+my (%entries, %area_bytes, $seen_bytes, $is_bounded, $was_absolute);
+# By thread: the path that it checked last, how often in a row and in which form, and the `attributes` of the folders that it listed for modules.
+my (%last_checked, %checks, %checked_absolute, %imported);
 
 sub set_up_record {
   ($work, my @ignored_folders) = @_;
   my $folders = join '|', map { quotemeta } @ignored_folders;
-  $ignored = $folders ? qr{$ROUTINE|^(?:$folders)/} : $ROUTINE;
+  $ignored = $folders ? qr{$ROUTINE|^(?:$folders)(?:/|\z)} : $ROUTINE;
 }
 
 sub in_work { index("$_[0]/", "$work/") == 0 }
@@ -54,7 +56,7 @@ sub take_path {
   my $folder = $has_folder ? shift : $AT_FDCWD;
   my $path = read_text($pid, shift);
   return if $path eq '';
-  return $path, @_ if substr($path, 0, 1) eq '/';
+  return $path, @_ if $was_absolute = substr($path, 0, 1) eq '/';
   my $start = readlink folder_link($pid, $folder) or return;
   return "$start/$path", @_;
 }
@@ -86,11 +88,12 @@ sub rights_above {
 sub examine {
   my ($path, $use) = @_;
   if ($seen{$path}) {
-    $missing{$path} = $READS if $use == $READS && $missing{$path} && !-e $path;
+    $missing{$path} = $READS if $use == $READS && $missing{$path} && ($missing{$path} == $APPENDS || !-e $path);
+    $missing{$path} = $APPENDS if $use == $APPENDS && $missing{$path} == $CHECKS && !-e $path;
     # Landlock lets a command check a file that it cannot open.
     return unless %allowed && $use == $READS && $seen{$path}++ == 1 && -e $path;
   }
-  forget_seen() if ($seen_bytes += 200 + 2 * length $path) > $MAX_SEEN_BYTES;
+  forget_seen() if ($seen_bytes += 300 + 3 * length $path) > $MAX_SEEN_BYTES;
   $seen{$path} ||= 1;
   return if $use == $OVERWRITES || $path =~ $ignored || $path =~ $ROUTINE_PART;
   my $name = substr $path, 1 + rindex $path, '/';
@@ -99,6 +102,10 @@ sub examine {
       $area_bytes{software} -= $ENTRY_BYTES + length $earlier if delete $missing{$earlier};
     }
     $searches{$name} = 1;
+    return unless in_work($path);
+    my $plain = $path =~ s{/\.?(?=/|\z)}{}gr;
+    $used{$plain} = 1;
+    note('shadowed', "$1") if substr($plain, length $work) =~ $SHADOWED;
     return;
   }
   my $area = in_work($path) ? 'work' : $path =~ $SOFTWARE ? 'software' : 'other';
@@ -108,7 +115,7 @@ sub examine {
 }
 
 sub forget_seen {
-  %seen = %searches = ();
+  %seen = %searches = %used = ();
   $seen_bytes = 0;
 }
 
@@ -124,7 +131,7 @@ sub opened {
   my ($path, $flags) = @_;
   check_creation($path) if $flags & $O_CREAT;
   my $only_checks = ($flags & $ACCESS_MODE) == $O_WRONLY || $flags & $O_PATH;
-  examine($path, $flags & $O_EXCL_OR_TRUNC ? $OVERWRITES : $only_checks ? $CHECKS : $READS);
+  examine($path, $flags & $O_EXCL_OR_TRUNC ? $OVERWRITES : $only_checks && $flags & $O_APPEND ? $APPENDS : $only_checks ? $CHECKS : $READS);
   return;
 }
 
@@ -141,9 +148,10 @@ $HANDLERS{open_how} = sub {
 $HANDLERS{look} = sub {
   my $pid = $_[0];
   my ($path) = &take_path or return;
-  %last_checked = %checks = %imported = () if keys %last_checked > 256;
+  %last_checked = %checks = %checked_absolute = %imported = () if keys %last_checked > 256;
   $checks{$pid} = $last_checked{$pid} eq $path ? $checks{$pid} + 1 : 1;
   $last_checked{$pid} = $path;
+  $checked_absolute{$pid} = $was_absolute;
   examine($path, $CHECKS) unless $seen{$path};
   return;
 };
@@ -167,14 +175,15 @@ $HANDLERS{execute} = sub {
   return note('started', $path, substr read_text($pid, unpack 'q', read_memory($pid, $argv, 8) || "\0" x 8), 0, 255);
 };
 
-# Python checks a folder several times before it first lists it for modules, and once before it lists it again after a change.
+# Python checks a folder three times before it first lists it for modules, and once before it lists it again after a change.
 sub is_import {
   my ($pid, $folder) = @_;
   my $checks = delete $checks{$pid};
-  return 0 if readlink("/proc/$pid/exe") !~ m{/(?:python|pypy)[^/]*\z} || !in_work($last_checked{$pid});
+  return 0 if readlink("/proc/$pid/exe") !~ m{/(?:python|pypy)[^/]*\z} || !$checked_absolute{$pid} || !in_work($last_checked{$pid});
   return 0 if (stat $last_checked{$pid})[1] != (stat $folder)[1];
   my $version = attributes($folder);
-  return 0 if $checks < (($imported{$pid}{$folder} // $version) eq $version ? 2 : 1);
+  return 0 if $checks < (($imported{$pid}{$folder} // $version) eq $version ? 3 : 1);
+  return 0 if $folder ne $work && !grep { /\.(?:py|so)\z/ } names($folder);
   return $imported{$pid}{$folder} = $version;
 }
 
@@ -182,6 +191,7 @@ $HANDLERS{list} = sub {
   my ($pid, undef, $descriptor) = @_;
   my $link = folder_link($pid, $descriptor);
   my $folder = readlink $link;
+  return note('shadowed', '..') if $folder eq '/' && ($seen{"$work/.."} || $seen{"$work/../"});
   return if !in_work($folder) || $entries{"listed\0$folder"};
   # Only the start of a listing counts. The Python worker marks the scans for its own outputs with O_APPEND.
   my ($flags) = contents($link =~ s{/fd/}{/fdinfo/}r) =~ /^pos:\s*0\nflags:\s*(\d+)/ or return;
@@ -204,13 +214,14 @@ sub with_names {
   my $bytes = $area_bytes{present} + @names * ($ENTRY_BYTES + length($folder) - length $work) + length join '', @names;
   return join "\0", $kind, $folder, 0 + @names if @names > $MAX_NAMES || $bytes > $AREA_BYTES;
   $area_bytes{present} = $bytes;
-  return "$kind\0$folder", map { "present\0$folder/$_" } @names;
+  return "$kind\0$folder", map { "present\0$folder/$_\0" . ($used{"$folder/$_"} && 'used') } @names;
 }
 
-# Outside the working directory, what a program reads and then creates is its cache or its default settings.
+# A folder or hidden file outside the working directory that a program reads and then creates is its cache or its default settings.
 sub was_created {
   my $path = shift;
-  return -e $path && (in_work($path) ? $missing{$path} == $CHECKS : !%allowed || is_allowed($path));
+  return 0 if !-e $path || %allowed && !is_allowed($path);
+  return $missing{$path} < $READS || !in_work($path) && (-d $path || $path =~ m{/\.\w[^/]*(?!.*/tmp/)});
 }
 
 # Returns the reports of the record, and starts a new one.

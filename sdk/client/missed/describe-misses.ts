@@ -8,7 +8,8 @@ import { shellWord } from '#runtime/os/shell-word.ts';
 
 import { listed } from '../pack/amounts.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
-import { type Miss, type Surroundings, SYSTEM_PATH } from './find-misses.ts';
+import { SYSTEM_PATH } from './find-misses.ts';
+import type { Miss, Surroundings } from './miss.ts';
 
 /** Says what shards missed, why they lacked it, and which option fixes that. */
 
@@ -77,7 +78,9 @@ function explain(miss: Miss, around: Surroundings): Explained {
   }
   if (area === 'above') {
     const cause = 'which is outside the working directory';
-    return mountPointOf(name) === null ? { miss, cause } : { miss, cause, send: ['--input', location], folder: path.dirname(location) };
+    return mountPointOf(name) === null
+      ? { miss, cause: `${cause}. Start the job from a folder that contains both` }
+      : { miss, cause, send: ['--input', location], folder: path.dirname(location) };
   }
   if (pathBelow(around.origin.root, location) !== null)
     return { miss, cause: 'but the working directory has another path there. Use a relative path' };

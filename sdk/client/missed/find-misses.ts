@@ -3,12 +3,11 @@ import path from 'node:path';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import type { JobObservation } from '#contract/jobs/watch-record.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
-import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { pathBelow } from '../pack/find-inputs.ts';
-import type { JobOrigin } from '../pack/job-origin.ts';
-import type { Omission } from './left-out.ts';
-import type { LocalDisk, LocalFile } from './local-disk.ts';
+import { Listings, stemOf } from './listings.ts';
+import type { LocalFile } from './local-disk.ts';
+import type { Miss, Place, Surroundings, Weight } from './miss.ts';
 
 /** Finds the files of this machine that a job's shards looked for in vain, or would have seen in a listing. */
 
@@ -17,58 +16,28 @@ const CACHE =
   /(^|\/)(__pycache__|[^/]*\.pyc|\.(\w*_?cache|hypothesis|ipynb_checkpoints|gradle|ninja_(log|deps)|\w*history|corpgrid-[^/]*))(\/|$)/;
 /** The sandbox hides on purpose what identifies a machine, its users, its network and its desktop. */
 const MACHINE_STATE =
-  /^(\/etc\/(machine-id|hostname|host\.conf|resolv\.conf|gai\.conf|localtime|timezone|[mf]s?tab|selinux|ssl|pki|ld\.so\.[^/]*|[^/]*[-_](release|version))|\/var\/(run|tmp|log|cache|lib\/dbus)|~\/(\.Xauthority|\.X11-unix|hsperfdata_\w+))(\/|$)/;
-export const SYSTEM_PATH = /^\/(usr|s?bin|lib\w*|etc|var)(\/|$)/;
+  /^(\/etc\/(machine-id|hostname|host\.conf|resolv\.conf|gai\.conf|localtime|timezone|[mf]s?tab|selinux|ssl|pki|ld\.so\.[^/]*|[^/]*[-_](release|version))|\/var\/(run|tmp$|log$|cache|lib\/dbus)|~\/(\.Xauthority|\.X11-unix|hsperfdata_\w+))(\/|$)/;
+export const SYSTEM_PATH = /^\/(usr|s?bin|lib\w*|etc|var(?!\/(tmp|log)\/))(\/|$)/;
 /** In a sandbox, any number of `..` leads from the working directory to the root. */
 const LEVELS_ABOVE = ['..', '../..', '../../..'];
-
-export interface Place {
-  readonly area: 'project' | 'moved' | 'above' | 'home' | 'absolute';
-  /** The path as the user would write it. */
-  readonly name: string;
-  readonly location: string;
-}
-
-export interface Miss extends Place, LocalFile {
-  readonly observation: JobObservation;
-  /** Programs often look for such a file without needing it. */
-  readonly isDoubtful: boolean;
-}
-
-export interface Surroundings {
-  readonly origin: JobOrigin;
-  readonly disk: LocalDisk;
-  readonly home: string;
-  readonly omissionOf: (name: string) => Omission | undefined;
-}
-
-const stemOf = (name: string): string => name.replace(/(?<=.)\..*/s, '');
 
 export class MissFinder {
   readonly #around: Surroundings;
   readonly #observations: readonly JobObservation[];
-  /** What any shard had. */
-  readonly #present: ReadonlySet<string>;
+  readonly #listings: Listings;
   /** The local folders of inputs from elsewhere: by their folder's place, or at the top by `./` and their stem. */
   readonly #moved: ReadonlyMap<string, string>;
   readonly #isOutput: (name: string) => boolean;
   readonly #usesGit: boolean;
-  /** The folders of which the shards listed a subfolder. */
-  readonly #descended: ReadonlySet<string>;
 
   constructor(observations: readonly JobObservation[], around: Surroundings) {
-    const { shardFiles, moved, outputs } = around.origin;
-    const subjects = (wanted: string): string[] => observations.flatMap(({ kind, subject }) => (kind === wanted ? subject : []));
+    const { moved, outputs } = around.origin;
     this.#around = around;
     this.#observations = observations;
-    this.#present = new Set([
-      ...subjects('present').map((name) => path.posix.normalize(name)),
-      ...shardFiles.flatMap((name) => parentsOf(`${name}/`)),
-    ]);
+    this.#listings = new Listings(observations, around);
     this.#moved = new Map(moved.map(([place, location]) => [movedKeyOf(place), path.dirname(location)]));
     this.#isOutput = globMatcher(outputs);
-    this.#usesGit = subjects('started').some((name) => path.posix.basename(name) === 'git');
-    this.#descended = new Set(subjects('listed').flatMap((name) => (name === '.' ? [] : path.posix.dirname(name))));
+    this.#usesGit = observations.some(({ kind, subject }) => kind === 'started' && path.posix.basename(subject) === 'git');
   }
 
   /** Each file once, with the observation that says most about it. */
@@ -76,7 +45,7 @@ export class MissFinder {
     const of = (...kinds: string[]): JobObservation[] => this.#observations.filter(({ kind }) => kinds.includes(kind));
     const misses = new Map<string, Miss>();
     for (const miss of [
-      ...of('missing', 'created').flatMap((each) => this.#missOf(each, each.subject) ?? []),
+      ...of('missing', 'created', 'shadowed').flatMap((each) => this.#missOf(each, each.subject) ?? []),
       ...of('listed', 'imported').flatMap((each) => this.#unlisted(each)),
     ]) {
       const earlier = misses.get(miss.location);
@@ -95,6 +64,8 @@ export class MissFinder {
   /** What a path of a record may mean on this machine. */
   #placesOf(subject: string): Place[] {
     const { origin, home } = this.#around;
+    if (/^(\.\.\/){0,3}(\.\.|(?<=\/)[a-z]{3,4})$/.test(subject))
+      return [{ area: 'above', name: subject, location: path.resolve(origin.root, subject) }];
     if (subject.split('/').includes('..') || subject.includes('//') || (path.sep !== '/' && /[\\:]/.test(subject))) return [];
     const at = (area: Place['area'], name: string, ...parts: string[]): Place => ({
       area,
@@ -124,7 +95,7 @@ export class MissFinder {
     return weight === 'none' ? undefined : { ...place, ...file, observation, isDoubtful: weight === 'doubtful' };
   }
 
-  #weightOf({ area, name, location, stats }: Place & LocalFile, { kind, failed }: JobObservation): 'none' | 'doubtful' | 'likely' {
+  #weightOf({ area, name, location, stats }: Place & LocalFile, { kind, failed }: JobObservation): Weight {
     const { disk, origin } = this.#around;
     const has = (entry: string): boolean => disk.find(path.join(location, entry)) !== undefined;
     const isResult = origin.outFolders.some((folder) => pathBelow(folder, location) !== null) || has(RECORDS.shards);
@@ -141,27 +112,23 @@ export class MissFinder {
     return this.#isOutput(name) || (isAround && (area === 'absolute' || stats.isDirectory())) ? 'doubtful' : 'likely';
   }
 
-  /** The visible entries of a listed folder that no shard had. */
+  /** The entries of a listed folder that no shard had. */
   #unlisted(observation: JobObservation): Miss[] {
     const { disk, origin } = this.#around;
-    const { kind, subject, detail } = observation;
+    const { subject, detail } = observation;
     if (/^[/~]/.test(subject)) return [];
     const prefix = subject === '.' ? '' : `${path.posix.normalize(subject)}/`;
     const folders = this.#placesOf(`${subject}/entry`).map(({ location }) => path.dirname(location));
     if (prefix === '') for (const [key, folder] of this.#moved) if (key.startsWith('./')) folders.push(folder);
-    const visible = [...new Set(folders)].flatMap((folder) => disk.namesIn(folder)).filter((name) => !name.startsWith('.'));
-    const misses = visible.flatMap((name) => (this.#present.has(prefix + name) ? [] : (this.#missOf(observation, prefix + name) ?? [])));
-    return misses.flatMap((miss) => {
-      // Of a large folder the record has only the size, so only what the packer leaves out is known to be missing.
-      if (detail !== '' && (visible.length === Number(detail) || this.#around.omissionOf(miss.name) === undefined)) return [];
-      if (kind === 'imported') {
-        const isModule = /\.(py|so)$/.test(miss.name) || disk.find(path.join(miss.location, '__init__.py')) !== undefined;
-        return isModule && (!origin.isBare || observation.failed) ? miss : [];
-      }
-      // A program that enters no subfolder is unlikely to need one.
-      const isIncidental =
-        (origin.isBare && miss.area === 'project' && prefix === '') || (miss.stats.isDirectory() && !this.#descended.has(subject));
-      return { ...miss, isDoubtful: miss.isDoubtful || isIncidental };
+    const names = [...new Set(folders)].flatMap((folder) => disk.namesIn(folder));
+    // Of a large folder the record has only the size.
+    if (detail === String(names.filter((name) => !name.startsWith('.')).length)) return [];
+    return names.flatMap((name) => {
+      const miss = this.#listings.had(prefix + name) ? undefined : this.#missOf(observation, prefix + name);
+      // Otherwise it was sent, and the command has removed it.
+      const isUnsent = miss !== undefined && (origin.isBare || miss.area === 'moved' || this.#around.omissionOf(miss.name) !== undefined);
+      const weight = isUnsent ? this.#listings.weightOf(miss) : 'none';
+      return miss === undefined || weight === 'none' ? [] : { ...miss, isDoubtful: miss.isDoubtful || weight === 'doubtful' };
     });
   }
 }

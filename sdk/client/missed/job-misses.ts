@@ -27,11 +27,15 @@ export function recallOrigin(job: string): JobOrigin | undefined {
 /** A job from another machine is compared with the current folder, which may have nothing to do with it. */
 function assumedOrigin(): JobOrigin {
   const root = process.cwd();
-  return { root, folder: root, shardFiles: [], moved: [], outFolders: [], outputs: [], isBare: true, packedAt: Infinity };
+  return { root, folder: root, inputs: [], shardFiles: [], moved: [], outFolders: [], outputs: [], isBare: true, packedAt: Infinity };
 }
 
 /** It makes the same one request, whatever this machine has. */
-export async function missedBy(client: Pick<GridClient, 'watchRecord'>, { id }: Pick<JobSummary, 'id'>, signal?: AbortSignal): Promise<Missed> {
+export async function missedBy(
+  client: Pick<GridClient, 'watchRecord'>,
+  { id }: Pick<JobSummary, 'id'>,
+  signal?: AbortSignal,
+): Promise<Missed> {
   const origin = recallOrigin(id);
   try {
     return compareRecord(await client.watchRecord(id, signal), origin ?? assumedOrigin());

@@ -15,7 +15,8 @@ export const JobOrigin = z.object({
   /** The folder that stands for the working directory, and the one that the job's paths start from. */
   root: z.string(),
   folder: z.string(),
-  /** The places of the shards' own files. */
+  /** The places of the shared inputs, and of the shards' own files. */
+  inputs: z.array(z.string()),
   shardFiles: z.array(z.string()),
   /** The place and the location of each input that does not come from its place below `root`. */
   moved: z.array(z.tuple([z.string(), z.string()])),
@@ -36,6 +37,7 @@ export function originOf(packing: Packing, { workdir, inputs = [], outputs = [] 
   return {
     root,
     folder,
+    inputs: shared.map((file) => file.path),
     shardFiles: own.map((file) => file.path),
     moved: [...shared, ...own].filter((file) => file.location !== path.join(root, file.path)).map((file) => [file.path, file.location]),
     outFolders: [...(options.outFolders ?? [])],

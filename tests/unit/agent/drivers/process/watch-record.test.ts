@@ -40,9 +40,10 @@ for (const kind of KINDS)
 
     it('names what it missed, wherever it started from, and nothing that it was given or only wrote', async () => {
       const script = `cat data/a.csv ../beside ~/.rc /opt/no-such-solver; echo > new; test -e made || echo > made; cat state; echo > state
+        echo >> ledger; cat ledger ~/shop.db ~/.cached; touch ~/shop.db ~/.cached
         perl -e 'unlink "helper.py"; -e "helper.py"'; cd data; test -f 'b c.csv'; true`;
       const { missing, of, failed } = await watched({ run: script });
-      expect(missing.sort()).toEqual(['/beside', '/opt/no-such-solver', 'data/b c.csv', 'state', '~/.rc']);
+      expect(missing.sort()).toEqual(['/beside', '/opt/no-such-solver', 'data/b c.csv', 'ledger', 'state', '~/.rc', '~/shop.db']);
       expect([of('created'), failed]).toEqual([['made'], false]);
       expect((await watched({ run: 'test -e again' })).missing).toEqual(['again']);
     });
@@ -56,7 +57,9 @@ for (const kind of KINDS)
       const { of } = await watched({ run: 'ls data; python3 main.py' });
       expect([of('listed'), of('imported')]).toEqual([['data'], ['.']]);
       expect(of('present')).toEqual(expect.arrayContaining(['data/a.csv', 'main.py']));
-      expect((await watched({ run: python('import pathlib; list(pathlib.Path.cwd().glob("*.csv"))') })).of('listed')).toEqual(['.']);
+      expect(
+        (await watched({ run: python('import pathlib; p = pathlib.Path.cwd(); p.exists(); list(p.glob("*"))') })).of('listed'),
+      ).toEqual(['.']);
     });
 
     it('names its programs and the refused calls, which keep their errors', async () => {
@@ -126,6 +129,18 @@ for (const kind of KINDS)
       return;
     }
 
+    it('sees no call fail because of SIGINT', async () => {
+      const script = `$SIG{INT} = sub { $signals++ }; unless ($child = fork) { select undef, undef, undef, 0.001 while kill INT, getppid }
+        -e 'main.py' or $failures++ until $signals > 100; kill KILL, $child; $SIG{INT} = 'IGNORE'; print 0 + $failures`;
+      expect((await watched({ run: perl(script) })).output).toBe('0');
+    });
+
+    it.runIf(process.arch === 'x64')('is not woken by a signal that it ignores', async () => {
+      const script = `$SIG{TERM} = sub {}; unless (fork) { select undef, undef, undef, 0.01; exit }
+        print syscall 232, syscall(291, 0), $events = ' ' x 12, 1, 100`;
+      expect((await watched({ run: perl(script) })).output).toBe('0');
+    });
+
     it('gets a share of the user’s inotify instances, and gets those back that it closes', async () => {
       const script = `push @open, $next while ($next = syscall ${number(294, 26)}, 0) >= 0; print 0 + @open, " $!";
         syscall ${number(3, 57)}, pop @open; syscall(${number(294, 26)}, 0) >= 0 or die`;
@@ -146,6 +161,11 @@ for (const kind of KINDS)
     });
 
     if (isOwn) {
+      it('cannot signal its supervisor, or all processes', async () => {
+        const { output, of } = await watched({ run: perl('print kill(0, -1), kill(0, getppid), kill(0, $$)') });
+        expect([output, of('refused')]).toEqual(['001', ['kill']]);
+      });
+
       it.runIf(LANDLOCK_ABI > 0)('names what Landlock has closed', async () => {
         const { missing, of } = await watched({
           run: `test -f ${import.meta.filename} && cat ${import.meta.filename}; mkdir ${folder}/new`,
@@ -154,6 +174,10 @@ for (const kind of KINDS)
       });
       return;
     }
+
+    it('says where .. has led it to the sandbox’s own folders', async () => {
+      expect((await watched({ run: 'echo ../lib/*.csv ../*.csv' })).of('shadowed').sort()).toEqual(['..', '../lib']);
+    });
 
     it('has System V memory, which counts even if no process maps it', async () => {
       const fill = (mib: number): string => `shmwrite(shmget(0, 1 << 20, 0600) // die($!), 'x', 0, 1 << 20) or die for 1 .. ${mib}`;

@@ -27,7 +27,11 @@ async function project(files: Record<string, string>, job: object = {}) {
   packed.close();
   const machine = { home: `${top}/home`, mounts: new Map([[`${top}/nfs`, false]]), variables: { PATH: `${top}/bin` } };
   function compare(lines: readonly string[], { failed = false, detail = '' } = {}) {
-    const observations = lines.map((line) => [line.split(' ', 1)[0], line.slice(line.indexOf(' ') + 1), detail]);
+    const observations = lines.map((line) => {
+      const [kind] = line.split(' ', 1);
+      const subject = line.slice(kind.length + 1);
+      return kind === 'used' ? ['present', subject, kind] : [kind, subject, detail];
+    });
     return compareRecord(recordOfShard(3, { observations, seconds: 0, failed }, 1), packed.origin, machine);
   }
   return { top, root, compare };
@@ -75,6 +79,37 @@ describe('a file that a shard missed', () => {
   it('counts in Python’s search only if it is a module', async () => {
     const { compare } = await project({ '.gitignore': 'local*', 'local.py': '', 'local.csv': '' });
     expect(compare(['imported .', 'present main.py']).warnings).toEqual([expect.stringMatching(/without local\.py, which/)]);
+  });
+
+  it.each([
+    ['import local', 1],
+    ['import json', 0],
+  ])('counts as a module only if the program names it: %s', async (source, warnings) => {
+    const { compare } = await project({ '.gitignore': 'local*', 'local.py': '', 'main.py': source });
+    expect(compare(['imported .', 'used main.py']).warnings).toHaveLength(warnings);
+  });
+
+  it.each([
+    ['d/b.csv', 1],
+    ['d/a.log', 1],
+    ['d/other.json', 1],
+    ['d/sub/b.csv', 1],
+    ['d/.zattrs', 1],
+    ['d/run.log', 0],
+    ['d/.gitkeep', 0],
+  ])('in a folder whose a.csv was read, %s causes %i warnings', async (name, warnings) => {
+    const { compare } = await project({ '.gitignore': 'd/*\n!a.csv', 'd/a.csv': '', [name]: '' });
+    expect(compare(['listed d', 'used d/a.csv']).warnings).toHaveLength(warnings);
+  });
+
+  it('is not an input that the command has removed', async () => {
+    const { compare } = await project({ '.gitignore': 'b/', 'a/1': '', 'b/1': '' }, { inputs: ['b'] });
+    expect(compare(['listed a', 'listed b'])).toEqual(NOTHING);
+  });
+
+  it('is named if the sandbox has a folder of its own at that path', async () => {
+    const { compare } = await project({ '../lib/a.csv': '' });
+    expect(compare(['shadowed ../lib']).warnings).toEqual([expect.stringContaining('../lib/, which is outside')]);
   });
 
   it('is no warning if it is absent here too, a cache, or what the command made itself', async () => {

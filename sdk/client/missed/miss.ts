@@ -1,0 +1,28 @@
+import type { JobObservation } from '#contract/jobs/watch-record.ts';
+
+import type { JobOrigin } from '../pack/job-origin.ts';
+import type { Omission } from './left-out.ts';
+import type { LocalDisk, LocalFile } from './local-disk.ts';
+
+/** Whether the absence of a file has changed a result. A doubtful one gets a note, and a likely one a warning. */
+export type Weight = 'none' | 'doubtful' | 'likely';
+
+export interface Place {
+  readonly area: 'project' | 'moved' | 'above' | 'home' | 'absolute';
+  /** The path as the user would write it. */
+  readonly name: string;
+  readonly location: string;
+}
+
+export interface Miss extends Place, LocalFile {
+  readonly observation: JobObservation;
+  /** Programs often look for such a file without needing it. */
+  readonly isDoubtful: boolean;
+}
+
+export interface Surroundings {
+  readonly origin: JobOrigin;
+  readonly disk: LocalDisk;
+  readonly home: string;
+  readonly omissionOf: (name: string) => Omission | undefined;
+}
