@@ -5,7 +5,7 @@ import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { REAL_PROGRAMS, WITH_SEVERAL_FILES } from '#tests/support/real-programs/programs.ts';
 import { type GridRun, openProject } from '#tests/support/real-programs/project.ts';
 
-/** Real programs run locally and through `corpgrid run`. The test's output has the transcript of each run that was wrong or had a warning. */
+/** Real programs run locally and through `corpgrid run`. The output shows each run that was wrong, or had a warning or a note. */
 
 let grid: Grid;
 beforeAll(async () => {
@@ -34,9 +34,8 @@ describe('gives the local result, at the latest with the printed option', () => 
       run = await project.runOnGrid(printedOptions(run));
     }
     expect(run.isCorrect, run.transcript).toBe(true);
-    if (run.warnings.length === 0) return;
-    console.info(run.transcript);
-    needlessWarnings.push(run.transcript);
+    if (/^ *(warning|note): /m.test(run.stderr)) console.info(run.transcript);
+    if (run.warnings.length > 0) needlessWarnings.push(run.transcript);
   });
 });
 

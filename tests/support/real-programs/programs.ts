@@ -213,7 +213,7 @@ const WITH_TRAPS: Readonly<Record<string, RealProgram>> = {
       'test_old.py': 'import warnings\ndef test_old(): warnings.warn("old")\n',
     },
     command: 'pytest-3 -q',
-    result: 'grep -oE "1 (passed|failed)"',
+    result: 'grep -m1 -oE "1 (passed|failed) in"',
     expected: /1 failed/,
     exitCode: 1,
   },

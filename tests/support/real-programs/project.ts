@@ -78,7 +78,7 @@ export async function openProject(grid: Grid, program: RealProgram, isTraced = f
     return { code: child.exitCode, stdout, stderr };
   }
 
-  async function resultOf({ stdout }: Ended, cwd: string): Promise<string> {
+  async function resultOf(stdout: string, cwd: string): Promise<string> {
     await writeFile(`${root}/stdout`, stdout);
     return (await shell(`exec <${root}/stdout\n${result}`, cwd)).stdout;
   }
@@ -91,7 +91,7 @@ export async function openProject(grid: Grid, program: RealProgram, isTraced = f
   const tracer = isTraced ? `strace --follow-forks --seccomp-bpf --decode-fds=path --trace=/^open --output=${root}/trace` : '';
   const local = await shell(`${profile}\n${tracer} ${launcher} ${command.replace('{file}', each ?? '')}`);
   expect(local.code, local.stdout + local.stderr).toBe(exitCode);
-  const localResult = await resultOf(local, folder);
+  const localResult = await resultOf(local.stdout, folder);
   expect(localResult, local.stdout + local.stderr).toMatch(program.expected);
   if (output !== undefined) await rm(path.join(folder, output), { recursive: true });
   const trace = isTraced ? await readFile(`${root}/trace`, 'utf8') : '';
@@ -104,7 +104,8 @@ export async function openProject(grid: Grid, program: RealProgram, isTraced = f
       const words = [flags, each && `--each ${shellWord(each)}`, output && `--output ${output} --out ${out}`, options, '--', command];
       const line = `run ${words.filter(Boolean).join(' ')}`;
       const ended = await shell(`${profile}\n${shellWord(process.execPath)} ${shellWord(CORPGRID)} ${line}`);
-      const gridResult = await resultOf(ended, out);
+      // The summary on stderr has the end of a failed shard's output.
+      const gridResult = await resultOf(ended.code === 0 ? ended.stdout : ended.stderr, out);
       return {
         ...ended,
         isCorrect: ended.code === exitCode && gridResult === localResult,
