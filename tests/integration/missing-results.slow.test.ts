@@ -49,7 +49,7 @@ it('runs a Slurm script with the command that submit recommends', async () => {
 });
 
 it.each([[[]], [['--local']]])('finds an input above the working directory: %j', async (flags) => {
-  const { corpgrid } = await userFolder(grid, { 'p/read.sh': 'cat ../*shard*/x.csv', '{shard}/x.csv': '1,2' });
+  const { corpgrid } = await userFolder(grid, { 'p/read.sh': 'cat ../{shard}/x.csv', '{shard}/x.csv': '1,2' });
   const { stdout, stderr } = await corpgrid('run', ...flags, '--workdir', 'p', '--input', '{shard}', '--', 'sh', 'read.sh');
   expect([stdout, stderr]).toEqual(['1,2', expect.not.stringContaining('warning')]);
 });

@@ -18,7 +18,7 @@ import type { Lease } from './sandbox-pool.ts';
 
 /** What tools keep for their own next run. */
 const CACHE =
-  /^(__pycache__|node_modules|CMakeFiles|.*\.(pyc|egg-info)|\.(\w*_?cache|venv|tox|nox|hypothesis|ipynb_checkpoints|snakemake|gradle|npm|Rhistory|ninja_(log|deps)|corpgrid-.*))$/;
+  /^(__pycache__|node_modules|CMakeFiles|.*\.(pyc|egg-info|\w+-shm)|\.(\w*_?cache|venv|tox|nox|hypothesis|ipynb_checkpoints|snakemake|gradle|npm|Rhistory|ninja_(log|deps)|corpgrid-.*))$/;
 const MAX_FOUND = 1000;
 const MAX_NAMED = 5;
 /** The agent's other work runs after this many entries. */

@@ -31,7 +31,7 @@ describe.skipIf(!sandbox.takesPrograms)('what a command leaves', () => {
 
   it.each([
     'cat in.txt big',
-    'mkdir src/__pycache__ .pytest_cache empty; touch src/__pycache__/lib.pyc .pytest_cache/v',
+    'mkdir src/__pycache__ .pytest_cache empty; touch src/__pycache__/lib.pyc .pytest_cache/v shop.db-shm',
     'echo 1 > /tmp/step; cat /tmp/step',
     'echo 1 > /tmp/step; wc /tmp/step',
     'cd; mkdir .config hsperfdata_job; echo 1 | tee .config/a hsperfdata_job/2 run.log $(mktemp) > $(mktemp -d)/a.csv',
