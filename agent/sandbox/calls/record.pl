@@ -24,7 +24,7 @@ my ($work, $ignored, %allowed);
 my (%seen, %missing, %used);
 # By last name: the missing paths of installed software, or 1 if the search for that name has ended in another folder.
 my %searches;
-my (%entries, %area_bytes, $seen_bytes, $is_bounded, $was_absolute);
+my (%entries, %area_bytes, $seen_bytes, $is_bounded, $was_absolute, @last_listed);
 # By thread: the path that it checked last, how often in a row and in which form, and the `attributes` of the folders that it listed for modules.
 my (%last_checked, %checks, %checked_absolute, %imported);
 
@@ -152,6 +152,7 @@ $HANDLERS{look} = sub {
   $checks{$pid} = $last_checked{$pid} eq $path ? $checks{$pid} + 1 : 1;
   $last_checked{$pid} = $path;
   $checked_absolute{$pid} = $was_absolute;
+  revise_listing($path) if @last_listed;
   examine($path, $CHECKS) unless $seen{$path};
   return;
 };
@@ -196,8 +197,16 @@ $HANDLERS{list} = sub {
   # Only the start of a listing counts. The Python worker marks the scans for its own outputs with O_APPEND.
   my ($flags) = contents($link =~ s{/fd/}{/fdinfo/}r) =~ /^pos:\s*0\nflags:\s*(\d+)/ or return;
   return if oct($flags) & $O_APPEND;
-  return note(is_import($pid, $folder) ? 'imported' : 'listed', $folder);
+  return note('imported', $folder) if is_import($pid, $folder);
+  @last_listed = ($folder, $call_count);
+  return note('listed', $folder);
 };
+
+# importlib.metadata lists the script's folder, and turns at once to the next entry of sys.path, which is the standard library's archive.
+sub revise_listing {
+  my ($folder, $count) = splice @last_listed;
+  note('imported', $folder) if $call_count - $count < 4 && $_[0] =~ m{/python\d+t?\.zip\z} && delete $entries{"listed\0$folder"};
+}
 
 $HANDLERS{refuse} = sub { refused($_[1]) };
 

@@ -88,7 +88,7 @@ function explain(miss: Miss, around: Surroundings): Explained {
   const isProgram = process.platform === 'linux' && stats.isFile() && (stats.mode & 0o111) !== 0 && /\/s?bin\/[^/]+$/.test(name);
   if (isProgram) return { miss, cause: 'which is installed here but not in its sandbox', send: ['--bring', location] };
   if (name.startsWith('/etc/'))
-    return { miss, cause: 'which is not in its sandbox; a machine shows edited settings only with `corpgrid agent --software`' };
+    return { miss, cause: 'which is not in its sandbox; a machine shows edited settings only with `corpgrid agent --software FOLDER`' };
   if (SYSTEM_PATH.test(name) || isPrivate(location, around)) return { miss, cause: 'which is on this machine but not in its sandbox' };
   return { miss, cause: 'which is outside the working directory. Name it by a relative path, or share its folder for --mount' };
 }

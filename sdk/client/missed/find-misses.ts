@@ -16,7 +16,7 @@ const CACHE =
   /(^|\/)(__pycache__|[^/]*\.pyc|\.(\w*_?cache|hypothesis|ipynb_checkpoints|gradle|ninja_(log|deps)|\w*history|corpgrid-[^/]*))(\/|$)/;
 /** The sandbox hides on purpose what identifies a machine, its users, its network and its desktop. */
 const MACHINE_STATE =
-  /^(\/etc\/(machine-id|hostname|host\.conf|resolv\.conf|gai\.conf|localtime|timezone|[mf]s?tab|selinux|ssl|pki|ld\.so\.[^/]*|[^/]*[-_](release|version))|\/var\/(run|tmp$|log$|cache|lib\/dbus)|~\/(\.Xauthority|\.X11-unix|hsperfdata_\w+))(\/|$)/;
+  /^(\/etc\/(machine-id|hostname|host\.conf|resolv\.conf|gai\.conf|localtime|timezone|[mf]s?tab|selinux|ssl|pki|gnutls|ld\.so\.[^/]*|[^/]*[-_](release|version))|\/var\/(run|tmp$|log$|cache|lib\/dbus)|~\/(\.Xauthority|\.X11-unix|hsperfdata_\w+))(\/|$)/;
 export const SYSTEM_PATH = /^\/(usr|s?bin|lib\w*|etc|var(?!\/(tmp|log)\/))(\/|$)/;
 /** In a sandbox, any number of `..` leads from the working directory to the root. */
 const LEVELS_ABOVE = ['..', '../..', '../../..'];

@@ -26,7 +26,14 @@ const KINDS = [
 for (const kind of KINDS)
   describe.runIf(kind.runs)(`a watched command in ${kind.name}`, () => {
     const { run, folder } = commandDriver({ sandbox: kind.sandbox });
-    const layers = [writeLayer(folder, { 'data/a.csv': '1', 'main.py': 'import json, helper', 'helper.py': '', ...kind.more })];
+    const layers = [
+      writeLayer(folder, {
+        'data/a.csv': '1',
+        'main.py': 'import helper, importlib.metadata as m; list(m.distributions())',
+        'helper.py': '',
+        ...kind.more,
+      }),
+    ];
     const isOwn = kind.sandbox.own !== undefined;
 
     async function watched(command: Command) {
