@@ -43,6 +43,7 @@ class Grid:
         self.polled = threading.Semaphore(0)
         self.own_files: dict[str, Path] = {}
         self.jobs = 0
+        self.record_reads = 0
         self.ends_at_once = False
         self._changed = threading.Condition()
         self._results: list[dict[str, Any]] = []
@@ -59,6 +60,9 @@ class Grid:
                 if "?cursor=" in path and self.ends_at_once:
                     self.end(self.appended.get(), ONE)
                     return {"page": self._page(int(path.partition("=")[2] or 0))}
+            elif path.endswith("/record"):
+                self.record_reads += 1
+                return {"observations": [], "unwatched": 0, "watchSeconds": 0, "seconds": 0}
             elif path.endswith("/results"):
                 self.polled.release()
                 seen = int(body["cursor"] or 0)
@@ -117,6 +121,18 @@ def test_an_append_brings_its_result_unless_another_has_followed(grid: Any) -> N
     assert job.results(0) == {"results": [{"shard": 3, **ONE}], "cursor": "4", "shards": 5, "ended": False}
 
 
+def test_the_record_is_read_after_the_first_call_and_the_last_one(
+    grid: Grid, executor: corpgrid.Executor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("corpgrid._files.missed._PAUSE_SECONDS", 600)
+    for _ in range(5):
+        future = executor.submit(int)
+        grid.end_next(ONE)
+        assert future.result() == 1
+    executor.shutdown()
+    assert grid.record_reads == 2
+
+
 def test_short_calls_finish_if_the_coordinator_ignores_the_cursor_of_an_append(
     grid: Grid, executor: corpgrid.Executor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -160,7 +176,7 @@ def test_a_detached_map_is_closed_at_once_and_collected_in_order(grid: Grid, mon
         if name == "whoami":
             return {"tenant": "lab"}
         if name.startswith("jobs?"):
-            return [{"id": "1", "name": "night", "tenant": "lab", "open": {}}] if "jobs" in sent else []
+            return [{"id": "1", "name": "night", "submittedAt": 0, "tenant": "lab", "open": {}}] if "jobs" in sent else []
         if name == "description":
             return {"command": ["data"], "env": sent["jobs"]["spec"]["env"]}
         return Grid.request(grid, method, path, body)

@@ -93,7 +93,7 @@ def test_pickles_are_not_collected_from_a_job_for_all_devices() -> None:
     connection = Mock()
     connection.request.side_effect = [{"tenant": "t"}, [job], {"command": ["pickle"], "env": {"DETACHED_CALLS": "1 1 1 x"}}]
     with pytest.raises(corpgrid.ConflictError, match="not limited to trusted devices"):
-        Collection(connection, Options(pickle_results=True), "n")
+        Collection(connection, Options(pickle_results=True), "n", Mock())
 
 
 @pytest.mark.filterwarnings("error")

@@ -46,6 +46,10 @@ it('Python programs give the same output and files as with a local pool, or say 
   await expectToPass('test_comparison.py', 50);
 }, 900_000);
 
+it('the Python executor names the files that a C library or a subprocess missed', async () => {
+  await expectToPass('test_missed_files.py', 5);
+}, 900_000);
+
 it('the files of Python calls are regular and writable, and keep their times, at any count and size', async () => {
   await expectToPass('test_file_sizes.py', 9);
 }, 900_000);

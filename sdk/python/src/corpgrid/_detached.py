@@ -18,7 +18,9 @@ from ._console import Console, printable
 from ._decode import malformed
 from ._errors import ConflictError, GridError, NotFoundError, ResultError
 from ._failures import Failure
+from ._files.missed import MissedFiles
 from ._files.outputs import Outputs
+from ._files.record import Origin
 from ._open_job import OpenJob
 from ._options import Options
 from ._outcomes import ending_of, read_records
@@ -78,7 +80,7 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
 class Collection:
     """Reads the results from the grid, which keeps them until the job is deleted."""
 
-    def __init__(self, connection: Connection, options: Options, name: str) -> None:
+    def __init__(self, connection: Connection, options: Options, name: str, origin: Origin) -> None:
         if (found := _find(connection, name)) is None:
             raise NotFoundError("NOT_FOUND", f"No map is detached as {name!r}.", fix="`corpgrid jobs` lists the names.")
         job, description = found
@@ -98,6 +100,8 @@ class Collection:
         self._job = OpenJob(connection, lambda error: self._console.waiting("waiting for the coordinator", error.message), job["id"])
         self._options = options
         self._outputs = Outputs(connection, options)
+        self._missed = MissedFiles(self._job.record, origin, self._outputs, options)
+        self._missed.sent_at = job["submittedAt"] / 1000
         self._finished: dict[int, Mapping[str, Any]] = {}
 
     def endings(self, check_time: Callable[[], None]) -> Iterator[tuple[Any, BaseException | None]]:
@@ -110,6 +114,8 @@ class Collection:
             device = printable(result.get("deviceName") or "a device")
             if result["state"] != "done":
                 failure = Failure(result, device)
+                self._missed.delivered(None)
+                self._missed.check()
                 yield from [(None, failure.start_error() or failure.call_error())] * count
                 continue
             try:
@@ -119,9 +125,12 @@ class Collection:
             except ResultError as error:
                 yield from [(None, error)] * count
                 continue
-            for record in records:
+            for call, record in enumerate(records, first + 1):
                 value, raised = ending_of(record, self._options, device)
-                yield value, self._outputs.deliver(record.files, result, raised) if record.files else raised
+                raised = self._outputs.deliver(record.files, result, raised) if record.files else raised
+                self._missed.delivered(raised)
+                self._missed.check(is_last=call == self._calls)
+                yield value, raised
 
     def _receive(self, needed: int) -> None:
         answer = self._job.results(1)

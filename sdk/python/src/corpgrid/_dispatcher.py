@@ -31,6 +31,9 @@ from ._console import Console, printable
 from ._decode import malformed
 from ._errors import ConflictError, GridError, ResultError
 from ._failures import MAX_REPEATS, Failure, options_fix
+from ._files.inputs import Inputs
+from ._files.missed import MissedFiles
+from ._files.record import Origin
 from ._futures import STEP_SECONDS
 from ._open_job import JobState, OpenJob
 from ._options import Options
@@ -89,6 +92,11 @@ class Dispatcher:
     @property
     def unfinished(self) -> int:
         return self._submitted - self._finished
+
+    @property
+    def origin(self) -> Origin:
+        """An executor that has sent nothing assumes that the files came from its working directory."""
+        return (self._session.inputs if self._session else Inputs(self._options.cwd, (), ())).origin
 
     def session(self) -> Session:
         """Prepares the session in the calling thread, so that a wrong key or environment is raised there. A later call tries again."""
@@ -286,6 +294,7 @@ class Dispatcher:
                 if not is_awaited:
                     self._can_receive.notify()
             if batches:
+                job.missed.sent_at = time.time()
                 job.append(first, [shard_of(batch) for batch in batches], is_awaited)
         except Exception as error:
             if isinstance(error, ConflictError) and job is not None:
@@ -311,7 +320,9 @@ class Dispatcher:
                 self._is_outdated = True
                 raise
         kind = OpenJob if self._options.durable else CalledJob
-        self._job = job = kind(session.connection, lambda error: self._explain("waiting for the coordinator", error.message))
+        job = kind(session.connection, lambda error: self._explain("waiting for the coordinator", error.message))
+        job.missed = MissedFiles(job.record, session.inputs.origin, session.outputs, self._options)
+        self._job = job
         job.submit(session.spec)
         if job is not self._job:
             job.cancel()  # An abort came before the job existed.
@@ -324,7 +335,8 @@ class Dispatcher:
         while True:
             with self._lock:
                 # One more round after the last result shows what child processes have printed.
-                pause = _POLL_SECONDS if was_busy else _HEARTBEAT_SECONDS
+                pause: float = _POLL_SECONDS if was_busy else _HEARTBEAT_SECONDS
+                pause = min(pause, self._job.missed.seconds_to_check()) if self._job else pause
                 was_busy = bool(self._can_receive.wait_for(lambda: self._is_stopped() or (self._job and self._job.batches), pause))
                 job = self._job
                 if self._is_stopped():
@@ -352,6 +364,7 @@ class Dispatcher:
             for line in job.first_warnings():
                 self._console.note(f"warning: {printable(line)}")
         self._deliver_all(job, answer["results"])
+        job.missed.check()
         if job.starts.fatal is not None and not job.batches:
             self.abort(job.starts.fatal, job)
         if answer["ended"]:
@@ -391,6 +404,7 @@ class Dispatcher:
         job.close()
         with contextlib.suppress(GridError):
             self._read_log(job)
+        job.missed.check(is_last=True)
 
     def _read_log(self, job: OpenJob) -> None:
         for entry in job.new_log_entries():
@@ -418,8 +432,9 @@ class Dispatcher:
             if not self._hold(job, result["shard"], ending, device):
                 continue
             if isinstance(ending, list):
-                self._deliver(batch[: len(ending)], ending, device, result)
+                self._deliver(job, batch[: len(ending)], ending, device, result)
             elif isinstance(ending, Failure):
+                job.missed.delivered(None)
                 self._crashed(batch, ending)
             else:
                 self._fail(batch, ending)
@@ -454,11 +469,12 @@ class Dispatcher:
             self._put_back(batch[len(records) :] if records else [])
             return True
 
-    def _deliver(self, calls: list[Call], records: list[Record], device: str, result: Mapping[str, Any]) -> None:
+    def _deliver(self, job: OpenJob, calls: list[Call], records: list[Record], device: str, result: Mapping[str, Any]) -> None:
         assert self._session is not None
         repeated: list[Call] = []
         for call, record in zip(calls, records, strict=True):
             value, error, may_repeat = self._ending(record, device)
+            job.missed.delivered(error)
             if may_repeat and call.repeats < MAX_REPEATS:
                 call.repeats += 1
                 repeated.append(call)

@@ -55,6 +55,7 @@ class Executor(concurrent.futures.Executor):
         os: the systems that may run calls: "linux" (the default), "windows", "macos", several of them, or "any".
         power: "any" also uses machines that run on battery. By default "mains".
         copies: False gives a suspended or overdue call no spare copy on another machine.
+        watch: False does not record which files the calls' libraries and subprocesses missed.
         pool: run only in this device pool, or in these.
         initializer, initargs: called once in each worker. The globals that it sets keep their values there.
         pickle_results: accept results of any class. Loading a pickle runs code, so the calls then run on trusted devices only.
@@ -95,6 +96,7 @@ class Executor(concurrent.futures.Executor):
         os: str | Iterable[str] | None = None,
         power: str | None = None,
         copies: bool = True,
+        watch: bool = True,
     ) -> None:
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
@@ -107,6 +109,7 @@ class Executor(concurrent.futures.Executor):
             systems=systems_of((job or {}).get("constraints", {}).get("os") if os is None else os),
             power=power,
             copies=copies,
+            watch=watch,
             pools=(pool,) if isinstance(pool, str) else tuple(pool or ()),
             initializer=None if initializer is None else pickle_whole((initializer, tuple(initargs)), "the initializer or its arguments"),
             pickle_results=pickle_results,
@@ -245,7 +248,7 @@ class Executor(concurrent.futures.Executor):
         connection = self._connect()  # Its own, so that the results can be read after a shutdown.
         iterator = results()
         weakref.finalize(iterator, connection.close)
-        collection = _detached.Collection(connection, self._options, name)
+        collection = _detached.Collection(connection, self._options, name, self._dispatcher.origin)
         return iterator
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:

@@ -16,6 +16,7 @@ from urllib.parse import quote
 from ._batches import Call
 from ._connection import Connection
 from ._errors import BusyError, GridError, NotFoundError, UnreachableError
+from ._files.missed import MissedFiles
 from ._pickling import Reference
 
 T = TypeVar("T")
@@ -63,6 +64,8 @@ class Starts:
 
 class OpenJob:
     max_batches = 5000
+    missed: MissedFiles
+    """The dispatcher sets it for its jobs."""
 
     def __init__(self, connection: Connection, on_outage: Callable[[GridError], object], existing: str | None = None) -> None:
         self.id = existing or str(uuid.uuid4())
@@ -123,6 +126,12 @@ class OpenJob:
                 job, self._has_warned = self._connection.request("GET", self._path), True
                 return str(job.get("warning", "")).splitlines()
         return []
+
+    def record(self) -> Mapping[str, Any] | None:
+        """What the sandboxes have observed so far. None during an outage, and from version 0.2.0, which lacks the route."""
+        with contextlib.suppress(GridError):
+            return dict(self._connection.request("GET", f"{self._path}/record"))
+        return None
 
     def get(self, route: str) -> Any:
         return self._request("GET", self._path + route)

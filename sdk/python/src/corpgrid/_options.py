@@ -85,6 +85,7 @@ class Options:
     retries: int = 0
     durable: bool = True
     copies: bool = True
+    watch: bool = True
     env: Mapping[str, str] = field(default_factory=dict)
     files: tuple[str, ...] = ()
     outputs: tuple[str, ...] = ()
@@ -106,7 +107,7 @@ class Options:
                 raise TypeError(f"env takes names and values that are strings; check {name!r}")
             if name == "PYTHONPATH":
                 raise ValueError("env cannot set PYTHONPATH: the modules that the program imports are sent without it")
-        for name in ("pickle_results", "durable", "copies"):
+        for name in ("pickle_results", "durable", "copies", "watch"):
             if not isinstance(getattr(self, name), bool):
                 raise TypeError(f"{name} must be True or False")
         if own := [name for name in self.job or {} if name in _OWN_FIELDS]:
@@ -128,6 +129,7 @@ class Options:
             "env": {**self.env, **environment.get("env", {})},
             "maxParallel": self.max_workers,
             "copies": None if self.copies else False,
+            "watch": None if self.watch else False,
             "limits": {
                 "memoryMiB": self.memory_mib,
                 "outputMiB": self.result_mib + BATCH_BYTES // 2**20 + 1,

@@ -34,7 +34,7 @@ class Session:
         self._options = options
         self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}))
         self.outputs = Outputs(connection, options)
-        self._inputs = Inputs(options.cwd, options.files, options.outputs)
+        self.inputs = Inputs(options.cwd, options.files, options.outputs)
         job = options.job or {}
         self._changes = Changes({*options.env, *job.get("env", ()), *job.get("secrets", ())})
         self._lock = threading.RLock()
@@ -47,7 +47,7 @@ class Session:
         self.default_system: str | None = None
         """The system that a grid of one machine uses in place of Linux, if the options leave it to the grid."""
         try:
-            self._inputs.find(must_exist=True)
+            self.inputs.find(must_exist=True)
             self.count_workers()
             self.describe()
         except BaseException:
@@ -71,7 +71,7 @@ class Session:
             own = self.environment.own_files
             self._changes.note_sent(own)
             settings, _ = self._take_settings()
-            layout, files, links = self._inputs.place(own)
+            layout, files, links = self.inputs.place(own)
             self._package_data = [file for file in own.values() if file.suffix != ".py"]
             self._versions = _versions_of([*files.values(), *self._package_data])
             bundles = upload_bundles(self.connection, files, links)
@@ -100,7 +100,7 @@ class Session:
             if not is_thorough and not is_due:
                 return not self._changes.seems_unchanged() and self._take_settings()[1]
             _, has_edits = self._take_settings()
-            versions = _versions_of([*self._inputs.find(), *self._package_data])
+            versions = _versions_of([*self.inputs.find(), *self._package_data])
             changed = {file for file, _ in versions.items() ^ self._versions.items()}
             # The outputs of running calls are no reason to replace their workers.
             if has_changed_files := any(is_idle or file not in self.outputs.written for file in changed):

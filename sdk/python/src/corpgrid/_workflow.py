@@ -26,6 +26,7 @@ from ._environment import describe
 from ._errors import GridError, NotFoundError, grid_error
 from ._file_set import upload_bundles, upload_file_set, upload_times
 from ._files.project import Listing, Versions, is_within, mentioned, smallest
+from ._files.record import MissFinder, Origin, notes_on
 from ._open_job import OpenJob
 from ._options import merged
 from ._worker.command import ARCHIVE, ORDER, PROJECT, UNDECLARED
@@ -66,6 +67,9 @@ class _Running:
     job: OpenJob
     products: list[str]
     since: float
+    title: str
+    sent_at: float
+    listing: Listing
     said: str = ""
 
 
@@ -74,6 +78,7 @@ class Workflow:
         """`named` are all files that the workflow mentions, and `made` those that it will write. `say` gets warnings."""
         self._say = say
         self._reported: set[str] = set()
+        self._shown: set[str] = set()
         self._connection = Connection()
         self._running: dict[str, _Running] = {}
         self._environment = functools.cache(lambda conda, pip: describe(self._connection, conda=conda, pip=pip).spec)
@@ -96,6 +101,7 @@ class Workflow:
         """Puts the names that no earlier warning had at the {} of `text`."""
         if new := sorted(set(names) - self._reported):
             self._reported.update(new)
+            self._shown.update(new[:5])
             self._say(printable(text.replace("{}", ", ".join(new[:5]) + (f" and {len(new) - 5} more" if new[5:] else ""))))
 
     def _name(self, file: str | Path) -> str:
@@ -182,7 +188,7 @@ class Workflow:
         bundles = [*environment["bundles"], *files, {"object": upload_file_set(self._connection, {ORDER: pickle.dumps(order)})}]
         spec["fileTimes"] = upload_times(self._connection, versions)
         job = OpenJob(self._connection, lambda _: None)
-        self._running[job.id] = _Running(job, names, time.monotonic())
+        self._running[job.id] = _Running(job, names, time.monotonic(), command.title, time.time(), self._listing)
         run = ["python", "-m", "corpgrid._worker.command"]
         job.submit(merged(spec, {**environment, "run": run, "bundles": bundles, "outputs": [ARCHIVE]}))
         return job.id
@@ -200,6 +206,7 @@ class Workflow:
             return None
         reason = (status.get("failure") or {}).get("message") or status.get("reason") or "no reason was given"
         failure = None if status["state"] == "done" else f"job {job_id} {status['state']}: {reason}"
+        self._warn_of_misses(running)
         try:
             with contextlib.suppress(*([NotFoundError] if failure else [])):
                 self._receive(f"/api/jobs/{job_id}/shards/0/{'failed-files' if failure else 'output'}", running.products)
@@ -214,6 +221,22 @@ class Workflow:
         if not failure and UNDECLARED in ending.stderr:
             self._say(f"job {job_id} {ending.stderr[ending.stderr.rindex(UNDECLARED) :].strip()}")
         return ending
+
+    def _warn_of_misses(self, running: _Running) -> None:
+        if (record := running.job.record()) is None:
+            return
+        for note in notes_on(record, False):
+            self.warn([note], "{}")
+        origin = Origin(self.root, [(f"{PROJECT}/", self.root), ("", self.root.parent)])
+        products = {str(self.root / name) for name in running.products}
+        # On the worker, the workflow itself lists all folders and checks their visible files, so that shows nothing about the command.
+        looked_for = {"observations": [each for each in record["observations"] if each["kind"] == "missing"]}
+        for path, how, is_private in MissFinder(origin).new_misses(looked_for, running.sent_at):
+            is_known = str(path) in running.listing.files or str(path) in running.listing.folders or is_within(str(path), products)
+            name = os.path.relpath(path) if path.is_relative_to(self.root) or how == "relative" else str(path)
+            if not is_known and name not in self._shown and not (how == "home" and is_private):
+                fix = "Such a file may hold secrets." if is_private else "If it needs that, declare it as an input."
+                self.warn([repr(name)], f"{running.title} looked for {{}}, which its worker lacked. {fix}")
 
     def _receive(self, route: str, products: list[str]) -> None:
         """The device chose the content of the archive, so only the declared files leave the temporary folder."""

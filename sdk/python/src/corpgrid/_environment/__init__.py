@@ -180,7 +180,11 @@ def package_request(
         chosen.missing |= {package: "the requirements have hashes, and do not list it" for package in named if not package.conda}
         named, chosen.extra = [package for package in named if package.conda], set()
     request = {
-        "conda": [_python_package(conda), *(each for each in conda if _name_of(each) != "python"), *(conda_pin(each) for each in named if each.conda)],
+        "conda": [
+            _python_package(conda),
+            *(each for each in conda if _name_of(each) != "python"),
+            *(conda_pin(each) for each in named if each.conda),
+        ],
         "pip": [*pip, *sorted(chosen.extra), *(pip_pin(each) for each in named if not each.conda)],
         "pipConstraints": sorted([*limits, *(pin for pin in constraints if _name_of(pin) not in limited)]),
         "pipOverrides": sorted(overrides),

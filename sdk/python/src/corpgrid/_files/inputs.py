@@ -13,6 +13,7 @@ from .._errors import NotReproducibleWarning, warn
 from .._program.secrets import is_secret_file
 from .._worker.messages import Layout
 from .._worker.patterns import literal_start
+from .record import Origin
 
 _MIRROR = ".corpgrid-files"
 """Holds the files unless they and the user's modules are all below the client's working directory, which is then the worker's."""
@@ -26,6 +27,8 @@ class Inputs:
         self._files = tuple(files)
         self._outputs = outputs
         self._warned: set[Path] = set()
+        self.origin = _origin_of(cwd, cwd, [cwd], [])
+        """That of the last `place`."""
 
     def _named(self, must_exist: bool) -> Iterator[Path]:
         for given in self._files:
@@ -66,15 +69,17 @@ class Inputs:
     def place(self, own_files: Mapping[str, Path]) -> tuple[Layout, dict[str, Path], dict[str, str]]:
         """The layout, the files by their paths on the worker, and links to those that lie beside a module, with their targets."""
         cwd, files = self._cwd, self.find()
+        code = {file.parents[path.count("/")] for path, file in own_files.items()}
         if not files and not self._files and not self._outputs:
+            self.origin = _origin_of(cwd, cwd, [cwd, *code], own_files.values())
             return Layout(), {}, {}
         main = getattr(sys.modules.get("__main__"), "__file__", None)
         script = Path(os.path.abspath(main)).parent if main else cwd
         named = list(self._named(False))
         folders = [cwd, *([script] if any(path.is_relative_to(script) for path in named) else [])]
         base = Path(os.path.commonpath([*folders, *(path if path.is_dir() else path.parent for path in named)]))
-        code = {file.parents[path.count("/")] for path, file in own_files.items()}
         top = Path() if {base, *code} == {cwd} else Path(_MIRROR)
+        self.origin = _origin_of(cwd, base, [*code, base.parent] if top.name else [cwd], [*files, *own_files.values()])
 
         def place_of(path: Path) -> str:
             return (top / path.relative_to(base)).as_posix()
@@ -103,6 +108,12 @@ class Inputs:
             sent += _subfolders(folder)
         folders += sent
         return sorted({Path(os.path.relpath(folder, self._cwd)).as_posix() for folder in folders})
+
+
+def _origin_of(cwd: Path, mirrored: Path, tops: list[Path], sent: Iterable[Path]) -> Origin:
+    """`tops` are the folders for which the worker's own folder stands. In a sandbox, any number of `..` leads from there to the root."""
+    places = [(f"{_MIRROR}/", mirrored), *(("", top) for top in tops), *(("/", above) for above in mirrored.parents[:2])]
+    return Origin(cwd, places, set(sent))
 
 
 def _entries(folder: Path) -> list[Path]:

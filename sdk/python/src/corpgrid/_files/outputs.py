@@ -25,6 +25,7 @@ from .._worker.files import MAX_SEARCHES, digest_of
 from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
 from .._worker.searches import count_matches
+from .local_disk import LocalDisk
 from .names import StoredNames
 
 _BAD_NAME = re.compile(r"\.{0,2}|.*[\x00-\x1f\x7f-\x9f\\\u200c-\u200f\u202a-\u202e\u2066-\u206f\ufeff\ud800-\udfff].*", re.S)
@@ -38,6 +39,7 @@ _LOADED = re.compile(
 )
 """Hidden names, and what Python would import or Windows would start from the working directory."""
 _MAX_WARNINGS = 10
+PRIVATE_FIX = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
 
 
 class Outputs:
@@ -49,6 +51,11 @@ class Outputs:
         self.written: dict[Path, bytes] = {}
         """The hash of each file that a call has delivered."""
         self._warned: set[str] = set()
+        self.searched: set[Path] = set()
+        """The folders in which the Python code of calls has searched."""
+        self._reported: set[Path] = set()
+        self._reported_patterns: set[str] = set()
+        self._disk = LocalDisk(options.cwd)
         self._stored = StoredNames().path_of
 
     def deliver(self, payload: bytes, result: Mapping[str, Any], raised: BaseException | None) -> BaseException | None:
@@ -61,6 +68,12 @@ class Outputs:
             with contextlib.suppress(Warning):
                 warn(str(error), FileWarning)
         return raised
+
+    def is_first_report(self, path: Path) -> bool:
+        """Notes a missed path, and returns whether no earlier message covers it."""
+        is_new = self._reported.isdisjoint((path, *path.parents)) and not any(map(path.match, self._reported_patterns))
+        self._reported.add(path)
+        return is_new
 
     def _is_trusted(self, device: str | None) -> bool:
         devices = self._connection.retrying(lambda: self._connection.request("GET", "/api/devices"))
@@ -185,16 +198,23 @@ class Outputs:
         if not any(folder.is_relative_to(project) for project in projects):
             return
         rest = path.relative_to(folder).parts
+        if rest:
+            self.searched.add(folder)
         names = (each.name for each in folder.iterdir() if not each.name.startswith("."))
         found = int(count or 0)
         if count:
             is_short = found < count_matches(path)
         else:
             is_short = any(len(rest) > 1 or fnmatch.fnmatch(name, rest[0]) for name in names) if rest else folder.exists()
-        if is_short:
-            given = printable(json.dumps(Path(os.path.relpath(path if folder == self._cwd else folder, self._cwd)).as_posix()))
+        wanted = path if folder == self._cwd else folder
+        if is_short and wanted not in self._reported:
+            given = printable(json.dumps(Path(os.path.relpath(wanted, self._cwd)).as_posix()))
             what = f"{'only some of' if found else 'no'} {printable(pattern)}"
-            self._warn([given], f"a call found {what} on its worker. To send your files, add Executor(files=[{given}]).")
+            fix = PRIVATE_FIX if self._disk.is_private(wanted) else f"To send your files, add Executor(files=[{given}])."
+            self._warn([given], f"a call found {what} on its worker. {fix}")
+            self._reported.add(wanted)
+            if wanted != folder:
+                self._reported_patterns.add(str(wanted))
 
     def _warn(self, topics: list[str], text: str) -> None:
         if len(self._warned) < _MAX_WARNINGS and not self._warned.issuperset(topics):

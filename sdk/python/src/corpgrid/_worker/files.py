@@ -1,4 +1,7 @@
-"""Finds the files that calls write, and their searches for files that may find too little."""
+"""Finds the files that calls write, and their searches for files that may find too little.
+
+The record of the sandbox lacks the patterns of searches, arrives after the results, and exists only on Linux after version 0.2.0.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +21,12 @@ from .encode import OversizeError
 from .messages import Layout
 from .objects import is_own_module
 from .patterns import literal_start, matches
+from .scan import scan, unrecorded
 from .searches import count_matches, is_own_search
 from .system import remove_unless_open
 
 _MAX_REPORTED = 20
 MAX_SEARCHES = 1000
-_SKIPPED = (".packages", "__pycache__")
 
 
 def digest_of(path: str | pathlib.Path) -> bytes:
@@ -32,21 +35,6 @@ def digest_of(path: str | pathlib.Path) -> bytes:
         while block := file.read(2**20):
             digest.update(block)
     return digest.digest()
-
-
-def _scan(path: str) -> Iterator[tuple[str, tuple[int, int]]]:
-    """The files at or below a path, with their versions."""
-    with contextlib.suppress(OSError):
-        if not os.path.isdir(path):
-            status = os.lstat(path)
-            yield path, (status.st_mtime_ns, status.st_size)
-            return
-        for entry in list(os.scandir(path)):
-            if not entry.is_dir(follow_symlinks=False):
-                status = entry.stat(follow_symlinks=False)
-                yield entry.path, (status.st_mtime_ns, status.st_size)
-            elif entry.name not in _SKIPPED:
-                yield from _scan(entry.path)
 
 
 def _own_home() -> str | None:
@@ -58,6 +46,17 @@ def _own_home() -> str | None:
         os.environ["TMPDIR"] = tempfile.tempdir = tempfile.mkdtemp(prefix=".", dir=home)
         return home
     return None
+
+
+def _except_package_searches(listdir: Callable[..., Any]) -> Callable[..., Any]:
+    """Keeps the listings of `sys.path` out of the record, which many libraries make through `importlib.metadata`."""
+
+    @functools.wraps(listdir)
+    def listing(path: Any = None) -> Any:
+        with unrecorded(path) if type(path) is str and path in sys.path else contextlib.nullcontext(path) as opened:
+            return listdir(opened)
+
+    return listing
 
 
 class WorkFolder:
@@ -96,7 +95,7 @@ class WorkFolder:
         found = {
             path: version
             for pattern in self.patterns
-            for path, version in _scan(os.path.normpath(os.path.join(self._cwd, literal_start(pattern))))
+            for path, version in scan(os.path.normpath(os.path.join(self._cwd, literal_start(pattern))))
             if self._known.get(path) != version and matches(pattern, self._name_of(path)) and os.path.isfile(path)
         }
         self._known.update(found)
@@ -122,11 +121,11 @@ class WorkFolder:
 
     def _scan_all(self) -> dict[str, tuple[int, int]]:
         """Without the hidden entries of the home, where libraries keep their caches."""
-        found = dict(_scan(self._top))
+        found = dict(scan(self._top))
         with contextlib.suppress(OSError):
             for entry in list(os.scandir(self._home)) if self._home else ():
                 if not entry.name.startswith(".") and not entry.is_symlink():
-                    found.update(_scan(entry.path))
+                    found.update(scan(entry.path))
         return found
 
     def _name_of(self, path: str) -> str:
@@ -170,7 +169,7 @@ class WorkFolder:
         os.supports_fd.update([os.scandir] if os.name == "posix" else [])
         glob.iglob = watched(glob.iglob, lambda pathname, root_dir=None, **_: join(root_dir or "", pathname))
         os.walk = watched(os.walk, lambda top, *_, **__: join(top, "*"))
-        listdir = watched(os.listdir, lambda path=".": join(os.fsdecode(path), "*"))
+        listdir = watched(_except_package_searches(os.listdir), lambda path=".": join(os.fsdecode(path), "*"))
         os.listdir = counted(functools.wraps(listdir)(lambda *args, **kwargs: list(listdir(*args, **kwargs))))
         pathlib.Path.iterdir = watched(pathlib.Path.iterdir, lambda path: join(path, "*"))  # type: ignore[method-assign]
         for name, middle in (("glob", ""), ("rglob", "**")):

@@ -1,0 +1,130 @@
+"""Finds the files of this machine that a job's record shows as missed (contract/jobs/watch-record.ts).
+
+The record comes from machines that may lie, so it only ever causes a message.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import sys
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from pathlib import Path
+from typing import Any, Literal, NamedTuple
+
+from .local_disk import LocalDisk
+
+_TOOL_STATE = re.compile(r"(^|/)(__pycache__|pyvenv\.cfg|[^/]*\.pyc|\.(\w*cache|\w*history|git|snakemake|ipynb_checkpoints))(/|$)")
+_SYSTEM = re.compile(r"/(usr|s?bin|lib\w*|etc|var|proc|sys|dev|run)/|/[^/]*$")
+_NOTICEABLE_SECONDS = 0.25
+
+
+class Origin(NamedTuple):
+    """Where a job's files came from."""
+
+    project: Path
+    places: Sequence[tuple[str, Path]]
+    """The starts of paths in a record, each with a local folder that it may stand for."""
+    sent: Set[Path] = frozenset()
+
+
+class Miss(NamedTuple):
+    path: Path
+    how: Literal["relative", "absolute", "home", "companion", "listed"]
+    """By which path the program looked for it, or that it listed its folder. A companion has the stem of a file that the program had."""
+    is_private: bool
+
+
+def named(names: Iterable[str]) -> str:
+    """The first ones, on one line."""
+    ordered = sorted(set(names))
+    shown = ", ".join(name if name.isprintable() else ascii(name) for name in ordered[:8])
+    return f"{shown} and {len(ordered) - 8} more" if ordered[8:] else shown
+
+
+class MissFinder:
+    def __init__(self, origin: Origin) -> None:
+        self._origin = origin
+        self._disk = LocalDisk(origin.project)
+        self._examined: set[tuple[str, str]] = set()
+
+    def new_misses(self, record: Mapping[str, Any], sent_at: float) -> list[Miss]:
+        """Examines each observation once. A file that is newer than `sent_at` would have been missing locally too."""
+        present = {each["subject"] for each in record["observations"] if each["kind"] == "present"}
+        misses: list[Miss] = []
+        for each in record["observations"]:
+            kind = each["kind"]
+            subject = each["subject"]
+            if kind not in ("missing", "listed") or (kind, subject) in self._examined:
+                continue
+            self._examined.add((kind, subject))
+            with contextlib.suppress(OSError, ValueError):
+                for miss in self._existing(subject) if kind == "missing" else self._unlisted(subject, each["detail"], present):
+                    status = miss.path.stat()
+                    if min(status.st_mtime, status.st_ctime) <= sent_at and self._may_matter(miss):
+                        misses.append(miss._replace(is_private=self._disk.is_private(miss.path)))
+        return misses
+
+    def _candidates(self, subject: str) -> Iterator[Miss]:
+        # The home of a sandbox is also its /tmp.
+        absolute = re.sub(r"^~(?=/)", "/tmp", subject)
+        if absolute != subject:
+            yield Miss(Path(os.path.expanduser("~"), subject[2:]), "home", False)
+        if os.path.isabs(absolute) and os.name == "posix" and not _SYSTEM.match(absolute):
+            yield Miss(Path(absolute), "absolute", False)
+        for start, folder in self._origin.places:
+            if f"{absolute}/".startswith(start) and not absolute[len(start) :].startswith("/"):
+                yield Miss(folder / absolute[len(start) :], "relative", False)
+
+    def _existing(self, subject: str) -> list[Miss]:
+        if re.search(r"//|(^|/)\.\.(/|$)", subject) or (os.name == "nt" and re.search(r"[\\:]", subject)) or _TOOL_STATE.search(subject):
+            return []
+        return [miss for miss in self._candidates(subject) if self._disk.find(miss.path)][:1]
+
+    def _unlisted(self, subject: str, count: str, present: set[str]) -> Iterator[Miss]:
+        """Of a large folder the record has only the `count` of its entries."""
+        start = "" if subject == "." else f"{subject}/"
+        for folder, *_ in [] if subject.startswith(("/", "~")) else self._existing(subject):
+            entries = {each for each in folder.iterdir() if not each.name.startswith(".") and each.name != "__pycache__"}
+            had = {each for each in entries if start + each.name in present or each in self._origin.sent}
+            stems = {each.name.partition(".")[0] for each in had if each.suffix != ".py"}
+            for each in [] if count and (int(count) >= len(entries) or not had) else sorted(entries - had):
+                if each.suffix not in (".py", ".ipynb") and self._disk.find(each):
+                    yield Miss(each, "companion" if each.name.partition(".")[0] in stems else "listed", False)
+
+    def _may_matter(self, miss: Miss) -> bool:
+        path = miss.path
+        project = self._origin.project
+        if project.is_relative_to(path) or (path.is_relative_to(sys.prefix) and not project.is_relative_to(sys.prefix)):
+            return False
+        if miss.how in ("absolute", "home"):
+            # A traceback looks for the client's source files, and libraries look for the folders of their settings.
+            return path.suffix != ".py" and (path.is_file() or (path.is_dir() and "/." not in path.as_posix()))
+        return path not in self._origin.sent
+
+
+def notes_on(record: Mapping[str, Any], has_failed: bool) -> Iterator[str]:
+    """What a record says without a look at this machine, like `recordNotes`. A shard whose call `has_failed` still counts as done."""
+
+    def subjects(kind: str, of_all: bool) -> list[str]:
+        return [each["subject"] for each in record["observations"] if each["kind"] == kind and (of_all or each["failed"])]
+
+    if refused := subjects("refused", has_failed):
+        yield f"before a failure, the sandbox refused these system calls: {named(refused)}. docs/reference/sandbox.md has the reasons"
+    if denied := subjects("denied", has_failed):
+        fix = "`corpgrid doctor` on its machine says how to get the full sandbox"
+        yield f'before a failure, the sandbox grade "own" refused to write {named(denied)}. {fix}'
+    if record["unwatched"]:
+        yield "a worker was not watched for missing files. That needs Linux 5.8, an agent newer than 0.2.0, and permission to use ptrace"
+    if "bound" in subjects("incomplete", True):
+        yield "the record of a worker reached its bound, so further missing files are not named"
+    if "hidden" in subjects("incomplete", True):
+        yield "a process of a worker could not be watched, so the files that it missed are not named"
+
+
+def delay_of(record: Mapping[str, Any]) -> str | None:
+    """None unless watching has slowed the job by over a tenth."""
+    spent = record["watchSeconds"]
+    is_slowed = spent >= _NOTICEABLE_SECONDS and spent > (record["seconds"] - spent) / 10
+    return f"watching for missing files took {spent:.1f} s of the workers' {record['seconds']:.1f} s" if is_slowed else None

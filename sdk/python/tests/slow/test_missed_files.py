@@ -1,0 +1,73 @@
+"""Calls whose C libraries and subprocesses miss files, which only the sandbox can see."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import corpgrid
+
+SHOP = """
+import os, sqlite3
+db = sqlite3.connect("data/shop.db", isolation_level=None)
+db.executescript("pragma journal_mode=wal; create table t (n); insert into t values (1); pragma wal_checkpoint; insert into t values (2)")
+os.remove("data/shop.db-shm")
+os._exit(0)
+"""
+PROGRAM = """
+import importlib.metadata, json, sqlite3, subprocess, sys, uuid, corpgrid
+def count(_):
+    return sqlite3.connect("data/shop.db").execute("select count(*) from t").fetchone()[0]
+def shell(line):
+    return subprocess.run(line, shell=True, capture_output=True, text=True).stdout.split()
+with corpgrid.Executor(1, cpus=0.2, memory="256M", pip="packaging", progress=False, **json.loads(sys.argv[1])) as grid:
+    print(eval(sys.argv[2]))
+"""
+COUNT = "grid.submit(count, 0).result()"
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "project/data").mkdir(parents=True)
+    monkeypatch.chdir(tmp_path / "project")
+    Path("main.py").write_text(PROGRAM)
+    subprocess.run([sys.executable, "-c", SHOP], check=True)
+
+
+def run(expression: str, **options: object) -> tuple[str, list[str]]:
+    """The value, and the files that the messages recommend."""
+    env = {**os.environ, "PYTHONPATH": str(Path(corpgrid.__file__).parents[1])}
+    command = [sys.executable, "main.py", json.dumps(options), expression]
+    ended = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stderr
+    return ended.stdout.strip(), [name for names in re.findall(r"files=(\[.*?\])", ended.stderr) for name in json.loads(names)]
+
+
+@pytest.mark.parametrize(
+    ("expression", "durable"), [(COUNT, True), (COUNT, False), ("next(grid.map(count, [0], detach=uuid.uuid4().hex))", True)]
+)
+def test_sqlite_without_its_log_is_named_and_the_advice_works(expression: str, durable: bool) -> None:
+    assert run(expression, durable=durable, files=["data/shop.db"]) == ("1", ["data/shop.db-wal"])
+    assert run(expression, durable=durable, files=["data/shop.db", "data/shop.db-wal"]) == ("2", [])
+
+
+def test_a_subprocess_of_a_later_call_misses_a_hidden_file_and_one_above_the_project() -> None:
+    Path(".settings").write_text("hidden\n")
+    Path("../rates.txt").write_text("above\n")
+    expression = "[grid.submit(shell, line).result() for line in ('true', 'cat .settings ../rates.txt nowhere')][1]"
+    assert run(expression) == ("[]", ["../rates.txt", ".settings"])
+    assert run(expression, files=["../rates.txt"]) == ("['above']", [".settings"])
+    assert run(expression, files=["../rates.txt", ".settings"]) == ("['hidden', 'above']", [])
+    assert run(expression, watch=False) == ("[]", [])
+
+
+def test_the_listing_of_a_subprocess_counts_and_that_of_the_worker_does_not() -> None:
+    assert run("grid.submit(shell, 'ls data').result()", files=["data/shop.db"]) == ("['shop.db']", ["data/shop.db-wal"])
+    Path("README.md").touch()
+    assert run("grid.submit(importlib.metadata.version, 'packaging').result()", files=["data/shop.db"])[1] == []
