@@ -12,12 +12,14 @@
   const { job }: { job: string } = $props();
   const { http } = useSession();
   const MAX_PATHS = 200;
+  /** What the Python client's worker looks for in every job. */
+  const WORKER_FILE = /^(\.packages\/|\.corpgrid-\w+$)/;
 
   const record = loaded(() => job, () => http.watchRecord(job));
   const notes = $derived(record.value ? recordNotes(record.value, '`--watch off`') : []);
   const missing = $derived(
     (record.value?.observations ?? [])
-      .filter(({ kind, subject }) => kind === 'missing' && !/^[/~]/.test(subject))
+      .filter(({ kind, subject }) => kind === 'missing' && !/^[/~]/.test(subject) && !WORKER_FILE.test(subject))
       .sort((a, b) => Number(b.failed) - Number(a.failed)),
   );
 
