@@ -104,24 +104,13 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const runsStages = options.modelsDiskBytes > 0 && options.llamaServer === undefined;
     const stages = runsStages ? { stock: new StageStore(await listSlices(modelFolder)), start: stageStarter(options, compute) } : undefined;
     const capabilities = readCapabilities({
-      version: options.version,
-      slots: options.slots,
+      ...offerOf(options, compute),
       models,
-      takesModels: options.modelsDiskBytes > 0,
-      loadsProjectors: loadsProjectors(options),
       runsStages,
-      maxMemoryBytes: options.maxMemoryBytes,
       sequences,
-      gpus: compute.usableGpus,
-      site: options.site,
       kinds: runner.kinds,
       driverFeatures: runner.features,
-      sandbox: compute.confinement?.sandbox.grade,
-      ownSandbox: compute.ownSandbox,
-      withoutCommands: compute.confinement && obstacleOf(compute.confinement),
       access: access.offer,
-      installation: options.updates?.installation,
-      checkOnly: options.checkOnly,
     });
     printGpus(capabilities.gpus, found.problems, log);
     const sensors = (opened = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log }));
@@ -222,6 +211,26 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     await (joined ? folder.release() : folder.abandon());
     throw error;
   }
+}
+
+type Offer = Omit<Parameters<typeof readCapabilities>[0], 'models' | 'runsStages' | 'sequences' | 'kinds' | 'driverFeatures' | 'access'>;
+
+/** The capabilities that follow from the options and the machine. */
+function offerOf(options: AgentOptions, compute: Compute): Offer {
+  return {
+    version: options.version,
+    slots: options.slots,
+    takesModels: options.modelsDiskBytes > 0,
+    loadsProjectors: loadsProjectors(options),
+    maxMemoryBytes: options.maxMemoryBytes,
+    gpus: compute.usableGpus,
+    site: options.site,
+    sandbox: compute.confinement?.sandbox.grade,
+    ownSandbox: compute.ownSandbox,
+    withoutCommands: compute.confinement && obstacleOf(compute.confinement),
+    installation: options.updates?.installation,
+    checkOnly: options.checkOnly,
+  };
 }
 
 async function openBulkWork(host: Host, isWatched: boolean, log: AgentOptions['log']): Promise<BulkWork> {

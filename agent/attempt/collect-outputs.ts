@@ -128,7 +128,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
       text: `among the outputs, ${converted.join('; ')}. To keep them as they are, pack them with tar`,
     });
   if (unchanged.length > 0) {
-    const text = `the uploaded ${unchanged.map(quoted).join(', ')} came back unchanged, because the command did not write to it. If you delete old outputs first, every such shard fails`;
+    const text = `the uploaded ${unchanged.map(quoted).join(', ')} came back unchanged, because the command did not write to it. Only the first such shard is named`;
     collection.warn?.({ code: 'unchanged', text });
   }
   const sorted = sortEntries(entries);

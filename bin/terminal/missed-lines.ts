@@ -28,6 +28,7 @@ export async function showMissed(client: GridClient, job: Pick<JobSummary, 'id'>
 /** The same for those of several jobs that have ended. */
 export async function withMissed(client: GridClient, jobs: readonly JobSummary[]): Promise<(JobSummary & MissedField)[]> {
   const shown: (JobSummary & MissedField)[] = [];
-  for (const job of jobs) shown.push(isOver(job) ? { ...job, ...(await showMissed(client, job, jobs.length > 1 ? job.name : undefined)) } : job);
+  for (const job of jobs)
+    shown.push(isOver(job) ? { ...job, ...(await showMissed(client, job, jobs.length > 1 ? job.name : undefined)) } : job);
   return shown;
 }

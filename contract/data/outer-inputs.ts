@@ -1,9 +1,9 @@
 import { z } from 'zod';
 
-import { ifPossible } from '#runtime/errors.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import { MAX_BUNDLES } from '../jobs/process-fields.ts';
+import { parseJson } from '../json-value.ts';
 
 /**
  * An outer input, such as `../data`, lies outside the working directory. A shard has it in its working directory like any input, and also
@@ -30,5 +30,5 @@ export function outerInputsVariable(inputs: readonly OuterInput[]): Record<strin
 }
 
 export function outerInputsIn({ [VARIABLE]: text }: Readonly<Record<string, string>>): readonly OuterInput[] {
-  return text === undefined ? [] : (ifPossible(() => z.array(OuterInput).max(MAX_BUNDLES).parse(JSON.parse(text))) ?? []);
+  return text === undefined ? [] : (z.array(OuterInput).max(MAX_BUNDLES).safeParse(parseJson(text)).data ?? []);
 }

@@ -4,7 +4,8 @@ const CREDENTIAL_FILE =
   /(^|\/)(\.(ssh|gnupg|aws|azure|kube|docker)(\/|$)|(\.(netrc|pgpass|npmrc|pypirc|envrc|env(\.\w+)?|\w*_history)|kubeconfig)$)|\.(key|p12|pfx|ppk|jks|keytab|kdbx)(\.(bak|old|orig)|~)?$/i;
 const SECRET_WORD = /(^|[/_.-])(secrets?|credentials?|creds|passwords?|api[_-]?keys?|token|service[_-]?account)([/_.-]|$)/i;
 /** Only the contents would tell. */
-const MAYBE_SECRET = /(^|\/)(id_(rsa|dsa|ecdsa|ed25519)\w*|g?shadow-?|kaggle\.json|\.(Renviron|my\.cnf|s3cfg|htpasswd))$|\.(pem|env|tfstate)$/i;
+const MAYBE_SECRET =
+  /(^|\/)(id_(rsa|dsa|ecdsa|ed25519)\w*|g?shadow-?|kaggle\.json|\.(Renviron|my\.cnf|s3cfg|htpasswd))$|\.(pem|env|tfstate)$/i;
 
 export function isCredentialFile(path: string): boolean {
   return CREDENTIAL_FILE.test(path);

@@ -38,10 +38,12 @@ interface Command {
   readonly printed: string;
   /** Whether the user gets any text or file from it. */
   readonly hasResult: boolean;
+  /** The files that a watched command last opened only for writing. */
+  readonly unread: readonly string[];
 }
 
 /** Paths below `tmp`. If the command has a result, only files count that it did not read again, as their access times show. */
-export function resultsInTmp(tmp: string, { argv, printed, hasResult }: Command): string[] {
+export function resultsInTmp(tmp: string, { argv, printed, hasResult, unread }: Command): string[] {
   const files = filesIn(tmp);
   // The listing has set this time, unless the disk is mounted with `noatime`.
   const folder = files.length === 0 ? undefined : lstatSync(tmp);
@@ -49,7 +51,9 @@ export function resultsInTmp(tmp: string, { argv, printed, hasResult }: Command)
 
   function isUnused({ name, stats }: Left): boolean {
     if (recordsReads && stats.atimeMs !== stats.mtimeMs) return stats.atimeMs < stats.mtimeMs;
-    // Within one tick of the clock the order is unknown. A program that reports a path of its own choice has saved something there.
+    // Within one tick of the clock, the times do not show the order.
+    if (unread.some((file) => file.endsWith(`/tmp/${name}`))) return true;
+    // A program that reports a path of its own choice has saved something there.
     return printed.includes(`tmp/${name}`) && !argv.some((word) => word.includes(name));
   }
 

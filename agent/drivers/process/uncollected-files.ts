@@ -2,7 +2,7 @@ import { type Dirent, lstatSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
-import { hasTime, type WorkEntry } from '#agent/sandbox/process-tree.ts';
+import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { ifPossible } from '#runtime/errors.ts';
@@ -30,15 +30,21 @@ interface Ended {
   readonly stderr: string;
   /** With declared outputs, their file set. */
   readonly outputPath: string;
+  readonly observed: readonly Observed[];
 }
 
 export async function findUncollected(lease: Lease, process: PreparedProcess, ended: Ended): Promise<ShardWarning[]> {
   return [...(await workdirWarnings(lease, process)), ...tmpWarnings(lease, process, ended)];
 }
 
-function tmpWarnings({ tree }: Lease, { argv = [], collect }: PreparedProcess, { stdout, stderr, outputPath }: Ended): ShardWarning[] {
+function tmpWarnings(
+  { tree }: Lease,
+  { argv = [], collect }: PreparedProcess,
+  { stdout, stderr, outputPath, observed }: Ended,
+): ShardWarning[] {
   const hasResult = collect === undefined ? stdout !== '' : !isEmptyFileSet(lstatSync(outputPath));
-  const left = resultsInTmp(tree.files().tmp, { argv, printed: stdout + stderr, hasResult }).map((name) => `/tmp/${name}`);
+  const unread = observed.flatMap(({ kind, subject }) => (kind === 'unread' ? subject : []));
+  const left = resultsInTmp(tree.files().tmp, { argv, printed: stdout + stderr, hasResult, unread }).map((name) => `/tmp/${name}`);
   const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory, and name the file with --output`;
   return left.length === 0 ? [] : [{ code: 'temporary', text }];
 }

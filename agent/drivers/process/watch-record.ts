@@ -67,7 +67,7 @@ export function deliverRecord(observed: readonly Observed[], lease: Lease, reque
   const kept = new Map<string, Observation>();
   let room = MAX_RECORD_CHARACTERS - recordCharacters([BOUND]);
   for (const each of observed) {
-    const observation = each.kind === 'seconds' ? undefined : observationOf(each, lease, request);
+    const observation = each.kind === 'seconds' || each.kind === 'unread' ? undefined : observationOf(each, lease, request);
     if (observation === undefined) continue;
     room -= recordCharacters([observation]);
     const fits = room >= 0 && kept.size < MAX_OBSERVATIONS - 1 && observation[1].length <= MAX_SUBJECT_LENGTH;

@@ -24,7 +24,7 @@ my ($work, $ignored, %allowed);
 my (%seen, %missing, %used);
 # By last name: the missing paths of installed software, or 1 if the search for that name has ended in another folder.
 my %searches;
-my (%entries, %area_bytes, $seen_bytes, $is_bounded, $was_absolute, @last_listed);
+my (%entries, %unread, %area_bytes, $seen_bytes, $is_bounded, $was_absolute, @last_listed);
 # By thread: the path that it checked last, how often in a row and in which form, and the `attributes` of the folders that it listed for modules.
 my (%last_checked, %checks, %checked_absolute, %imported);
 
@@ -127,9 +127,19 @@ sub check_creation {
   return note('denied', $path);
 }
 
+# A file in /tmp that is written and never read may be a result (results-in-tmp.ts).
+sub follow_temporary {
+  my ($path, $flags) = @_;
+  return if in_work($path);
+  $path =~ s{/\.?(?=/)}{}g;
+  if (($flags & $ACCESS_MODE) != $O_WRONLY) { delete $unread{$path} }
+  elsif (keys %unread < $MAX_NAMES) { $unread{$path} = 1 }
+}
+
 sub opened {
   my ($path, $flags) = @_;
   check_creation($path) if $flags & $O_CREAT;
+  follow_temporary($path, $flags) if index($path, '/tmp/') >= 0;
   my $only_checks = ($flags & $ACCESS_MODE) == $O_WRONLY || $flags & $O_PATH;
   examine($path, $flags & $O_EXCL_OR_TRUNC ? $OVERWRITES : $only_checks && $flags & $O_APPEND ? $APPENDS : $only_checks ? $CHECKS : $READS);
   return;
@@ -239,12 +249,13 @@ sub take_record {
   my @record = (
     map({ (was_created($_) ? 'created' : 'missing') . "\0$_" } sort { in_work($b) <=> in_work($a) || $a cmp $b } keys %missing),
     map({ /^(listed|imported)\0(.*)/s ? with_names("$1", "$2") : $_ } reverse sort keys %entries),
+    map({ "unread\0$_" } keys %unread),
     $is_bounded ? "incomplete\0bound" : (),
     $has_hidden ? "incomplete\0hidden" : (),
     "seconds\0" . ($watch_seconds + $call_count * $SWITCH_SECONDS),
   );
   forget_seen();
-  %missing = %entries = %area_bytes = ();
+  %missing = %entries = %unread = %area_bytes = ();
   $is_bounded = $has_hidden = $watch_seconds = $call_count = 0;
   return map { ('w', $_) } @record;
 }

@@ -7,7 +7,8 @@ import { pathBelow } from '../pack/find-inputs.ts';
 
 /** Looks up paths that another machine has chosen. A look-up on a network drive could tell a server of it, or send it credentials. */
 
-const LOCAL_TYPES = /^(ext\d|xfs|btrfs|zfs|f2fs|bcachefs|jfs|tmpfs|ramfs|rootfs|overlay|squashfs|erofs|ecryptfs|(v|ex)fat|ntfs3?|fuseblk|iso9660)$/;
+const LOCAL_TYPES =
+  /^(ext\d|xfs|btrfs|zfs|f2fs|bcachefs|jfs|tmpfs|ramfs|rootfs|overlay|squashfs|erofs|ecryptfs|(v|ex)fat|ntfs3?|fuseblk|iso9660)$/;
 const MAX_LINKS = 16;
 
 /** Mount points, each with whether its file system is local. */

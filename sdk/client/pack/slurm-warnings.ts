@@ -8,7 +8,7 @@ import { slurmSettings, slurmVariablesIn } from './slurm-variables.ts';
 /** Warns of what a script expects from Slurm and the job does not give it. */
 
 /** Directives for Slurm's queue, logs and mail, which cannot change a result. */
-const FOR_SLURM = /^(--(partition|account|qos|output|error|mail-|comment|exclusive|(no-)?requeue)|-[pAqoe])/;
+const FOR_SLURM = /^(--(partition|account|qos|output|error|mail-|comment|hint|exclusive|(no-)?requeue)|-[pAqoe])/;
 
 function pasted(words: readonly string[]): string {
   return words.map(shellWord).join(' ');
@@ -36,8 +36,13 @@ export function variableWarnings(job: FileWork, sources: readonly string[]): str
   const { name = 'job', env = {}, secrets = [], shards, resources, limits } = job;
   const unset = slurmVariablesIn(sources.join('\n')).filter((variable) => !(variable in env) && !secrets.includes(variable));
   if (unset.length === 0) return [];
+  // A script that runs with and without Slurm tests such a variable, and would start srun if it were set.
+  const isSwitch = (variable: string): boolean =>
+    sources.some((text) => /\bsrun\b/.test(text) && new RegExp(String.raw`-[nzv] +"?\$?\{?${variable}\b`).test(text));
+  const wanted = unset.filter((variable) => !isSwitch(variable));
+  if (wanted.length === 0) return [`a shard has no ${unset.join(', ')}, so the script runs as it does without Slurm`];
   const translations = sources.map(translateDirectives);
-  const { flags, unknown } = slurmSettings(unset, {
+  const { flags, unknown } = slurmSettings(wanted, {
     name,
     array:
       'array' in shards ? shards.array : 'count' in shards ? translations.find(({ options }) => options.array)?.options.array : undefined,

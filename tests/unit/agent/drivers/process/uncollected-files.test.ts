@@ -10,7 +10,10 @@ describe.skipIf(!sandbox.takesPrograms)('what a command leaves', () => {
 
   async function warningsOf(run: string, process: Partial<PreparedProcess> = {}): Promise<string[]> {
     const texts: string[] = [];
-    await outputOf({ run, process: { layers, env: { CORPGRID_SHARDS: '1' }, warn: ({ text }) => texts.push(text), ...process } });
+    await outputOf({
+      run,
+      process: { layers, env: { CORPGRID_SHARDS: '1' }, warn: ({ text }) => texts.push(text), record() {}, ...process },
+    });
     return texts;
   }
 
@@ -22,6 +25,7 @@ describe.skipIf(!sandbox.takesPrograms)('what a command leaves', () => {
     ['touch 1.png 2.png 3.png 4.png 5.png 6.png', "and 1 more, which were not collected. To get them, add --output '*.png'"],
     ['rm in.txt', 'deleted its copy of in.txt'],
     ['echo 42 >/tmp/answer.txt', 'wrote /tmp/answer.txt, but /tmp is discarded'],
+    ['echo 42 > /tmp/result.csv; echo done', 'wrote /tmp/result.csv, but'],
     ['cd; mkdir out; echo 42 > out/1.txt', 'wrote /tmp/out/1.txt, but'],
     ['frame=/tmp/$((1 + 1)).png; echo 42 > $frame; echo Saved $frame', 'wrote /tmp/2.png, but'],
     ['echo 42 > /tmp/unread; touch -a -d @1 /tmp/unread; echo done', 'wrote /tmp/unread, but'],

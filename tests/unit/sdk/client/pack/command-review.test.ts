@@ -23,6 +23,7 @@ describe('a script', () => {
     ['bash job.sh', '#SBATCH --chdir=sub\n', 'no option replaces --chdir=sub'],
     ['python3 job.sh', 'os.environ["SLURM_ARRAY_TASK_ID"]', "--env 'SLURM_ARRAY_TASK_ID={shard}'"],
     ['sh job.sh', 'echo SLURM_NTASKS=$SLURM_NTASKS $SLURM_X # $SLURM_Y', 'Add --env SLURM_NTASKS=1 --env SLURM_X=VALUE'],
+    ['sh job.sh', 'if [ -n "$SLURM_JOB_ID" ]; then srun ./a; else ./a; fi', 'runs as it does without Slurm'],
     ['./plain.sh', '#!/bin/sh\n', './plain.sh is not executable'],
   ])('gets a warning for %j with %j', async (run, text, warning) => {
     expect(await warningsOf({ run }, { 'job.sh': text, 'plain.sh': text })).toEqual([expect.stringContaining(warning)]);
