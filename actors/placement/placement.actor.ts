@@ -23,8 +23,6 @@ export const placementActor = defineActor({
     const sessions = new DeviceSessions(placement.nodes);
     const loop = new ClaimLoop(context, args, placement, sessions);
     const reads = new StoreReads(context, args.services, placement, loop);
-    const ableNodes = (demand: Demand): FleetNode[] =>
-      [...placement.nodes.values()].filter((node) => reputationBlock(node, demand, undefined, clock.wall()) === null);
 
     return {
       session({ sessionEpoch, ref, held, source, ...node }) {
@@ -161,12 +159,16 @@ export const placementActor = defineActor({
         const held = placement.held.countByJob();
         return new Map(Array.from(placement.jobs.keys(), (job) => [job, held.get(job) ?? 0]));
       },
-      ableDevices: ({ spec, tenant }) => ableNodes(demandOf(spec, tenant)).length,
+      ableDevices: ({ spec, tenant }) => ableNodes(placement, demandOf(spec, tenant), clock.wall()).length,
       suitableDevices({ spec, tenant }) {
         const demand = demandOf(spec, tenant);
-        return ableNodes(demand).flatMap((node) => (hasRoomAlone(node, demand) ? node.device : []));
+        return ableNodes(placement, demand, clock.wall()).flatMap((node) => (hasRoomAlone(node, demand) ? node.device : []));
       },
       blocks: (question) => explainBlocks(placement, question, clock.wall()),
     };
   },
 });
+
+function ableNodes({ nodes }: PlacementState, demand: Demand, at: number): FleetNode[] {
+  return [...nodes.values()].filter((node) => reputationBlock(node, demand, undefined, at) === null);
+}

@@ -57,6 +57,7 @@ export class FaultReview {
     this.#reconnectUntil = evidence === null ? -Infinity : parts.context.clock.now() + RECONNECT_MS;
     if (evidence === null || evidence.failures.length === 0) return;
     parts.job.awaitsRulings = true;
+    this.#exclude([]);
     this.#review();
   }
 

@@ -171,7 +171,8 @@ function stepOf({ state, failures }: DoubtedShard, witnesses: Witnesses, { machi
   if (isMissing && (suffice(witnesses.able) || suffice(witnesses.proven))) return 'check';
   const provenWaitMs = records.every((one) => !one.hasCompleted && keepsFailing(one)) ? PROVEN_WAIT.failingMs : PROVEN_WAIT.ms;
   if (witnesses.awaitedMs >= (suffice(witnesses.proven) ? provenWaitMs : WITNESS_WAIT_MS)) return 'timeOut';
-  if (failures.filter(({ lacksProgram }) => !lacksProgram).length < UNPROVEN_TRIES) return 'check';
+  const ranOn = new Set(failures.flatMap(({ device, lacksProgram }) => (lacksProgram ? [] : device)));
+  if (ranOn.size < UNPROVEN_TRIES) return 'check';
   if (suffice(witnesses.proven)) return 'checkOnProven';
   return witnesses.mayBeProven ? 'wait' : 'uphold';
 }

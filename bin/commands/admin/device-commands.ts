@@ -65,7 +65,7 @@ function printDevices(devices: readonly DeviceSummary[]): void {
 function printFaults(devices: readonly DeviceSummary[]): void {
   const faults = devices.flatMap(({ name, faults: own = [] }) => own.map((fault) => ({ name, ...fault })));
   for (const { name, job, failures, pausedUntil } of faults.sort((a, b) => b.lastAt - a.lastAt).slice(0, MAX_FAULTS)) {
-    const what = `${counted(failures, 'shard')} of ${job === null ? 'a job' : `job ${shortId(job)}`}`;
+    const what = `${counted(failures, 'attempt')} of ${job === null ? 'a job' : `job ${shortId(job)}`}`;
     const paused = pausedUntil === undefined ? '' : `, and is paused for that job${untilWords(pausedUntil)}`;
     const why = job === null ? '' : `; see \`${CLI} logs ${shortId(job)} --trouble\``;
     print(onOneLine(`${name} failed ${what}, which works on other machines${paused}${why}`));

@@ -15,7 +15,7 @@
 <Notice tone="warn">
   {#each faults as { job, failures, pausedUntil }, index (index)}
     <p>
-      This machine failed {counted(failures, 'shard')} of {#if job === null}a job{:else}<a href={jobHref(job)}>job {shortId(job)}</a>{/if}, which works on other machines.
+      This machine failed {counted(failures, 'attempt')} of {#if job === null}a job{:else}<a href={jobHref(job)}>job {shortId(job)}</a>{/if}, which works on other machines.
       {#if pausedUntil !== undefined}It is paused for that job until {clock(pausedUntil, now.current)}.{/if}
     </p>
   {/each}

@@ -46,3 +46,20 @@ it.each([
   expect(rulingsAt(waitMs - 1)).toEqual(view.shards.slice(0, 3).map(() => 'check'));
   expect(rulingsAt(waitMs)).toEqual(view.shards.map(() => 'uphold'));
 });
+
+it.each([
+  ['a', 'check'],
+  ['b', 'uphold'],
+])('a machine does not confirm its own failure: a second one on %s leads to %s', (second, ruling) => {
+  const devices = ['a', second];
+  const { rulings } = planFaults({
+    shards: [{ index: 0, state: 'deferred', failures: devices.map((device) => ({ device, lacksProgram: false })) }],
+    machines: new Map(devices.map((device) => [device, { ...NEW_MACHINE, failures: 2 }])),
+    able: new Set(['a', 'b', 'c']),
+    working: new Set(),
+    quorum: 1,
+    stopsOnFailure: false,
+    stalledMs: 0,
+  });
+  expect(rulings).toMatchObject([{ ruling }, { ruling }]);
+});
