@@ -9,8 +9,8 @@ import { type GridRun, openProject } from '#tests/support/real-programs/project.
 
 let grid: Grid;
 beforeAll(async () => {
-  grid = await startGrid();
-  await grid.startAgent('desk');
+  grid = await startGrid({ withAgent: true });
+  await expect.poll(() => grid.client.devices()).toMatchObject([{ state: 'present' }]);
 });
 afterAll(() => endWithoutLeak(grid));
 
