@@ -19,7 +19,7 @@ import type { GridHistoryMethods } from './grid-history.ts';
 import type { HistoryMethods } from './history.ts';
 import type { JobListMethods } from './job-list.ts';
 import type { JobTally } from './job-tally.ts';
-import type { MachineFaultMethods } from './machine-faults.ts';
+import type { MachineFaultMethods } from './rules/machine-faults.ts';
 import type { NoticeMethods } from './notices.ts';
 import type { ObjectMethods } from './objects.ts';
 import type { DeviceKeyMethods } from './device-keys.ts';

@@ -11,7 +11,7 @@ import {
   pausedUntil,
 } from '#actors/services/scheduling/machine-faults.ts';
 import type { Ruling } from '#store/changes.ts';
-import type { FaultEvidence } from '#store/machine-faults.ts';
+import type { FaultEvidence } from '#store/rules/machine-faults.ts';
 
 import type { FailedAttempt } from '../job-events.ts';
 

@@ -13,7 +13,7 @@ import { singleTimer } from '#actors/single-timer.ts';
 import { continuesOnFailure } from '#contract/jobs/job-spec.ts';
 import { quorumOf } from '#contract/jobs/spec/trust.ts';
 import type { Outcome } from '#store/changes.ts';
-import type { FaultEvidence } from '#store/machine-faults.ts';
+import type { FaultEvidence } from '#store/rules/machine-faults.ts';
 import { OPEN_SHARD_STATES } from '#store/rules/shard-rules.ts';
 import { isHandedOver } from '#store/stale-epoch.ts';
 

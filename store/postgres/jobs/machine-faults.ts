@@ -1,6 +1,6 @@
 import { sql } from 'kysely';
 
-import { disputedFailure, type MachineFaultMethods, type OverruledCount } from '../../machine-faults.ts';
+import { disputedFailure, type MachineFaultMethods, type OverruledCount } from '../../rules/machine-faults.ts';
 import { ATTEMPT_COLUMNS, type AttemptRecord, attemptRow } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 

@@ -1,4 +1,4 @@
-import { disputedFailure, type MachineFaultMethods } from '#store/machine-faults.ts';
+import { disputedFailure, type MachineFaultMethods } from '#store/rules/machine-faults.ts';
 
 import { attemptsOfShard, type MemoryAttempt, type Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';

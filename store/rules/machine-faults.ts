@@ -1,4 +1,4 @@
-import type { AttemptRow, DoubtState } from './rows.ts';
+import type { AttemptRow, DoubtState } from '../rows.ts';
 
 /** A failed attempt that is doubted or overruled (decision 0095). `at` is its end. */
 export interface DisputedFailure extends Pick<AttemptRow, 'fence' | 'index' | 'device' | 'failure'> {
