@@ -4,13 +4,14 @@ import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { REAL_PROGRAMS, WITH_SEVERAL_FILES } from '#tests/support/real-programs/programs.ts';
 import { type GridRun, openProject } from '#tests/support/real-programs/project.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
 
 /** Real programs run locally and through `corpgrid run`. The output shows each run that was wrong, or had a warning or a note. */
 
 let grid: Grid;
 beforeAll(async () => {
   grid = await startGrid({ withAgent: true });
-  await expect.poll(() => grid.client.devices()).toMatchObject([{ state: 'present' }]);
+  await waitUntil('the local agent is present', async () => (await grid.client.devices())[0]?.state === 'present');
 });
 afterAll(() => endWithoutLeak(grid));
 
