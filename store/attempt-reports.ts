@@ -1,5 +1,5 @@
 import type { AttemptUsage, LogChunk, LogStream } from '#contract/agent/attempt-report.ts';
-import type { JobWatchRecord, ObservationKind, WatchRecord } from '#contract/jobs/watch-record.ts';
+import type { JobWatchRecord, ObservationKind, WatchRecord } from '#contract/agent/watch-record.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import type { NewJob } from './rows.ts';

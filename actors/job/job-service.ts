@@ -5,7 +5,7 @@ import { suspensionText } from '#contract/api/interruptions.ts';
 import type { JobSnapshot } from '#contract/api/live.ts';
 import { shownTargets } from '#contract/api/notices.ts';
 import { isWatched } from '#contract/jobs/job-spec.ts';
-import { NO_RECORD } from '#contract/jobs/watch-record.ts';
+import { NO_RECORD } from '#contract/agent/watch-record.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { ActorClosed } from '#runtime/actor/errors.ts';
 import type { Clock } from '#runtime/actor/host.ts';

@@ -9,7 +9,7 @@ import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
 import type { ExportedResults, ExportOrder } from '#contract/data/buckets.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobSpec, Submission } from '#contract/jobs/job-spec.ts';
-import type { JobWatchRecord } from '#contract/jobs/watch-record.ts';
+import type { JobWatchRecord } from '#contract/agent/watch-record.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';

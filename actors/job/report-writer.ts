@@ -1,6 +1,6 @@
 import { claimUploads } from '#actors/services/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';
-import { recordBytes } from '#contract/jobs/watch-record.ts';
+import { recordBytes } from '#contract/agent/watch-record.ts';
 import { scopeOfJob } from '#contract/pools/pool-rules.ts';
 import type { Settled, Timer } from '#runtime/actor/actor.ts';
 import type { NewAttemptReport } from '#store/attempt-reports.ts';

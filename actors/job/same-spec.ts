@@ -25,6 +25,7 @@ function asKept(spec: JobSpec): unknown {
     environmentForms: undefined,
     reusedShards: undefined,
     regularInputs: undefined,
+    exactCores: undefined,
     byAdmin: undefined,
     autoMemory: undefined,
     env: ownVariables(spec),

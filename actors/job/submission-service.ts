@@ -34,6 +34,7 @@ import { requireJob } from './require-job.ts';
 import { isMadeFrom } from './same-spec.ts';
 import { withJoinedTimes } from './sources/source-times.ts';
 import { TableRows } from './attempts/table-rows.ts';
+import { withExactCores } from './legacy/exact-cores.ts';
 import { withUsableFileTimes } from './usable-file-times.ts';
 import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 import { checkLocalSandbox, withAuthor, withDefaultSystem } from './local-agent-work.ts';
@@ -148,7 +149,7 @@ export function createSubmissionService(
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
     // A retry has decided before it inherited results.
     const timed = inherited === undefined ? await withUsableFileTimes({ store, placement, at: clock.wall() }, checked, tenant) : checked;
-    const spec: JobSpec = timed.kind === 'process' ? { ...timed, regularInputs: true } : timed;
+    const spec: JobSpec = timed.kind === 'process' ? await withExactCores(store, { ...timed, regularInputs: true }, clock.wall()) : timed;
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
     const submittedKey = spec.network?.grid === true ? by.keyId : undefined;

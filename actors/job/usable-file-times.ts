@@ -6,7 +6,7 @@ import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import type { Store } from '#store/store.ts';
 
 /** A device that has been away for longer is taken as retired. */
-const RETIRED_AFTER_MS = 7 * 86_400_000;
+export const RETIRED_AFTER_MS = 7 * 86_400_000;
 
 interface Grid {
   readonly store: Pick<Store, 'listDevices'>;

@@ -7,7 +7,7 @@ import {
   type ShardWarning,
   VOTE_RECORD_BYTES,
 } from '#contract/agent/attempt-report.ts';
-import { recordBytes, type WatchRecord } from '#contract/jobs/watch-record.ts';
+import { recordBytes, type WatchRecord } from '#contract/agent/watch-record.ts';
 import { type Fence, INLINE_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 
 import type { OnlyReport } from './attempt.protocol.ts';

@@ -8,7 +8,7 @@ import type { AccessOrder } from '#contract/agent/access-order.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
 import type { LogStream, ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { BuildOrder } from '#contract/environments/environment-request.ts';
-import type { WatchRecord } from '#contract/jobs/watch-record.ts';
+import type { WatchRecord } from '#contract/agent/watch-record.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { KernelLaunch } from '#contract/jobs/kernels/gpu-kernel.ts';
 import type { Limits } from '#contract/jobs/spec/limits.ts';

@@ -162,7 +162,7 @@ export interface SandboxProxy {
 }
 
 /**
- * An observation of contract/jobs/watch-record.ts, with the absolute path that the command used. The detail of `started` is the program's
+ * An observation of contract/agent/watch-record.ts, with the absolute path that the command used. The detail of `started` is the program's
  * first argument. Each record ends with the kind `seconds`, whose subject is the time that watching took.
  * The kind `unread` names a file in /tmp that was last opened only for writing. It stays on the machine.
  */

@@ -1,5 +1,5 @@
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
-import { recordBytes } from '#contract/jobs/watch-record.ts';
+import { recordBytes } from '#contract/agent/watch-record.ts';
 import type { Fence } from '#contract/primitives.ts';
 
 /** A message, and the fences of the votes in it. */

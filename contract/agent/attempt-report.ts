@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import { ShardFailure } from '../jobs/failure.ts';
-import { recordBytes, WatchRecord } from '../jobs/watch-record.ts';
+import { recordBytes, WatchRecord } from './watch-record.ts';
 import { Bytes, Fence, INLINE_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 
 /** What an agent reports about an attempt besides its result: logs, progress and resource usage. None of it is signed. */

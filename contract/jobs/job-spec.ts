@@ -179,6 +179,8 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly reusedShards?: number | undefined;
   /** The coordinator sets this for a process job: no agent that changes the nature of its inputs has run it. */
   readonly regularInputs?: true | undefined;
+  /** Set by the coordinator: results are compared, and all agents can show a program exactly the job's cores. */
+  readonly exactCores?: true | undefined;
   /** The coordinator sets this for a process job if only admins have chosen what it runs. See actors/job/local-agent-work.ts. */
   readonly byAdmin?: true | undefined;
   /** With `environment`, the coordinator sets this when it has found or started the build. `builder` comes with `builtEnvironment`. */

@@ -14,7 +14,7 @@ import { type ExportedResults, ExportOrder } from '../data/buckets.ts';
 import { ExecRequest, ExecResult, ExecStarted, ExecStep } from '../exec/exec.ts';
 import { type JobSpec, Submission } from '../jobs/job-spec.ts';
 import { SHORT_ID } from '../jobs/short-id.ts';
-import type { JobWatchRecord } from '../jobs/watch-record.ts';
+import type { JobWatchRecord } from '../agent/watch-record.ts';
 import { WhyPending } from '../jobs/why-pending.ts';
 import { DeviceId, JobId, MAX_SHARDS, type ObjectRef } from '../primitives.ts';
 import { ByJob, ByShard, PageSize } from './parameters.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { NO_RECORD, type Observation } from '#contract/jobs/watch-record.ts';
+import { NO_RECORD, type Observation } from '#contract/agent/watch-record.ts';
 import { type NewAttemptReport, RECORD_BOUNDS, type RecordBounds } from '#store/attempt-reports.ts';
 
 import { JOB, jobId, object, type OpenStore, Scene, spec } from './store-scene.ts';

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { type JobWatchRecord, NO_RECORD } from '#contract/jobs/watch-record.ts';
+import { type JobWatchRecord, NO_RECORD } from '#contract/agent/watch-record.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { userFolder } from '#tests/support/user-folder.ts';

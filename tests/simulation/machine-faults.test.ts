@@ -1,6 +1,7 @@
 import { describe, expect, it, vi } from 'vitest';
 
 import { createDeviceService } from '#actors/device/device-service.ts';
+import { lacksProgram } from '#actors/services/scheduling/job-rules.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { officeGrid, type OfficeMachine } from '#tests/support/office-grid.ts';
 import type { SimulatedAgent } from '#tests/support/simulated-agent.ts';
@@ -108,6 +109,20 @@ describe('a machine that fails what others complete', () => {
 });
 
 describe('a missing program', () => {
+  it('is not looked for on every machine if it is a file of the job', async () => {
+    const grid = await gridOf();
+    const agents: SimulatedAgent[] = [];
+    for (let n = 0; n < 4; n++) agents.push(await grid.broken(MISSING));
+    expect(await grid.outcome(await grid.run(1, { run: ['./solver'] }))).toMatchObject({ state: 'failed' });
+    expect(runs(...agents)).toBe(2);
+  });
+
+  it('is not assumed for a script that may have had effects', () => {
+    const job = { version: 1, name: 'post', run: 'curl host; typo', shards: { count: 1 }, maxFailures: 2 };
+    const reported = { reason: 'the program ended with exit code 127', seconds: 1 };
+    expect([job, { ...job, secrets: ['KEY'] }].map((each) => lacksProgram(JobSpec.parse(each), reported))).toEqual([true, false]);
+  });
+
   it('is looked for on every machine, however long the last one is busy', async () => {
     const grid = await gridOf();
     await grid.machine();

@@ -11,7 +11,7 @@ import { dateOf } from '#contract/api/usage-format.ts';
 import type { UsageReport } from '#contract/api/usage.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
-import { NO_RECORD } from '#contract/jobs/watch-record.ts';
+import { NO_RECORD } from '#contract/agent/watch-record.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 import { UI_HEADERS } from '#gateway/http/security-headers.ts';
 import { actionsOf } from '#gateway/openapi/document.ts';

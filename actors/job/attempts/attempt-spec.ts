@@ -8,7 +8,6 @@ import { argumentsOf, inputOf, isWatched, mapShardCount, type JobSpec } from '#c
 import { reservationOf } from '#contract/jobs/requirements.ts';
 import { parametersOf, shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
-import { isVerified } from '#contract/jobs/spec/trust.ts';
 import { INLINE_LIMIT, type Body, type ObjectRef } from '#contract/primitives.ts';
 import { inputDigestOf } from '#contract/receipts/receipt.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
@@ -215,7 +214,7 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     ...(spec.kernel && { kernel: isMerge ? mergeLaunch(spec.kernel, spec.merge?.kernel) : spec.kernel }),
     ...(spec.kind === 'process' && { process: await processSpecOf(template, index, row, address, job.tenant) }),
     ...(isWatched(job) && { watch: true }),
-    ...(spec.kind === 'process' && isVerified(spec) && { exactCores: true }),
+    ...(spec.exactCores && { exactCores: true }),
     through: throughOf(spec),
     about: { name: spec.name, tenant: job.tenant, submittedBy: job.submittedBy, ...reservationOf(spec) },
   };

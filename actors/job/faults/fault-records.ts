@@ -10,6 +10,7 @@ import {
   NEW_MACHINE,
   pausedUntil,
 } from '#actors/services/scheduling/machine-faults.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { Ruling } from '#store/changes.ts';
 import type { FaultEvidence } from '#store/rules/machine-faults.ts';
 
@@ -27,8 +28,10 @@ export class FaultRecords {
   readonly offered = new Set<number>();
   /** By device. */
   readonly overruled = new Map<string, { readonly shards: Set<number>; readonly reason: string; wasPaused: boolean }>();
+  readonly #spec: JobSpec;
 
-  constructor({ lastResults, failures }: FaultEvidence) {
+  constructor(spec: JobSpec, { lastResults, failures }: FaultEvidence) {
+    this.#spec = spec;
     for (const device of lastResults.keys()) this.update(device, afterResult);
     for (const attempt of failures) {
       const doubt = this.add(attempt);
@@ -56,7 +59,7 @@ export class FaultRecords {
   }
 
   add(attempt: FailedAttempt): Doubt {
-    const doubt = { ...attempt, lacksProgram: lacksProgram(attempt) };
+    const doubt = { ...attempt, lacksProgram: lacksProgram(this.#spec, attempt) };
     this.doubts.set(attempt.fence.seq, doubt);
     this.offered.delete(attempt.index);
     return doubt;

@@ -51,7 +51,7 @@ export class FaultReview {
   /** `evidence` is null for a job that has had no attempts. */
   constructor(parts: JobParts, evidence: FaultEvidence | null, onReviewed: () => void) {
     this.#parts = parts;
-    this.#records = new FaultRecords(evidence ?? { lastResults: new Map(), failures: [] });
+    this.#records = new FaultRecords(parts.job.row.spec, evidence ?? { lastResults: new Map(), failures: [] });
     this.#onReviewed = onReviewed;
     this.#reviewAfter = singleTimer(parts.context, () => this.#review());
     this.#reconnectUntil = evidence === null ? -Infinity : parts.context.clock.now() + RECONNECT_MS;
@@ -65,7 +65,9 @@ export class FaultReview {
   ended(event: AttemptEvent): boolean {
     const { job, context } = this.#parts;
     if (event.event !== 'failed' || event.device === undefined || !mayBeMachineFault(job.row.spec, event)) return false;
-    return onlyFails(this.#records.update(event.device, (machine) => afterFailure(machine, lacksProgram(event), context.clock.wall())));
+    return onlyFails(
+      this.#records.update(event.device, (machine) => afterFailure(machine, lacksProgram(job.row.spec, event), context.clock.wall())),
+    );
   }
 
   doubted(attempt: FailedAttempt): void {

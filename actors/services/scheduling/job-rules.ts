@@ -46,9 +46,12 @@ export function mayBeMachineFault(spec: JobSpec, reported: ReportedFailure): boo
 }
 
 /** Whether the machine lacks the program, a library of it, or a command at the start of a script. */
-export function lacksProgram(reported: ReportedFailure): boolean {
+export function lacksProgram(spec: JobSpec, reported: ReportedFailure): boolean {
   const failure = shardFailureOf(reported);
-  return startErrorOf(failure) === 'ENOENT' || (NOT_FOUND.test(failure.message) && (reported.seconds ?? 0) <= MAX_NOT_FOUND_SECONDS);
+  // A file of the job is missing on every machine.
+  if (startErrorOf(failure) === 'ENOENT') return !(Array.isArray(spec.run) && /^[^/]+\//.test(spec.run[0] ?? ''));
+  // The script may have had its effects before the missing command.
+  return !hasEffects(spec) && NOT_FOUND.test(failure.message) && (reported.seconds ?? 0) <= MAX_NOT_FOUND_SECONDS;
 }
 
 /** Whether a suspension may have caused a failure. It makes a program's own timeout pass earlier, by as much as it has lasted. */

@@ -168,7 +168,7 @@ function stepOf({ state, failures }: DoubtedShard, witnesses: Witnesses, { machi
   if (!suffice(witnesses.all) || !records.every(onlyFails)) return 'uphold';
   // A missing program says nothing about other machines, so the job tries each of them, however long they are busy.
   const isMissing = failures.every(({ lacksProgram }) => lacksProgram);
-  if (isMissing && (suffice(witnesses.able) || suffice(witnesses.proven))) return 'check';
+  if (isMissing && suffice(witnesses.able)) return 'check';
   const provenWaitMs = records.every((one) => !one.hasCompleted && keepsFailing(one)) ? PROVEN_WAIT.failingMs : PROVEN_WAIT.ms;
   if (witnesses.awaitedMs >= (suffice(witnesses.proven) ? provenWaitMs : WITNESS_WAIT_MS)) return 'timeOut';
   const ranOn = new Set(failures.flatMap(({ device, lacksProgram }) => (lacksProgram ? [] : device)));

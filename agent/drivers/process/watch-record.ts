@@ -8,7 +8,7 @@ import {
   MAX_SUBJECT_LENGTH,
   type Observation,
   recordCharacters,
-} from '#contract/jobs/watch-record.ts';
+} from '#contract/agent/watch-record.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import { programDigest } from '#runtime/os/program-digest.ts';

@@ -1,4 +1,4 @@
-# Records what a command missed, with the kinds of contract/jobs/watch-record.ts. A listener does not learn the result of a call, so the
+# Records what a command missed, with the kinds of contract/agent/watch-record.ts. A listener does not learn the result of a call, so the
 # supervisor looks up each new path itself before it lets the call continue. The record decides nothing, so a command gains nothing by
 # changing a path in between.
 
@@ -13,7 +13,7 @@ my $SWITCH_SECONDS = 3e-6;
 
 # The kernel's files, and what the C library and Python look for in every run.
 my $ROUTINE = qr{^/(?:proc|sys|dev|run|corpgrid|usr/(?:lib|share)/locale[^/]*|etc/ld\.so\.\w+)(?:/|\z)};
-my $ROUTINE_PART = qr{/(?:__pycache__|glibc-hwcaps)};
+my $ROUTINE_PART = qr{/(?:__pycache__|glibc-hwcaps|\.cache/(?!.*sandbox-)|__init__\.[^/]*so\z)};
 # A path above the working directory that leads to a folder of the sandbox itself.
 my $SHADOWED = qr{^/((?:\.\./){1,3}(?:s?bin|lib|usr|etc|var|opt|run|dev|tmp))\z};
 my $SOFTWARE = qr{^/(?:usr|s?bin|lib[^/]*)/(?!local/(?:etc|share)/)};
@@ -24,6 +24,7 @@ my ($work, $ignored, %allowed);
 my (%seen, %missing, %used);
 # By last name: the missing paths of installed software, or 1 if the search for that name has ended in another folder.
 my %searches;
+my %tries_below;
 my (%entries, %unread, %area_bytes, $seen_bytes, $is_bounded, $was_absolute, @last_listed);
 # By thread: the path that it checked last, how often in a row and in which form, and the `attributes` of the folders that it listed for modules.
 my (%last_checked, %checks, %checked_absolute, %imported);
@@ -108,14 +109,22 @@ sub examine {
     note('shadowed', "$1") if substr($plain, length $work) =~ $SHADOWED;
     return;
   }
+  $path = summarized($path) if $path =~ $SOFTWARE || $path =~ m{^/(?:etc/|tmp/\.)};
   my $area = in_work($path) ? 'work' : $path =~ $SOFTWARE ? 'software' : 'other';
   return if $missing{$path} || $area eq 'software' && $searches{$name} == 1 || length $path > $MAX_PATH || !has_room($area, $path);
   push @{ $searches{$name} }, $path if $area eq 'software';
   $missing{$path} = $use;
 }
 
+# A class loader tries hundreds of names below a folder that does not exist. After the first few, that folder stands for them.
+sub summarized {
+  my $path = my $top = shift;
+  $top = $1 while $top =~ m{^(.+)/}s && !-e $1;
+  return ++$tries_below{$top} > 8 && !in_work($path) ? $top : $path;
+}
+
 sub forget_seen {
-  %seen = %searches = %used = ();
+  %seen = %searches = %tries_below = %used = ();
   $seen_bytes = 0;
 }
 

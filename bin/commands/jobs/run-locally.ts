@@ -21,7 +21,7 @@ import { needsFullSandbox } from '#contract/jobs/job-systems.ts';
 import { Constraints } from '#contract/jobs/requirements.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { parametersOf, shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
-import { recordOfShard, type WatchRecord } from '#contract/jobs/watch-record.ts';
+import { recordOfShard, type WatchRecord } from '#contract/agent/watch-record.ts';
 import { TableRow } from '#contract/jobs/shard-table.ts';
 import { equalTimesWarning, staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
 import { OWN_SANDBOX_BARS } from '#contract/pools/own-sandbox.ts';

@@ -1,7 +1,7 @@
 import { homedir } from 'node:os';
 import path from 'node:path';
 
-import { type JobObservation, type JobWatchRecord, recordNotes } from '#contract/jobs/watch-record.ts';
+import { type JobObservation, type JobWatchRecord, recordNotes } from '#contract/agent/watch-record.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { programDigest } from '#runtime/os/program-digest.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';

@@ -1,7 +1,7 @@
 import path from 'node:path';
 
 import { RECORDS } from '#contract/jobs/results-layout.ts';
-import type { JobObservation } from '#contract/jobs/watch-record.ts';
+import type { JobObservation } from '#contract/agent/watch-record.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 
 import { pathBelow } from '../pack/find-inputs.ts';
@@ -100,6 +100,8 @@ export class MissFinder {
     const has = (entry: string): boolean => disk.find(path.join(location, entry)) !== undefined;
     const isResult = origin.outFolders.some((folder) => pathBelow(folder, location) !== null) || has(RECORDS.shards);
     if (kind !== 'missing' && (isResult || has('pyvenv.cfg') || has('CACHEDIR.TAG'))) return 'none';
+    // Compiled Python files have the absolute path of their source, which a traceback or a warning tries to quote.
+    if (area === 'absolute' && name.endsWith('.py') && has('../__pycache__') && !failed) return 'doubtful';
     if (kind === 'created') return stats.isDirectory() ? 'none' : 'doubtful';
     if (/(^|\/)\.git\w*(\/|$)/.test(name)) return this.#usesGit && area !== 'home' ? 'likely' : 'doubtful';
     const isAround = area === 'home' || (area === 'absolute' && (SYSTEM_PATH.test(name) || name.lastIndexOf('/') === 0));

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join, posix as path } from 'node:path';
 
-import type { JobObservation } from '#contract/jobs/watch-record.ts';
+import type { JobObservation } from '#contract/agent/watch-record.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf, pathProblem } from '#runtime/files/relative-path.ts';
 

@@ -1,4 +1,4 @@
-import type { JobObservation } from '#contract/jobs/watch-record.ts';
+import type { JobObservation } from '#contract/agent/watch-record.ts';
 
 import type { JobOrigin } from '../pack/job-origin.ts';
 import type { Omission } from './left-out.ts';

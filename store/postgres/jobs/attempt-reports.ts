@@ -1,7 +1,7 @@
 import { type RawBuilder, sql } from 'kysely';
 
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
-import { NO_RECORD } from '#contract/jobs/watch-record.ts';
+import { NO_RECORD } from '#contract/agent/watch-record.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import {

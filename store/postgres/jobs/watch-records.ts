@@ -1,6 +1,6 @@
 import { type RawBuilder, sql } from 'kysely';
 
-import { type JobWatchRecord, NO_RECORD } from '#contract/jobs/watch-record.ts';
+import { type JobWatchRecord, NO_RECORD } from '#contract/agent/watch-record.ts';
 
 import { EXPENDABLE_KINDS, type RecordBounds, type RecordCopy } from '../../attempt-reports.ts';
 import { numbers, words } from '../arrays.ts';

@@ -1,5 +1,5 @@
 import { LOG_HEAD_BYTES, LOG_TAIL_BYTES } from '#contract/agent/attempt-report.ts';
-import { NO_RECORD } from '#contract/jobs/watch-record.ts';
+import { NO_RECORD } from '#contract/agent/watch-record.ts';
 
 import {
   type AttemptReportMethods,

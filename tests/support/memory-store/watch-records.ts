@@ -1,4 +1,4 @@
-import type { JobObservation, JobWatchRecord } from '#contract/jobs/watch-record.ts';
+import type { JobObservation, JobWatchRecord } from '#contract/agent/watch-record.ts';
 import { EXPENDABLE_KINDS, mergeReport, type RecordBounds, type RecordCopy } from '#store/attempt-reports.ts';
 
 import type { MemoryJob, Tables } from './tables.ts';

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { recordNotes } from '#contract/jobs/watch-record.ts';
+  import { recordNotes } from '#contract/agent/watch-record.ts';
 
   import { useSession } from '../../app/context.ts';
   import { isTransient } from '../../live/problem.ts';

@@ -1,4 +1,4 @@
-"""Finds the files of this machine that a job's record shows as missed (contract/jobs/watch-record.ts).
+"""Finds the files of this machine that a job's record shows as missed (contract/agent/watch-record.ts).
 
 The record comes from machines that may lie, so it only ever causes a message.
 """

@@ -22,7 +22,7 @@ it.each([{ network: { allow: ['example.com:443'] } }, { secrets: ['TOKEN'] }])(
 
 it('an exceeded limit is not the fault of a machine, and a long run is not tried on every machine', () => {
   expect(mayBeMachineFault(specOf(), { reason: '', failure: { cause: 'limit', message: '' } })).toBe(false);
-  expect([10, 11].map((seconds) => lacksProgram({ reason: 'the program ended with exit code 127', seconds }))).toEqual([true, false]);
+  expect([10, 11].map((seconds) => lacksProgram({}, { reason: 'the program ended with exit code 127', seconds }))).toEqual([true, false]);
 });
 
 it.each([

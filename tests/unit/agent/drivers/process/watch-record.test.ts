@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 
 import type { RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
-import { WatchRecord } from '#contract/jobs/watch-record.ts';
+import { WatchRecord } from '#contract/agent/watch-record.ts';
 import { programDigest } from '#runtime/os/program-digest.ts';
 import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
 import { LANDLOCK_ABI, ownSandbox } from '#tests/support/own-sandbox.ts';

@@ -5,7 +5,7 @@ import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { recordOfShard } from '#contract/jobs/watch-record.ts';
+import { recordOfShard } from '#contract/agent/watch-record.ts';
 import { programDigest } from '#runtime/os/program-digest.ts';
 import { compareRecord } from '#sdk/client/missed/compare-record.ts';
 import { packDefinition } from '#sdk/client/pack-job.ts';
