@@ -12,7 +12,7 @@ const CODING_AGENTS = 'conformance/coding-agents.slow';
 const LOCAL_RESULTS = 'integration/local-results.slow';
 const IMAGE_JOB = 'integration/builds/image-job';
 const IMAGES = 'integration/builds/images.slow';
-const BUILDS = 'integration/builds/{conda,packages,images,pypi,functions}.slow';
+const BUILDS = 'integration/builds/{conda,packages,images,pypi,functions,own-programs}.slow';
 const TRANSCRIPTION = '{integration/transcription/*,e2e/ui-transcription}.slow';
 const IN_SANDBOX = 'integration/{built-environments,commands,sdk,workers,functions,references,package}.slow';
 
@@ -37,7 +37,7 @@ export const BUBBLEWRAP: Tool = {
 export const USER_NAMESPACES: Tool = {
   ...BUBBLEWRAP,
   name: 'user namespaces',
-  files: [LOCAL_RESULTS, IMAGE_JOB, IN_SANDBOX, 'integration/builds/{conda,packages,images,pypi}.slow', TRANSCRIPTION],
+  files: [LOCAL_RESULTS, IMAGE_JOB, IN_SANDBOX, 'integration/builds/{conda,packages,images,pypi,own-programs}.slow', TRANSCRIPTION],
 };
 
 const SYSTEM: readonly Tool[] = [
@@ -45,7 +45,7 @@ const SYSTEM: readonly Tool[] = [
   {
     name: 'bubblewrap-0.12',
     check: '(echo bubblewrap 0.12; bwrap --version || echo) | sort --check=quiet --version-sort',
-    files: [IMAGE_JOB, IMAGES, 'integration/builds/local-image.slow'],
+    files: [IMAGE_JOB, IMAGES, 'integration/builds/{local-image,own-programs}.slow'],
     needs: ['bubblewrap'],
   },
   { name: 'unshare', check: 'unshare --version', usedBy: [EVERY_FILE], recipe: { apt: 'util-linux' } },
@@ -404,6 +404,13 @@ const PLATFORMS: readonly Tool[] = [
     check: 'test "$(id -u)" = 0 && debootstrap --version && micromamba --version',
     files: ['integration/plain-machine.slow'],
     recipe: { apt: 'debootstrap' },
+  },
+  {
+    name: 'brought-programs',
+    check: 'dpkg -s blender libreoffice-writer maven libmaven-compiler-plugin-java',
+    files: ['integration/brought-programs.slow'],
+    needs: ['debootstrap', 'bubblewrap-0.12'],
+    recipe: { apt: 'blender libreoffice-writer maven libmaven-compiler-plugin-java' },
   },
   { name: 'systemd', check: 'systemd-analyze --version', files: ['integration/machines/units.slow'], recipe: { apt: 'systemd' } },
   {

@@ -1,7 +1,8 @@
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { copyFileSync, cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
+import { shellWord } from '#runtime/os/shell-word.ts';
 import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
 
 import { openShell, type Shell } from './shell.ts';
@@ -15,12 +16,14 @@ const INHERITED = /^((https?|no)_proxy|HF_ENDPOINT|CONDA_CHANNEL_ALIAS|PIP_INDEX
 const FILES = ['/etc/resolv.conf', '/etc/hosts', AUTHORITIES];
 const HOMES = { user: '/home/user', root: '/root' };
 
-/** A user namespace cannot be created inside a chroot, so the root is changed with pivot_root. The first shell reaps orphans. */
-const ENTER = `
+/** A user namespace cannot be created inside a chroot, so the root is changed with pivot_root. */
+const CHANGE_ROOT = `
 set -e
-mount --bind "$0" "$0" && cd "$0"
+mount --rbind "$0" "$0" && cd "$0"
 mount -t proc proc proc && mount --rbind /dev dev && mount --rbind /sys sys
-pivot_root . mnt && cd / && umount -l /mnt
+pivot_root . mnt && cd / && umount -l /mnt`;
+/** The first shell reaps orphans. */
+const ENTER = `${CHANGE_ROOT}
 set +e
 "$@"
 exit`;
@@ -79,7 +82,16 @@ export function createPlainMachine() {
     return shell;
   }
 
+  /** Starts a test grid's agent in this system, which then also has this checkout, its Node, its bubblewrap and the grid's folder. */
+  function agentWrapper(gridFolder: string): string[] {
+    copyFileSync(run('sh', '-c', 'command -v bwrap').trim(), path.join(root, 'usr/bin/bwrap'));
+    cpSync(process.execPath, path.join(root, process.execPath));
+    const mounts = [ROOT, gridFolder].map(shellWord).map((folder) => `mount --mkdir --bind ${folder} "$0"${folder}`);
+    return ['unshare', '--mount', 'bash', '-ec', [...mounts, CHANGE_ROOT, 'exec "$@"'].join('\n'), root];
+  }
+
   return {
+    agentWrapper,
     root,
     clone,
     login,

@@ -10,7 +10,6 @@ import { shellWord } from '#runtime/os/shell-word.ts';
 
 import { counted, listed, sizeText } from '../pack/amounts.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
-import { pathBelow } from '../pack/find-inputs.ts';
 import type { Packing } from '../pack/packing.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { sharedReason } from './installation-folder.ts';
@@ -58,13 +57,12 @@ function variablesOf(tree: SystemTree, files: ProgramFiles, named: readonly stri
     const sent = folders.filter((folder) => path.isAbsolute(folder) && used.has(realOf(folder)));
     return [...new Set(sent.map((folder) => placeOf(tree.follow(folder) ?? folder)))].join(':');
   }
-  const isInstalled = (location: string): boolean => [...files.installations].some((folder) => pathBelow(folder, location) !== null);
   const places = Object.entries(variables).flatMap(([name, value = '']) => {
     const real = /^(?!CORPGRID_|TMP)[A-Z]\w*(HOME|ROOT|DIR|PREFIX)$/.test(name) && path.isAbsolute(value) ? realOf(value) : '';
-    return tree.has(real) && (isInstalled(real) || tree.has(`${real}/bin/java`)) ? [[name, placeOf(real)] as const] : [];
+    return tree.has(real) && (files.isInstalled(real) || tree.has(`${real}/bin/java`)) ? [[name, placeOf(real)] as const] : [];
   });
   // The loader's cache in /etc is not sent, and a run path does not lead to a moved folder.
-  const unlisted = [...files.libraryFolders].filter((folder) => !isInstalled(folder) || placeOf(folder) !== folder);
+  const unlisted = [...files.libraryFolders].filter((folder) => !files.isInstalled(folder) || placeOf(folder) !== folder);
   const configured = [...tree.files.keys()]
     .filter((file) => file.startsWith('/etc/ld.so.conf.d/'))
     .flatMap((file) => readFileSync(file, 'utf8').split('\n'));

@@ -44,6 +44,11 @@ export class ProgramFiles {
     this.#variables = variables;
   }
 
+  /** Whether this real path is in one of the `installations`. */
+  isInstalled(location: string): boolean {
+    return [...this.installations].some((folder) => `${location}/`.startsWith(`${folder}/`));
+  }
+
   addBasics(): void {
     this.addPackages(this.#index.all.filter(({ isEssential }) => isEssential));
     for (const name of BASIC_PROGRAMS.split(' ')) this.#addFile(`/bin/${name}`);
@@ -55,7 +60,7 @@ export class ProgramFiles {
   }
 
   addFolder(folder: string): void {
-    if (!existsSync(folder) || [...this.installations].some((other) => `${folder}/`.startsWith(`${other}/`))) return;
+    if (!existsSync(folder) || this.isInstalled(folder)) return;
     this.installations.add(folder);
     this.#walk(folder);
   }
@@ -152,10 +157,9 @@ export class ProgramFiles {
   #addLinkTargets(): void {
     for (const link of this.#tree.links.keys()) {
       if (!this.#isNew(link)) continue;
-      const folders = this.#tree.folders.size;
       const real = this.#addFile(link);
-      const isOtherFolder = real !== undefined && this.#tree.folders.has(real) && this.#tree.folders.size > folders;
-      if (isOtherFolder && this.#index.ownersOf(link).length === 0) this.#tree.refuse(real, 'is a folder outside the installation');
+      const isOtherFolder = real !== undefined && this.#tree.folders.has(real) && !this.isInstalled(real);
+      if (isOtherFolder && this.isInstalled(link)) this.#tree.refuse(real, 'is a linked folder outside the installation');
     }
   }
 

@@ -1,0 +1,96 @@
+import { execFile } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import path from 'node:path';
+import { promisify } from 'node:util';
+
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+
+import { ROOT } from '#runtime/programs/locations.js';
+import { untilPresent } from '#tests/faults/grid-under-test.ts';
+import { type TreeFiles, writeTree } from '#tests/support/environments.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+
+/** `corpgrid run` with the user's installation folders and active environments, from a shell. */
+
+let grid: Grid;
+let device: string;
+beforeAll(async () => {
+  grid = await startGrid();
+  ({ device } = await grid.startAgent('desk'));
+  await untilPresent(grid, [device]);
+});
+afterAll(() => grid.end());
+
+/** Runs the script in ~/project of a new home folder with these files, and rejects if one of its commands fails. */
+function inHome(files: TreeFiles, script: string, parent = '/tmp'): Promise<{ stdout: string; stderr: string }> {
+  const HOME = mkdtempSync(path.join(parent, 'corpgrid-home-'));
+  onTestFinished(() => rmSync(HOME, { recursive: true }));
+  writeTree(HOME, { project: null, ...files });
+  const env = { ...process.env, HOME, PATH: `${ROOT}/bin:${process.env['PATH']}`, CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
+  return promisify(execFile)('bash', ['-ec', `exec </dev/null; ${script}`], { cwd: path.join(HOME, 'project'), env });
+}
+
+describe('--bring', () => {
+  const SOURCES = {
+    'libs/answer.c': 'int answer(void) { return 42; }',
+    'main.c': '#include <stdio.h>\nint answer(void); int main(void) { printf("%d\\n", answer()); }',
+  };
+  const COMPILE = 'gcc -shared -fPIC -o ~/libs/libanswer.so ~/libs/answer.c; gcc ~/main.c -L ~/libs -lanswer -Wl,-rpath,$HOME/libs -o';
+
+  it('sends a lone program from /tmp with the library of its run path, once, and also runs it locally', async () => {
+    const run = 'corpgrid run --bring ./solver';
+    const { stdout, stderr } = await inHome(SOURCES, `${COMPILE} solver; ${run} -- ./solver; ${run} -- solver; ${run} --local -- solver`);
+    expect(stdout).toBe('42\n42\n42\n');
+    expect(stderr).toMatch(/^brought .*solver without its folder.*already on the grid$/m);
+  });
+
+  it('keeps the paths of an installation, and the variable that names it, for a job file', async () => {
+    const files = {
+      ...SOURCES,
+      'opt/solver/bin/solve': '#!/bin/sh\n"$SOLVER_HOME/core"; cat "$SOLVER_HOME/unit"; ls -A "$SOLVER_HOME/../.."',
+      'opt/solver/unit': 'metres\n',
+      'project/job.yaml': 'version: 1\nname: solve\nrun: [solve]\nenvironment: { bring: ~/opt/solver }',
+    };
+    const script = `${COMPILE} ~/opt/solver/core; SOLVER_HOME=~/opt/solver corpgrid submit job.yaml >&2; corpgrid logs solve --stdout`;
+    expect((await inHome(files, script, '/var/tmp')).stdout).toMatch(/42\n.*metres\n.*libs\n.*opt\n$/);
+  });
+});
+
+describe('an active environment', () => {
+  const ACTIVATE = 'python3 -m venv ~/venv; . ~/venv/bin/activate; site=$(echo ~/venv/lib/*/site-packages); echo RATE = 19 >$site/rates.py';
+  const TAX = { 'project/tax.py': 'try:\n from rates import RATE\nexcept ImportError:\n RATE = 0\nprint(100 + RATE)' };
+
+  it('is named if nothing can build it, and both printed options work', async () => {
+    const runs = ['', '--no-environment', '--bring python3'].map((option) => `corpgrid run ${option} -- python3 tax.py`);
+    const { stdout, stderr } = await inHome(TAX, [ACTIVATE, ...runs].join('; '));
+    expect(stdout).toBe('100\n100\n119\n');
+    expect(stderr.match(/^warning: the shards.*/gm)).toEqual([expect.stringMatching(/venv: nothing can build it.*--bring python3/)]);
+  });
+
+  describe('with a builder', { timeout: 900_000 }, () => {
+    beforeAll(() => grid.client.put(`/api/builders/${device}`, {}));
+
+    it('gives python, pytest and a script its packages, loose modules and editable project', async () => {
+      const files = {
+        'project/pyproject.toml': '[project]\nname = "corpgrid-test-lab"\nversion = "1"',
+        'project/src/lab/__init__.py': 'import markupsafe, rates\nFACTS = f"{markupsafe.__version__} {rates.RATE}"',
+        'project/test_lab.py': 'import lab\ndef test_facts(): assert lab.FACTS == "2.1.5 19"',
+        'project/show': '#!/usr/bin/env python\nimport lab\nprint(lab.FACTS)',
+      };
+      const runs = ['python show', './show', 'pytest -q'].map((command) => `corpgrid run -- ${command}`);
+      const { stdout, stderr } = await inHome(files, [ACTIVATE, 'pip -q install markupsafe==2.1.5 pytest -e .', ...runs].join('; '));
+      expect(stdout).toMatch(/^2.1.5 19\n2.1.5 19\n.*1 passed/s);
+      expect(stderr).not.toContain('warning:');
+    });
+
+    it('builds a conda environment without Python, and runs the machine’s program if the build fails', async () => {
+      const script = `micromamba create -qy -p ~/tools -c conda-forge sed >&2; export CONDA_PREFIX=~/tools PATH=~/tools/bin:$PATH
+        corpgrid run -- sed -n 's,.* /corpgrid/env/bin/sed$,built,p;T;q' /proc/self/maps
+        sed -i 's/"version": "[^"]*"/"version": "0.0.1"/' ~/tools/conda-meta/sed-*.json
+        corpgrid run -- sed -n 's,.* /usr/bin/sed$,machine,p;T;q' /proc/self/maps`;
+      const { stdout, stderr } = await inHome({}, script);
+      expect(stdout).toBe('built\nmachine\n');
+      expect(stderr).toMatch(/warning: the shards run the machine’s sed, not that of the active conda environment .*could not be built/);
+    });
+  });
+});
