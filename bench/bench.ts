@@ -15,7 +15,7 @@ import { desk } from './desk.ts';
 import { dispatch } from './dispatch.ts';
 import { downloads } from './downloads.ts';
 import { drafts } from './drafts.ts';
-import { bring } from './bring.ts';
+import { bring } from './environments/bring.ts';
 import { environments } from './environments.ts';
 import { failover } from './failover.ts';
 import { fairModels } from './fair-models.ts';

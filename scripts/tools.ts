@@ -407,10 +407,10 @@ const PLATFORMS: readonly Tool[] = [
   },
   {
     name: 'brought-programs',
-    check: 'dpkg -s blender libreoffice-writer maven libmaven-compiler-plugin-java',
+    check: 'dpkg -s blender libreoffice-writer maven libmaven-compiler-plugin-java junit5',
     files: ['integration/brought-programs.slow'],
     needs: ['debootstrap', 'bubblewrap-0.12'],
-    recipe: { apt: 'blender libreoffice-writer maven libmaven-compiler-plugin-java' },
+    recipe: { apt: 'blender libreoffice-writer maven libmaven-compiler-plugin-java junit5' },
   },
   { name: 'systemd', check: 'systemd-analyze --version', files: ['integration/machines/units.slow'], recipe: { apt: 'systemd' } },
   {

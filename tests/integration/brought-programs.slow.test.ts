@@ -109,8 +109,10 @@ it('Maven compiles the same class against a library', { timeout: TIMEOUT_MS }, a
       public static void main(String[] names) { System.out.println(org.apache.commons.lang3.StringUtils.capitalize(names[0])); }
     }`,
   });
+  // Debian's plug-in needs a file of junit5 without depending on it.
+  const plugin = ['--bring', 'libmaven-compiler-plugin-java', '--bring', 'junit5'];
   const goal = `org.apache.maven.plugins:maven-compiler-plugin:${version}:compile`;
   const command = ['mvn', '--batch-mode', '--offline', `-Dmaven.repo.local=${repository}`, goal];
-  const { here, there } = await runBoth(cwd, command, 'target/classes/Greeter.class', ['--bring', 'libmaven-compiler-plugin-java']);
+  const { here, there } = await runBoth(cwd, command, 'target/classes/Greeter.class', [...plugin, '--output', 'target/maven-status']);
   expect(readFileSync(there)).toEqual(readFileSync(here));
 });

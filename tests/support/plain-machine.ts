@@ -86,7 +86,9 @@ export function createPlainMachine() {
   function agentWrapper(gridFolder: string): string[] {
     copyFileSync(run('sh', '-c', 'command -v bwrap').trim(), path.join(root, 'usr/bin/bwrap'));
     cpSync(process.execPath, path.join(root, process.execPath));
-    const mounts = [ROOT, gridFolder].map(shellWord).map((folder) => `mount --mkdir --bind ${folder} "$0"${folder}`);
+    // conda-forge's Node has its libraries beside it.
+    const libraries = [path.resolve(process.execPath, '../../lib')].filter((folder) => !folder.startsWith('/usr/'));
+    const mounts = [ROOT, gridFolder, ...libraries].map(shellWord).map((folder) => `mount --mkdir --bind ${folder} "$0"${folder}`);
     return ['unshare', '--mount', 'bash', '-ec', [...mounts, CHANGE_ROOT, 'exec "$@"'].join('\n'), root];
   }
 

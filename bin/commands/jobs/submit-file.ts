@@ -16,6 +16,7 @@ import { notifyOf } from '#sdk/client/run-flags/job-of-flags.ts';
 
 import { finishPipeline } from './finish-pipeline.ts';
 import { checkWritable, writtenPaths } from './run/destinations.ts';
+import { gridBuilder } from './run/grid-builder.ts';
 import { standardInput } from './run/standard-input.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 import { noteFields, showPacking, showSubmission } from './submit-packed.ts';
@@ -46,10 +47,11 @@ export async function packFile(file: string, options: SubmitOptions, prefix?: st
     ...(prefix !== undefined && { out: prefix }),
   };
   const outFolders = [path.resolve(path.dirname(file), 'results'), path.resolve('results'), ...writtenPaths({ out })];
-  const jobs = await showPacking((onProgress) =>
+  const jobs = await showPacking((onProgress, endProgress) =>
     packJobs(file, randomUUID, overrides, {
       outFolders,
       variables: process.env,
+      builder: gridBuilder(options, endProgress),
       standardInput,
       onProgress,
       isScheduled: options.cron !== undefined,

@@ -23,7 +23,7 @@ import { DEFAULT_CUDA, type PackedEnvironment } from '../pack/environment/packed
 import { packTree } from '../pack/pack-tree.ts';
 import type { Packing } from '../pack/packing.ts';
 import { byPath, type FoundFile } from '../pack/walk-files.ts';
-import { locateProgram, type Variables } from './locate-program.ts';
+import { locateProgram, SHELL_WORD, type Variables } from './locate-program.ts';
 import { foundFile } from './system-tree.ts';
 
 /** Gives a command the packages of the user's active virtual or conda environment. The Python client's code chooses how each travels. */
@@ -117,9 +117,9 @@ async function packCopies(packing: Packing, { files, scripts, importRoots }: Des
 async function reproduce(packing: Packing, job: FileWork, active: Active, root: string): Promise<PackedEnvironment> {
   const { builder, variables = {} } = packing.options;
   const { run, constraints, env = {} } = job;
-  if (builder === undefined) throw new GridError('BAD_SPEC', 'only `corpgrid run` builds it');
+  if (builder === undefined) throw new GridError('BAD_SPEC', 'only the command line builds it');
   if (constraints?.os?.some((system) => system !== 'linux')) throw new GridError('BAD_SPEC', 'the job is not only for Linux');
-  const arch = await builder.chooseArchitecture();
+  const arch = await builder.chooseArchitecture(constraints);
   const workdir = job.workdir === false || !existsSync(root) ? null : realpathSync(root);
   const described = await describe(active, workdir, process.platform === 'linux' && arch === process.arch, variables);
   const request = { ...described.request, ...(job.resources?.gpu !== undefined && { cuda: DEFAULT_CUDA }) };
@@ -127,11 +127,15 @@ async function reproduce(packing: Packing, job: FileWork, active: Active, root: 
   const bundles = await packCopies(packing, described);
   for (const [name, why] of Object.entries(described.problems)) packing.warnings.push(`the shards lack ${name} of ${active.name}: ${why}`);
   const byName = (word: string): string => (active.programs.includes(word) ? path.basename(word, '.exe') : word);
+  const rewritten = (text: string): string => byName(text).replaceAll(SHELL_WORD, byName);
   return {
     request,
     bundles,
     variables: { ...env, ...(bundles.length > 0 && projectVariables(env, [], { hasFiles: true, hasCommands: true })) },
-    changes: { run: typeof run === 'string' ? run : run?.map(byName), constraints: Constraints.parse({ ...constraints, arch: [arch] }) },
+    changes: {
+      run: typeof run === 'string' ? rewritten(run) : run?.map(rewritten),
+      constraints: Constraints.parse({ ...constraints, arch: [arch] }),
+    },
   };
 }
 
@@ -146,9 +150,8 @@ export async function packActiveEnvironment(packing: Packing, job: FileWork): Pr
   } catch (error) {
     if (!(error instanceof GridError)) throw error;
     const [program = ''] = active.programs;
-    const send = process.platform === 'linux' ? `Send it with --bring ${shellWord(program)}` : 'Name the packages with --pip or --conda';
-    const fix =
-      fromFlags === true ? `${send}, or ignore it with --no-environment` : 'Name the packages in `environment`, or set that to false';
+    const send = process.platform === 'linux' ? `Add --bring ${shellWord(program)}` : 'Name the packages with --pip or --conda';
+    const fix = fromFlags === true ? `--no-environment accepts this. ${send}` : 'Name the packages in `environment`, or set that to false';
     packing.warnings.push(`the shards run the machine’s ${program}, not that of ${active.name}: ${error.message}. ${fix}`);
     return undefined;
   }

@@ -12,8 +12,9 @@ import { counted, listed, sizeText } from '../pack/amounts.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import type { Packing } from '../pack/packing.ts';
 import { isFolder } from '../pack/walk-files.ts';
+import { startOf } from './inspect-files.ts';
 import { sharedReason } from './installation-folder.ts';
-import { locateProgram, type Variables } from './locate-program.ts';
+import { locateProgram, searchedFolders, SHELL_WORD, type Variables } from './locate-program.ts';
 import { packSystemTree } from './pack-system-tree.ts';
 import { PackageIndex } from './package-index.ts';
 import { ProgramFiles } from './program-files.ts';
@@ -25,25 +26,22 @@ const DEFAULT_LIBRARIES = /^(\/usr)?\/lib(32|64)?(\/[^/]+-linux-[^/]+)?$/;
 
 const realOf = (location: string): string => ifPossible(() => realpathSync(location)) ?? '';
 
-/** Adds a program, a folder or a Debian package. Returns the folders for the shard's PATH. */
-function addNamed(name: string, folder: string, files: ProgramFiles, index: PackageIndex, variables: Variables): string[] {
+/** Adds a program, a folder or a Debian package. */
+function addNamed(name: string, folder: string, files: ProgramFiles, index: PackageIndex, variables: Variables): void {
   const given = name.replace(/^~(?=\/|$)/, () => homedir());
   const program = locateProgram(given, folder, variables) ?? locateProgram(path.resolve(folder, given), folder, variables);
   const location = path.resolve(folder, given);
-  if (program !== undefined) {
-    files.addProgram(program);
-    return [path.dirname(program)];
-  }
+  if (program !== undefined) return files.addProgram(program);
   if (isFolder(location)) {
     const reason = sharedReason(realOf(location));
     const fix = 'name the program, or the folder that holds only its installation';
     if (reason !== undefined) throw new GridError('BAD_SPEC', `${location} ${reason}, so it is not sent`, { fix });
     files.addFolder(realOf(location));
-    return [path.join(location, 'bin'), location];
+    files.programFolders.add(path.join(location, 'bin')).add(location);
+    return;
   }
   const packages = index.named([name]);
-  files.addPackages(packages);
-  if (packages.length > 0) return [];
+  if (packages.length > 0) return files.addPackages(packages);
   if (existsSync(location)) throw new GridError('BAD_SPEC', `${name} is not executable`, { fix: 'name a program or its folder' });
   throw new GridError('NOT_FOUND', `${name} is not a program, a folder or a Debian package on this machine`, {
     fix: 'install it here, or give its path',
@@ -51,7 +49,7 @@ function addNamed(name: string, folder: string, files: ProgramFiles, index: Pack
 }
 
 /** The search paths, and the user's variables that name a place in an installation, such as JAVA_HOME. */
-function variablesOf(tree: SystemTree, files: ProgramFiles, named: readonly string[], variables: Variables): Record<string, string> {
+function variablesOf(tree: SystemTree, files: ProgramFiles, variables: Variables): Record<string, string> {
   const used = new Set([...tree.files.keys(), ...tree.links.keys()].map((file) => path.dirname(file)));
   function searchPath(folders: readonly string[]): string {
     const sent = folders.filter((folder) => path.isAbsolute(folder) && used.has(realOf(folder)));
@@ -68,19 +66,21 @@ function variablesOf(tree: SystemTree, files: ProgramFiles, named: readonly stri
     .flatMap((file) => readFileSync(file, 'utf8').split('\n'));
   const found = [...unlisted, ...configured].filter((folder) => !DEFAULT_LIBRARIES.test(folder));
   const libraries = searchPath([...(variables['LD_LIBRARY_PATH']?.split(':') ?? []), ...found]);
-  const own = [...(variables['PATH']?.split(':') ?? []), '/usr/bin', '/bin'];
+  const named = [...files.programFolders].filter((folder) => realOf(folder) !== '/usr/bin');
   return {
     ...Object.fromEntries(places),
-    PATH: searchPath([...named.filter((folder) => realOf(folder) !== '/usr/bin'), ...own]),
+    PATH: searchPath([...named, ...searchedFolders(variables), '/usr/bin', '/bin']),
     ...(libraries !== '' && { LD_LIBRARY_PATH: libraries }),
   };
 }
 
 /** The command with the paths that brought files have in a shard. @throws GridError if it starts a program that is not brought */
 function commandOf({ folder, options }: Packing, { run, env }: FileWork, tree: SystemTree, searchPath = ''): FileWork['run'] {
-  if (run === undefined || typeof run === 'string') return run;
-  const [program = ''] = run;
   const isSent = (location: string): boolean => tree.files.has(realOf(location)) && tree.follow(location) !== undefined;
+  const placed = (text: string): string =>
+    text.replaceAll(SHELL_WORD, (word) => (path.isAbsolute(word) && isSent(word) ? placeOf(word) : word));
+  if (run === undefined || typeof run === 'string') return run && placed(run);
+  const [program = ''] = run;
   const isFound = searchPath.split(':').some((each) => isSent(path.join(each.replace(/^\/brought/, ''), program)));
   if (!isFound && !/[/{]/.test(program) && env?.['PATH'] === undefined) {
     throw new GridError('BAD_SPEC', `the command starts ${program}, but its shards have only the brought programs and basic tools`, {
@@ -89,7 +89,9 @@ function commandOf({ folder, options }: Packing, { run, env }: FileWork, tree: S
   }
   return run.map((word, n) => {
     const location = path.resolve(folder, word);
-    return (n === 0 ? word.includes('/') : path.isAbsolute(word)) && isSent(location) ? placeOf(location) : word;
+    if (!(n === 0 ? word.includes('/') : path.isAbsolute(word)) || !isSent(location)) return placed(word);
+    // A script of the project expects the project's files beside it.
+    return !/^(\.\.)?\//.test(word) && startOf(location).startsWith('#!') ? word : placeOf(location);
   });
 }
 
@@ -123,10 +125,10 @@ export async function bringPrograms(packing: Packing, job: FileWork, names: read
     await files.complete();
     // Every system has changed some settings of its basic packages, such as /etc/profile.
     tree.refused.clear();
-    const named = names.flatMap((name) => addNamed(name, packing.folder, files, index, variables));
+    for (const name of names) addNamed(name, packing.folder, files, index, variables);
     await files.complete();
     const kind = { layout: 'root', platform: `linux-${arch}` } as const;
-    const description = { ...kind, variables: variablesOf(tree, files, named, variables) };
+    const description = { ...kind, variables: variablesOf(tree, files, variables) };
     const run = commandOf(packing, job, tree, description.variables['PATH']);
     packing.step = `packing ${listed(names)}`;
     const { id, object } = await packSystemTree(packing, tree, await shippedSettings(packing, files.packages, tree), description);

@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { openSync } from '#runtime/files/file-platform.ts';
+import { hasSecretWord, isCredentialFile, isSecretPath } from '#runtime/files/secret-path.ts';
 
 import type { Packing } from '../pack/packing.ts';
 import { Scan } from '../pack/scan.ts';
@@ -23,15 +24,13 @@ export interface Findings {
 const START_BYTES = 16 * 1024;
 const FILES_PER_CALL = 100;
 const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY[A-Z ]*-----(\s|\\n)+([\w+/]{40}|Proc-Type)/;
-const SECRET_PATH =
-  /\/\.(ssh|gnupg|aws|azure|kube|docker)\/|\/(\.(netrc|pgpass|npmrc|pypirc|envrc|env(\.\w+)?|\w*_history)|kubeconfig)$|\.(key|p12|pfx|ppk|jks|keytab|kdbx)(\.(bak|old|orig)|~)?$/i;
-const SECRET_WORD = /(^|[/_.-])(secrets?|credentials?|creds|passwords?|api[_-]?keys?|token|service[_-]?account)([/_.-]|$)/i;
 const SECRET_SETTING =
-  /^[ \t]*(export )?"?[\w.-]*(password|passwd|secret|_token|(api|access|secret)[_-]?key)"? *[=:] *["']?\w[^\s(]{5,}\r?$/im;
-/** A program's code has such words in its names too, as in token.go and secrets.py. */
+  /^[ \t]*(export )?"?[\w.-]*(password|passwd|secret|_token(?=.{20})|(api|access|secret)[_-]?key)"? *[=:] *["']?\w[^\s(]{5,}\r?$/im;
+const EMBEDDED_PASSWORD = /\w:\/\/[^/\s:@]+:[^/\s@$]+@|<(password|passphrase)>[^<$]/i;
+/** A program's code has secret-looking names too, as in token.go and secrets.py. */
 const SETTINGS_FILE = /\/\.?[^./]+$|\.(txt|json|ya?ml|toml|ini|cfg|conf|properties|xml|csv|sh|env|bak)$/i;
 
-function startOf(location: string): string {
+export function startOf(location: string): string {
   const file = openSync(location);
   try {
     const bytes = Buffer.allocUnsafe(START_BYTES);
@@ -42,10 +41,12 @@ function startOf(location: string): string {
 }
 
 function looksSecret({ location, executable }: FoundFile, start: string): boolean {
-  if (SECRET_PATH.test(location) || PRIVATE_KEY.test(start)) return true;
+  const name = path.basename(location);
+  if (isCredentialFile(location) || (name.startsWith('.') && isSecretPath(name)) || PRIVATE_KEY.test(start)) return true;
   const isScript = executable && start.startsWith('#!');
   if (isScript || !SETTINGS_FILE.test(location)) return false;
-  return SECRET_SETTING.test(start) || SECRET_WORD.test(location.split('/').slice(-2).join('/'));
+  const settings = start.replaceAll(/<!--[^]*?(-->|$)/g, '').replaceAll(/^[ \t]*#.*/gm, '');
+  return SECRET_SETTING.test(settings) || EMBEDDED_PASSWORD.test(settings) || hasSecretWord(location.split('/').slice(-2).join('/'));
 }
 
 /** ldd exits with 1 if one of the files is linked statically. */

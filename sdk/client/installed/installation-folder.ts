@@ -48,3 +48,10 @@ export function installationOf(program: string): string | undefined {
   const folder = abovePrograms ?? /^.*\/opt\/[^/]+/.exec(parent)?.[0] ?? (isNamesake ? parent : '');
   return folder === '' || path.basename(folder).startsWith('.') || sharedReason(folder) !== undefined ? undefined : folder;
 }
+
+/** What is sent of a folder that the user did not name. A project, a checkout and a folder such as ~/Documents also hold the user's data. */
+export function softwareIn(folder: string, project: string): string[] {
+  const holdsData =
+    pathBelow(folder, project) !== null || existsSync(path.join(folder, '.git')) || homeFolders().includes(path.dirname(folder));
+  return holdsData ? ['bin', 'lib', 'lib64', 'libexec', 'share', 'pyvenv.cfg'].map((name) => path.join(folder, name)) : [folder];
+}

@@ -6,8 +6,8 @@ import { type DebianPackage, settingsOf } from '#runtime/os/debian-packages.ts';
 
 import { type Packing, unreadableReason } from '../pack/packing.ts';
 import { inspectFiles } from './inspect-files.ts';
-import { installationOf, virtualEnvironmentOf } from './installation-folder.ts';
-import { locateProgram, type Variables } from './locate-program.ts';
+import { installationOf, softwareIn, virtualEnvironmentOf } from './installation-folder.ts';
+import { behindShim, locateProgram, type Variables } from './locate-program.ts';
 import type { PackageIndex } from './package-index.ts';
 import type { SystemTree } from './system-tree.ts';
 
@@ -29,6 +29,10 @@ export class ProgramFiles {
   readonly installations = new Set<string>();
   /** The folders in which the dynamic loader has found a library. */
   readonly libraryFolders = new Set<string>();
+  /** The folders that come first on a shard's PATH. */
+  readonly programFolders = new Set<string>();
+  /** The real target of each link without a package in the selected folders. */
+  readonly #generatedLinks = new Map<string, string>();
   readonly #programs = new Set<string>();
   /** The packages, files, links and folders whose needs were added. */
   readonly #examined = new Set<DebianPackage | string>();
@@ -51,6 +55,8 @@ export class ProgramFiles {
 
   addBasics(): void {
     this.addPackages(this.#index.all.filter(({ isEssential }) => isEssential));
+    // No package depends on these. Without the time zones, a program silently uses UTC.
+    this.addPackages(this.#index.named(['tzdata', 'netbase']));
     for (const name of BASIC_PROGRAMS.split(' ')) this.#addFile(`/bin/${name}`);
     this.#walk('/usr/lib/locale/C.utf8');
   }
@@ -65,14 +71,19 @@ export class ProgramFiles {
     this.#walk(folder);
   }
 
-  addProgram(program: string): void {
+  addProgram(given: string): void {
+    const program = behindShim(given, this.#packing.folder, this.#variables);
+    this.programFolders.add(path.dirname(program));
     const real = this.#addFile(program);
     const environment = virtualEnvironmentOf(program);
-    if (environment !== undefined) this.addFolder(environment);
+    this.#addInferred(environment);
     if (real === undefined || this.#programs.has(real)) return;
     this.#programs.add(real);
     const owners = this.#index.ownersOf(real);
-    if (owners.length === 0) this.addFolder(installationOf(real) ?? real);
+    if (owners.length === 0) {
+      this.#addInferred(installationOf(real));
+      this.addFolder(real);
+    }
     if (environment !== undefined) return;
     const { packages, names } = this.#index.withExtensions([...owners, ...this.#index.ownersOf(this.#tree.add(program) ?? '')]);
     this.addPackages(packages);
@@ -92,6 +103,10 @@ export class ProgramFiles {
       this.#addLinkTargets();
       await this.#addNeedsOfUnpackaged();
     }
+  }
+
+  #addInferred(folder: string | undefined): void {
+    for (const part of folder === undefined ? [] : softwareIn(folder, this.#packing.folder)) this.addFolder(part);
   }
 
   #isNew(item: DebianPackage | string): boolean {
@@ -116,7 +131,7 @@ export class ProgramFiles {
   }
 
   #walk(given: string): void {
-    const location = this.#tree.add(given);
+    const location = this.#packing.options.outFolders?.includes(given) ? undefined : this.#tree.add(given);
     if (location === undefined || !this.#tree.folders.has(location) || !this.#isNew(location)) return;
     for (const { name } of this.#entriesOf(location)) this.#walk(`${location}/${name}`);
   }
@@ -128,6 +143,7 @@ export class ProgramFiles {
       added.push(each);
       this.addPackages(this.#index.named(each.depends.flat()));
       for (const file of this.#index.pathsOf(each)) if (!DOCUMENTATION.test(file)) this.#tree.add(file);
+      if (/^lib(ssl\d|curl)/.test(each.name)) this.addPackages(this.#index.named(['ca-certificates']));
       if (each.name === 'ca-certificates') this.#tree.add('/etc/ssl/certs/ca-certificates.crt');
       if (each.name === 'fontconfig-config') {
         // A program silently replaces a missing font with another one.
@@ -145,21 +161,24 @@ export class ProgramFiles {
       if (this.#examined.has(folder) || DOCUMENTATION.test(`${folder}/`)) continue;
       const owners = this.#index.ownersOf(folder);
       if (GENERATED.test(folder) && owners.length > 0 && owners.every((owner) => this.packages.has(owner))) this.#walk(folder);
-      else if (LINKED.test(folder)) {
+      else if (LINKED.test(folder) && this.#isNew(`${folder}/*`)) {
         const links = this.#entriesOf(folder).flatMap((entry) => (entry.isSymbolicLink() ? `${folder}/${entry.name}` : []));
-        for (const link of links.filter((each) => !this.#tree.has(each) && this.#index.ownersOf(each).length === 0)) {
-          if (this.#tree.has(ifPossible(() => realpathSync.native(link)) ?? '')) this.#tree.follow(link);
+        for (const link of links.filter((each) => this.#index.ownersOf(each).length === 0)) {
+          this.#generatedLinks.set(link, ifPossible(() => realpathSync.native(link)) ?? '');
         }
       }
     }
+    for (const [link, target] of this.#generatedLinks) if (this.#tree.has(target)) this.#tree.follow(link);
   }
 
   #addLinkTargets(): void {
     for (const link of this.#tree.links.keys()) {
       if (!this.#isNew(link)) continue;
       const real = this.#addFile(link);
-      const isOtherFolder = real !== undefined && this.#tree.folders.has(real) && !this.isInstalled(real);
-      if (isOtherFolder && this.isInstalled(link)) this.#tree.refuse(real, 'is a linked folder outside the installation');
+      if (real === undefined || !this.isInstalled(link) || this.isInstalled(real)) continue;
+      const file = this.#tree.files.get(real);
+      const isSoftware = file !== undefined && (file.executable || /\.so\b/.test(real) || this.#index.ownersOf(real).length > 0);
+      if (!isSoftware) this.#tree.refuse(real, 'is outside the installation that links to it');
     }
   }
 
@@ -177,8 +196,10 @@ export class ProgramFiles {
       const isStarted = this.#programs.has(script) || this.installations.has(path.dirname(script).replace(/\/bin$/, ''));
       const interpreter = isStarted ? locateProgram(name, '/', this.#variables) : undefined;
       if (interpreter === undefined) continue;
-      if (this.#programs.has(script) || this.#index.ownersOf(realpathSync(interpreter)).length === 0) this.addProgram(interpreter);
-      else this.#addFile(interpreter);
+      if (this.#programs.has(script)) this.addProgram(interpreter);
+      else if (this.#index.ownersOf(realpathSync(interpreter)).length > 0) this.#addFile(interpreter);
+      // The command may never start this script, so a shim without a program is no error.
+      else ifPossible(() => this.addProgram(interpreter));
     }
   }
 }

@@ -6,6 +6,7 @@ import { ifPossible } from '#runtime/errors.ts';
 import { programDigest } from '#runtime/os/program-digest.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 
+import { searchedFolders } from '../installed/locate-program.ts';
 import { listed } from '../pack/amounts.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
 import { describeMisses } from './describe-misses.ts';
@@ -42,7 +43,7 @@ export function compareRecord(record: JobWatchRecord, origin: JobOrigin, machine
     notes: [
       ...describeMisses(doubtful, around),
       ...(unchecked.length === 0 ? [] : [`the shards did not find ${listed(unchecked)}. Paths on a network drive are not compared`]),
-      ...otherPrograms(record.observations, disk, (variables['PATH'] ?? '').split(path.delimiter)),
+      ...otherPrograms(record.observations, disk, searchedFolders(variables)),
       ...recordNotes(record),
     ].map(printable),
   };

@@ -11,7 +11,7 @@ import { hashedObject, type PackedObject } from './packed-object.ts';
 
 /** Has the grid build an environment before the job is submitted. Its methods reject with a GridError if that is impossible. */
 export interface EnvironmentBuilder {
-  chooseArchitecture(): Promise<'x64' | 'arm64'>;
+  chooseArchitecture(constraints: JobSpec['constraints']): Promise<'x64' | 'arm64'>;
   /** `name` is for messages. */
   build(wanted: WantedEnvironment, name: string): Promise<void>;
 }

@@ -39,7 +39,10 @@ describe('--bring', () => {
 
   it('sends a lone program from /tmp with the library of its run path, once, and also runs it locally', async () => {
     const run = 'corpgrid run --bring ./solver';
-    const { stdout, stderr } = await inHome(SOURCES, `${COMPILE} solver; ${run} -- ./solver; ${run} -- solver; ${run} --local -- solver`);
+    const { stdout, stderr } = await inHome(
+      SOURCES,
+      `${COMPILE} solver; ${run} -- ./solver; ${run} -- sh -c "$PWD/solver; true"; ${run} --local -- solver`,
+    );
     expect(stdout).toBe('42\n42\n42\n');
     expect(stderr).toMatch(/^brought .*solver without its folder.*already on the grid$/m);
   });

@@ -41,21 +41,28 @@ async function followIfPossible(client: GridClient, build: string): Promise<JobS
 }
 
 /** `beforePrint` ends the progress line. */
-export function gridBuilder(options: GridOptions & { readonly local?: boolean }, beforePrint: () => void): EnvironmentBuilder {
+export function gridBuilder(
+  options: GridOptions & { readonly local?: boolean; readonly wait?: boolean },
+  beforePrint: () => void,
+): EnvironmentBuilder {
   return {
-    async chooseArchitecture() {
+    async chooseArchitecture(constraints) {
       const own = process.arch === 'arm64' ? 'arm64' : 'x64';
       if (options.local === true && process.platform !== 'linux') throw new GridError('CONFLICT', 'a local run in it needs Linux');
       if (options.local === true) return own;
-      const devices = (await clientOf(options).devices()).filter(({ os, state }) => os === 'linux' && state !== 'revoked');
-      if (devices.length === 0) throw new GridError('CONFLICT', 'the grid has no Linux machine');
+      const devices = (await clientOf(options).devices())
+        .filter(({ os, state }) => os === 'linux' && state !== 'revoked')
+        .filter(({ arch }) => constraints?.arch?.some((allowed) => allowed === arch) ?? true)
+        .filter(({ pools = [] }) => constraints?.pools?.some((pool) => pools.includes(pool)) ?? true);
+      if (devices.length === 0) throw new GridError('CONFLICT', 'the grid has no Linux machine for this job');
       return devices.filter(({ arch }) => arch === 'arm64').length > devices.length / 2 ? 'arm64' : 'x64';
     },
     async build(wanted, name) {
       const client = clientOf(options);
+      if ((await client.builders()).length === 0) throw new GridError('CONFLICT', 'nothing can build it, because the grid has no builder');
       beforePrint();
       note(onOneLine(`using ${name}; --no-environment ignores it`));
-      await obtainEnvironment(client, wanted, (build) => followIfPossible(client, build));
+      if (options.wait !== false) await obtainEnvironment(client, wanted, (build) => followIfPossible(client, build));
     },
   };
 }

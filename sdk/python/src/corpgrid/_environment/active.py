@@ -21,7 +21,7 @@ from .selection import Selector, pip_pin
 
 
 def describe_active(prefix: str, workdir: str | None, is_alike: bool) -> dict[str, Any]:
-    """The result is `Described` in sdk/client/installed/active-environment.ts. `is_alike`: the client's compiled code suits the machines."""
+    """The result is `Described` in sdk/client/installed/active-environment.ts. `is_alike`: the machines have the client's platform."""
     conda, problems = _conda_packages(Path(prefix), is_alike)
     if not os.path.samefile(prefix, sys.prefix):
         # A conda environment without Python.
@@ -74,7 +74,7 @@ def _unpackaged_code(packages: Collection[Package], workdir: str | None) -> tupl
     sites = {Path(folder).resolve() for folder in [*site.getsitepackages(), site.getusersitepackages()]}
     editable = sorted(name for package in packages if package.is_editable for name in package.modules)
     roots: list[str] = []
-    for name in [*(module.name for module in pkgutil.iter_modules()), *editable]:
+    for name in [*(module.name for module in pkgutil.iter_modules() if module.name not in sys.stdlib_module_names), *editable]:
         for folder in (place.parent.resolve() for place in code.own_places(name)):
             if workdir is not None and folder.is_relative_to(workdir) and folder not in sites:
                 roots.append(folder.relative_to(workdir).as_posix())

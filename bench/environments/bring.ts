@@ -1,7 +1,7 @@
 import { locateProgram } from '#sdk/client/installed/locate-program.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 
-import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded } from './benchmark.ts';
+import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded } from '../benchmark.ts';
 
 async function runSeconds(grid: Grid, ...options: string[]): Promise<number> {
   const startedAt = performance.now();
