@@ -11,6 +11,8 @@ import { foldersAbove } from './bubblewrap/environment-view.ts';
 import { hasOwnMount, linkTimeZone } from './bubblewrap/system-view.ts';
 import type { SettingsView } from './process-tree.ts';
 
+/** It would give `corpgrid exec` another prompt and greeting on each distribution. */
+const INTERACTIVE_SHELL = '/etc/bash.bashrc';
 const RPM_DATABASES = ['rpmdb.sqlite', 'Packages', 'Packages.db'].map((name) => `/var/lib/rpm/${name}`);
 
 async function rpmSettings(root: string): Promise<PackagedSetting[]> {
@@ -66,7 +68,8 @@ export class PublicSettings {
     const databases = this.#stampOf([DPKG_STATUS, ...RPM_DATABASES]);
     if (this.#packaged?.stamp !== databases) {
       // Commands also run on a machine whose package database is closed to the agent.
-      const settings = (await this.#listPackaged().catch(() => [])).filter((setting) => !hasOwnMount(setting.path));
+      const listed = await this.#listPackaged().catch(() => []);
+      const settings = listed.filter((setting) => setting.path !== INTERACTIVE_SHELL && !hasOwnMount(setting.path));
       const paths = new Set(settings.flatMap((setting) => [...foldersAbove(setting.path), setting.path]));
       this.#packaged = { stamp: databases, settings, paths: [...paths] };
     }
