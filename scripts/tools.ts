@@ -496,4 +496,4 @@ const DEPLOYMENT: readonly Tool[] = [
   },
 ];
 
-export const TOOLS: readonly Tool[] = [...SYSTEM, ...WORKLOADS, ...SERVERS, ...GPUS, ...MODELS, ...PLATFORMS, ...DEPLOYMENT];
+export const TOOLS: readonly Tool[] = [...SYSTEM, ...SERVERS, ...WORKLOADS, ...GPUS, ...MODELS, ...PLATFORMS, ...DEPLOYMENT];

@@ -1,11 +1,12 @@
 import { execFile } from 'node:child_process';
 import { lstatSync } from 'node:fs';
-import { chmod, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
 import { DPKG_STATUS, installedPackages, settingsOf } from '#runtime/os/debian-packages.ts';
 import { type PackagedSetting, readUnchanged, type UnchangedSetting } from '#runtime/os/packaged-settings.ts';
+import { rename } from '#runtime/os/rename.ts';
 
 import { foldersAbove } from './bubblewrap/environment-view.ts';
 import { hasOwnMount, linkTimeZone } from './bubblewrap/system-view.ts';

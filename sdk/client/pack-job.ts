@@ -286,7 +286,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
         ...doubts,
       ],
       timeReader: packing.times.size > 0 ? packing.timeReader : undefined,
-      origin: job.run === undefined ? undefined : originOf(packing, job, source.files),
+      origin: job.run === undefined ? undefined : originOf(packing, job, source.files, spec),
       close: () => packing.close(),
     };
   } catch (error) {

@@ -142,7 +142,8 @@ it.each([
   const ended = await corpgrid('run', '--name', 'bad', ...flags, '--', 'sh', '-c', `echo started; ${script}`);
   expect(ended).toMatchObject({ code: 1, stderr: expect.stringMatching(reason) });
   expect(existsSync(path.join(folder, 'results/out'))).toBe(false);
-  expect(stdoutOf(await corpgrid('logs', 'bad', '--stdout'))).toBe('started\n');
+  // The second machine checks a failure, unless the shard has exceeded a limit.
+  expect(stdoutOf(await corpgrid('logs', 'bad', '--stdout'))).toBe('started\n'.repeat(flags[0] === '--output' ? 2 : 1));
 });
 
 it('keeps the head and the tail of a long log', async () => {

@@ -99,6 +99,7 @@ it('runs one command with few modules and requests, and without `fetch`', async 
   // How often the long poll is renewed depends on time. The two objects are the folder and the times of its files.
   const others = requests.filter((request) => !request.includes('seen=')).map((request) => request.replaceAll(/\?.*|[\da-f-]{36,}/g, ''));
   expect(others.sort()).toEqual([
+    'GET /api/jobs//record',
     'GET /api/jobs//updates',
     'POST /api/jobs',
     'POST /api/objects',

@@ -17,6 +17,7 @@ import {
   type WorkFile,
 } from '../process-tree.ts';
 import { fileProvider, linkOrCopy } from '../provided-files.ts';
+import { foldersAbove } from './environment-view.ts';
 import type { HostAddresses } from './host-addresses.ts';
 import { JOB_USER } from './job-user.ts';
 import { writeMachineView } from './machine-view.ts';
@@ -119,7 +120,7 @@ async function populate(
     writeMachineView(at('machine'), { cores, memoryBytes }, gpus !== undefined),
     ...layers.map((layer) => ['--ro-bind', layer, layerPath(layer)]),
     ...binds.map(({ source, target, isWritable }) => [
-      ...foldersAbove(target),
+      ...foldersAbove(target).flatMap((folder) => ['--dir', folder]),
       isWritable === true ? '--bind' : '--ro-bind',
       source,
       target,
@@ -159,11 +160,6 @@ async function populate(
     },
     remove: () => removeTree(root),
   };
-}
-
-function foldersAbove(target: string): string[] {
-  const parent = path.dirname(target);
-  return parent === '/' ? [] : [...foldersAbove(parent), '--dir', parent];
 }
 
 async function giveToJob(folder: string): Promise<void> {

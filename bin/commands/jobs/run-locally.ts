@@ -63,6 +63,7 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
   const count = mapShardCount(job.spec);
   const index = parseWhole(options.shard ?? '0', '--shard', 0, count - 1);
   const found = await findSandboxFor(job, options);
+  for (const { label, contents } of job.parts) if (label.startsWith('brought ')) note(onOneLine(`${label}: ${contents}`));
   const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-local-'));
   try {
     await interruptible(async (signal) => {

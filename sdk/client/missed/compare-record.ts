@@ -9,10 +9,11 @@ import { shellWord } from '#runtime/os/shell-word.ts';
 import { searchedFolders } from '../installed/locate-program.ts';
 import { listed } from '../pack/amounts.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
-import { describeMisses } from './describe-misses.ts';
+import { describeMisses, mayBring } from './describe-misses.ts';
 import { MissFinder, SYSTEM_PATH } from './find-misses.ts';
 import { omissionFinder } from './left-out.ts';
 import { LocalDisk, type Mounts } from './local-disk.ts';
+import type { Surroundings } from './miss.ts';
 
 /** What a job's shards lacked that this machine has. Each text is one line without control characters. */
 export interface Missed {
@@ -43,7 +44,7 @@ export function compareRecord(record: JobWatchRecord, origin: JobOrigin, machine
     notes: [
       ...describeMisses(doubtful, around),
       ...(unchecked.length === 0 ? [] : [`the shards did not find ${listed(unchecked)}. Paths on a network drive are not compared`]),
-      ...otherPrograms(record.observations, disk, searchedFolders(variables)),
+      ...otherPrograms(record.observations, around, searchedFolders(variables)),
       ...recordNotes(record),
     ].map(printable),
   };
@@ -53,7 +54,7 @@ function printable(text: string): string {
   return text.replaceAll(/[\p{C}\p{Zl}\p{Zp}]/gu, '\ufffd');
 }
 
-function otherPrograms(observations: readonly JobObservation[], disk: LocalDisk, searched: readonly string[]): string[] {
+function otherPrograms(observations: readonly JobObservation[], { disk, origin }: Surroundings, searched: readonly string[]): string[] {
   const differing = new Map<string, JobObservation>();
   for (const observation of observations) {
     const { kind, subject, detail } = observation;
@@ -69,7 +70,7 @@ function otherPrograms(observations: readonly JobObservation[], disk: LocalDisk,
   const locations = [...differing.keys()].sort((a, b) => Number(SCRIPT_TOOL.test(a)) - Number(SCRIPT_TOOL.test(b)));
   const first = differing.get(locations[0] ?? '');
   if (first === undefined) return [];
-  const fix = process.platform === 'linux' ? `--bring ${shellWord(first.subject)} sends yours` : '--conda chooses a version';
+  const fix = mayBring(origin) ? `--bring ${shellWord(first.subject)} sends yours` : '--conda chooses a version';
   return [
     `shard ${first.shard} ran its machine’s ${first.subject}, which differs from your ${locations[0]}; ${fix}${also(locations.slice(1))}`,
   ];

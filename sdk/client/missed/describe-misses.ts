@@ -54,6 +54,11 @@ const ACTIONS: Readonly<Record<string, string>> = {
   imported: 'searched for Python modules without',
 };
 
+/** `--bring` cannot be combined with another environment. */
+export function mayBring({ software }: Surroundings['origin']): boolean {
+  return process.platform === 'linux' && (software === 'machine' || software === 'brought');
+}
+
 /** A record may name a file only to have the user send it. */
 function isPrivate(location: string, { origin: { root }, disk }: Surroundings): boolean {
   return [location, disk.find(location)?.real ?? location].some((file) => {
@@ -85,9 +90,9 @@ function explain(miss: Miss, around: Surroundings): Explained {
   if (pathBelow(around.origin.root, location) !== null)
     return { miss, cause: 'but the working directory has another path there. Use a relative path' };
   if (area === 'home') return { miss, cause: 'but a shard’s home folder is empty' };
-  const isProgram = process.platform === 'linux' && stats.isFile() && (stats.mode & 0o111) !== 0 && /\/s?bin\/[^/]+$/.test(name);
+  const isProgram = mayBring(around.origin) && stats.isFile() && (stats.mode & 0o111) !== 0 && /\/s?bin\/[^/]+$/.test(name);
   if (isProgram) return { miss, cause: 'which is installed here but not in its sandbox', send: ['--bring', location] };
-  if (name.startsWith('/etc/'))
+  if (name.startsWith('/etc/') && around.origin.software !== 'brought')
     return { miss, cause: 'which is not in its sandbox; a machine shows edited settings only with `corpgrid agent --software FOLDER`' };
   if (SYSTEM_PATH.test(name) || isPrivate(location, around)) return { miss, cause: 'which is on this machine but not in its sandbox' };
   return { miss, cause: 'which is outside the working directory. Name it by a relative path, or share its folder for --mount' };

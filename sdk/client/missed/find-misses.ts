@@ -56,9 +56,9 @@ export class MissFinder {
 
   /** The missing paths that were not looked up. Programs try many in the home folder, which is often on a server. */
   onNetwork(): string[] {
-    const places = this.#observations.flatMap(({ kind, subject }) => (kind === 'missing' ? (this.#placesOf(subject)[0] ?? []) : []));
-    const outside = places.filter(({ area, name }) => area !== 'home' && !SYSTEM_PATH.test(name));
-    return outside.flatMap(({ name, location }) => (this.#around.disk.isRemote(location) ? name : []));
+    const missing = this.#observations.filter(({ kind, subject }) => kind === 'missing' && !SYSTEM_PATH.test(subject));
+    const isUnchecked = ({ area, location }: Place): boolean => area !== 'home' && this.#around.disk.isRemote(location);
+    return missing.flatMap(({ subject }) => this.#placesOf(subject).find(isUnchecked)?.name ?? []);
   }
 
   /** What a path of a record may mean on this machine. */
@@ -102,6 +102,7 @@ export class MissFinder {
     if (kind !== 'missing' && (isResult || has('pyvenv.cfg') || has('CACHEDIR.TAG'))) return 'none';
     // Compiled Python files have the absolute path of their source, which a traceback or a warning tries to quote.
     if (area === 'absolute' && name.endsWith('.py') && has('../__pycache__') && !failed) return 'doubtful';
+    if (origin.software === 'image' && SYSTEM_PATH.test(name)) return 'none';
     if (kind === 'created') return stats.isDirectory() ? 'none' : 'doubtful';
     if (/(^|\/)\.git\w*(\/|$)/.test(name)) return this.#usesGit && area !== 'home' ? 'likely' : 'doubtful';
     const isAround = area === 'home' || (area === 'absolute' && (SYSTEM_PATH.test(name) || name.lastIndexOf('/') === 0));

@@ -27,7 +27,18 @@ export function recallOrigin(job: string): JobOrigin | undefined {
 /** A job from another machine is compared with the current folder, which may have nothing to do with it. */
 function assumedOrigin(): JobOrigin {
   const root = process.cwd();
-  return { root, folder: root, inputs: [], shardFiles: [], moved: [], outFolders: [], outputs: [], isBare: true, packedAt: Infinity };
+  return {
+    root,
+    folder: root,
+    inputs: [],
+    shardFiles: [],
+    moved: [],
+    outFolders: [],
+    outputs: [],
+    isBare: true,
+    software: 'machine',
+    packedAt: Infinity,
+  };
 }
 
 /** It makes the same one request, whatever this machine has. */

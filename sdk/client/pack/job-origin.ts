@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import type { FileWork } from '#contract/jobs/job-file.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { path } from '#runtime/files/file-platform.ts';
 
 import { placeOf } from './find-inputs.ts';
@@ -24,12 +25,24 @@ export const JobOrigin = z.object({
   outputs: z.array(z.string()),
   /** The user has said that the shards get no working directory, or one from an archive. */
   isBare: z.boolean(),
+  /** Where the shards' programs come from. Packages are added to those of the machine. */
+  software: z.enum(['machine', 'packages', 'image', 'brought']),
   /** Wall clock, ms. */
   packedAt: z.number(),
 });
 export type JobOrigin = z.infer<typeof JobOrigin>;
 
-export function originOf(packing: Packing, { workdir, inputs = [], outputs = [] }: FileWork, shardFiles: readonly FoundFile[]): JobOrigin {
+function softwareOf({ environment, builtEnvironment }: JobSpec): JobOrigin['software'] {
+  if (environment === undefined) return builtEnvironment === undefined ? 'machine' : 'brought';
+  return 'image' in environment && environment.image !== undefined ? 'image' : 'packages';
+}
+
+export function originOf(
+  packing: Packing,
+  { workdir, inputs = [], outputs = [] }: FileWork,
+  shardFiles: readonly FoundFile[],
+  spec: JobSpec,
+): JobOrigin {
   const { folder, options, startedAt } = packing;
   const root = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
   const own = shardFiles.slice(0, MAX_FILES);
@@ -43,6 +56,7 @@ export function originOf(packing: Packing, { workdir, inputs = [], outputs = [] 
     outFolders: [...(options.outFolders ?? [])],
     outputs,
     isBare: workdir === false || !isFolder(root),
+    software: softwareOf(spec),
     packedAt: startedAt,
   };
 }

@@ -38,7 +38,7 @@ it('a command that the agent refused for its epoch frees its slot, and is no fai
     const { fence, job, index: shard } = attempt;
     device.fromAgent({ message: { type: 'attemptFailed', fence, job, shard, reason: LOWER_EPOCH }, consumed() {} });
     await stage.host.settle();
-    expect(ended).toEqual([{ ...attempt, event: 'released', reason: LOWER_EPOCH }]);
+    expect(ended).toEqual([{ ...attempt, device: 'dev-one', event: 'released', reason: LOWER_EPOCH }]);
     expect(freed).toMatchObject([{ fences: [fence], outcome: 'unserved' }]);
   });
 });

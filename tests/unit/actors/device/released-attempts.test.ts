@@ -15,7 +15,7 @@ it.each([
     const { fence, job, index: shard } = attempt;
     device.fromAgent({ message: { type: 'attemptReleased', fence, job, shard, reason: 'too hot' }, consumed() {} });
     await stage.host.settle();
-    expect(ended).toEqual([{ ...attempt, event, reason: 'too hot' }]);
+    expect(ended).toEqual([{ ...attempt, device: 'dev-one', event, reason: 'too hot' }]);
   });
 });
 

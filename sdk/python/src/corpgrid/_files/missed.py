@@ -100,7 +100,7 @@ def _describe(how: str, is_private: bool, names: list[str]) -> str:
     text = f"a call {action} {named(names)} on its worker."
     if is_private:
         return f"{text} {PRIVATE_FIX}"
-    # A pattern or a folder leaves hidden and secret-looking files behind.
+    # A pattern or a folder leaves out files that are hidden or look secret.
     advised = sorted(names if len(names) <= _MAX_ADVISED else set(map(_pattern_for, names)))
     listed = json.dumps(advised, ensure_ascii=not "".join(advised).isprintable())
     path = ", and open them by these relative paths" if how in ("absolute", "home") else ""

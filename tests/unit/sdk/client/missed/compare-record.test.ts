@@ -151,7 +151,7 @@ describe('a record that lies', () => {
 
   it('learns the same of a network path whether it exists or not, also through a link', async () => {
     const { compare, top } = await project({ '../nfs/there': '', drive: '-> ../nfs' });
-    for (const subject of [`${top}/nfs/there`, `${top}/nfs/absent`, 'drive/there'])
+    for (const subject of [`${top}/nfs/there`, `${top}/nfs/absent`, 'drive/there', '/nfs/there'])
       expect(compare([`missing ${subject}`])).toEqual({ warnings: [], notes: [expect.stringContaining('network drive')] });
   });
 
@@ -159,6 +159,11 @@ describe('a record that lies', () => {
     const { compare } = await project({});
     expect(compare(['refused \u001b[2Ja\nb'], { failed: true }).notes).toEqual([expect.stringContaining('\ufffd[2Ja\ufffdb')]);
   });
+});
+
+it('--bring is recommended only to a job that can have it', async () => {
+  const { compare } = await project({ '../bin/solver': '#!/bin/sh' }, { environment: { conda: ['jq'] } });
+  expect(compare(['started solver'], { detail: '1-other' }).notes).toEqual([expect.stringContaining('--conda chooses')]);
 });
 
 it('a program of the machine is named if it differs from the one on the user’s PATH', async () => {
