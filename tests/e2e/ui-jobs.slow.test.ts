@@ -186,8 +186,10 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
 
   it('show the log of a failed shard, and retry only that shard', async () => {
     const script = 'seq 3000 >&2; if [ {city} = Oslo ]; then echo "no data for Oslo" >&2; exit 3; fi; echo {city}';
+    // A second machine might check the failure, and add its lines to the log.
+    const constraints = { excludeDevices: grid.agents.slice(1).map(({ device }) => device) };
     const id = await submit(
-      { name: 'forecast', run: ['sh', '-c', script], shards: { csv: 'a.csv' } },
+      { name: 'forecast', run: ['sh', '-c', script], shards: { csv: 'a.csv' }, constraints },
       { 'a.csv': 'city\nRome\nOslo\nBern\n' },
     );
     await followJob(grid.client, id);

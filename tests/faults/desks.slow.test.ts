@@ -86,7 +86,8 @@ async function program(known?: number, on = desk): Promise<number> {
   return found;
 }
 
-const frozen = (pid: number) => waitUntil('it is suspended', () => stateOf(pid) === 'T', 60_000);
+// The state is `t` if the supervisor traces the process.
+const frozen = (pid: number) => waitUntil('it is suspended', () => stateOf(pid).toUpperCase() === 'T', 60_000);
 const thawed = (pid: number) => waitUntil('it continues', () => /[RS]/.test(stateOf(pid)));
 const attempts = async (id: string) => (await grid.client.shard(id, 0)).attempts;
 const released = (id: string, words: string) =>
@@ -229,7 +230,7 @@ describe.runIf(process.platform === 'linux')('a desktop whose user comes and goe
     await user('present');
     await frozen(pid);
     const copy = await program(undefined, await grid.startAgent('server'));
-    expect(stateOf(pid)).toBe('T');
+    expect(stateOf(pid).toUpperCase()).toBe('T');
     process.kill(copy, 'SIGUSR2');
     await result(id);
     await waitUntil('the original has ended', () => !below(desk.pid).includes(pid));
