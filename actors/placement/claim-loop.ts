@@ -116,7 +116,7 @@ export class ClaimLoop {
     const [placement, at] = [this.#placement, this.#context.clock.wall()];
     const { job: id, shard } = append;
     const job = placement.jobs.get(id);
-    if (this.isClaiming || job?.demand.attempts !== 1 || job.demand.classBy !== null || placement.tenants.hasQuota(job))
+    if (this.isClaiming || job?.demand.attempts !== 1 || job.demand.classBy !== null || placement.quotas.hasQuota(job))
       return answer(false);
     if (!placement.anyRoom(job, at)) return answer(false);
     placement.wanting(id);

@@ -34,7 +34,7 @@ export function drawsOf(
   { room, limit, at, sparesFor }: Round,
 ): { draws: Draw[]; queueing: Set<FleetNode> } {
   const { aside, reservation } = fleet;
-  const asking = [...fleet.jobs.values()].filter((job) => !aside.has(job.job) && fleet.tenants.isWorthAsking(job));
+  const asking = [...fleet.jobs.values()].filter((job) => !aside.has(job.job) && fleet.quotas.isWorthAsking(job));
   const byTenant = Map.groupBy(asking, ({ tenant }) => tenant);
   const misses = Math.max(1, Math.floor(MISSES_PER_DRAW / byTenant.size));
   const forQueues: Draw[] = [];

@@ -43,7 +43,7 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
     reasons,
     eligible,
     connected,
-    overQuota: placement.tenants.isOverQuota(job),
+    overQuota: placement.quotas.isOverQuota(job),
     holders: placement.held.countByJob(busy),
     ...(models.length > 0 && { models }),
     ...(idleSystems.size > 0 && { idleSystems }),

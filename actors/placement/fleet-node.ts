@@ -15,7 +15,7 @@ import { WORKERS } from '#contract/jobs/worker.ts';
 import type { GpuBackend, JobKind } from '#contract/jobs/requirements.ts';
 import { type Membership, UNPOOLED } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
-import { featuresOfLevel, REGULAR_INPUTS, SHARED_MEMORY_LIMIT } from '#contract/agent/protocol-level.ts';
+import { DISPLACEMENTS, featuresOfLevel, REGULAR_INPUTS, SHARED_MEMORY_LIMIT } from '#contract/agent/protocol-level.ts';
 
 import { rankOf, type Demand } from './demand.ts';
 
@@ -87,6 +87,7 @@ export interface FleetNode {
   readonly passesCmdQuotes?: boolean;
   readonly runsWorkers: boolean;
   readonly sharesMemory?: boolean;
+  readonly displaces: boolean;
   readonly hasQueues: boolean;
   readonly takesChunks: boolean;
   readonly hasRegularInputs?: boolean;
@@ -169,6 +170,7 @@ export function fleetNode({
     takesChunks: c.features?.includes(CHUNKS) === true,
     hasRegularInputs: featuresOfLevel(c.level).includes(REGULAR_INPUTS),
     sharesMemory: featuresOfLevel(c.level).includes(SHARED_MEMORY_LIMIT),
+    displaces: featuresOfLevel(c.level).includes(DISPLACEMENTS),
     layouts: layoutsOf(c.features),
     takesPipOverrides: c.features?.includes(PIP_OVERRIDES) === true,
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,
@@ -365,4 +367,18 @@ export function refund(node: FleetNode, claim: Claim): void {
     const gpu = node.gpus[index];
     if (gpu !== undefined) gpu.claimedMiB -= memoryMiB;
   }
+}
+
+/** Replaces a claim with one of another size. */
+export function resize(node: FleetNode, claim: Claim, { cores, memoryMiB }: Pick<Claim, 'cores' | 'memoryMiB'>): Claim {
+  node.claimedCores += cores - claim.cores;
+  node.claimedMemoryMiB += memoryMiB - claim.memoryMiB;
+  return { ...claim, cores, memoryMiB };
+}
+
+/** A read-only view of the machine on which these amounts and slots are free as well. An amount may be a part of a claim. */
+export function without(node: FleetNode, amounts: readonly Claim[], slots: number): FleetNode {
+  const view = { ...node, freeSlots: node.freeSlots + slots, gpus: node.gpus.map((gpu) => ({ ...gpu })) };
+  for (const amount of amounts) refund(view, amount);
+  return view;
 }

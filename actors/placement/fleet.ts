@@ -6,6 +6,7 @@ import type { FleetNode } from './fleet-node.ts';
 import { roomBlock } from './hard-filters.ts';
 import { HeldRoom } from './held-room.ts';
 import type { OpenJob } from './job-order.ts';
+import { KnownQuotas } from './known-quotas.ts';
 import { PoolIndex } from './pool-index.ts';
 import { Reservation } from './reservation.ts';
 import { SetAside } from './set-aside.ts';
@@ -23,6 +24,7 @@ export class Fleet {
   readonly reputations = new AppReputations();
   readonly record = new DeviceRecord();
   readonly tenants = new TenantShares();
+  readonly quotas = new KnownQuotas();
   readonly failed = new FailedShards();
   readonly aside = new SetAside();
   readonly reservation = new Reservation();
@@ -39,7 +41,7 @@ export class Fleet {
   constructor(now: () => number = () => 0) {
     this.now = now;
     this.outlooks = new Outlooks(now);
-    this.held = new HeldRoom(this.tenants, now);
+    this.held = new HeldRoom(this.tenants, this.quotas, now);
   }
 
   /** The slots that may be filled now, counted up to `limit`. As backpressure, each unrecorded vote beyond MAX_VACATED blocks one slot. */

@@ -3,9 +3,10 @@ import { fenceText, type Fence } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
 import { DeviceQueue, type QueueEntry } from './device-queue.ts';
-import { charge, refund, reservedOn, type Claim, type FleetNode } from './fleet-node.ts';
+import { charge, refund, reservedOn, resize, type Claim, type FleetNode } from './fleet-node.ts';
 import type { ShardBars } from './hard-filters.ts';
 import type { OpenJob } from './job-order.ts';
+import type { KnownQuotas } from './known-quotas.ts';
 import type { TenantShares } from './tenant-shares.ts';
 
 /** An attempt of a shard, identified by the fence of its lease. */
@@ -58,13 +59,15 @@ export class HeldRoom {
   readonly workerLeases = new Map<OpenJob, Set<Held>>();
   readonly #now: () => number;
   readonly #tenants: TenantShares;
+  readonly #quotas: KnownQuotas;
   readonly #leases = new Map<string, Held>();
   readonly #fencesOf = new Map<string, Set<string>>();
   /** The leases of jobs that are not open yet, by job. */
   readonly #uncharged = new Map<string, Set<string>>();
   #vacated = 0;
 
-  constructor(tenants: TenantShares, now: () => number) {
+  constructor(tenants: TenantShares, quotas: KnownQuotas, now: () => number) {
+    this.#quotas = quotas;
     this.#now = now;
     this.#tenants = tenants;
   }
@@ -223,8 +226,7 @@ export class HeldRoom {
   #resize(held: QueueEntry, { node, open }: Pick<Held, 'node' | 'open'>): void {
     const { claim, memory } = held;
     if (claim === null || memory === undefined || open === null) return;
-    held.claim = { ...claim, memoryMiB: Math.min(memory.reservedMiB, node.memoryMiB) };
-    node.claimedMemoryMiB += held.claim.memoryMiB - claim.memoryMiB;
+    held.claim = resize(node, claim, { cores: claim.cores, memoryMiB: Math.min(memory.reservedMiB, node.memoryMiB) });
     this.#tenants.usageOf(open.tenant).memoryMiB += held.claim.memoryMiB - claim.memoryMiB;
   }
 
@@ -232,7 +234,7 @@ export class HeldRoom {
     const held = this.#leases.get(key);
     if (held === undefined) return;
     this.#leases.delete(key);
-    if (held.open !== null) this.#tenants.ended(held.open);
+    if (held.open !== null) this.#quotas.ended(held.open);
     if (held.vacated) this.#vacated -= 1;
     else this.#refund(key, held, false);
   }

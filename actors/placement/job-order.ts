@@ -4,6 +4,8 @@ import type { Demand } from './demand.ts';
 export interface OpenJob {
   readonly job: string;
   readonly tenant: string;
+  /** The name of the submitter's key. */
+  readonly person: string;
   readonly priority: number;
   readonly submittedAt: number;
   /** Wall-clock time in milliseconds; null for no deadline. */

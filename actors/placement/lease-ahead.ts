@@ -89,7 +89,7 @@ export class LeaseAhead {
         // It would inherit a slot with too little memory.
         if (request.candidate.memoryMiB !== undefined) continue;
         const takes = ({ queue, room }: Filling): boolean => room > 0 && shardBlock(queue.node, request.bars) === null;
-        while (request.placed < request.candidate.wanted && placed.length < limit && !this.#fleet.tenants.isOverQuota(job)) {
+        while (request.placed < request.candidate.wanted && placed.length < limit && !this.#fleet.quotas.isOverQuota(job)) {
           // Neighbouring shards stay together. The machine of a further vote is drawn for that shard alone.
           const place = fillingOf(request.candidate, request.placed);
           const before = place === null ? undefined : last.get(place);
@@ -100,7 +100,7 @@ export class LeaseAhead {
           last.set(place, filling);
           filling.room -= 1;
           addAttempt(request, node);
-          this.#fleet.tenants.take(job);
+          this.#fleet.quotas.take(job);
           placed.push({ shardId: request.candidate.shardId, node, job, claim: null, behind: { slots: filling.slots, bars: request.bars } });
         }
       }
@@ -121,7 +121,7 @@ export class LeaseAhead {
       const mayStay = this.#mayQueue(job, at);
       const leaving = queues.filter((queue) => queue.isStalled || !mayStay(queue.node));
       if (leaving.length > 0) return leaving.map((queue) => queue.reclaim());
-      return fleet.aside.isExhausted(id) || fleet.tenants.isOverQuota(job) ? this.#forIdle(job, queues, at) : [];
+      return fleet.aside.isExhausted(id) || fleet.quotas.isOverQuota(job) ? this.#forIdle(job, queues, at) : [];
     });
   }
 
@@ -189,7 +189,7 @@ export class LeaseAhead {
   #outranks(job: OpenJob, holder: OpenJob): boolean {
     if (job.tenant === holder.tenant) return job.job !== holder.job && byUrgency(job, holder) < 0;
     const fleet = this.#fleet;
-    if (fleet.tenants.isOverQuota(job)) return false;
+    if (fleet.quotas.isOverQuota(job)) return false;
     const without = { ...fleet.tenants.usageOf(holder.tenant) };
     addUsage(without, holder.demand, -1);
     return fleet.tenants.usageOf(job.tenant).slots === 0 || fleet.shareOf(job.tenant) < fleet.shareOf(holder.tenant, without);

@@ -97,10 +97,10 @@ export const placementActor = defineActor({
         if (on) loop.reclaim();
         else loop.rescan();
       },
-      open({ id, tenant, spec, submittedAt, priority = spec.priority }) {
+      open({ id, tenant, submittedBy: person, spec, submittedAt, priority = spec.priority }) {
         const { deadlineSeconds } = spec;
         const deadlineAt = deadlineSeconds === undefined ? null : submittedAt + deadlineSeconds * 1_000;
-        const job = { job: id, tenant, priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
+        const job = { job: id, tenant, person, priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
         reads.prepare(job, () => {
           const isLowered = priority < (placement.jobs.get(id)?.priority ?? priority);
           sessions.tellPromised(placement.openJob(job));

@@ -107,7 +107,7 @@ export const PlacementProtocol = protocol('placement', {
   /** While `on`, the device gets no new attempts. */
   hold: tell<SessionOf & { why: 'draining' | 'suspended'; on: boolean }>(),
   /** A job is running. Sent again after its actor restarts, and when its priority changes. */
-  open: tell<Pick<JobRow, 'id' | 'tenant' | 'spec' | 'submittedAt' | 'priority'>>(),
+  open: tell<Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec' | 'submittedAt' | 'priority'>>(),
   closed: tell<string>(),
   outlook: tell<Outlook>(),
   exclude: tell<Exclusion>(),

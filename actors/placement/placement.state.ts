@@ -103,7 +103,7 @@ export class PlacementState extends Fleet {
 
   #tenantFreed(job: string): void {
     const tenant = this.jobs.get(job)?.tenant;
-    if (tenant !== undefined) this.tenants.freed(tenant);
+    if (tenant !== undefined) this.quotas.freed(tenant);
   }
 
   /** Notes that past claims, and the one in flight, may have skipped shards for a reason unknown here. */
@@ -114,7 +114,7 @@ export class PlacementState extends Fleet {
   /** Puts set-aside jobs and over-quota tenants back into the rounds. */
   retrySetAside(): void {
     this.aside.rescan();
-    this.tenants.rescan();
+    this.quotas.rescan();
   }
 
   /** Like `retrySetAside`, and forgets what the queues know of other jobs. */
@@ -181,7 +181,7 @@ export class PlacementState extends Fleet {
   /** The jobs to examine in order, and their numbers of shards. Empty if nothing can be placed. */
   draws(limit: number, at: number): Draw[] {
     const isOf = (job: OpenJob, node: FleetNode): boolean =>
-      this.nodes.get(node.device) === node && this.tenants.isWorthAsking(job) && this.reputations.block(node, job, at) === null;
+      this.nodes.get(node.device) === node && this.quotas.isWorthAsking(job) && this.reputations.block(node, job, at) === null;
     this.reservation.review(at, isOf);
     const room = this.freeSlots(limit);
     this.#drawnFor = room;
@@ -216,7 +216,7 @@ export class PlacementState extends Fleet {
     // Some jobs were drawn separately from their tenant's other jobs, so restore the order.
     if (large !== null || this.#queueing.size > 0)
       for (const { list } of queues.values()) list.sort((a, b) => (a.job === b.job ? 0 : byUrgency(a.job, b.job)));
-    for (const tenant of queues.keys()) this.tenants.setRoom(tenant, rooms?.get(tenant));
+    for (const tenant of queues.keys()) this.quotas.setRoom(tenant, rooms?.get(tenant));
     const asked = candidates.reduce((sum, { wanted }) => sum + wanted, 0);
     this.#filling = asked >= this.freeSlots(Math.min(limit, this.#drawnFor)) ? new Map() : null;
     const tenants = [...queues].map(([tenant, queue]) => ({ tenant, usage: this.tenants.usageOf(tenant), queue }));
@@ -243,7 +243,7 @@ export class PlacementState extends Fleet {
       if (nodes.length === 0) {
         this.#unplaced.add(job.job);
         if (this.ahead.isActive || spares.length > 0) left.push(requestOf());
-        if (job !== large || assigned.length > 0 || this.tenants.isOverQuota(job)) continue;
+        if (job !== large || assigned.length > 0 || this.quotas.isOverQuota(job)) continue;
         const { bars } = requestOf();
         const able = this.able(job, at).filter((node) => shardBlock(node, bars) === null);
         this.reservation.begin(job, able, at, random);
@@ -269,7 +269,7 @@ export class PlacementState extends Fleet {
   /** Like `place`, for the shards that want copies. */
   placeCopies(candidates: readonly Candidate[], wanted: readonly Wanted[], { at, random, rooms }: PlaceOptions): Assignment[] {
     for (const assigned of this.#provisional.splice(0)) this.#unassign(assigned);
-    for (const [tenant, room] of rooms ?? []) this.tenants.setRoom(tenant, room);
+    for (const [tenant, room] of rooms ?? []) this.quotas.setRoom(tenant, room);
     const [ofShards, taken] = [new Map(wanted.map((one) => [one.shardId, one])), new Set<FleetNode>()];
     for (const candidate of candidates) {
       const [job, one] = [this.jobs.get(candidate.job), ofShards.get(candidate.shardId)];
@@ -338,7 +338,7 @@ export class PlacementState extends Fleet {
 
   /** Reserves a machine for a shard with its own limit that is next in line and fits nowhere, or smaller shards would starve it. */
   #reserveFor(candidate: Candidate, job: OpenJob, { at, random }: PlaceOptions): boolean {
-    if (this.reservation.isHeld || this.#provisional.length > 0 || this.tenants.isOverQuota(job)) return false;
+    if (this.reservation.isHeld || this.#provisional.length > 0 || this.quotas.isOverQuota(job)) return false;
     const { large: demand = job.demand, ...bars } = this.#requestOf(candidate, job, at, undefined).bars;
     const able = this.able(job, at).filter((node) => shardBlock(node, bars) === null);
     if (able.every((node) => roomBlock(node, demand) !== null))
@@ -383,7 +383,7 @@ export class PlacementState extends Fleet {
     });
     const isNew = candidate.barred.length === 0 && candidate.again !== true;
     for (let n = 0; n < candidate.wanted; n++) {
-      if (this.tenants.isOverQuota(job)) return;
+      if (this.quotas.isOverQuota(job)) return;
       const place = this.#filling === null ? null : fillingOf(candidate, n);
       const chosen = (): FleetNode | undefined =>
         isNew && n === 0 ? bestMachine(nodes, demand, bars, preferencesOf) : anyMachine(nodes, demand, bars, random);
@@ -403,7 +403,7 @@ export class PlacementState extends Fleet {
     const claim = charge(node, bars.large ?? demand);
     node.freeSlots -= 1;
     this.tenants.add(job, 1, claim);
-    this.tenants.take(job);
+    this.quotas.take(job);
     if (demand.gpus > 0) this.#coresPerGpu += (demand.cores / demand.gpus - this.#coresPerGpu) * 0.01;
     this.#provisional.push({ shardId: candidate.shardId, node, job, claim, memory: memoryOn(node, bars.large ?? demand), unmetMiB });
   }
@@ -435,7 +435,7 @@ export class PlacementState extends Fleet {
   }
 
   #unassign({ node, job, claim }: Provisional): void {
-    this.tenants.ended(job);
+    this.quotas.ended(job);
     if (claim === null) return;
     refund(node, claim);
     node.freeSlots += 1;

@@ -69,7 +69,7 @@ export class SpareCopies {
 
   /** Recalls as many spare attempts as these shards need, which have found no capacity or no quota. */
   giveWay(requests: readonly ShardRequest[], spares: readonly Held[], at: number): void {
-    const { tenants, reservation } = this.#fleet;
+    const { quotas, reservation } = this.#fleet;
     // Those that are already leaving are counted first.
     const left = new Set(spares.toSorted((a, b) => Number(this.#isRecalled(b)) - Number(this.#isRecalled(a))));
     const byNode = Map.groupBy(left, ({ node }) => node);
@@ -80,8 +80,8 @@ export class SpareCopies {
       const need = `${job.job} ${demand.hasOwnLimit && demand.memoryMiB} ${demand.inputMiB}`;
       if (unserved.has(need)) continue;
       let leaving: readonly Held[] = [];
-      if (tenants.isOverQuota(job)) leaving = [...left].filter(({ open }) => open?.tenant === job.tenant).slice(0, 1);
-      for (const [node, ofNode] of tenants.isOverQuota(job) ? [] : byNode) {
+      if (quotas.isOverQuota(job)) leaving = [...left].filter(({ open }) => open?.tenant === job.tenant).slice(0, 1);
+      for (const [node, ofNode] of quotas.isOverQuota(job) ? [] : byNode) {
         const own = ofNode.filter((spare) => left.has(spare));
         if (own.length === 0 || shardBlock(node, bars) !== null || !this.#couldUse(node, job, at)) continue;
         leaving = reservation.isEmptying(node) ? own : roomFor(demand, node, own);
@@ -100,10 +100,10 @@ export class SpareCopies {
   /** The wishes that are worth a claim now, those of the most urgent job first. */
   wanted(at: number): Wanted[] {
     if (this.due.size === 0) return [];
-    const { jobs, outlooks, aside, tenants } = this.#fleet;
+    const { jobs, outlooks, aside, quotas } = this.#fleet;
     const wishing = [...this.due].flatMap((job) => jobs.get(job) ?? []);
     this.due.clear();
-    const asking = [...jobs.values()].filter((job) => !aside.has(job.job) && tenants.isWorthAsking(job));
+    const asking = [...jobs.values()].filter((job) => !aside.has(job.job) && quotas.isWorthAsking(job));
     const isSpare = (node: FleetNode): boolean => !this.#isRecalled(node) && !asking.some((job) => this.#fleet.hasRoom(node, job, at));
     return wishing.sort(byUrgency).flatMap((job) => this.#wantedBy(job, outlooks.of(job.job)?.wishes ?? [], isSpare, at));
   }
@@ -117,7 +117,7 @@ export class SpareCopies {
     const [fleet, { job, bars, candidate }, { at, taken }] = [this.#fleet, request, round];
     const mayTake = ({ node }: Offer): boolean => !taken.has(node) && shardBlock(node, bars) === null;
     const machines = free.filter(mayTake).filter(({ node }) => fleet.nodes.get(node.device) === node && fleet.hasRoom(node, job, at));
-    const mayCopy = candidate.wanted > 0 && !fleet.tenants.isOverQuota(job);
+    const mayCopy = candidate.wanted > 0 && !fleet.quotas.isOverQuota(job);
     const copy = mayCopy ? chooseForCopy(wish, machines, round.random()) : undefined;
     const target = copy ?? [...machines, ...busy.filter(mayTake)].find((machine) => isWorthMove(wish, machine));
     if (target !== undefined) this.#served.add(wish);

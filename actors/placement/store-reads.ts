@@ -67,13 +67,13 @@ export class StoreReads {
 
   /** The weights and quotas of tenants, and which devices are builders. */
   policies(): void {
-    const { tenants, jobs } = this.#placement;
+    const { tenants, quotas, jobs } = this.#placement;
     this.#read('tenant policies', this.#services.store.tenantPolicies(), (policies) => {
       for (const [tenant, { weight, maxRunning, maxGpus, storageBytes }] of policies) {
         if (storageBytes === undefined) this.#storage.limited.delete(tenant);
         else this.#storage.limited.add(tenant);
         tenants.setWeight(tenant, weight);
-        if (maxRunning === null && maxGpus === null) tenants.setRoom(tenant, undefined);
+        if (maxRunning === null && maxGpus === null) quotas.setRoom(tenant, undefined);
       }
       this.#loop.rescan();
     });

@@ -34,6 +34,9 @@ export const PLACEMENT_REPORTS = 'placement-reports';
 /** The agent understands `watch` and `exactCores` in a command. */
 export const WATCH_RECORDS = 'watch-records';
 
+/** The agent suspends and releases attempts to make room for other work, on the order `displace`. */
+export const DISPLACEMENTS = 'displacements';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -47,7 +50,7 @@ const LEVELS: readonly (readonly string[])[] = [
     PLAIN_RESULTS,
     PLACEMENT_REPORTS,
   ],
-  [WATCH_RECORDS],
+  [WATCH_RECORDS, DISPLACEMENTS],
 ];
 
 export const PROTOCOL_LEVEL = LEVELS.length;

@@ -343,7 +343,7 @@ describe('a placement round', () => {
     const [first] = place(2);
     const open = state.jobs.get('j') ?? expect.fail('not open');
     expect(state.draws(100, 0)).toEqual([]);
-    expect(state.tenants.isOverQuota(open)).toBe(true);
+    expect(state.quotas.isOverQuota(open)).toBe(true);
     state.release(first?.fence ?? expect.fail('nothing placed'));
     expect(state.draws(100, 0)).toMatchObject([{ jobs: ['j'] }]);
     // Another coordinator was quicker.

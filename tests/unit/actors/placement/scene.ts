@@ -37,7 +37,7 @@ export function job(id: string, spec: SpecInput = {}, options: Partial<OpenJob> 
     shards: { count: 1 },
     ...spec,
   });
-  return { job: id, tenant: 'default', priority: 0, submittedAt: 0, deadlineAt: null, demand: demandOf(parsed), ...options };
+  return { job: id, tenant: 'default', person: 'ann', priority: 0, submittedAt: 0, deadlineAt: null, demand: demandOf(parsed), ...options };
 }
 
 let shardIds = 0;
