@@ -111,11 +111,17 @@ export async function officeGrid(seed: number, periodMs?: number) {
   }
 
   /** Returns the job's id. */
-  async function submit(shards: number, ms: number | ((shard: number) => number), changes: Partial<JobSpec> = {}, tenant = 'default') {
+  async function submit(
+    shards: number,
+    ms: number | ((shard: number) => number),
+    changes: Partial<JobSpec> = {},
+    tenant = 'default',
+    person?: string,
+  ) {
     const id = `00000000-0000-4000-8000-${String(shardTimes.size).padStart(12, '0')}`;
     shardTimes.set(id, typeof ms === 'number' ? () => ms : ms);
     const limits = { memoryMiB: 64, timeoutSeconds: 86_400, outputMiB: 1 };
-    await grid.submit(id, shards, 1, { changes: { limits, maxFailures: 1, ...changes }, tenant });
+    await grid.submit(id, shards, 1, { changes: { limits, maxFailures: 1, ...changes }, tenant, person });
     return id;
   }
 

@@ -54,7 +54,7 @@ export interface SimulatedGrid {
     id: string,
     shards: number,
     quorum: number,
-    options?: { merge?: boolean; trust?: Trust; changes?: Partial<Submission['spec']>; tenant?: string },
+    options?: { merge?: boolean; trust?: Trust; changes?: Partial<Submission['spec']>; tenant?: string; person?: string | undefined },
   ): Promise<void>;
   close(): Promise<void>;
 }
@@ -129,7 +129,7 @@ export async function simulatedGrid(
       device.connect();
       return device;
     },
-    async submit(id, shards, quorum, { merge = false, trust, changes = {}, tenant = 'default' } = {}) {
+    async submit(id, shards, quorum, { merge = false, trust, changes = {}, tenant = 'default', person = 'simulation' } = {}) {
       const spec: Submission['spec'] = {
         version: 1,
         name: 'simulated',
@@ -145,7 +145,7 @@ export async function simulatedGrid(
         priority: 0,
         ...changes,
       };
-      await jobService.submit({ id, spec }, { tenant, name: 'simulation', role: 'submitter' });
+      await jobService.submit({ id, spec }, { tenant, name: person, role: 'submitter' });
     },
     async close() {
       over.abort();
