@@ -382,3 +382,15 @@ export function without(node: FleetNode, amounts: readonly Claim[], slots: numbe
   for (const amount of amounts) refund(view, amount);
   return view;
 }
+
+/** A model request that waits for the memory of shards. */
+export interface AwaitedLoad {
+  /** Monotonic, ms. */
+  readonly since: number;
+  /** Whether the model would get its memory if these amounts were free as well. */
+  fitsWithout(amounts: readonly Claim[]): boolean;
+}
+
+export function awaitedLoad({ models }: FleetNode): AwaitedLoad | undefined {
+  return models.isAwaited === true ? { since: 0, fitsWithout: () => false } : undefined;
+}
