@@ -50,6 +50,11 @@ export function mayHave({ pools, rules }: Membership, work: WorkScope): boolean 
   return pools.some((pool) => work.pools?.includes(pool) !== false && bound?.includes(pool) !== false && admits(rules, pool, work.tenant));
 }
 
+/** Whether running attempts on a device may be interrupted for waiting work. Each of its pools can forbid that. */
+export function makesRoom({ pools, rules }: Membership): boolean {
+  return pools.every((pool) => rules.settings?.get(pool)?.makeRoom !== 'off');
+}
+
 export function admits({ admitted }: PoolRules, pool: string, tenant: string): boolean {
   return admitted.get(pool)?.some((one) => one === tenant || one === ALL_TENANTS) === true;
 }

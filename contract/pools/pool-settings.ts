@@ -1,4 +1,4 @@
-import { type ChangeOf, type Settings, SWITCH, type ValuesOf } from '../setting.ts';
+import { type ChangeOf, ON_OFF, type Settings, SWITCH, type ValuesOf } from '../setting.ts';
 
 /** The settings that only a pool has. The coordinator reads them in `PoolRules.settings`; agents do not get them. */
 export const POOL_SETTINGS = {
@@ -15,6 +15,14 @@ export const POOL_SETTINGS = {
     help: 'let the devices that its autoscaler starts from now on build environments',
     field: { label: 'Let the devices that its autoscaler starts build environments' },
     words: { true: 'on' },
+  },
+  makeRoom: {
+    ...ON_OFF,
+    checked: 'off',
+    flag: '--make-room <switch>',
+    help: 'on (default) or off: suspend or restart running shards on its devices to make room for waiting work',
+    field: { label: 'Never interrupt running shards to make room for waiting work' },
+    words: { off: 'off; running shards are not interrupted for waiting work' },
   },
 } satisfies Settings;
 export type PoolSettings = ValuesOf<typeof POOL_SETTINGS>;
