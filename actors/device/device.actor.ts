@@ -16,7 +16,6 @@ import { deviceSummary } from './device-view.ts';
 import { DeviceProtocol } from './device.protocol.ts';
 import { generationHandlers } from './models/generation-commands.ts';
 import { evictAdopted, reassign } from './reassign.ts';
-import { ResourceSeries } from './resource-series.ts';
 
 type Session = DeviceParts & { readonly availability: Availability };
 
@@ -59,6 +58,7 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   stageFrame: ({ inference }, frame) => inference.stages.handlers().stageFrame(frame),
   leased: ({ attempts }, grants) => attempts.leased(grants),
   reclaim: ({ attempts }, fences) => attempts.reclaim(fences),
+  displace: ({ attempts }, order) => attempts.displace(order),
   promised: ({ inference }, share) => inference.models.jobs(share),
   freeForJob: ({ inference }, share) => inference.models.freeForJob(share),
   jobEnded: ({ attempts }, job) => attempts.jobEnded(job),
@@ -179,12 +179,10 @@ function fromAgent(parts: Session, message: Exclude<FromAgent, StageMessage>): v
   switch (message.type) {
     case 'beat':
       return availability.beat(message);
-    case 'attemptReport': {
-      const attempt = attempts.held.get(message.fence);
-      if (attempt && message.sample) (attempt.resources ??= new ResourceSeries()).add(parts.context.clock.wall(), message.sample);
+    case 'attemptReport':
+      if (message.sample) attempts.heldReports.sampled(message.fence, message.sample);
       // A report with only a sample has nothing to store.
       return message.sample && message.logs.length === 0 ? undefined : attempts.relay(message);
-    }
     case 'vote':
     case 'votes':
     case 'offer':

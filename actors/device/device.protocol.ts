@@ -1,7 +1,7 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { MemoryShare } from '#actors/placement/fleet-node.ts';
-import type { FromAgent, ModelDelivery, AttemptSpec } from '#contract/agent/agent-link.ts';
+import type { DisplaceOrder, FromAgent, ModelDelivery, AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { EraseOrder } from '#contract/agent/erasure-link.ts';
 import type { CallMessage } from '#contract/agent/lease-link.ts';
 import type { StageSpec } from '#contract/agent/stage-link.ts';
@@ -58,6 +58,8 @@ export const DeviceProtocol = protocol('device', {
   leased: tell<readonly Grant[]>(),
   /** From placement: takes back those of these queued attempts that have not started. */
   reclaim: tell<readonly Fence[]>(),
+  /** From placement, for an agent with the feature `displacements`. The attempts of the same jobs that have not started are taken back. */
+  displace: tell<DisplaceOrder>(),
   /** From placement: the memory granted to jobs on this device, including leases that are not committed yet. */
   promised: tell<MemoryShare>(),
   /** From placement: a waiting shard needs this memory, which models hold. */

@@ -73,6 +73,7 @@ export const placementActor = defineActor({
         const peaksMiB = [...demand.measured.peaksMiB, ...added].slice(-Math.max(RECENT_PEAKS, added.length));
         demand.measured = { peaksMiB, reservedMiB: reservationFor(peaksMiB) };
       },
+      progressed() {},
       memoryOffers: ({ spec, tenant }) => memoryOffers(placement.nodes.values(), demandOf(spec, tenant), HEADROOM),
       condition({ vitals, ...beat }) {
         const node = sessions.nodeOf(beat);

@@ -98,6 +98,8 @@ export const PlacementProtocol = protocol('placement', {
   tooLarge: tell<{ job: string; index: number; space: InputSpace }>(),
   /** The peak memory of attempts of a job that adapts its memory. Sent before their slots are refilled. */
   measured: tell<{ job: string; peaksMiB: readonly number[] }>(),
+  /** The memory that an attempt uses, when it has changed by a tenth, or that it has stored a checkpoint. */
+  progressed: tell<{ fence: Fence; usedMiB?: number; hasSaved?: true }>(),
   /** The MiB that each connected machine may give to one attempt of such a job. */
   memoryOffers: ask<Pick<JobRow, 'spec' | 'tenant'>, number[]>(),
   /** A heartbeat. */

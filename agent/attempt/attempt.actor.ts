@@ -220,6 +220,7 @@ export const attemptActor = defineActor({
         uploader.offerAgain();
         failedFiles.offer();
         reporter.resume();
+        suspension.sampleAgain();
       },
     };
   },

@@ -10,6 +10,8 @@ const LAST_STEPS_MS = { usual: 500, stopping: 5_000 };
 export interface SuspensionArgs {
   readonly command: AttemptSpec;
   readonly isStopping?: () => boolean;
+  /** The attempt will be released for other work, which can wait for its last checkpoint. */
+  readonly isUnhurried?: () => boolean;
   /** The attempt is suspended, and the grid has all checkpoints that it could make. It may be called repeatedly. */
   readonly onSaved?: (problem?: string) => void;
 }
@@ -41,8 +43,10 @@ export class Suspension {
   }
 
   suspend(): void {
-    const [{ command, isStopping }, process] = [this.#args, this.#process];
-    const stepsMs = LAST_STEPS_MS[isStopping?.() === true ? 'stopping' : 'usual'];
+    const { command, isStopping, isUnhurried } = this.#args;
+    const process = this.#process;
+    this.#current?.timer.cancel();
+    const stepsMs = isUnhurried?.() === true ? HANDLER_MS : LAST_STEPS_MS[isStopping?.() === true ? 'stopping' : 'usual'];
     const ms = command.checkpoint === undefined || process === null ? 0 : command.checkpoint.signal === undefined ? stepsMs : HANDLER_MS;
     const timer = this.#context.after(ms, () => (process?.save === undefined ? this.#taken() : process.pause()));
     this.#current = { timer, samples: 0 };
@@ -63,6 +67,11 @@ export class Suspension {
   /** Call it for each sample that is due. Two of them show that a paused process uses no CPU, and its memory changes only by paging. */
   needsSample(): boolean {
     return this.#current?.isTaken !== true || this.#current.samples++ % 60 < 2;
+  }
+
+  /** A new session does not know the attempt's memory. */
+  sampleAgain(): void {
+    if (this.#current !== null) this.#current.samples = 0;
   }
 
   resume(): void {

@@ -5,6 +5,8 @@ const PREPARED_PER_SLOT = 2;
 
 interface Queued {
   readonly command: Pick<AttemptSpec, 'job' | 'fence' | 'slots'>;
+  /** Set while the attempt has given up its slot. */
+  readonly displacement?: string | undefined;
 }
 
 interface OfJob<T> {
@@ -24,7 +26,7 @@ export class AttemptQueue<T extends Queued> {
     return [...this.#jobs.keys()];
   }
 
-  /** The attempts that occupy a slot. */
+  /** The attempts that occupy a slot, or are displaced. */
   running(): T[] {
     return [...this.#jobs.values()].flatMap(({ running }) => [...running]);
   }
@@ -64,9 +66,10 @@ export class AttemptQueue<T extends Queued> {
     const { waiting = new Set<T>(), running = new Set<T>(), newest } = this.#jobs.get(job) ?? {};
     const slots = newest?.command.slots ?? 0;
     const [started, next]: [T[], T[]] = [[], []];
+    const displaced = waiting.size === 0 ? 0 : [...running].filter(({ displacement }) => displacement !== undefined).length;
     for (const attempt of waiting) {
       if (next.length >= slots * PREPARED_PER_SLOT || !mayStart(attempt)) break;
-      const starts = running.size < slots && fits(attempt);
+      const starts = running.size - displaced < slots && fits(attempt);
       (starts ? started : next).push(attempt);
       if (!starts) continue;
       waiting.delete(attempt);

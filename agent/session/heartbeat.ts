@@ -20,8 +20,9 @@ export interface Work {
   unfinished(): number;
   /** Leaves out the memory of idle workers, which the grid may use. */
   available(readings: Readings): Readings;
-  /** See `suspended` in the vitals. */
+  /** See `suspended` and `displaced` in the vitals. */
   suspended(): number[];
+  displaced(): number[];
   /** Called at each heartbeat with its interval. A machine that sleeps has none. */
   tick(ms: number): void;
 }
@@ -82,13 +83,21 @@ export class Heartbeat {
   /** The vitals with the work that waits. */
   get stated(): Vitals {
     const suspended = this.#work.suspended();
+    const displaced = this.#work.displaced();
     const updateWaits = UPDATE_RULE(this.vitals, this.#isWatched) === 'waiting';
-    return { ...this.vitals, ...(suspended.length > 0 && { suspended }), ...(updateWaits && { updateWaits }) };
+    return {
+      ...this.vitals,
+      ...(suspended.length > 0 && { suspended }),
+      ...(displaced.length > 0 && { displaced }),
+      ...(updateWaits && { updateWaits }),
+    };
   }
 
   /** Reports at once that attempts were suspended or resumed. */
   reportSuspended(): void {
-    if (this.#uplink.isConnected && !isDeepStrictEqual(this.stated.suspended, this.#reported?.suspended)) this.#send();
+    const { suspended, displaced } = this.stated;
+    const isReported = isDeepStrictEqual([suspended, displaced], [this.#reported?.suspended, this.#reported?.displaced]);
+    if (this.#uplink.isConnected && !isReported) this.#send();
   }
 
   #beat(): void {

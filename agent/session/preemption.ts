@@ -8,12 +8,13 @@ export const LAST_CHECKPOINT_MS = 50_000;
 /** A checkpoint is made this long before the grid's result timeout. */
 const ENDING_MS = 30_000;
 
-/** Why an attempt is suspended: the machine is needed by its user or is on battery, or it has to cool down. */
-type Cause = 'wanted' | 'hot';
+/** Why an attempt is suspended: the machine is needed by its user or is on battery, it has to cool down, or the grid has ordered it. */
+type Cause = 'wanted' | 'hot' | 'displaced';
 
 export const RELEASED_FOR: Readonly<Record<Cause, string>> = {
   wanted: 'its machine was reclaimed by its user',
   hot: 'its machine was too hot',
+  displaced: 'it made room for other work',
 };
 
 export interface PreemptionOptions {
@@ -34,10 +35,11 @@ export interface PreemptionOptions {
 }
 
 /**
- * Suspends, resumes and releases one attempt, because the machine's user has priority.
+ * Suspends, resumes and releases one attempt, because the machine's user or other work has priority.
  *
  *   running ──the user returns──▶ suspended ──the user leaves──▶ running
- *   running, suspended ──a pause, or the user needs its memory──▶ leaving ──a last checkpoint has reached the grid──▶ released
+ *   running ──the grid displaces it──▶ suspended ──an order omits it──▶ running
+ *   running, suspended ──a pause, or its memory is needed──▶ leaving ──a last checkpoint has reached the grid──▶ released
  *   suspended ──its time is used up──▶ released
  *
  * The coordinator ends long suspensions; the agent's own bound covers a lost connection. An older coordinator leases the shard again after
@@ -53,7 +55,7 @@ export class Preemption {
   #saved: { readonly problem: string | undefined } | undefined;
   /** When it started, or when its cause last changed. */
   #since: number;
-  #suspension: { readonly cause: Cause; timer: Timer; leavingFor?: string } | null = null;
+  #suspension: { readonly cause: Cause; timer: Timer | null; leavingFor?: string } | null = null;
 
   constructor(options: PreemptionOptions) {
     this.#options = options;
@@ -68,6 +70,11 @@ export class Preemption {
 
   get isLeaving(): boolean {
     return this.#suspension?.leavingFor !== undefined;
+  }
+
+  /** It is leaving, and the machine can wait for its last checkpoint. */
+  get isUnhurried(): boolean {
+    return this.isLeaving && this.#suspension?.cause === 'displaced';
   }
 
   /** The times of an attempt that is suspended for the machine's user; null for any other. */
@@ -87,23 +94,27 @@ export class Preemption {
     const { now, after, suspend, resume, release, resultTimeoutMs } = this.#options;
     const before = this.#suspension;
     if (cause === (before?.cause ?? null)) return;
-    before?.timer.cancel();
+    before?.timer?.cancel();
     if (before === null) this.#saved = undefined;
     if (before === null) this.#ranMs += now() - this.#since;
     if (before?.cause === 'wanted') this.#left = Math.max(0, this.#left - (now() - this.#since));
     this.#since = now();
     const timeoutMs = resultTimeoutMs === undefined ? MAX_SUSPENSION_MS : cause === 'hot' ? SHORT_SUSPENSION_MS : this.#left;
-    this.#suspension = cause === null ? null : { cause, timer: after(timeoutMs, () => release(RELEASED_FOR[cause])) };
-    if (before === null) suspend();
-    else if (cause === null) resume();
+    const wasUnhurried = this.isUnhurried;
+    // A job may be paused for any time.
+    this.#suspension = cause && { cause, timer: cause === 'displaced' ? null : after(timeoutMs, () => release(RELEASED_FOR[cause])) };
+    if (cause === null) resume();
+    else if (before === null || wasUnhurried) suspend();
   }
 
   /** Releases the attempt after a last checkpoint. */
-  leave(reason: string): void {
+  leave(reason: string, cause: Cause = 'wanted'): void {
     const { after, leavesCheckpoint } = this.#options;
-    this.update('wanted');
+    // The earlier suspension may have left too little time for a checkpoint.
+    if (cause === 'displaced' && leavesCheckpoint && !this.isLeaving) this.update(null);
+    this.update(cause);
     if (this.#suspension === null || this.#suspension.leavingFor !== undefined) return;
-    this.#suspension.timer.cancel();
+    this.#suspension.timer?.cancel();
     this.#suspension.timer =
       leavesCheckpoint && this.#saved === undefined
         ? after(LAST_CHECKPOINT_MS, () => this.saved('its last checkpoint was not stored in time'))
@@ -114,6 +125,6 @@ export class Preemption {
   /** Cancels the timers when the attempt has ended. */
   end(): void {
     this.#ending?.cancel();
-    this.#suspension?.timer.cancel();
+    this.#suspension?.timer?.cancel();
   }
 }

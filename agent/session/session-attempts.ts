@@ -2,7 +2,13 @@ import type { AttemptOwner, AttemptRef } from '#agent/attempt/attempt.protocol.t
 import { createVoteSigner, type VoteSigner } from '#agent/attempt/vote-signer.ts';
 import { WorkerLease } from '#agent/attempt/worker-lease.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
-import { type AgentHello, type CheckpointMessage, resultTimeoutMs, type AttemptSpec } from '#contract/agent/agent-link.ts';
+import {
+  type AgentHello,
+  type CheckpointMessage,
+  type DisplaceOrder,
+  resultTimeoutMs,
+  type AttemptSpec,
+} from '#contract/agent/agent-link.ts';
 import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 import { ENTERED } from '#contract/exec/entered.ts';
@@ -35,6 +41,7 @@ interface Held extends MeasuredAttempt {
   ranMs?: number;
   suspendedAt?: number;
   hasCheckpoint?: true;
+  displacement?: keyof DisplaceOrder | undefined;
   /** It was entered and its job verifies results, or the host may have ended it: no vote, failure or checkpoint of it may reach the grid. */
   runsAgain?: boolean;
 }
@@ -90,6 +97,7 @@ export class SessionAttempts {
       },
       freeBytes: () => args.readLoad().memoryFreeBytes,
       mayKeep: (command) => this.#mayWork(command),
+      isDisplaced: ({ fence }) => this.heldOf(fence)?.displacement !== undefined,
       after: (ms, run) => context.after(ms, run),
     });
     this.memory = createMemoryReview(args, parts.heartbeat, {
@@ -156,8 +164,30 @@ export class SessionAttempts {
 
   /** Hands back the newest attempts until the others fit the machine's limits. */
   limitsChanged(): void {
-    const excess = excessOf(this.#running(), ceilingsOf(this.#parts.heartbeat.vitals.limits));
-    for (const command of excess) this.release(command, LIMITED);
+    const ceilings = ceilingsOf(this.#parts.heartbeat.vitals.limits);
+    for (const command of excessOf(this.#running(), ceilings)) this.release(command, LIMITED);
+    let freeMiB = ceilings.memoryMiB - this.reserved.memoryMiB;
+    for (const { command, memoryBytes } of this.displaced()) {
+      const keptMiB = Math.min((memoryBytes ?? Infinity) / MIB, reservedBy([command]).memoryMiB);
+      if (keptMiB <= freeMiB && isWithin([command], ceilings)) freeMiB -= keptMiB;
+      else this.release(command, LIMITED);
+    }
+  }
+
+  displace(order: DisplaceOrder): void {
+    const suspended = new Set(order.suspended.map(fenceText));
+    const released = new Set(order.released.map(fenceText));
+    for (const [key, held] of this.#held) {
+      if (held.displacement !== 'released')
+        held.displacement = released.has(key) ? 'released' : suspended.has(key) ? 'suspended' : undefined;
+    }
+    this.conditionChanged();
+  }
+
+  displaced(): Held[] {
+    return [...this.#held.values()].filter(
+      ({ displacement, preemption }) => displacement !== undefined && preemption?.isSuspended === true,
+    );
   }
 
   countRunTime(ms: number): void {
@@ -308,7 +338,7 @@ export class SessionAttempts {
 
   /** The commands of the attempts that occupy a slot and were not stopped, the oldest first. */
   #running(): AttemptSpec[] {
-    const running = this.#queue.running().filter(({ command }) => this.has(command.fence));
+    const running = this.#queue.running().filter(({ command, displacement }) => displacement === undefined && this.has(command.fence));
     return running.sort((a, b) => (a.startedAt ?? Infinity) - (b.startedAt ?? Infinity) || 0).map(({ command }) => command);
   }
 
@@ -363,6 +393,7 @@ export class SessionAttempts {
     const onMemory = (bytes: number): void => this.memory.measured(held, bytes);
     const onSaved = (problem?: string): void => void this.#context.self.saved({ fence, problem });
     const isLeaving = (): boolean => held.preemption?.isLeaving === true || this.#parts.drain.closing;
+    const isUnhurried = (): boolean => held.preemption?.isUnhurried === true;
     const confirm = (): Promise<void> => this.#outlives().then((counts) => void (held.runsAgain ||= !counts));
     let collected: Promise<void> | undefined;
     const confirmEnd = this.#args.awaitHostSignal && (() => collected ?? confirm());
@@ -375,7 +406,7 @@ export class SessionAttempts {
       id: `attempt-${fenceText(fence)}`,
       actor: this.#args.attempt,
       restart: 'temporary',
-      args: { ...this.#args, ...own, onCollect, confirmEnd, owner: this.#owner, signer: this.#signer, seats: this.seats },
+      args: { ...this.#args, ...own, isUnhurried, onCollect, confirmEnd, owner: this.#owner, signer: this.#signer, seats: this.seats },
     });
     // A crash of the attempt's actor is a failed attempt, never a silent one.
     this.#context.watch(ref, ({ reason }) => {
@@ -385,12 +416,14 @@ export class SessionAttempts {
     return ref;
   }
 
-  #preempt({ preemption, command, isFinishing }: Held): void {
+  #preempt({ preemption, command, isFinishing, displacement }: Held): void {
     const { vitals, isTooHot } = this.#parts.heartbeat;
-    const cause = isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : null;
+    const order = isFinishing === true ? undefined : displacement;
+    const cause = isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : order === undefined ? null : 'displaced';
     const delivers = isFinishing === true && (!this.isStopping || this.#args.isLastRun === true);
     const stays = (vitals.outsideHours === true || delivers) && command.longSuspensions === true;
     if (vitals.paused !== undefined && !stays) preemption?.leave(this.#pauseReason());
+    else if (cause !== null && order === 'released') preemption?.leave(RELEASED_FOR.displaced, cause);
     else if (cause !== null && command.process?.worker?.leavesAtOnce === true) preemption?.leave(RELEASED_FOR[cause]);
     else preemption?.update(cause);
   }

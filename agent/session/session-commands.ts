@@ -59,6 +59,8 @@ export class SessionCommands {
         return;
       case 'reclaim':
         return void uplink.send({ type: 'reclaimed', fences: attempts.dropQueued(message.fences) });
+      case 'displace':
+        return attempts.displace(message);
       case 'endWorkers':
         return attempts.seats.end((command) => workerOwnerOf(command) === message.job);
       case 'call':

@@ -43,6 +43,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
       const uploads = delayed.filter((fence) => results.outbox.owes(fence)).map(({ seq }) => seq);
       return [...attempts.suspended(new Set(delayed.map(({ seq }) => seq))), ...new Set(uploads)];
     },
+    displaced: () => attempts.displaced().map(({ command }) => command.fence.seq),
     tick(ms) {
       attempts.countRunTime(ms);
       attempts.memory.reviewSuspended();
@@ -120,7 +121,7 @@ export const sessionActor = defineActor({
       message({ message, consumed }) {
         const carryOut = (): Promise<void> => commands.carryOut(message).finally(consumed);
         // A new lease may be for the shard of a recalled vote, which is sent first. Heartbeats and other commands do not wait.
-        const isOfLeases = ['run', 'runs', 'reclaim', 'endLease'].includes(message.type);
+        const isOfLeases = ['run', 'runs', 'reclaim', 'displace', 'endLease'].includes(message.type);
         const recalling = isOfLeases ? results.outbox.recalling() : null;
         return recalling === null ? carryOut() : context.pipe(recalling, carryOut);
       },

@@ -11,6 +11,7 @@ export interface WorkerSeatsOptions {
   readonly freeBytes: () => number;
   /** Whether the machine may keep an idle worker of this attempt's job now. */
   readonly mayKeep: (command: AttemptSpec) => boolean;
+  readonly isDisplaced?: (command: AttemptSpec) => boolean;
   readonly after: (ms: number, run: () => void) => { cancel(): void };
 }
 
@@ -121,7 +122,8 @@ export class WorkerSeats {
   #shrink(): void {
     for (const occupant of this.#idle.keys()) {
       const capacity = this.#options.capacity();
-      const commands = [...this.#running, ...this.#idle.keys()].map(({ command }) => command);
+      const running = [...this.#running].filter(({ command }) => this.#options.isDisplaced?.(command) !== true);
+      const commands = [...running, ...this.#idle.keys()].map(({ command }) => command);
       if (commands.length <= capacity.slots && isWithin(commands, capacity)) return;
       this.#close(occupant);
     }

@@ -12,6 +12,7 @@ const COMMANDS: { readonly [T in ToAgent['type']]: Lane } = {
   run: 'data',
   runs: 'data',
   reclaim: 'data',
+  displace: 'data',
   endWorkers: 'data',
   call: 'data',
   endLease: 'data',

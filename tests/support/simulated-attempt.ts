@@ -2,6 +2,7 @@ import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
 import type { LeasedCalls } from '#agent/drivers/driver.ts';
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
+import { type ResourceSample, SAMPLE_EVERY_MS } from '#contract/agent/attempt-report.ts';
 import { MAX_LEASE_BYTES } from '#contract/agent/lease-link.ts';
 import { fenceText, INLINE_LIMIT, type Fence, type ObjectRef, type SignedRequest } from '#contract/primitives.ts';
 import { voteBytes } from '#contract/receipts/receipt.ts';
@@ -14,7 +15,7 @@ export interface AttemptWorld {
   readonly compute: (command: AttemptSpec) => Uint8Array | Promise<Uint8Array> | { readonly fails: string };
   /** The attempt's duration in milliseconds. */
   readonly durationMs: (command: AttemptSpec) => number;
-  /** The memory that the program uses from half of its time on. It fails then if that exceeds its limit. */
+  /** The memory that the program uses from half of its time on, when it fails if that exceeds its limit. Samples show it earlier. Default: 16. */
   readonly memoryMiB?: ((command: AttemptSpec) => number) | undefined;
   /** Performs an upload that the grid has signed. Rejects if the object store is full, and the work is then lost. */
   readonly upload: (bytes: Uint8Array, put: SignedRequest) => Promise<void>;
@@ -67,7 +68,7 @@ export function checkpointOf(fence: Fence): Uint8Array {
 export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof AttemptProtocol, AttemptArgs> {
   return defineActor({
     protocol: AttemptProtocol,
-    start(context, { command, owner, signer, isQueued, onSaved, calls, onMemory }: AttemptArgs) {
+    start(context, { command, owner, signer, isQueued, onSaved, calls, onMemory, isUnhurried }: AttemptArgs) {
       const { fence, job, shard } = command;
       let program: SimulatedProgram | undefined;
       context.onStop(() => program?.become('stopped'));
@@ -103,13 +104,28 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
       const tellCheckpoint = (event: 'offered' | 'stored'): void =>
         owner.checkpoint({ type: 'checkpoint', fence, event, checkpoint, steps: 1 });
 
+      let saving: 'offered' | 'stored' | undefined;
+      function save(): void {
+        if (saving === undefined) tellCheckpoint((saving = 'offered'));
+      }
+
+      let sample: ResourceSample | undefined;
+      const sendSample = (): void => sample && owner.report({ type: 'attemptReport', fence, logs: [], sample });
+
+      /** One sample stands for all, because the memory does not change. */
+      function measure(mib = 16): void {
+        sample = { cores: 1, memoryBytes: Math.min(mib, command.limits.memoryMiB) * 2 ** 20 };
+        sendSample();
+      }
+
       function start(): void {
         world.onObeyed(command);
         if (calls !== undefined) return void context.after(world.durationMs(command), () => serve(calls));
         const durationMs = world.durationMs(command);
-        if (command.checkpoint !== undefined) context.after(durationMs / 2, () => tellCheckpoint('offered'));
+        if (command.checkpoint !== undefined) context.after(durationMs / 2, save);
         const mib = world.memoryMiB?.(command);
         if (mib !== undefined) context.after(durationMs / 2, () => allocate(mib));
+        if (durationMs > 10_000) context.after(SAMPLE_EVERY_MS, () => measure(mib));
         compute(command, durationMs, end);
       }
 
@@ -159,15 +175,17 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
         checkpointNow: () => undefined,
         suspend() {
           program?.become('suspended');
-          onSaved?.();
+          if (isUnhurried?.() === true && command.checkpoint !== undefined && saving !== 'stored') save();
+          else onSaved?.();
         },
         resume: () => program?.become('running'),
         uploadCheckpoint({ put }) {
           context.pipe(put === null ? Promise.resolve() : world.upload(bytes, put), (result) => {
-            if (result.ok) tellCheckpoint('stored');
+            if (result.ok) tellCheckpoint((saving = 'stored'));
+            if (isUnhurried?.() === true) onSaved?.();
           });
         },
-        offerAgain: () => undefined,
+        offerAgain: sendSample,
       };
     },
   });

@@ -1,6 +1,6 @@
 import type { AttemptEvent, IncomingVote } from '#actors/job/job-events.ts';
-import type { AttemptOutcome, PlacementRef } from '#actors/placement/placement.protocol.ts';
-import { type FromAgent, type AttemptSpec, objectsOfAttempt } from '#contract/agent/agent-link.ts';
+import type { AttemptOutcome } from '#actors/placement/placement.protocol.ts';
+import { type DisplaceOrder, type FromAgent, type AttemptSpec, objectsOfAttempt } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, type AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { type CallMessage, LEASE_TERMS, type LeaseReport, WORKER_LEASES } from '#contract/agent/lease-link.ts';
 import { CHUNKS } from '#contract/agent/peer-link.ts';
@@ -12,7 +12,7 @@ import { RECLAIMED } from '#store/history.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { AttemptRow } from '#store/rows.ts';
-import { REGULAR_INPUTS } from '#contract/agent/protocol-level.ts';
+import { DISPLACEMENTS, REGULAR_INPUTS } from '#contract/agent/protocol-level.ts';
 import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 
 import { commandFor, lacksChunks, RECALL, refusalOf, STOP_EPOCHS } from '../agent-features.ts';
@@ -40,7 +40,6 @@ export interface DeviceAttemptsOptions extends ReportingSession, CommandBatcherO
   readonly voter: Omit<IncomingVote, 'message' | 'again' | 'from' | 'trusted'>;
   readonly gate: () => DeviceGate;
   readonly isConnected: () => boolean;
-  readonly placement: () => PlacementRef;
   /** Called after attempts were started or released, with the number that the device held before. */
   readonly onChange: (heldBefore: number) => void;
 }
@@ -97,17 +96,21 @@ export class DeviceAttempts {
 
   /** At the start of a session: holds the stored leases that the agent still has, and reports all of them to their jobs. */
   adopt(leased: readonly AttemptRow[]): void {
-    const { hello, jobs } = this.#options;
+    const { hello, jobs, wall } = this.#options;
     const atAgent = new Set(hello.held.map(fenceText));
+    for (const { job, index, fence, leasedAt } of leased) {
+      const key = fenceText(fence);
+      const ranMs = hello.ranMs?.[fence.seq] ?? Math.max(0, wall() - leasedAt);
+      // A false claim gains the agent nothing, because it could as well have omitted the attempt.
+      const wasDisplaced = hello.vitals.displaced?.includes(fence.seq) === true;
+      if (atAgent.has(key))
+        this.#hold({ job, index, fence, ranMs, wasDisplaced, gpus: hello.heldGpus?.[key], memory: hello.heldMemory?.[key] });
+    }
     const found = leased.map((attempt) => ({
       ...this.heldReports.reportOf(attempt),
       ranMs: hello.ranMs?.[attempt.fence.seq],
       held: atAgent.has(fenceText(attempt.fence)),
     }));
-    for (const { attempt, held } of found) {
-      const { job, index, fence } = attempt;
-      if (held) this.#hold({ job, index, fence, gpus: hello.heldGpus?.[fenceText(fence)], memory: hello.heldMemory?.[fenceText(fence)] });
-    }
     this.#awaitAdoption();
     if (found.length > 0) jobs().report(found);
   }
@@ -161,6 +164,19 @@ export class DeviceAttempts {
     this.#reclaims.push(new Set(held.map(fenceText)));
     this.flush();
     this.#options.send({ type: 'reclaim', fences: held });
+  }
+
+  displace({ suspended, released }: DisplaceOrder): void {
+    const { features, vitals, send } = this.#options;
+    if (!features.has(DISPLACEMENTS)) return;
+    const fences = [...suspended, ...released];
+    const held = fences.flatMap((fence) => this.#held.get(fence) ?? []);
+    const jobs = new Set(held.flatMap(({ job, fence }) => (vitals().displaced?.includes(fence.seq) === true ? [] : job)));
+    for (const attempt of held) attempt.wasDisplaced = true;
+    this.#abandon(fences);
+    // A queued attempt of the same job would take the slot.
+    for (const job of jobs) this.reclaim(this.#held.all().flatMap((one) => (one.job === job && !one.voted ? one.fence : [])));
+    send({ type: 'displace', suspended, released });
   }
 
   /** The agent answers each request once, in order. It cannot hand back other attempts, or these at a later time. */
@@ -304,16 +320,18 @@ export class DeviceAttempts {
     if (message.type === 'votes') for (const { fence, report } of message.votes) this.#notePeak(fence, report?.usage);
     if (message.type !== 'checkpoint' && message.type !== 'offerFailedFiles') return this.#votes.received(message);
     const attempt = this.#held.get(message.fence);
-    const { voter, self, jobs, features } = this.#options;
+    const { voter, self, jobs, features, placement } = this.#options;
     if (attempt === undefined) return;
+    if (message.type === 'checkpoint' && message.event === 'stored') placement().progressed({ fence: attempt.fence, hasSaved: true });
     if (message.type === 'offerFailedFiles')
       jobs().failedFiles({ job: attempt.job, from: self, message, takesChunks: features.has(CHUNKS) });
     else jobs().checkpoint({ job: attempt.job, index: attempt.index, device: voter.device, from: self, message });
   }
 
-  /** The agent ended an attempt without a result. `mayRelease` is described at `attemptEndOf`. */
-  ended(message: EndMessage, mayRelease: boolean): void {
+  /** The agent ended an attempt without a result. `mayReleaseAny` is `mayRelease` of `attemptEndOf`, for the whole device. */
+  ended(message: EndMessage, mayReleaseAny: boolean): void {
     const held = this.#held.get(message.fence);
+    const mayRelease = mayReleaseAny || held?.wasDisplaced === true;
     const isCrowded = isCrowdedOut(message, held?.memory, mayRelease);
     if (held !== undefined && isCrowded) this.#options.placement().measured({ job: held.job, peaksMiB: [DEFAULT_RUN_MIB] });
     const memory = held?.memory && { limitMiB: held.memory.limitMiB, ...(isCrowded && { nextLimitMiB: DEFAULT_RUN_MIB }) };

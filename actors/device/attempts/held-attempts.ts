@@ -31,6 +31,12 @@ export interface HeldAttempt {
   /** Present if its job adapts its memory. */
   readonly memory?: AttemptMemory | undefined;
   peakMiB?: number;
+  /** The memory use that placement last learnt. */
+  usedMiB?: number;
+  /** Its run time before this session, or an upper bound. */
+  readonly ranMs?: number;
+  /** It has been displaced, so the agent may release it. A release can cross the order to resume. */
+  wasDisplaced?: boolean;
   resources?: ResourceSeries;
 }
 

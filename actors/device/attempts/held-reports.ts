@@ -1,10 +1,14 @@
 import type { AttemptReport } from '#actors/job/job-events.ts';
 import type { JobRoutes } from '#actors/job/jobs.protocol.ts';
+import type { PlacementRef } from '#actors/placement/placement.protocol.ts';
 import { hasUser, suspensionOf } from '#actors/services/scheduling/estimates.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
+import type { ResourceSample } from '#contract/agent/attempt-report.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
+import { type Fence, MIB } from '#contract/primitives.ts';
 
 import type { DeviceRef } from '../device.protocol.ts';
+import { ResourceSeries } from '../resource-series.ts';
 import type { HeldAttempt, HeldAttempts } from './held-attempts.ts';
 
 export interface ReportingSession {
@@ -15,10 +19,12 @@ export interface ReportingSession {
   readonly vitals: () => Vitals;
   readonly wall: () => number;
   readonly jobs: () => JobRoutes;
+  readonly placement: () => PlacementRef;
 }
 
-/** Tells jobs which of their attempts a device holds, and which of those are suspended. */
-export function createHeldReports({ self, sessionEpoch, hello, voter, vitals, wall, jobs }: ReportingSession, attempts: HeldAttempts) {
+/** Tells jobs which of their attempts a device holds, and which of those are suspended. Tells placement what memory they use. */
+export function createHeldReports(options: ReportingSession, attempts: HeldAttempts) {
+  const { self, sessionEpoch, hello, voter, vitals, wall, jobs, placement } = options;
   /** The fence numbers that the agent last listed as suspended. */
   let suspended = new Set(hello.vitals.suspended);
 
@@ -43,5 +49,17 @@ export function createHeldReports({ self, sessionEpoch, hello, voter, vitals, wa
     if (again) for (const attempt of held) attempt.isLong = true;
   }
 
-  return { reportOf, send, sendSuspensions };
+  function sampled(fence: Fence, sample: ResourceSample): void {
+    const attempt = attempts.get(fence);
+    if (attempt === undefined) return;
+    (attempt.resources ??= new ResourceSeries()).add(wall(), sample);
+    const usedMiB = Math.ceil(sample.memoryBytes / MIB);
+    const knownMiB = attempt.usedMiB ?? 0;
+    // Paging does not make a suspended attempt smaller.
+    if (Math.abs(usedMiB - knownMiB) <= knownMiB / 10 || (usedMiB < knownMiB && suspended.has(fence.seq))) return;
+    attempt.usedMiB = usedMiB;
+    placement().progressed({ fence, usedMiB });
+  }
+
+  return { reportOf, send, sendSuspensions, sampled };
 }

@@ -242,6 +242,15 @@ export type ModelDelivery = z.infer<typeof ModelDelivery>;
 /** A day: longer than any attempt may take. */
 export const MAX_GRACE_SECONDS = 86_400;
 
+/** The complete lists of a machine's attempts that make room for other work, or whose job is paused. */
+const DisplaceOrder = z.strictObject({
+  /** They give up their slots and cores, until an order omits them. Those for which callers wait are released instead. */
+  suspended: z.array(Fence).max(8192).readonly(),
+  /** They are released after a last checkpoint, whatever later orders say. */
+  released: z.array(Fence).max(8192).readonly(),
+});
+export type DisplaceOrder = z.infer<typeof DisplaceOrder>;
+
 /** Coordinator to agent. */
 export const ToAgent = z.discriminatedUnion('type', [
   AttemptSpec,
@@ -256,6 +265,8 @@ export const ToAgent = z.discriminatedUnion('type', [
   }),
   /** Asks for those of the attempts that have not started. The reply is `reclaimed`. For agents with the feature `queues`. */
   z.strictObject({ type: z.literal('reclaim'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
+  /** For agents with the feature `displacements`. */
+  DisplaceOrder.extend({ type: z.literal('displace') }),
   /** The job has ended, or the device may no longer have it. For agents with the feature `workers`. */
   z.strictObject({ type: z.literal('endWorkers'), job: JobId }),
   CallMessage,
