@@ -1,5 +1,6 @@
-import { sql } from 'kysely';
+import { type RawBuilder, sql } from 'kysely';
 
+import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { quorumOf } from '#contract/jobs/spec/trust.ts';
 
 import { partitionOf } from '../../rules/partition.ts';
@@ -23,7 +24,7 @@ import {
   shardRow,
   stateList,
 } from '../rows.ts';
-import { type Database, inTransaction } from '../transaction.ts';
+import { type Database, inTransaction, type Tx } from '../transaction.ts';
 import { interruptionsJson } from './interruptions.ts';
 
 /** Reads a job for its actors in one snapshot: a concurrent claim or commit is either fully included or not at all. */
@@ -46,18 +47,7 @@ export async function activateJob(db: Database, id: string, epoch: number): Prom
       select ${shardColumns()} from (${chunkedShards(startedInChunks)}) s
       order by id
     `.execute(tx);
-      const attempts = await sql<AttemptRecord>`
-      select ${ATTEMPT_COLUMNS} from job_shards s join shard_attempts a on a.shard_id = s.id
-      where s.job_id = ${id} and s.state in (${stateList(STARTED_SHARD_STATES)}) and a.state in (${stateList(VOTING_ATTEMPT_STATES)})
-      union all
-      select ${ATTEMPT_COLUMNS} from (${chunkedAttempts(sql`${startedInChunks} and d.state = 'leased'`)}) a
-      order by seq
-    `.execute(tx);
-      const votes = await readVotes(tx, {
-        attempts: sql`shard_attempts a join job_shards s on s.id = a.shard_id
-          where a.job_id = ${id} and s.state in (${stateList(STARTED_SHARD_STATES)})`,
-        chunked: startedInChunks,
-      });
+      const hasStarted = STARTED_SHARD_STATES.some((state) => states.includes(SHARD_STATES.indexOf(state)));
       const counted = await sql<{ votes: number; sums: ActiveJob['interruptions'] }>`
       select (select count(*) from shard_attempts where job_id = ${id} and state = 'voted')
         + (${chunkedVotes(sql`c.job_id = ${id}`)}) as votes, ${interruptionsJson(sql`${id}::uuid`)} as sums
@@ -66,12 +56,28 @@ export async function activateJob(db: Database, id: string, epoch: number): Prom
         job: jobRow(job),
         states,
         touched: touched.rows.map(shardRow),
-        attempts: attempts.rows.map(attemptRow),
-        votes: [...votes].sort(byTime),
+        ...(hasStarted ? await readStarted(tx, id, startedInChunks) : { attempts: [], votes: [] }),
         voteCount: counted.rows[0]?.votes ?? 0,
         interruptions: counted.rows[0]?.sums ?? null,
       };
     },
     'repeatable read',
   );
+}
+
+/** The attempts and votes of the shards that have started and are still open. */
+async function readStarted(tx: Tx, id: string, startedInChunks: RawBuilder<unknown>): Promise<Pick<ActiveJob, 'attempts' | 'votes'>> {
+  const attempts = await sql<AttemptRecord>`
+    select ${ATTEMPT_COLUMNS} from job_shards s join shard_attempts a on a.shard_id = s.id
+    where s.job_id = ${id} and s.state in (${stateList(STARTED_SHARD_STATES)}) and a.state in (${stateList(VOTING_ATTEMPT_STATES)})
+    union all
+    select ${ATTEMPT_COLUMNS} from (${chunkedAttempts(sql`${startedInChunks} and d.state = 'leased'`)}) a
+    order by seq
+  `.execute(tx);
+  const votes = await readVotes(tx, {
+    attempts: sql`shard_attempts a join job_shards s on s.id = a.shard_id
+        where a.job_id = ${id} and s.state in (${stateList(STARTED_SHARD_STATES)})`,
+    chunked: startedInChunks,
+  });
+  return { attempts: attempts.rows.map(attemptRow), votes: [...votes].sort(byTime) };
 }

@@ -1,14 +1,15 @@
-import { sql } from 'kysely';
+import { type RawBuilder, sql } from 'kysely';
 
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 
+import { partitionOf } from '../../rules/partition.ts';
 import { STARTED_SHARD_STATES, VOTING_ATTEMPT_STATES } from '../../rules/shard-rules.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import { unfoldWhere } from '../shards/chunks.ts';
 import { countRunning, endSuspension } from '../shards/count-attempts.ts';
 import { eraseAfterJob } from '../devices/erasures.ts';
-import { inEpoch } from '../hold-epochs.ts';
+import { inEpoch, staleEpoch } from '../hold-epochs.ts';
 import { notifyOfJob } from '../notices.ts';
 import { failureJson, isJobId, stateList } from '../rows.ts';
 import type { Database, Tx } from '../transaction.ts';
@@ -36,19 +37,34 @@ export async function moveJob(db: Database, move: JobMove): Promise<boolean> {
   const stops = move.to === 'cancelled' || move.to === 'failed';
   const finishedAt = stops || move.to === 'done' ? move.at : null;
   const reason = move.reason === null ? null : storableText(move.reason);
+  const update = sql`
+    update jobs set state = ${move.to}, reason = ${reason}, failure = ${failureJson(move.failure)}, finished_at = ${finishedAt}::bigint
+    where id = ${move.id} and state = any(${[...move.from]}::text[])
+  `;
+  if (finishedAt === null) return updateInEpoch(db, move, update);
   return inEpoch(db, move.id, move.epoch, async (tx) => {
     if (stops) await lockShards(tx, move.id);
-    const { rows } = await sql<{ max_failures: number }>`
-      update jobs set state = ${move.to}, reason = ${reason}, failure = ${failureJson(move.failure)}, finished_at = ${finishedAt}::bigint
-      where id = ${move.id} and state = any(${[...move.from]}::text[])
-      returning (spec ->> 'maxFailures')::int as max_failures
-    `.execute(tx);
+    const { rows } = await sql<{ max_failures: number }>`${update} returning (spec ->> 'maxFailures')::int as max_failures`.execute(tx);
     const [moved] = rows;
-    if (moved && stops) await stopShards(tx, { ...move, reason }, moved.max_failures);
-    if (moved && finishedAt !== null) tx.send(eraseAfterJob(move.id, finishedAt));
-    if (moved && finishedAt !== null) tx.send(notifyOfJob(move.id));
-    return moved !== undefined;
+    if (moved === undefined) return false;
+    if (stops) await stopShards(tx, { ...move, reason }, moved.max_failures);
+    tx.send(eraseAfterJob(move.id, finishedAt));
+    tx.send(notifyOfJob(move.id));
+    return true;
   });
+}
+
+/** Like `inEpoch`, but in one statement instead of four. `update` ends with its condition. */
+async function updateInEpoch(db: Database, { id, epoch }: JobMove, update: RawBuilder<unknown>): Promise<boolean> {
+  const partition = partitionOf(id);
+  const { rows } = await sql<{ epoch: number; moved: boolean }>`
+    with owner as materialized (select epoch from partitions where id = ${partition}::int for share),
+      moved as (${update} and (select epoch from owner) = ${epoch}::bigint returning id)
+    select epoch, exists (select from moved) as moved from owner
+  `.execute(db);
+  const [found] = rows;
+  if (found?.epoch !== epoch) throw staleEpoch(partition, epoch, found?.epoch);
+  return found.moved;
 }
 
 /**

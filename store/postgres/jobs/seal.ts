@@ -29,11 +29,13 @@ export async function seal(db: Database, manifest: ManifestRow, epoch: number, r
   return inEpoch(db, job, epoch, async (tx) => {
     if (!(await lockAllFinished(tx, job, reason === undefined ? ['provisional'] : FINISHED_SHARD_STATES)))
       return sameManifest(tx, manifest);
-    const { rows } = await sql`
+    const { rows } = await sql<{ has_live_attempts: boolean }>`
       update jobs set finished_at = ${manifest.sealedAt},
         ${reason === undefined ? sql`state = 'done'` : sql`state = 'failed', reason = ${storableText(reason)}, failure = ${failureJson(failure)}`}
       where id = ${job} and state not in ('done', 'failed', 'cancelled')
-      returning id
+      returning exists (select from shard_attempts where job_id = ${job} and state in ('leased', 'suspect')) or exists (
+        select from shard_chunks c join chunk_attempts d on d.chunk = c.first_id where c.job_id = ${job} and d.state = 'leased'
+      ) as has_live_attempts
     `.execute(tx);
     // The check above may have started before a concurrent seal that it then waited for.
     if (rows.length === 0) return sameManifest(tx, manifest);
@@ -41,7 +43,7 @@ export async function seal(db: Database, manifest: ManifestRow, epoch: number, r
       insert into manifests (job_id, body, signature, sealed_at)
       values (${job}, ${manifest.body}, ${manifest.signature}, ${manifest.sealedAt})
     `.execute(tx);
-    await endLiveAttempts(tx, manifest);
+    if (rows[0]?.has_live_attempts) await endLiveAttempts(tx, manifest);
     tx.send(eraseAfterJob(job, manifest.sealedAt));
     tx.send(notifyOfJob(job));
     await appendToLog(tx, manifest);
