@@ -5,7 +5,7 @@ import { ModelMemory } from '#actors/device/models/model-memory.ts';
 import { GenerationProtocol, type GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
-import { charge, type FleetNode, readLoad, readTaken, readVitals, refund } from '#actors/placement/fleet-node.ts';
+import { charge, type FleetNode, refund } from '#actors/placement/fleet-node.ts';
 import { roomBlock } from '#actors/placement/hard-filters.ts';
 import type { Services } from '#actors/services.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -15,7 +15,7 @@ import { createSystem } from '#runtime/actor/system.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
 import { logRecord } from '#tests/support/log-record.ts';
-import { FINE, job, node } from '#tests/unit/actors/placement/scene.ts';
+import { job, node } from '#tests/unit/actors/placement/scene.ts';
 
 import type { Benchmark } from './benchmark.ts';
 
@@ -202,6 +202,7 @@ class World {
       if (machine.memory.state(model, state, memoryBytes)) poolOf(model)?.state({ device: name, state, memoryBytes });
     };
     machine.memory = new ModelMemory(
+      seen.ledger,
       pools,
       {
         load: (model, gpus) => this.#load(machine, model, gpus, tell),
@@ -212,10 +213,6 @@ class World {
         refuse: (model, reason) => {
           this.counts.refused += 1;
           poolOf(model)?.state({ device: name, state: 'failed', memoryBytes: 0, reason });
-        },
-        taken: (bytes) => {
-          const mib = bytes.map((part) => Math.ceil(part / MIB));
-          readTaken(seen, { memoryMiB: mib.at(-1) ?? 0, vramMiB: mib.slice(0, -1) });
         },
       },
       () => this.#host.clock.now(),
@@ -288,11 +285,8 @@ class World {
 
   #heartbeat(machine: Machine): void {
     if (machine.foreignMoves) this.#foreign(machine);
-    const onGpus = machine.sampled.slice(0, -1);
-    const memoryFreeBytes = freeIn(machine).at(-1) ?? 0;
-    machine.memory.reading([...onGpus, memoryFreeBytes]);
-    readLoad(machine.node, { load: 0, memoryFreeBytes });
-    readVitals(machine.node, { ...FINE, gpuUsedBytes: onGpus.map((free, at) => (machine.pools[at]?.totalBytes ?? 0) - free) });
+    const used = machine.pools.map(({ gpu, totalBytes }, at) => totalBytes - ((gpu === null ? freeIn(machine) : machine.sampled)[at] ?? 0));
+    machine.memory.reading(used.at(-1) ?? null, used.slice(0, -1));
   }
 
   /** Starts an attempt if placement finds capacity. It uses all of its reserved memory, for up to 30 s. */
@@ -305,17 +299,16 @@ class World {
     const takes = machine.pools.map(
       ({ gpu }) => ((gpu === null ? claim : claim.gpus.find(({ index }) => index === gpu))?.memoryMiB ?? 0) * MIB,
     );
-    const tell = (): void => machine.memory.jobs([...seen.gpus.map(({ claimedMiB }) => claimedMiB * MIB), seen.claimedMemoryMiB * MIB]);
     this.counts.jobs += 1;
     this.counts.gpuJobs += demand.gpus;
     machine.jobs.add(takes);
-    tell();
+    machine.memory.shardsChanged();
     // Request a model before any heartbeat shows the attempt.
     this.#ask(this.#any(this.#pools));
     this.#after(machine, this.#random() * 30_000, () => {
       machine.jobs.delete(takes);
       refund(seen, claim);
-      tell();
+      machine.memory.shardsChanged();
     });
   }
 

@@ -58,8 +58,8 @@ export class Availability {
     if (isDue) this.#reportedAt = context.clock.now();
     if (isDue || vitals !== undefined) attempts.heldReports.sendSuspensions(isDue);
     this.sleep.beat(message.running);
-    inference.models.beat(message);
-    args.placement().condition({ ...id, vitals: vitals ?? null, load, memoryFreeBytes });
+    inference.models.beat(memoryFreeBytes, status.condition.vitals);
+    args.placement().condition({ ...id, vitals: vitals ?? null, load });
     renewLease();
     args.devices.beat(id);
   }

@@ -60,8 +60,8 @@ export const DeviceProtocol = protocol('device', {
   reclaim: tell<readonly Fence[]>(),
   /** From placement, for an agent with the feature `displacements`. The attempts of the same jobs that have not started are taken back. */
   displace: tell<DisplaceOrder>(),
-  /** From placement: the memory granted to jobs on this device, including leases that are not committed yet. */
-  promised: tell<MemoryShare>(),
+  /** From placement: the claims of shards in the session's ledger may have changed. */
+  claimsChanged: tell(),
   /** From placement: a waiting shard needs this memory, which models hold. */
   freeForJob: tell<MemoryShare>(),
   /** The job has ended, so no commands will arrive for its pending leases. */

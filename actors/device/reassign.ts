@@ -11,7 +11,7 @@ export function reassign(parts: DeviceParts, availability: Availability, assignm
   args.placement().assigned({ ...id, trusted: gate.trusted, membership: gate.membership });
   limits.tell(downlink.send);
   availability.applyVitals(limits.vitals(context.clock.wall()));
-  args.placement().condition({ ...id, vitals: status.condition.vitals, load: status.load ?? 0, memoryFreeBytes: 0 });
+  args.placement().condition({ ...id, vitals: status.condition.vitals, load: status.load ?? 0 });
   inference.announce();
   const endsStages = gate.endsStagesOf(before) && inference.stages.held.length > 0;
   const hasLostWork = [attempts.evict(), inference.generations.evict(downlink.send), endsStages].includes(true);

@@ -1,12 +1,12 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 
-import { type FleetNode, type MemoryShare, promisedSince } from './fleet-node.ts';
+import type { FleetNode } from './fleet-node.ts';
 import type { SessionOf } from './placement.protocol.ts';
 
 /** The newest session of each device that is connected to this coordinator. */
 export class DeviceSessions {
   readonly #nodes: ReadonlyMap<string, FleetNode>;
-  readonly #live = new Map<string, { readonly sessionEpoch: number; readonly ref: DeviceRef; told?: MemoryShare }>();
+  readonly #live = new Map<string, { readonly sessionEpoch: number; readonly ref: DeviceRef }>();
   #departed = new Map<string, DeviceRef>();
 
   constructor(nodes: ReadonlyMap<string, FleetNode>) {
@@ -43,14 +43,11 @@ export class DeviceSessions {
     return this.#live.get(device)?.sessionEpoch === sessionEpoch ? this.#nodes.get(device) : undefined;
   }
 
-  /** Sends the memory reserved for jobs to machines that serve models, so that their ledgers do not grant it to a model. */
+  /** Notifies the machines with models or GPUs, where a load or the estimate of other programs' use may depend on the claims of shards. */
   tellPromised(devices: Iterable<string>): void {
     for (const device of devices) {
       const node = this.#nodes.get(device);
-      const session = this.#live.get(device);
-      if (session === undefined || node?.kinds.includes('inference') !== true) continue;
-      const share = promisedSince(node, session.told);
-      if (share !== null && session.ref.promised(share) === 'accepted') session.told = share;
+      if (node !== undefined && (node.gpus.length > 0 || node.kinds.includes('inference'))) this.refOf(device)?.claimsChanged();
     }
   }
 }

@@ -1,8 +1,8 @@
 import { BUSY_REASONS, type DeviceReason } from '#contract/jobs/why-pending.ts';
 
 import type { Demand } from './demand.ts';
-import type { FleetNode } from './fleet-node.ts';
-import { isBlockedByModels, largeShardBlock, reputationBlock, roomBlock } from './hard-filters.ts';
+import { type FleetNode, without } from './fleet-node.ts';
+import { largeShardBlock, reputationBlock, roomBlock } from './hard-filters.ts';
 import type { Blocks, BlocksQuestion } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
 
@@ -51,8 +51,10 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
 }
 
 function modelsInTheWay(node: FleetNode, demand: Demand): readonly string[] {
-  if (node.models.isAwaited === true) return ['a model that requests wait for'];
-  return isBlockedByModels(node, demand, node.models.loaded) ? (node.models.holders ?? []) : [];
+  const { models, awaited } = node.ledger;
+  if (awaited !== undefined) return ['a model that requests wait for'];
+  const areInTheWay = models.length > 0 && roomBlock(node, demand) !== null && roomBlock(without(node, models), demand) === null;
+  return areInTheWay ? models.flatMap(({ model }) => model?.words ?? []) : [];
 }
 
 function idleSystemsFor(demand: Demand, nodes: Iterable<FleetNode>, at: number): Map<string, number> {

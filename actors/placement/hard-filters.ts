@@ -1,3 +1,4 @@
+import { freeMiB } from '#actors/services/scheduling/machine-ledger.ts';
 import { accessBlock } from '#contract/agent/access-order.ts';
 import { forbidsOwnerAny } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isMeteredOut } from '#contract/agent/vitals.ts';
@@ -11,7 +12,6 @@ import { MIB } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
 import {
-  allowedMemoryMiB,
   fitsGpu,
   freeCores,
   freeMemoryMiB,
@@ -19,6 +19,7 @@ import {
   reservedOn,
   suitsGpu,
   type FleetNode,
+  without,
   withoutModels,
 } from './fleet-node.ts';
 import { crowdsOutModel } from './model-room.ts';
@@ -103,14 +104,15 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
 export function roomBlock(node: FleetNode, demand: Demand): DeviceReason | null {
   if (node.freeSlots < 1) return 'slots';
   if (freeCores(node) < demand.cores) return node.ceilings.cores < node.cores ? 'limitReached' : 'cores';
-  if (node.models.isAwaited === true) return 'memory';
+  const { ledger, ceilings } = node;
+  if (ledger.awaited !== undefined) return 'memory';
   const memoryMiB = reservedOn(node, demand);
-  if (freeMemoryMiB(node) < memoryMiB) return allowedMemoryMiB(node) < memoryMiB ? 'limitReached' : 'memory';
-  if (demand.diskMiB > 0 && node.ceilings.diskMiB - node.claimedDiskMiB < demand.diskMiB) return 'limitReached';
+  if (freeMemoryMiB(node) < memoryMiB) return freeMiB(ledger.main, Infinity, ceilings.memoryMiB) < memoryMiB ? 'limitReached' : 'memory';
+  if (demand.diskMiB > 0 && ceilings.diskMiB - ledger.diskMiB < demand.diskMiB) return 'limitReached';
   const { diskFreeBytes } = node.vitals;
   // An unreadable disk does not exclude a job that requests no disk space.
-  if (demand.diskMiB > 0 && (diskFreeBytes === null || diskFreeBytes / MIB - node.claimedDiskMiB < demand.diskMiB)) return 'disk';
-  if (!holdsInputs(node.vitals, demand, node.claimedDiskMiB + node.claimedInputMiB + demand.diskMiB)) return 'disk';
+  if (demand.diskMiB > 0 && (diskFreeBytes === null || diskFreeBytes / MIB - ledger.diskMiB < demand.diskMiB)) return 'disk';
+  if (!holdsInputs(node.vitals, demand, ledger.diskMiB + ledger.inputMiB + demand.diskMiB)) return 'disk';
   if (demand.gpus > 0) {
     let fitting = 0;
     for (const gpu of node.gpus) if (fitsGpu(demand, gpu)) fitting += 1;
@@ -122,19 +124,17 @@ export function roomBlock(node: FleetNode, demand: Demand): DeviceReason | null 
 /** Why the machine cannot take a shard that needs more memory or disk than its job's demand says; null if it can, or for any other shard. */
 export function largeShardBlock(node: FleetNode, demand: Demand | undefined): DeviceReason | null {
   if (demand?.hasOwnLimit === true && freeMemoryMiB(node) < demand.memoryMiB) return 'memory';
-  return demand === undefined ? null : inputsBlock(node.vitals, demand, node.claimedDiskMiB + node.claimedInputMiB + demand.diskMiB);
+  return demand === undefined ? null : inputsBlock(node.vitals, demand, node.ledger.diskMiB + node.ledger.inputMiB + demand.diskMiB);
 }
 
 /** The machine would have capacity if no attempts ran there; use by other programs and models, and a full disk, still count. */
 export function hasRoomAlone(node: FleetNode, demand: Demand): boolean {
-  const gpus = node.gpus.map((gpu) => ({ ...gpu, claimedMiB: 0 }));
-  const unclaimed = { claimedCores: 0, claimedMemoryMiB: 0, claimedDiskMiB: 0, claimedInputMiB: 0 };
-  return roomBlock({ ...node, gpus, freeSlots: node.slots, ...unclaimed }, demand) === null;
+  return roomBlock(without(node, 'shards', node.slots - node.freeSlots), demand) === null;
 }
 
-/** Whether only this share of the machine's models keeps an attempt from it. */
-export function isBlockedByModels(node: FleetNode, demand: Demand, share = node.models.yielding): boolean {
-  return share !== undefined && roomBlock(node, demand) !== null && roomBlock(withoutModels(node, share), demand) === null;
+/** Whether only the models that give way to jobs keep an attempt from the machine. */
+export function isBlockedByModels(node: FleetNode, demand: Demand): boolean {
+  return node.ledger.models.length > 0 && roomBlock(node, demand) !== null && roomBlock(withoutModels(node), demand) === null;
 }
 
 /** The owners that work or have voted on a shard. */
@@ -167,7 +167,7 @@ export function shardBlock(node: FleetNode, bars: ShardBars): DeviceReason | nul
 export function memoryOffers(nodes: Iterable<FleetNode>, demand: Demand, headroom = 0): number[] {
   return [...nodes].flatMap((node) => {
     const vitals = { ...node.vitals, paused: undefined, power: 'mains', owner: 'away', celsius: null } as const;
-    const idle = { ...withoutModels(node), vitals, suspended: false, tooHot: false, claimedMemoryMiB: 0 };
+    const idle = { ...without(withoutModels(node), 'shards'), vitals, suspended: false, tooHot: false };
     if (reputationBlock(idle, demand, undefined, 0) !== null) return [];
     return freeMemoryMiB({ ...idle, memoryMiB: Math.floor((1 - headroom) * node.memoryMiB) });
   });

@@ -3,7 +3,7 @@ import type { Fence } from '#contract/primitives.ts';
 import type { Demand } from './demand.ts';
 import type { DeviceQueue } from './device-queue.ts';
 import { addUsage } from './fair-share.ts';
-import { type FleetNode, refund, reservedOn } from './fleet-node.ts';
+import { type FleetNode, reservedOn, without } from './fleet-node.ts';
 import { type Fleet, MAX_VACATED } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
 import type { Provisional } from './held-room.ts';
@@ -198,8 +198,7 @@ export class LeaseAhead {
 
 /** Whether an attempt fits once one of its kind has ended. Other programs may have taken the memory or the disk since it was leased. */
 function fitsAgain(node: FleetNode, demand: Demand): boolean {
-  const after = { ...node, freeSlots: node.freeSlots + 1 };
-  refund(after, { ...demand, memoryMiB: reservedOn(node, demand), gpus: [] });
+  const after = without(node, [{ ...demand, memoryMiB: reservedOn(node, demand), gpus: [] }], 1);
   return roomBlock(after, demand) === null;
 }
 

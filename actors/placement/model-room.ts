@@ -1,5 +1,5 @@
 import type { Demand } from './demand.ts';
-import { type FleetNode, freeMemoryMiB, freeVramMiB } from './fleet-node.ts';
+import { type FleetNode, freeMemoryMiB, freeVramMiB, without } from './fleet-node.ts';
 
 /**
  * Keeps jobs that call the grid's models from taking the memory that those models need. Models use no slots, so only memory matters. Jobs do
@@ -15,13 +15,8 @@ interface Room {
 
 /** The memory that a model could get, if necessary by evicting others. */
 function roomOf(node: FleetNode): Room {
-  const { gpus, loaded } = node.models;
-  const gpuMiB = node.gpus.reduce((sum, gpu, at) => sum + (gpus.includes(at) ? freeVramMiB(gpu) + (loaded?.vramMiB[at] ?? 0) : 0), 0);
-  return { mainMiB: freeMemoryMiB(node) + (loaded?.memoryMiB ?? 0), gpuMiB };
-}
-
-function roomWithoutAttempts(node: FleetNode): Room {
-  return roomOf({ ...node, claimedMemoryMiB: 0, gpus: node.gpus.map((gpu) => ({ ...gpu, claimedMiB: 0 })) });
+  const gpuMiB = node.gpus.reduce((sum, gpu, at) => sum + (node.models.gpus.includes(at) ? freeVramMiB(gpu) + gpu.use.modelsMiB : 0), 0);
+  return { mainMiB: freeMemoryMiB(node) + node.ledger.main.modelsMiB, gpuMiB };
 }
 
 function fits(needMiB: number, { mainMiB, gpuMiB }: Room): boolean {
@@ -36,7 +31,7 @@ function isAvailable({ kinds, draining, suspended, vitals }: FleetNode): boolean
 export function assignModelHosts(nodes: readonly FleetNode[], stored: ReadonlyMap<string, number>): void {
   const workers = nodes.filter(({ slots, access }) => slots > 0 && access !== undefined).length;
   for (const { models } of nodes) Object.assign(models, { hostedMiB: [], isOnlyWorker: workers === 1 });
-  const hosts = nodes.filter(isAvailable).map((node) => ({ node, room: roomWithoutAttempts(node), gpuMiB: gpuMemoryOf(node) }));
+  const hosts = nodes.filter(isAvailable).map((node) => ({ node, room: roomOf(without(node, 'shards')), gpuMiB: gpuMemoryOf(node) }));
   hosts.sort((a, b) => b.gpuMiB - a.gpuMiB || b.node.memoryMiB - a.node.memoryMiB || (a.node.device < b.node.device ? -1 : 1));
   const hosted = new Set<string>();
   for (const { node, room } of hosts) {
@@ -56,7 +51,7 @@ function gpuMemoryOf({ gpus, models }: FleetNode): number {
 export function crowdsOutModel(node: FleetNode, demand: Demand): boolean {
   const { hostedMiB, isOnlyWorker } = node.models;
   // The job may want a smaller model, and could otherwise never start.
-  if (hostedMiB.length === 0 || (isOnlyWorker && node.claimedMemoryMiB === 0)) return false;
+  if (hostedMiB.length === 0 || (isOnlyWorker && node.ledger.main.shardsMiB === 0)) return false;
   const { mainMiB, gpuMiB } = roomOf(node);
   const perGpuMiB = demand.vramMiB ?? Math.max(0, ...node.gpus.map(({ totalMiB }) => totalMiB));
   const left = { mainMiB: mainMiB - demand.memoryMiB, gpuMiB: gpuMiB - demand.gpus * perGpuMiB };

@@ -3,14 +3,14 @@ import { MIB } from '#contract/primitives.ts';
 
 import { type FleetNode, isIdle } from './fleet-node.ts';
 
-/** The node's capacity and reservations as the API reports them, with one entry per GPU. */
+/** The node's capacity and claims as the API reports them, with one entry per GPU. */
 export function nodeLedger(node: FleetNode): DeviceLedger {
   return {
     device: node.device,
     cores: node.machineCores,
-    coresClaimed: node.claimedCores,
+    coresClaimed: node.ledger.cores,
     memoryBytes: node.memoryMiB * MIB,
-    memoryClaimedBytes: node.claimedMemoryMiB * MIB,
+    memoryClaimedBytes: node.ledger.main.shardsMiB * MIB,
     slots: node.slots,
     slotsFree: Math.max(0, node.freeSlots),
     gpus: node.gpus.map((gpu) => ({
@@ -18,8 +18,8 @@ export function nodeLedger(node: FleetNode): DeviceLedger {
       gpus: 1,
       gpusFree: isIdle(gpu) ? 1 : 0,
       vramBytes: gpu.totalMiB * MIB,
-      vramClaimedBytes: gpu.claimedMiB * MIB,
-      vramUsedBytes: gpu.foreignMiB * MIB,
+      vramClaimedBytes: gpu.use.shardsMiB * MIB,
+      vramUsedBytes: Math.ceil(gpu.use.modelsMiB + gpu.use.foreignMiB) * MIB,
     })),
   };
 }

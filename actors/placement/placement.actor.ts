@@ -6,7 +6,7 @@ import { type ClaimArgs, ClaimLoop } from './claim-loop.ts';
 import { type Demand, demandOf } from './demand.ts';
 import { DeviceSessions } from './device-sessions.ts';
 import { explainBlocks } from './explain-blocks.ts';
-import { type FleetNode, fleetNode, readLoad, readTaken, readVitals } from './fleet-node.ts';
+import { type FleetNode, fleetNode, readVitals } from './fleet-node.ts';
 import { hasRoomAlone, memoryOffers, reputationBlock } from './hard-filters.ts';
 import { nodeLedger } from './node-ledger.ts';
 import { PlacementProtocol } from './placement.protocol.ts';
@@ -79,17 +79,13 @@ export const placementActor = defineActor({
         const node = sessions.nodeOf(beat);
         if (node === undefined) return;
         node.lastSeenAt = clock.now();
-        readLoad(node, beat);
+        node.load = beat.load / node.cores;
         if (vitals === null) return;
         const before = node.vitals;
         readVitals(node, vitals);
         if ((before.suspended ?? vitals.suspended) !== undefined) placement.held.readSuspended(node);
         if ([isWantedBack, isMeteredOut].some((bars) => bars(before) && !bars(vitals))) loop.rescan();
         else if (placement.ahead.isActive) loop.claim();
-      },
-      taken({ share, ...session }) {
-        const node = sessions.nodeOf(session);
-        if (node !== undefined) readTaken(node, share);
       },
       hold({ why, on, ...session }) {
         const node = sessions.nodeOf(session);

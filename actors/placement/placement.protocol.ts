@@ -1,4 +1,5 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
+import type { MachineLedger } from '#actors/services/scheduling/machine-ledger.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
@@ -13,7 +14,6 @@ import type { SingleAppend } from '#store/appended-shards.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Outlook } from '#actors/services/scheduling/wishes.ts';
 
-import type { TakenMemory } from './fleet-node.ts';
 import type { Attempt } from './held-room.ts';
 import type { Pause } from './host-backoff.ts';
 
@@ -78,6 +78,7 @@ export const PlacementProtocol = protocol('placement', {
       ref: DeviceRef;
       capabilities: Capabilities;
       vitals: Vitals;
+      ledger: MachineLedger;
       draining: boolean;
       isBuilder?: boolean | undefined;
       trusted?: boolean;
@@ -103,9 +104,7 @@ export const PlacementProtocol = protocol('placement', {
   /** The MiB that each connected machine may give to one attempt of such a job. */
   memoryOffers: ask<Pick<JobRow, 'spec' | 'tenant'>, number[]>(),
   /** A heartbeat. */
-  condition: tell<SessionOf & { vitals: Vitals | null; load: number; memoryFreeBytes: number }>(),
-  /** From the device's ledger: the memory used by other programs, and by models from the moment their load is granted. */
-  taken: tell<SessionOf & { share: TakenMemory }>(),
+  condition: tell<SessionOf & { vitals: Vitals | null; load: number }>(),
   /** While `on`, the device gets no new attempts. */
   hold: tell<SessionOf & { why: 'draining' | 'suspended'; on: boolean }>(),
   /** A job is running. Sent again after its actor restarts, and when its priority changes. */

@@ -4,7 +4,7 @@ import type { CopyRequest } from '#store/claims.ts';
 import type { Machine } from '#actors/services/scheduling/estimates.ts';
 
 import type { Demand } from './demand.ts';
-import { type FleetNode, refund } from './fleet-node.ts';
+import { type FleetNode, refund, without } from './fleet-node.ts';
 import type { Fleet } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
 import type { Held } from './held-room.ts';
@@ -165,7 +165,7 @@ export class SpareCopies {
 
 /** The first of a machine's spare attempts that make room for the demand; none if all of them do not. */
 function roomFor(demand: Demand, node: FleetNode, spares: readonly Held[]): readonly Held[] {
-  const after = { ...node, gpus: node.gpus.map((gpu) => ({ ...gpu })) };
+  const after = without(node, []);
   for (const [n, { claim }] of spares.entries()) {
     after.freeSlots += 1;
     if (claim !== null) refund(after, claim);

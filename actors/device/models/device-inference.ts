@@ -32,7 +32,7 @@ export class DeviceInference {
 
   constructor(parts: InferenceParts) {
     const { context, args, status, downlink, erasures } = parts;
-    const { hello, link, session } = args;
+    const { hello, link } = args;
     const { condition, row } = status;
     const device = row.id;
     const publishAfter = singleTimer(context, () => status.changed());
@@ -63,7 +63,6 @@ export class DeviceInference {
       vitals: condition.vitals,
       command: downlink.send,
       found: (model) => void args.models().found({ device, ref: context.self, model }),
-      taken: (share) => void args.placement().taken({ device, sessionEpoch: session.sessionEpoch, share }),
       now: () => context.clock.now(),
     });
     this.stages = new DeviceStages({

@@ -1,25 +1,23 @@
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
-import type { MemoryShare, TakenMemory } from '#actors/placement/fleet-node.ts';
+import type { MemoryShare } from '#actors/placement/fleet-node.ts';
 import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { MIB } from '#contract/primitives.ts';
+import { type MachineLedger, newLedger } from '#actors/services/scheduling/machine-ledger.ts';
 import type { Hold, Standing } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { LoadOrder } from '../device.protocol.ts';
 import { type Grant, MIN_GPU_SHARE } from './load-choices.ts';
 import { type PlannedLoad, planLoad } from './load-plan.ts';
-import { type Debit, freeInPools, gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
+import { gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
 import { ModelMemory, type ModelMemoryEvents } from './model-memory.ts';
 import { ADAPTERS } from '../agent-features.ts';
 import { modelOfStageKey, stageKeyOf } from './stage-claim.ts';
 
 type LoadCommand = Extract<ToAgent, { type: 'loadModel' }>;
-
-/** The ledger's events for the stages of split models, by the model's name. */
-type StageEvents = Omit<ModelMemoryEvents, 'taken'>;
 
 interface Served {
   readonly pool: ModelPoolRef;
@@ -40,8 +38,6 @@ export interface DeviceModelsArgs {
   readonly command: (message: ToAgent) => boolean;
   /** The agent reports a loaded model that was not requested in this session. */
   readonly found: (model: string) => void;
-  /** The memory that is unavailable to jobs has changed. */
-  readonly taken: (share: TakenMemory) => void;
   /** Monotonic, ms. */
   readonly now: () => number;
 }
@@ -59,26 +55,23 @@ export class DeviceModels {
   readonly #found: DeviceModelsArgs['found'];
   readonly #served = new Map<string, Served>();
   readonly #memories: readonly MemoryPool[];
-  readonly #memory: ModelMemory;
-  /** Without models and GPUs there is nothing to account for: placement reads the machine's own memory from the heartbeat. */
-  readonly #keepsAccounts: boolean;
-  /** The latest telemetry. Heartbeats include it only when it has changed. */
-  #vitals: Vitals;
-  #stages: StageEvents | undefined;
+  readonly ledger: MachineLedger;
+  readonly memory: ModelMemory;
+  #stages: ModelMemoryEvents | undefined;
   #limitBytes = Infinity;
 
-  constructor({ device, capabilities, vitals, command, found, taken, now }: DeviceModelsArgs) {
-    this.#vitals = vitals;
+  constructor({ device, capabilities, vitals, command, found, now }: DeviceModelsArgs) {
     this.#device = device;
     this.#capabilities = capabilities;
     this.#now = now;
     this.#gpus = capabilities.gpus;
     this.#takesAdapters = capabilities.features?.includes(ADAPTERS) === true;
-    this.#keepsAccounts = capabilities.kinds.includes('inference') || capabilities.gpus.length > 0;
     this.#command = command;
     this.#found = found;
     this.#memories = poolsOf(capabilities);
-    this.#memory = new ModelMemory(
+    this.ledger = newLedger(capabilities, vitals);
+    this.memory = new ModelMemory(
+      this.ledger,
       this.#memories,
       {
         load: (key, gpus, grant) => {
@@ -100,11 +93,6 @@ export class DeviceModels {
           if (stage === undefined) this.notLoaded(key, reason, hold);
           else this.#stages?.refuse(stage, reason);
         },
-        taken: (bytes, { yielding, ...forJobs }) => {
-          const held = this.#memories.map(({ gpu }) => this.#memory.onGpu(gpu));
-          const ifAny = (parts: Debit): MemoryShare | undefined => (parts.some((part) => part > 0) ? this.#shareOf(parts) : undefined);
-          taken({ ...this.#shareOf(bytes), ...forJobs, models: ifAny(held), yielding: ifAny(yielding) });
-        },
       },
       now,
     );
@@ -115,7 +103,7 @@ export class DeviceModels {
   limit({ limits, gpuUnused }: Vitals): void {
     for (const pool of this.#memories) pool.hasNoEngine = typeof gpuUnused?.[pool.gpu ?? -1] === 'string';
     this.#limitBytes = ceilingsOf(limits).memoryMiB * MIB;
-    this.#memory.limit(this.#limitBytes);
+    this.memory.limit(this.#limitBytes);
   }
 
   /** The main memory that a model may have if nothing else runs. */
@@ -124,14 +112,9 @@ export class DeviceModels {
   }
 
   /** Stages are accounted in the same ledger, under `stageKeyOf`. */
-  shareLedger(events: StageEvents): { readonly memory: ModelMemory; readonly pools: readonly MemoryPool[] } {
+  shareLedger(events: ModelMemoryEvents): { readonly memory: ModelMemory; readonly pools: readonly MemoryPool[] } {
     this.#stages = events;
-    return { memory: this.#memory, pools: this.#memories };
-  }
-
-  #shareOf(bytes: Debit): MemoryShare {
-    const mib = (gpu: number | null): number => Math.ceil((bytes[this.#memories.findIndex((pool) => pool.gpu === gpu)] ?? 0) / MIB);
-    return { memoryMiB: mib(null), vramMiB: this.#gpus.map((_, gpu) => mib(gpu)) };
+    return { memory: this.memory, pools: this.#memories };
   }
 
   get summaries(): DeviceSummary['models'] {
@@ -157,7 +140,7 @@ export class DeviceModels {
     const { model, sha256, pool } = order;
     const served = this.#served.get(model);
     const isReload = served !== undefined && served.pool !== pool && served.order.sha256 === sha256;
-    if (isReload && this.#memory.isBusy(model)) this.#reloads.set(model, { order, since: this.#reloads.get(model)?.since ?? this.#now() });
+    if (isReload && this.memory.isBusy(model)) this.#reloads.set(model, { order, since: this.#reloads.get(model)?.since ?? this.#now() });
     else this.#start(order);
   }
 
@@ -171,7 +154,7 @@ export class DeviceModels {
     this.#served.set(model, { pool, order, planFor, state: { name: model, state: 'loading', memoryBytes: 0 } });
     if (file?.adapter !== undefined && !this.#takesAdapters)
       return this.notLoaded(model, 'its agent is too old for models with an adapter');
-    this.#memory.want(model, { ...need, ...given.urgency });
+    this.memory.want(model, { ...need, ...given.urgency });
   }
 
   /** Does nothing if `by` is given and the name belongs to another pool. */
@@ -181,14 +164,14 @@ export class DeviceModels {
       return void by.state({ device: this.#device, state: 'unloaded', memoryBytes: 0 });
     }
     if (by !== undefined && (this.#served.get(model)?.pool ?? by) !== by) return;
-    if (this.#memory.leaves(model)) this.#command({ type: 'unloadModel', model });
+    if (this.memory.leaves(model)) this.#command({ type: 'unloadModel', model });
     else this.#neverStarted(model, { state: 'unloaded' });
   }
 
   /** Reports a load as failed before the agent has allocated anything. */
   notLoaded(model: string, reason: string, hold?: Hold): void {
-    this.#memory.leaves(model);
-    this.#memory.state(model, 'failed', 0);
+    this.memory.leaves(model);
+    this.memory.state(model, 'failed', 0);
     this.#neverStarted(model, { state: 'failed', reason, hold });
   }
 
@@ -200,43 +183,28 @@ export class DeviceModels {
   }
 
   standing(model: string, standing: Standing, isStage: boolean): void {
-    this.#memory.standing(isStage ? stageKeyOf(model) : model, standing);
-  }
-
-  /** Called when the model's pool declines to free memory because the model is busy. */
-  keeps(model: string): void {
-    this.#memory.keeps(model);
+    this.memory.standing(isStage ? stageKeyOf(model) : model, standing);
   }
 
   /** Counts a generation of the model that starts (1) or ends (-1). */
   use(model: string, by: 1 | -1): void {
-    this.#memory.use(model, by);
+    this.memory.use(model, by);
     this.#startReloads();
   }
 
   #startReloads(): void {
     for (const [model, { order, since }] of this.#reloads)
-      if (!this.#memory.isBusy(model) || this.#now() - since >= RELOAD_WAIT_MS) this.#start(order);
+      if (!this.memory.isBusy(model) || this.#now() - since >= RELOAD_WAIT_MS) this.#start(order);
   }
 
-  /** Sets the total memory that placement has granted to jobs. */
-  jobs(share: MemoryShare): void {
-    this.#memory.jobs(this.#debitOf(share));
+  freeForJob({ memoryMiB, vramMiB }: MemoryShare): void {
+    this.memory.freeForJob(this.#memories.map(({ gpu }) => (gpu === null ? memoryMiB : (vramMiB[gpu] ?? 0)) * MIB));
   }
 
-  freeForJob(share: MemoryShare): void {
-    this.#memory.freeForJob(this.#debitOf(share));
-  }
-
-  #debitOf({ memoryMiB, vramMiB }: MemoryShare): Debit {
-    return this.#memories.map(({ gpu }) => (gpu === null ? memoryMiB : (vramMiB[gpu] ?? 0)) * MIB);
-  }
-
-  beat(message: Extract<FromAgent, { type: 'beat' }>): void {
-    if (!this.#keepsAccounts) return;
+  beat(memoryFreeBytes: number, { gpuUsedBytes }: Vitals): void {
     this.#startReloads();
-    this.#vitals = message.vitals ?? this.#vitals;
-    this.#memory.reading(freeInPools(this.#memories, { memoryFreeBytes: message.memoryFreeBytes, vitals: this.#vitals }));
+    // An agent reports 0 if it could not read the value.
+    this.memory.reading(memoryFreeBytes === 0 ? null : this.#capabilities.memoryBytes - memoryFreeBytes, gpuUsedBytes);
   }
 
   state(report: Extract<FromAgent, { type: 'modelState' }>): void {
@@ -244,7 +212,7 @@ export class DeviceModels {
     // Both parts of a model on a GPU without a pool count as main memory.
     const sharedBytes = gpus?.every((at) => this.#memories.every(({ gpu }) => gpu !== at)) === true ? (cpuBytes ?? 0) : 0;
     const served = this.#served.get(model);
-    const isNews = this.#memory.state(model, state, memoryBytes + sharedBytes, gpus, cpuBytes);
+    const isNews = this.memory.state(model, state, memoryBytes + sharedBytes, gpus, cpuBytes);
     if (served === undefined) return state === 'ready' ? this.#found(model) : undefined;
     served.state = { name: model, state, memoryBytes, ...(gpus === undefined ? {} : { gpus }) };
     if (!isNews) return;
@@ -260,11 +228,6 @@ export class DeviceModels {
       placement,
       ...(reason === undefined ? {} : { reason }),
     });
-  }
-
-  /** The bytes of one GPU's memory that are reserved for models. */
-  onGpu(gpu: number): number {
-    return this.#memory.onGpu(gpu);
   }
 
   #order(model: string, gpus: readonly number[], grant: Omit<Grant, 'debit'>): void {

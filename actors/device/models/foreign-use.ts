@@ -1,44 +1,46 @@
+import type { MemoryUse } from '#actors/services/scheduling/machine-ledger.ts';
+
 /** The maximum age of a reading when it arrives: drivers are polled every 5 s, and the agent reads the result within a second. */
 const READING_AGE_MS = 6_000;
 
 /**
- * How much of one memory pool other programs use: the machine's total reading minus the grid's share. It is unknown whether the reading
- * already includes a recent allocation by the grid, so the figure moves only as far as both cases require. Times are monotonic, in ms.
+ * Maintains the ledger's estimate of what other programs use of one memory: the machine's reading minus the grid's share. It is unknown whether
+ * the reading already includes a recent allocation by the grid, so the figure moves only as far as both cases require. Times are monotonic, in ms.
  */
 export class ForeignUse {
-  #bytes = 0;
+  readonly #use: MemoryUse;
   #ours = 0;
-  #isInDoubt = false;
+  #reading: number | null | undefined;
   /** The grid's recent shares, the smallest and oldest first. */
-  #before: { readonly bytes: number; readonly until: number }[] = [];
-
-  get bytes(): number {
-    return this.#bytes;
-  }
-
+  #before: { readonly mib: number; readonly until: number }[] = [];
   /** The grid's share changed shortly before the last reading, so the figure may be too high. */
-  get isInDoubt(): boolean {
-    return this.#isInDoubt;
+  isInDoubt = false;
+
+  constructor(use: MemoryUse) {
+    this.#use = use;
   }
 
-  /** Sets the grid's share: the memory of loaded models and jobs. */
-  ours(bytes: number, now: number): void {
-    if (bytes === this.#ours) return;
-    this.#before = this.#before.filter((then) => then.bytes < this.#ours && now - then.until < READING_AGE_MS);
-    this.#before.push({ bytes: this.#ours, until: now });
-    this.#ours = bytes;
+  /** 0 before the first heartbeat: the reading in the hello includes the models of an earlier session, which must fit again. */
+  get mib(): number {
+    return this.#reading === undefined ? 0 : this.#use.foreignMiB;
   }
 
-  /** Reassigns bytes that were counted as foreign, but belong to the grid. */
-  recognise(bytes: number): void {
-    this.#bytes = Math.max(0, this.#bytes - bytes);
+  /** Sets the grid's share. */
+  ours(mib: number, now: number): void {
+    if (mib === this.#ours) return;
+    this.#before = this.#before.filter((then) => then.mib < this.#ours && now - then.until < READING_AGE_MS);
+    this.#before.push({ mib: this.#ours, until: now });
+    this.#ours = mib;
   }
 
-  /** Applies a reading. `used` is null if the machine cannot measure it. */
-  read(used: number | null, now: number): void {
+  /** `usedMiB` is null if the machine cannot measure it. */
+  read(usedMiB: number | null, now: number): void {
     const lately = this.#before.find(({ until }) => now - until < READING_AGE_MS);
-    const shown = Math.min(this.#ours, lately?.bytes ?? this.#ours);
-    this.#bytes = used === null ? 0 : Math.max(0, used - this.#ours, Math.min(this.#bytes, used - shown));
-    this.#isInDoubt = lately !== undefined && this.#bytes > 0;
+    const shown = Math.min(this.#ours, lately?.mib ?? this.#ours);
+    // A repeated reading would count the memory that the grid has just freed as foreign.
+    if (usedMiB !== this.#reading || lately === undefined)
+      this.#use.foreignMiB = usedMiB === null ? 0 : Math.max(0, usedMiB - this.#ours, Math.min(this.mib, usedMiB - shown));
+    this.#reading = usedMiB;
+    this.isInDoubt = lately !== undefined && this.mib > 0;
   }
 }

@@ -1,4 +1,4 @@
-import type { Capabilities, FromAgent } from '#contract/agent/agent-link.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
 
 /**
  * The memory pools of one machine that can hold models: one for each GPU that can run them, and the main memory. A machine without such a
@@ -104,17 +104,4 @@ export function splitByLayers({ bytes, layers = USUAL_LAYERS }: ModelNeed, free:
     counts[at] = (counts[at] ?? 0) + 1;
   }
   return counts.map((count) => Math.ceil((bytes * count) / parts));
-}
-
-/** Free bytes of each pool as the machine reports them, counting all users; null where the agent cannot measure them. */
-export function freeInPools(
-  pools: readonly MemoryPool[],
-  { memoryFreeBytes, vitals }: Pick<Extract<FromAgent, { type: 'beat' }>, 'memoryFreeBytes' | 'vitals'>,
-): (number | null)[] {
-  return pools.map(({ gpu, totalBytes }) => {
-    // An agent reports 0 if it could not read the value.
-    if (gpu === null) return memoryFreeBytes === 0 ? null : memoryFreeBytes;
-    const used = vitals?.gpuUsedBytes[gpu] ?? null;
-    return used === null ? null : Math.max(0, totalBytes - used);
-  });
 }

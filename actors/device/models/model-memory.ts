@@ -1,4 +1,15 @@
+import {
+  addClaim,
+  type Claim,
+  freeMiB,
+  ledgerWithout,
+  type MachineLedger,
+  removeClaim,
+  useOf,
+} from '#actors/services/scheduling/machine-ledger.ts';
 import type { Claimant, Hold, Holders, Standing, Urgency } from '#actors/services/scheduling/memory-rule.ts';
+import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
+import { MIB } from '#contract/primitives.ts';
 
 import { ForeignUse } from './foreign-use.ts';
 import { type Grant, type LoadChoice, loadChoicesOf, type LoadNeed } from './load-choices.ts';
@@ -6,7 +17,7 @@ import type { Debit, MemoryPool } from './memory-pools.ts';
 import { holderName, shortageText } from './shortage-text.ts';
 
 /**
- * The ledger of one device's memory, with one pool per GPU and one for main memory. The states of a model:
+ * Grants one device's memory to models, and keeps their claims in its ledger. The states of a model:
  *
  *   wanted ──fits──▶ loading ──▶ ready ──eviction requested──▶ yielding ──▶ leaving ──▶ (gone)
  *      │                           ▲                              │
@@ -18,8 +29,6 @@ import { holderName, shortageText } from './shortage-text.ts';
  * models that give way to it (memory-rule.ts). Nothing is evicted unless that frees enough
  * memory. A model gets the first of its choices (load-choices.ts) that fits now or after the evictions. The engine splits a model over
  * GPUs by their free memory at the time of the load, so no other model loads on them meanwhile.
- *
- * Placement grants memory to jobs. It reports its grants to this ledger, and learns from it what else is in use.
  */
 
 export interface ModelMemoryEvents {
@@ -32,25 +41,16 @@ export interface ModelMemoryEvents {
   /** With a `hold`, the load may fit later. */
   refuse(model: string, reason: string, hold?: Hold): void;
   waits?(model: string, reason: string, hold: Hold): void;
-  /** The memory that models and other programs use in each pool has changed. It is unavailable to jobs. */
-  taken(bytes: Debit, forJobs: ForJobs): void;
-}
-
-interface ForJobs {
-  /** The memory of the models that give way to jobs. */
-  readonly yielding: Debit;
-  readonly holders: readonly string[];
-  /** A request waits for the memory of running shards, so no further shard may start. */
-  readonly isAwaited: boolean;
 }
 
 interface Wanted extends LoadNeed, Urgency {
   reported?: string;
-  needsJobsMemory?: boolean;
 }
 
-interface Held {
+interface Resident {
   debit: Debit;
+  /** The debit with the overhead of the model's process, as it is in the ledger. */
+  claim?: Claim;
   readonly grant: Omit<Grant, 'debit'>;
   state: 'loading' | 'ready' | 'yielding' | 'leaving';
   /** The number of running generations. */
@@ -65,6 +65,13 @@ interface Held {
   askedFor?: Claimant | undefined;
 }
 
+/** A request that waits for the memory of shards. */
+interface ShardWait {
+  readonly since: number;
+  readonly until: number;
+  readonly fits: (free: readonly number[]) => boolean;
+}
+
 /** Limits the models that a device can report, because it could invent any number of names. */
 const MAX_HELD = 1_024;
 /** A batch does not take the memory that jobs had, or asked for, this recently: it would be evicted again for the next shard. */
@@ -73,73 +80,89 @@ const BETWEEN_SHARDS_MS = 30_000;
 const UNSETTLED_MS = 10_000;
 
 export class ModelMemory {
+  readonly #ledger: MachineLedger;
   readonly #pools: readonly MemoryPool[];
   readonly #events: ModelMemoryEvents;
-  readonly #held = new Map<string, Held>();
+  readonly #held = new Map<string, Resident>();
   /** The pending loads, in order of arrival. */
   readonly #wanted = new Map<string, Wanted>();
-  readonly #foreign: readonly ForeignUse[];
+  readonly #shardWaits = new Map<string, ShardWait>();
+  /** By GPU; null for the main memory. */
+  readonly #foreign: ReadonlyMap<number | null, ForeignUse>;
   readonly #now: () => number;
-  #jobs: Debit = [];
-  #recentJobs = { debit: this.#jobs, at: -Infinity };
+  /** What shards had at the last notification, and at their last peak. */
+  #lastJobs: Debit = [];
+  #recentJobs = { debit: this.#lastJobs, at: -Infinity };
   #loadedAt = -Infinity;
-  #reported = '';
   #uses = 0;
   #limitBytes = Infinity;
 
   /** @param now monotonic, ms */
-  constructor(pools: readonly MemoryPool[], events: ModelMemoryEvents, now: () => number) {
+  constructor(ledger: MachineLedger, pools: readonly MemoryPool[], events: ModelMemoryEvents, now: () => number) {
     this.#now = now;
-    this.#foreign = pools.map(() => new ForeignUse());
+    this.#ledger = ledger;
+    this.#foreign = new Map([null, ...ledger.gpus.keys()].map((gpu) => [gpu, new ForeignUse(useOf(ledger, gpu))]));
     this.#pools = pools;
     this.#events = events;
   }
 
-  /** Bytes of one GPU (null: of main memory) that are charged to models, including models that are still loading. */
-  onGpu(gpu: number | null): number {
-    return this.#debited(this.#pools.findIndex((pool) => pool.gpu === gpu));
+  /** Bytes of one GPU that are charged to models, including models that are still loading. */
+  onGpu(gpu: number): number {
+    return (this.#ledger.gpus[gpu]?.modelsMiB ?? 0) * MIB;
   }
 
   /** The bytes of each pool that models, jobs and other programs leave for another model. */
   get free(): number[] {
-    return this.#room().map((bytes) => Math.max(0, bytes));
+    return this.#room([]);
   }
 
   /** As `free`, after the eviction of all idle models and of those in `own`. */
   reclaimable(own: readonly string[], claimant?: Claimant): number[] {
     if (claimant === 'batch' && this.#wanted.size > 0) return this.#pools.map(() => 0);
     // A model without a standing has just been loaded, probably for a request.
-    const isIdle = (held: Held): boolean =>
+    const isIdle = (held: Resident): boolean =>
       !held.stays && (held.standing ? !held.standing.fixed : claimant !== 'batch') && mayEvict(held, { claimant });
     const evictable = [...this.#held].filter(
       ([model, held]) => own.includes(model) || (held.state === 'ready' ? isIdle(held) : held.state !== 'loading'),
     );
-    return this.#room(claimant).map((bytes, at) => Math.max(0, bytes + sum(evictable.map(([, held]) => this.#takenBy(held, at)))));
+    return this.#room(claimsOf(evictable), claimant);
   }
 
-  /** As `free`, but negative for an overcommitted pool. */
-  #room(claimant?: Claimant): number[] {
+  /** The bytes of each pool that a load could have without these claims. */
+  #room(gone: readonly Claim[], claimant?: Claimant, countsForeign = true): number[] {
+    const ledger = ledgerWithout(this.#ledger, gone);
     return this.#pools.map(({ totalBytes, overheadBytes, gpu }, at) => {
-      const allowed = gpu === null ? this.#limitBytes - this.#debited(at) : Infinity;
-      return Math.min(totalBytes - this.#besideJobs(at), allowed) - this.#ofJobs(at, claimant) - overheadBytes;
+      const use = useOf(ledger, gpu);
+      use.shardsMiB = Math.max(use.shardsMiB, this.#keptForJobs(at, claimant) / MIB);
+      use.foreignMiB = countsForeign ? (this.#foreign.get(gpu)?.mib ?? 0) : 0;
+      return Math.max(0, freeMiB(use, totalBytes / MIB, gpu === null ? this.#limitBytes / MIB : Infinity) * MIB - overheadBytes);
     });
   }
 
-  #ofJobs(at: number, claimant?: Claimant): number {
-    const isRecent = claimant === 'batch' && this.#now() - this.#recentJobs.at < BETWEEN_SHARDS_MS;
-    return Math.max(this.#jobs[at] ?? 0, isRecent ? (this.#recentJobs.debit[at] ?? 0) : 0);
+  get #jobs(): Debit {
+    return this.#pools.map(({ gpu }) => useOf(this.#ledger, gpu).shardsMiB * MIB);
   }
 
-  /** The free memory once the turns of the loaded models are over, and `without` jobs, or without anything at all. */
-  roomLater(claimant: Claimant | undefined, without?: 'jobs' | 'anything'): number[] {
-    const all = [...this.#held.values()];
-    const isSettled = this.#now() - this.#loadedAt >= UNSETTLED_MS && all.every(({ isLoaded }) => isLoaded);
-    const fixed = without === 'anything' ? [] : all.filter(({ standing }) => standing?.fixed !== undefined);
-    return this.#pools.map(({ totalBytes, overheadBytes, gpu }, at) => {
-      const foreign = isSettled ? (this.#foreign[at]?.bytes ?? 0) : 0;
-      const staying = sum(fixed.map((held) => this.#takenBy(held, at))) + (without === undefined ? this.#ofJobs(at, claimant) : 0);
-      return Math.max(0, Math.min(totalBytes - foreign, gpu === null ? this.#limitBytes : Infinity) - overheadBytes - staying);
-    });
+  #keptForJobs(at: number, claimant?: Claimant): number {
+    if (claimant !== 'batch') return 0;
+    const isRecent = this.#now() - this.#recentJobs.at < BETWEEN_SHARDS_MS;
+    return Math.max(this.#lastJobs[at] ?? 0, isRecent ? (this.#recentJobs.debit[at] ?? 0) : 0);
+  }
+
+  /** The free memory once the turns of the loaded models are over, and `without` these amounts, all jobs, or anything at all. */
+  roomLater(claimant: Claimant | undefined, without: readonly Claim[] | 'jobs' | 'anything' = []): number[] {
+    const all = [...this.#held];
+    const isSettled = this.#now() - this.#loadedAt >= UNSETTLED_MS && all.every(([, { isLoaded }]) => isLoaded);
+    const models = claimsOf(all.filter(([, { standing }]) => without === 'anything' || standing?.fixed === undefined));
+    if (typeof without === 'string') return this.#room([...models, ...this.#ledger.shards], undefined, isSettled);
+    return this.#room([...models, ...without], claimant, isSettled);
+  }
+
+  /** Asks placement to make room among the shards, until the model's load is decided or `forMs` have passed. */
+  awaitShards(model: string, fits: ShardWait['fits'], forMs = Infinity): void {
+    const now = this.#now();
+    this.#shardWaits.set(model, { since: this.#shardWaits.get(model)?.since ?? now, until: now + forMs, fits });
+    this.#account();
   }
 
   /** Sets the most main memory that models and jobs may have together. The agent itself unloads the models that exceed it. */
@@ -147,10 +170,6 @@ export class ModelMemory {
     if (bytes === this.#limitBytes) return;
     this.#limitBytes = bytes;
     this.#changed();
-  }
-
-  #besideJobs(at: number): number {
-    return this.#debited(at) + (this.#foreign[at]?.bytes ?? 0);
   }
 
   /** Requests a load. A repeated request for a pending model keeps its place. */
@@ -167,21 +186,18 @@ export class ModelMemory {
     const held = this.#held.get(model);
     if (held === undefined) return;
     held.standing = standing;
+    this.#debit(model, held, held.debit);
     this.#changed();
   }
 
   /** Evicts the models that keep a shard from these bytes, as far as they give way to jobs. */
   freeForJob(needs: Debit): void {
-    const most = this.#room().map((bytes, at) => bytes + this.#yielding(at));
+    const most = this.#room(this.#ledger.models.filter(({ model }) => model?.givesWayToJobs));
     this.#recentJobs = { debit: needs.map((bytes, at) => bytes + (this.#jobs[at] ?? 0)), at: this.#now() };
     this.#changed();
     const fits: LoadChoice = (free) =>
       free.every((bytes, at) => bytes >= Math.min(needs[at] ?? 0, most[at] ?? 0)) ? { debit: needs } : null;
     this.#makesRoom(fits, { claimant: 'job', waits: true });
-  }
-
-  #yielding(at: number): number {
-    return sum(Array.from(this.#held.values(), (held) => (held.standing?.givesWayTo.includes('job') ? this.#takenBy(held, at) : 0)));
   }
 
   /** Whether generations of the model are running. */
@@ -204,7 +220,7 @@ export class ModelMemory {
    */
   leaves(model: string): boolean {
     // The model may have been requested again while it was unloading.
-    const wasWanted = this.#wanted.delete(model);
+    const wasWanted = this.#endWait(model);
     const held = this.#held.get(model);
     if (held !== undefined) held.state = 'leaving';
     if (wasWanted) this.#changed();
@@ -227,6 +243,7 @@ export class ModelMemory {
   ): boolean {
     const held = this.#held.get(model);
     if (state === 'unloaded' || state === 'failed') {
+      if (held?.claim !== undefined) removeClaim(this.#ledger, held.claim);
       this.#held.delete(model);
       const again = this.#wanted.has(model);
       this.#changed();
@@ -237,19 +254,21 @@ export class ModelMemory {
       const debit = this.#corrected(held?.debit, bytes, gpus, cpuBytes);
       // A model that was not requested was loaded for an earlier session.
       if (held === undefined) {
-        const found: Held = { debit, grant: {}, state: 'ready', busy: 0, used: 0, stays: false, isLoaded: true };
-        this.#held.set(model, found);
-        for (const [at, foreign] of this.#foreign.entries()) foreign.recognise(this.#takenBy(found, at));
+        const found: Resident = { debit, grant: {}, state: 'ready', busy: 0, used: 0, stays: false, isLoaded: true };
+        this.#debit(model, found, debit);
+        for (const { gpu } of this.#pools) {
+          const use = useOf(this.#ledger, gpu);
+          use.foreignMiB = Math.max(0, use.foreignMiB - partOf(found.claim, gpu));
+        }
       } else {
         if (!held.isLoaded) this.#loadedAt = this.#now();
         held.isLoaded = true;
         if (held.state === 'loading') held.state = 'ready';
-        held.debit = debit;
+        this.#debit(model, held, debit);
       }
       this.#changed();
     } else if (held !== undefined && bytes > sum(held.debit)) {
-      held.debit = this.#corrected(held.debit, bytes, gpus);
-      this.#account();
+      this.#debit(model, held, this.#corrected(held.debit, bytes, gpus));
     }
     return true;
   }
@@ -263,60 +282,63 @@ export class ModelMemory {
     if (by < 0) this.#changed();
   }
 
-  /** Sets the bytes of each pool that were granted to jobs. Jobs are assumed to use all of them. */
-  jobs(promised: Debit): void {
-    const less = this.#jobs.some((bytes, at) => (promised[at] ?? 0) < bytes);
-    const isPeak = this.#jobs.every((bytes, at) => bytes >= this.#ofJobs(at, 'batch'));
-    if (less && isPeak) this.#recentJobs = { debit: this.#jobs, at: this.#now() };
-    this.#jobs = promised;
+  shardsChanged(): void {
+    const jobs = this.#jobs;
+    const less = this.#lastJobs.some((bytes, at) => (jobs[at] ?? 0) < bytes);
+    const isPeak = this.#lastJobs.every((bytes, at) => bytes >= this.#keptForJobs(at, 'batch'));
+    if (less && isPeak) this.#recentJobs = { debit: this.#lastJobs, at: this.#now() };
+    this.#lastJobs = jobs;
     if (less) this.#changed();
     else this.#account();
   }
 
-  /** Free bytes of each pool as the machine reports them, counting all users. */
-  reading(free: readonly (number | null)[]): void {
+  /** The bytes that all programs use, or null where the agent cannot measure them. A shard counts as using its whole claim. */
+  reading(mainBytes: number | null, gpuBytes: readonly (number | null)[]): void {
+    this.#account();
     let hasMoreRoom = false;
-    for (let at = 0; at < this.#pools.length; at++) if (this.#read(at, free[at] ?? null)) hasMoreRoom = true;
+    for (const [gpu, foreign] of this.#foreign) {
+      const before = foreign.mib;
+      const bytes = gpu === null ? mainBytes : (gpuBytes[gpu] ?? null);
+      // Only the readings of GPUs are older than the claims of shards.
+      foreign.read(bytes === null ? null : bytes / MIB - (gpu === null ? this.#ledger.main.shardsMiB : 0), this.#now());
+      hasMoreRoom ||= foreign.mib < before;
+    }
     if (hasMoreRoom || this.#wanted.size > 0) this.#changed();
-    else this.#account();
-  }
-
-  /** Applies a reading of one pool. Returns whether other programs use less of it than before. */
-  #read(at: number, free: number | null): boolean {
-    const pool = this.#pools[at];
-    const foreign = this.#foreign[at];
-    if (pool === undefined || foreign === undefined) return false;
-    const before = foreign.bytes;
-    foreign.read(free === null ? null : pool.totalBytes - free, this.#now());
-    return foreign.bytes < before;
   }
 
   /** Updates the derived figures. Call it after every change. */
   #account(): void {
-    this.#foreign.forEach((foreign, at) => foreign.ours(this.#debited(at, 'loaded') + (this.#jobs[at] ?? 0), this.#now()));
-    // Without a model in it, main memory is left to placement's reading: it changes with every heartbeat of every machine.
-    const taken = this.#pools.map(({ gpu }, at) => (gpu === null && this.#debited(at) === 0 ? 0 : this.#besideJobs(at)));
-    const forJobs = {
-      yielding: taken.map((_, at) => this.#yielding(at)),
-      holders: Array.from(this.#held, ([model, { standing }]) => holderName(model, standing)),
-      isAwaited: [...this.#wanted.values()].some(({ needsJobsMemory }) => needsJobsMemory),
-    };
-    const report = sum(taken) === 0 && !forJobs.isAwaited ? '' : JSON.stringify([taken, forJobs]);
-    if (report === this.#reported) return;
-    this.#reported = report;
-    this.#events.taken(taken, forJobs);
+    const now = this.#now();
+    for (const [gpu, foreign] of this.#foreign) {
+      let mib = gpu === null ? 0 : useOf(this.#ledger, gpu).shardsMiB;
+      for (const { claim, isLoaded } of this.#held.values()) if (isLoaded) mib += partOf(claim, gpu);
+      foreign.ours(mib, now);
+    }
+    for (const [model, { until }] of this.#shardWaits) if (until <= now) this.#shardWaits.delete(model);
+    const [first] = this.#shardWaits.values();
+    this.#ledger.awaited = first && { since: first.since, fitsWithout: (amounts) => first.fits(this.roomLater('request', amounts)) };
   }
 
-  #debited(at: number, of: 'all' | 'loaded' = 'all'): number {
-    if (this.#held.size === 0) return 0;
-    let bytes = 0;
-    for (const held of this.#held.values()) if (of === 'all' || held.isLoaded) bytes += this.#takenBy(held, at);
-    return bytes;
+  /** Returns whether the load was pending. */
+  #endWait(model: string): boolean {
+    if (this.#shardWaits.delete(model)) this.#account();
+    return this.#wanted.delete(model);
   }
 
-  #takenBy({ debit }: Held, at: number): number {
-    const bytes = debit[at] ?? 0;
-    return bytes === 0 ? 0 : bytes + (this.#pools[at]?.overheadBytes ?? 0);
+  /** Adds or replaces the model's claim. */
+  #debit(model: string, held: Resident, debit: Debit): void {
+    const { claim, standing } = held;
+    const parts = this.#pools.map(({ gpu, overheadBytes }, at) => ({ gpu, mib: debit[at] ? (debit[at] + overheadBytes) / MIB : 0 }));
+    if (claim !== undefined) removeClaim(this.#ledger, claim);
+    held.debit = debit;
+    held.claim = addClaim(this.#ledger, {
+      cores: 0,
+      diskMiB: 0,
+      memoryMiB: parts.find(({ gpu }) => gpu === null)?.mib ?? 0,
+      gpus: parts.flatMap(({ gpu, mib }) => (gpu === null ? [] : { index: gpu, memoryMiB: mib })),
+      model: { words: holderName(model, standing), givesWayToJobs: standing?.givesWayTo.includes('job') === true },
+    });
+    this.#held.set(model, held);
   }
 
   #gpusOf(debit: Debit): number[] {
@@ -357,10 +379,9 @@ export class ModelMemory {
         if (room !== null) next = model;
         continue;
       }
-      this.#wanted.delete(model);
+      this.#endWait(model);
       const { debit, ...grant } = room;
-      this.#held.set(model, { debit, grant, state: 'loading', busy: 0, used: ++this.#uses, stays: false, isLoaded: false });
-      this.#account();
+      this.#debit(model, { debit, grant, state: 'loading', busy: 0, used: ++this.#uses, stays: false, isLoaded: false }, debit);
       this.#events.load(model, this.#gpusOf(debit), grant);
     }
     for (const [model, held] of next === undefined ? this.#held : []) {
@@ -373,25 +394,25 @@ export class ModelMemory {
   /** Refuses a load that does not fit now, or reports what it waits for. */
   #defer(model: string, need: Wanted, next: string | undefined): void {
     const { claimant, waits = false } = need;
-    const fits = (without?: 'jobs' | 'anything'): boolean =>
-      this.#choices(need).some((choice) => choice(this.roomLater(claimant, without)) !== null);
-    const hold = fits() ? 'turn' : fits('anything') ? 'other' : undefined;
+    const fits = (free: readonly number[]): boolean => this.#choices(need).some((choice) => choice(free) !== null);
+    const hold = fits(this.roomLater(claimant)) ? 'turn' : fits(this.roomLater(claimant, 'anything')) ? 'other' : undefined;
     const reason = this.#shortage(need) + (next === undefined ? '' : `; ${holderName(next)} is loaded first`);
     if (!waits || hold === undefined) {
-      this.#wanted.delete(model);
+      this.#endWait(model);
       return this.#events.refuse(model, reason, hold);
     }
-    need.needsJobsMemory ||= claimant === 'request' && hold === 'other' && fits('jobs');
+    if (claimant === 'request' && hold === 'other' && fits(this.roomLater(claimant, 'jobs'))) this.awaitShards(model, fits);
     if (need.reported !== hold + reason) this.#events.waits?.(model, reason, hold);
     need.reported = hold + reason;
   }
 
   #choices(need: LoadNeed): LoadChoice[] {
-    return loadChoicesOf(need, this.#pools, (at) => (this.#jobs[at] ?? 0) > 0 || this.#foreign[at]?.isInDoubt === true);
+    const mayHaveMore = this.#pools.map(({ gpu }) => useOf(this.#ledger, gpu).shardsMiB > 0 || this.#foreign.get(gpu)?.isInDoubt);
+    return loadChoicesOf(need, this.#pools, (at) => mayHaveMore[at] === true);
   }
 
   #roomFor(need: Wanted): Grant | 'is being made' | null {
-    const free = this.#room(need.claimant).map((bytes) => Math.max(0, bytes));
+    const free = this.#room([], need.claimant);
     let getsGpus = false;
     for (const choice of this.#choices(need)) {
       const later = need.claimant === undefined ? null : choice(this.roomLater(need.claimant));
@@ -422,45 +443,23 @@ export class ModelMemory {
 
   /** Evicts the models that give way, to make this choice fit. Returns false if evicting all of them would not be enough. */
   #makesRoom(choice: LoadChoice, urgency: Urgency): boolean {
-    const room = this.#room(urgency.claimant);
-    const idle: [string, Held][] = [];
-    const loading: Held[] = [];
-    for (const entry of this.#held) {
-      const { state, stays } = entry[1];
-      if (state === 'leaving' || state === 'yielding') loading.push(entry[1]);
-      else if (state === 'ready' && !stays && mayEvict(entry[1], urgency)) idle.push(entry);
-    }
-    const fitsWithout = (gone: readonly [string, Held][]): boolean => {
-      const all = [...loading, ...gone.map(([, held]) => held)];
-      const then = room.map((bytes, at) =>
-        Math.max(
-          0,
-          all.reduce((sum, held) => sum + this.#takenBy(held, at), bytes),
-        ),
-      );
-      return choice(then) !== null;
-    };
-    if (!fitsWithout(idle)) return false;
-    idle.sort(([, a], [, b]) => b.busy - a.busy || b.used - a.used);
-    // The busiest and most recently used first: a model whose memory is not needed stays loaded.
-    let evictable = idle;
-    for (const entry of idle) {
-      const fewer = evictable.filter((other) => other !== entry);
-      if (fitsWithout(fewer)) evictable = fewer;
-    }
-    for (const [model, held] of evictable.toReversed()) {
+    const going = [...this.#held].filter(([, { state }]) => state === 'leaving' || state === 'yielding');
+    const candidates = [...this.#held].filter(([, held]) => held.state === 'ready' && !held.stays && mayEvict(held, urgency));
+    candidates.sort(([, a], [, b]) => a.busy - b.busy || a.used - b.used);
+    const evicted = mustLeave(candidates, (gone) => choice(this.#room(claimsOf([...going, ...gone]), urgency.claimant)) !== null);
+    for (const [model, held] of evicted ?? []) {
       held.state = 'yielding';
       held.askedFor = urgency.claimant;
       this.#events.askToGo(model, urgency.claimant);
     }
-    return true;
+    return evicted !== null;
   }
 
   holders(claimant?: Claimant): Holders {
     return [
       ...Array.from(this.#held, ([model, { debit, standing }]) => [holderName(model, standing), sum(debit)] as const),
-      ['jobs', sum(this.#pools.map((_, at) => this.#ofJobs(at, claimant)))],
-      ['other programs', sum(this.#foreign.map(({ bytes }) => bytes))],
+      ['jobs', sum(this.#jobs.map((bytes, at) => Math.max(bytes, this.#keptForJobs(at, claimant))))],
+      ['other programs', sum(this.#pools.map(({ gpu }) => (this.#foreign.get(gpu)?.mib ?? 0) * MIB))],
     ];
   }
 
@@ -472,9 +471,18 @@ export class ModelMemory {
 }
 
 /** A standing may be a second old, so the model's pool has the last word. Only a load that has no other machine interrupts work. */
-function mayEvict({ busy, standing }: Held, { claimant = 'request', waits = false }: Urgency): boolean {
+function mayEvict({ busy, standing }: Resident, { claimant = 'request', waits = false }: Urgency): boolean {
   if (busy === 0 && (claimant === 'request' || standing === undefined)) return true;
   return (busy === 0 || waits) && standing?.givesWayTo.includes(claimant) === true;
+}
+
+function claimsOf(models: readonly (readonly [string, Resident])[]): Claim[] {
+  return models.flatMap(([, { claim }]) => claim ?? []);
+}
+
+/** The MiB of a claim on one GPU, or with null in the main memory. */
+function partOf(claim: Claim | undefined, gpu: number | null): number {
+  return (gpu === null ? claim : claim?.gpus.find(({ index }) => index === gpu))?.memoryMiB ?? 0;
 }
 
 function sum(debit: Debit): number {

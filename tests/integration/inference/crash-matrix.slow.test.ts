@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 import { poolsOf } from '#actors/device/models/memory-pools.ts';
 import { ModelMemory } from '#actors/device/models/model-memory.ts';
+import { newLedger } from '#actors/services/scheduling/machine-ledger.ts';
 import type { EngineProcess } from '#agent/inference/engine.ts';
 import { hostEnvironment } from '#agent/inference/host-environment.ts';
 import type { ToHost } from '#agent/inference/host-protocol.ts';
@@ -30,8 +31,9 @@ const FAULTS: Readonly<Record<string, { readonly code: string; readonly strike: 
 /** The device's ledger after all the agent's reports about the model. */
 function freeAfter({ states }: ModelOnTrial): number | undefined {
   const ledger = new ModelMemory(
+    newLedger({ gpus: [] }, { gpuUsedBytes: [] }),
     poolsOf({ gpus: [], memoryBytes: 1_000_000_000 }),
-    { load() {}, askToGo() {}, refuse() {}, taken() {} },
+    { load() {}, askToGo() {}, refuse() {} },
     () => 0,
   );
   ledger.want('tiny', { bytes: 1 });

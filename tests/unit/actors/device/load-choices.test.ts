@@ -3,7 +3,6 @@ import { describe, expect, it } from 'vitest';
 import { DeviceModels } from '#actors/device/models/device-models.ts';
 import { needOf } from '#actors/model-pool/model-need.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
-import type { MemoryShare } from '#actors/placement/fleet-node.ts';
 import { type Capabilities, ToAgent } from '#contract/agent/agent-link.ts';
 import { DEFAULT_SETTINGS, LOAD_PLANS, type ModelSettings } from '#contract/inference/model-settings.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
@@ -21,16 +20,25 @@ const STORED = { header: inventHeader(), adapter: null } as StoredModelRow; // a
 function device(memoryGib: number, gpuGibs: readonly number[], features = [LOAD_PLANS]) {
   const sent: ToAgent[] = [];
   const reported: string[] = [];
-  const seen = { now: 0, taken: { memoryMiB: 0, vramMiB: [] } as MemoryShare };
+  const seen = {
+    now: 0,
+    get taken() {
+      const { main, gpus: cards, models: claims } = models.ledger;
+      return {
+        memoryMiB: main.modelsMiB,
+        vramMiB: cards.map(({ modelsMiB }) => modelsMiB),
+        holders: claims.map(({ model }) => model?.words),
+      };
+    },
+  };
   const gpus = gpuGibs.map((gib) => ({ memoryBytes: gib * GIB, engine: 'cuda' }));
   const capabilities = { memoryBytes: memoryGib * GIB, kinds: ['inference'], gpus, features, sequences: 4 } as unknown as Capabilities; // all that is read of them
-  const models = new DeviceModels({
+  const models: DeviceModels = new DeviceModels({
     device: 'one',
     capabilities,
     command: (message) => sent.push(ToAgent.parse(message)) > 0,
     vitals: VITALS,
     found() {},
-    taken: (share) => void (seen.taken = share),
     now: () => seen.now,
   });
   /** Each call is an order from another pool. */
@@ -67,11 +75,9 @@ describe('the load of a model', () => {
       vramMiB: [7_512],
       memoryMiB: 1_900,
       holders: ['the model “x”'],
-      isAwaited: false,
-      models: { vramMiB: [7_512], memoryMiB: 1_900 },
     });
     models.state({ type: 'modelState', model: 'x', state: 'unloaded', memoryBytes: 0 });
-    expect(seen.taken).toEqual({ vramMiB: [0], memoryMiB: 0, holders: [], isAwaited: false });
+    expect(seen.taken).toEqual({ vramMiB: [0], memoryMiB: 0, holders: [] });
   });
 
   it('gets no GPU whose engine has failed, until the engine works', () => {
@@ -81,6 +87,14 @@ describe('the load of a model', () => {
     expect([sent, models.gpuBytes]).toMatchObject([[{ gpus: [] }], 0]);
     models.limit(VITALS);
     expect(models.gpuBytes).toBe(23.5 * GIB);
+  });
+
+  it('has the free memory that the device reports, or all of it if that is unknown', () => {
+    const { models } = device(64, [8, 8]);
+    models.beat(40 * GIB, VITALS);
+    expect(models.memory.free).toEqual([7.5 * GIB, 7.5 * GIB, 40 * GIB]);
+    models.beat(0, { ...VITALS, gpuUsedBytes: [2 * GIB, null] });
+    expect(models.memory.free).toEqual([5.5 * GIB, 7.5 * GIB, 64 * GIB]);
   });
 
   it('is refused if main memory cannot take the rest', () => {
@@ -125,7 +139,7 @@ describe('a reload with other settings', () => {
     const { models, seen, types } = busy();
     const beatAt = (now: number): string[] => {
       seen.now = now;
-      models.beat({ type: 'beat', load: 0, memoryFreeBytes: 0, running: 0 });
+      models.beat(0, VITALS);
       return types();
     };
     expect(beatAt(119_000)).toEqual(['loadModel']);

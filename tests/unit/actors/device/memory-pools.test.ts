@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { freeInPools, gpuBytesOf, groupsOf, placeModel, poolsOf, splitByLayers } from '#actors/device/models/memory-pools.ts';
+import { gpuBytesOf, groupsOf, placeModel, poolsOf, splitByLayers } from '#actors/device/models/memory-pools.ts';
 
 const card = (memoryBytes: number, engine?: 'cuda' | 'vulkan') => ({
   name: 'card',
@@ -8,8 +8,6 @@ const card = (memoryBytes: number, engine?: 'cuda' | 'vulkan') => ({
   memoryBytes,
   ...(engine && { engine }),
 });
-const HEARTBEAT = { type: 'beat', load: 0, memoryFreeBytes: 70, running: 0 } as const;
-const VITALS = { power: 'mains', owner: 'away', celsius: null, diskFreeBytes: null } as const;
 
 describe('memory pools for models', () => {
   it('are main memory and each GPU that runs models and has its own memory', () => {
@@ -28,16 +26,6 @@ describe('memory pools for models', () => {
   it('are combined only within one engine, larger GPUs first and main memory last', () => {
     const pools = poolsOf({ gpus: [card(8, 'vulkan'), card(24, 'cuda'), card(8, 'vulkan')], memoryBytes: 100 });
     expect(groupsOf(pools)).toEqual([[1], [0, 2], [3]]);
-  });
-
-  it('have the free space that the device reports, or an unknown amount', () => {
-    const pools = poolsOf({ gpus: [card(100, 'cuda'), card(100, 'cuda')], memoryBytes: 100 });
-    expect(freeInPools(pools, HEARTBEAT)).toEqual([null, null, 70]);
-    expect(freeInPools(pools, { ...HEARTBEAT, memoryFreeBytes: 0, vitals: { ...VITALS, gpuUsedBytes: [20, null] } })).toEqual([
-      80,
-      null,
-      null,
-    ]);
   });
 });
 

@@ -2,6 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import type { MemoryPool } from '#actors/device/models/memory-pools.ts';
 import { ModelMemory } from '#actors/device/models/model-memory.ts';
+import { addClaim, type Claim, newLedger, removeClaim } from '#actors/services/scheduling/machine-ledger.ts';
+import { MIB } from '#contract/primitives.ts';
 
 const MACHINE: MemoryPool = { totalBytes: 100, gpu: null, engine: 'processor', overheadBytes: 0 };
 const gpu = (at: number, totalBytes: number, engine = 'cuda', overheadBytes = 0): MemoryPool => ({
@@ -12,23 +14,17 @@ const gpu = (at: number, totalBytes: number, engine = 'cuda', overheadBytes = 0)
 });
 
 /** The ledger of a machine with 100 bytes, and the requests that it sent. */
-function ledger(...gpus: MemoryPool[]): {
-  memory: ModelMemory;
-  want: (model: string, bytes: number) => void;
-  taken: () => string[];
-  /** Messages to placement. */
-  reported: () => readonly number[];
-  ready: (model: string, bytes: number) => void;
-} {
-  let reported: readonly number[] = [];
+function ledger(...gpus: MemoryPool[]) {
+  const cards = gpus.map(({ totalBytes }) => ({ name: 'gpu', backend: 'cuda', memoryBytes: totalBytes }) as const);
+  const shared = newLedger({ gpus: cards }, { gpuUsedBytes: [] });
   const events: string[] = [];
   const memory = new ModelMemory(
+    shared,
     [...gpus, MACHINE],
     {
       load: (model, on) => events.push(on.length === 0 ? `load ${model}` : `load ${model} on ${on.join('+')}`),
       askToGo: (model) => events.push(`ask ${model}`),
       refuse: (model) => events.push(`refuse ${model}`),
-      taken: (bytes) => void (reported = bytes),
     },
     () => 0,
   );
@@ -37,7 +33,24 @@ function ledger(...gpus: MemoryPool[]): {
     want(model, bytes);
     memory.state(model, 'ready', bytes);
   };
-  return { memory, want, ready, taken: () => events.splice(0), reported: () => reported };
+  /** Replaces the claims of shards with these bytes of each pool. */
+  function jobs(bytes: number[]): void {
+    for (const claim of shared.shards) removeClaim(shared, claim);
+    addClaim(shared, claimOf(bytes));
+    memory.shardsChanged();
+  }
+  function reading(free: (number | null)[]): void {
+    const used = free.map((bytes, at) => (bytes === null ? null : (gpus[at] ?? MACHINE).totalBytes - bytes));
+    memory.reading(used.pop() ?? null, used);
+  }
+  /** The bytes of each pool that placement cannot give to shards. */
+  const reported = () => [...shared.gpus, shared.main].map(({ modelsMiB, foreignMiB }) => (modelsMiB + foreignMiB) * MIB);
+  return { shared, memory, want, ready, jobs, reading, reported, taken: () => events.splice(0) };
+}
+
+function claimOf(bytes: number[]): Claim {
+  const gpus = bytes.map((part, index) => ({ index, memoryMiB: part / MIB }));
+  return { cores: 1, diskMiB: 0, memoryMiB: gpus.pop()?.memoryMiB ?? 0, gpus };
 }
 
 describe('the memory ledger', () => {
@@ -90,9 +103,9 @@ describe('the memory ledger', () => {
   });
 
   it('frees a GPU as soon as its model is unloaded, without waiting for the next heartbeat', () => {
-    const { memory, want, ready, taken } = ledger(gpu(0, 50));
+    const { memory, want, ready, taken, reading } = ledger(gpu(0, 50));
     ready('a', 40);
-    memory.reading([10, 100]);
+    reading([10, 100]);
     taken();
     want('b', 45);
     memory.leaves('a');
@@ -102,7 +115,7 @@ describe('the memory ledger', () => {
     memory.leaves('b');
     memory.state('b', 'unloaded', 0);
     expect(memory.free).toEqual([50, 100]);
-    memory.reading([30, 100]);
+    reading([30, 100]);
     want('c', 20);
     memory.leaves('c');
     memory.state('c', 'failed', 0);
@@ -140,17 +153,17 @@ describe('the memory ledger', () => {
   });
 
   it('accounts for job reservations and for other programs', () => {
-    const { memory, want, taken } = ledger();
-    memory.jobs([50]);
+    const { want, taken, jobs, reading } = ledger();
+    jobs([50]);
     want('a', 60);
     expect(taken()).toEqual(['refuse a']);
-    memory.jobs([0]);
-    memory.reading([55]);
+    jobs([0]);
+    reading([55]);
     want('a', 60);
     want('b', 50);
     want('c', 10);
     expect(taken()).toEqual(['refuse a', 'load b', 'refuse c']);
-    memory.reading([null]);
+    reading([null]);
     want('c', 10);
     expect(taken()).toEqual(['load c']);
   });
@@ -188,9 +201,9 @@ describe('the ledger of a machine with GPUs', () => {
   });
 
   it('leaves a margin in a split, since the engine may find more free memory than the ledger', () => {
-    const { memory, want, taken } = ledger(gpu(0, 110), gpu(1, 100));
+    const { want, taken, jobs } = ledger(gpu(0, 110), gpu(1, 100));
     // With 106 bytes actually free, the engine would put 11 of 20 layers there, which take 109.
-    memory.jobs([10, 0, 0]);
+    jobs([10, 0, 0]);
     want('tight', 198);
     want('loose', 160);
     expect(taken()).toEqual(['refuse tight', 'load loose on 0+1']);
@@ -237,13 +250,13 @@ describe('the ledger of a machine with GPUs', () => {
   });
 
   it('reserves the driver’s overhead for each process', () => {
-    const { memory, want, taken } = ledger(gpu(0, 100, 'cuda', 10));
+    const { memory, want, taken, reading } = ledger(gpu(0, 100, 'cuda', 10));
     want('a', 45);
     expect(memory.free).toEqual([35, 100]);
     want('b', 36);
     want('c', 35);
     memory.state('c', 'ready', 35);
-    memory.reading([5, null]);
+    reading([5, null]);
     expect([memory.free, memory.onGpu(0)]).toEqual([[0, 64], 100]);
     want('d', 90);
     expect(taken()).toEqual(['load a on 0', 'load b', 'load c on 0', 'refuse d']);
@@ -259,9 +272,9 @@ describe('the ledger of a machine with GPUs', () => {
   });
 
   it('debits a model from an earlier session to the GPU that holds it', () => {
-    const { memory, want, taken } = ledger(gpu(0, 50), gpu(1, 50));
+    const { memory, want, taken, reading } = ledger(gpu(0, 50), gpu(1, 50));
     memory.state('resident', 'ready', 45, [1]);
-    memory.reading([50, 3, null]);
+    reading([50, 3, null]);
     expect(memory.free).toEqual([50, 3, 100]);
     want('resident', 45);
     want('other', 45);
@@ -271,12 +284,45 @@ describe('the ledger of a machine with GPUs', () => {
 });
 
 it('loads a model only if it fits the machine’s memory limit beside the jobs', () => {
-  const { memory, want, taken } = ledger();
+  const { memory, want, taken, jobs } = ledger();
   memory.limit(50);
-  memory.jobs([20]);
+  jobs([20]);
   want('large', 31);
   want('small', 30);
   memory.limit(Infinity);
   want('large', 31);
   expect(taken()).toEqual(['refuse large', 'load small', 'load large']);
+});
+
+describe('the ledger that shards and models share', () => {
+  it('keeps a load from the memory of a shard before any notification', () => {
+    const { shared, want, taken } = ledger();
+    addClaim(shared, claimOf([50]));
+    want('a', 60);
+    expect(taken()).toEqual(['refuse a']);
+  });
+
+  it('says which amounts a waiting request needs, until its load starts or is cancelled', () => {
+    const { shared, memory, jobs, taken } = ledger();
+    jobs([90]);
+    memory.want('a', { bytes: 30, claimant: 'batch', waits: true });
+    expect(shared.awaited).toBeUndefined();
+    memory.want('a', { bytes: 30, claimant: 'request', waits: true });
+    expect([19, 20].map((bytes) => shared.awaited?.fitsWithout([claimOf([bytes])]))).toEqual([false, true]);
+    jobs([70]);
+    expect([taken(), shared.awaited]).toEqual([['load a'], undefined]);
+    memory.want('b', { bytes: 50, claimant: 'request', waits: true });
+    expect(shared.awaited).toBeDefined();
+    memory.leaves('b');
+    expect(shared.awaited).toBeUndefined();
+  });
+
+  it('does not count the GPU memory of a shard that has just ended as that of other programs', () => {
+    const { jobs, reading, reported } = ledger(gpu(0, 50));
+    jobs([50, 0]);
+    reading([10, null]);
+    jobs([0, 0]);
+    reading([10, null]);
+    expect(reported()).toEqual([0, 0]);
+  });
 });

@@ -2,7 +2,8 @@ import { describe, expect, it } from 'vitest';
 
 import { buildSpec } from '#actors/services/environments/build-job.ts';
 import { demandOf } from '#actors/placement/demand.ts';
-import { charge, readLoad, readVitals, refund } from '#actors/placement/fleet-node.ts';
+import { ModelMemory } from '#actors/device/models/model-memory.ts';
+import { charge, readVitals, refund } from '#actors/placement/fleet-node.ts';
 import { roomBlock, shardBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 
@@ -192,7 +193,7 @@ describe('the free capacity of a machine', () => {
     expect(roomBlock(machine, job('j', { resources: { gpu: {} } }).demand)).toBe('vram');
     charge(machine, job('j', { resources: { memoryMiB: 4096 } }).demand);
     // Of the 12 GiB in use, 4 are reserved for the attempt.
-    readLoad(machine, { load: 1, memoryFreeBytes: 4 * 2 ** 30 });
+    new ModelMemory(machine.ledger, [], { load() {}, askToGo() {}, refuse() {} }, () => 0).reading(12 * 2 ** 30, []);
     expect(roomBlock(machine, job('j', { resources: { memoryMiB: 4096 } }).demand)).toBeNull();
     expect(roomBlock(machine, job('j', { resources: { memoryMiB: 4097 } }).demand)).toBe('memory');
   });

@@ -1,7 +1,5 @@
 import { expect, it } from 'vitest';
 
-import { readLoad } from '#actors/placement/fleet-node.ts';
-
 import { candidate, job, leasesOf, node, stateOf } from './scene.ts';
 
 /** A machine of two slots. `round` leases what it can, and returns the commands' fields. */
@@ -32,7 +30,6 @@ it('takes a queue back when other programs have taken the memory', () => {
   const queued = round();
   expect(queued.map(({ slots }) => slots)).toEqual(Array.from({ length: 10 }, () => 2));
   expect(state.ahead.reclaims(0)).toEqual([]);
-  readLoad(one, { load: 0, memoryFreeBytes: 1 });
-  one.takenMemoryMiB = one.memoryMiB;
+  one.ledger.main.foreignMiB = one.memoryMiB;
   expect(state.ahead.reclaims(0)).toEqual([{ device: 'a', fences: queued.map(({ fence }) => fence) }]);
 });

@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest';
 
-import { charge, readTaken, readVitals } from '#actors/placement/fleet-node.ts';
+import { charge, readVitals, refund } from '#actors/placement/fleet-node.ts';
 import { reputationBlock, roomBlock } from '#actors/placement/hard-filters.ts';
 import { limitedBy } from '#contract/agent/limited-vitals.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 
-import { FINE, job, node } from './scene.ts';
+import { FINE, job, loadModel, node } from './scene.ts';
 
 const MONDAY_NOON = new Date(2026, 5, 1, 12).getTime();
 
@@ -37,11 +37,12 @@ it('counts shards and models against the limits, but not the user’s own progra
   const { demand } = job('j', { resources: { memoryMiB: 512 } });
   machine.freeSlots = machine.slots;
   charge(machine, demand);
-  readTaken(machine, { memoryMiB: 9000, vramMiB: [], models: { memoryMiB: 1024, vramMiB: [] } });
+  machine.ledger.main.foreignMiB = 8000;
+  loadModel(machine, 1024);
   expect(roomBlock(machine, demand)).toBeNull();
-  readTaken(machine, { memoryMiB: 9000, vramMiB: [], models: { memoryMiB: 1025, vramMiB: [] } });
+  loadModel(machine, 1);
   expect(roomBlock(machine, demand)).toBe('limitReached');
-  readTaken(machine, { memoryMiB: 0, vramMiB: [] });
+  for (const claim of machine.ledger.models) refund(machine, claim);
   charge(machine, demand);
   expect(roomBlock(machine, demand)).toBe('limitReached');
   readVitals(machine, FINE);

@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest';
 
 import { demandOf } from '#actors/placement/demand.ts';
-import { charge, type FleetNode, readTaken } from '#actors/placement/fleet-node.ts';
+import { charge, type FleetNode } from '#actors/placement/fleet-node.ts';
 import { roomBlock } from '#actors/placement/hard-filters.ts';
 import { assignModelHosts } from '#actors/placement/model-room.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 
-import { node } from './scene.ts';
+import { loadModel, node } from './scene.ts';
 
 const GIB = 1024;
 const GPU = { name: 'gpu', backend: 'cuda', engine: 'cuda', memoryBytes: 24 * 2 ** 30 } as const;
@@ -42,8 +42,7 @@ describe('jobs that call the grid’s models', () => {
 
   it('count the memory of a loaded model once', () => {
     const host = machine('a');
-    const share = { memoryMiB: 9 * GIB, vramMiB: [] };
-    readTaken(host, { ...share, models: share });
+    loadModel(host, 9 * GIB);
     expect(shardsOn([host, machine('b')], 9)).toEqual([3, 8]);
   });
 

@@ -181,9 +181,9 @@ describe('placement', () => {
     state.settle(leases);
     const fences = leases.map(({ fence }) => fence);
     for (const _twice of [1, 2]) state.vacate(fences);
-    expect([state.freeSlots(), machine.claimedCores, state.tenants.usageOf('default').slots]).toEqual([1, 0, 0]);
+    expect([state.freeSlots(), machine.ledger.cores, state.tenants.usageOf('default').slots]).toEqual([1, 0, 0]);
     expect(fences.map((fence) => state.release(fence)?.demand.app)).toEqual(['0'.repeat(64)]);
-    expect([state.freeSlots(), machine.claimedCores, state.tenants.usageOf('default').slots]).toEqual([1, 0, 0]);
+    expect([state.freeSlots(), machine.ledger.cores, state.tenants.usageOf('default').slots]).toEqual([1, 0, 0]);
   });
 
   it('counts votes that wait to be recorded as slots once there are very many', () => {
@@ -219,12 +219,12 @@ describe('placement', () => {
     const machine = node('a', { slots: 2, cores: 4 });
     state.addNode(machine, [{ fence, job: 'j', index: 0 }]);
     expect(state.freeSlots()).toBe(1);
-    expect(machine.claimedCores).toBe(0);
+    expect(machine.ledger.cores).toBe(0);
     state.openJob(job('j', { resources: { cores: 3 } }));
-    expect(machine.claimedCores).toBe(3);
+    expect(machine.ledger.cores).toBe(3);
     state.closeJob('j');
     state.release(fence);
-    expect([machine.claimedCores, state.freeSlots(), state.tenants.usageOf('default').slots]).toEqual([0, 2, 0]);
+    expect([machine.ledger.cores, state.freeSlots(), state.tenants.usageOf('default').slots]).toEqual([0, 2, 0]);
   });
 
   it('releases everything that a session held when it ends', () => {

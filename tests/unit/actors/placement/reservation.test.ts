@@ -78,8 +78,8 @@ class BusyFleet {
   /** So many more small ones would fit. */
   idle(): number {
     return this.machines.reduce(
-      (sum, { cores, claimedCores, memoryMiB, claimedMemoryMiB }) =>
-        sum + Math.min(cores - claimedCores, Math.floor((memoryMiB - claimedMemoryMiB) / SMALL.demand.memoryMiB)),
+      (sum, { cores, memoryMiB, ledger }) =>
+        sum + Math.min(cores - ledger.cores, Math.floor((memoryMiB - ledger.main.shardsMiB) / SMALL.demand.memoryMiB)),
       0,
     );
   }

@@ -2,6 +2,7 @@ import { demandOf } from '#actors/placement/demand.ts';
 import { fleetNode, type FleetNode } from '#actors/placement/fleet-node.ts';
 import type { OpenJob } from '#actors/placement/job-order.ts';
 import { PlacementState } from '#actors/placement/placement.state.ts';
+import { addClaim, type Claim } from '#actors/services/scheduling/machine-ledger.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -24,6 +25,10 @@ export function node(device: string, capabilities: Partial<Capabilities> = {}, v
     ...capabilities,
   };
   return fleetNode({ device, capabilities: machine, vitals: { ...FINE, ...vitals } });
+}
+
+export function loadModel({ ledger }: FleetNode, memoryMiB: number): Claim {
+  return addClaim(ledger, { cores: 0, diskMiB: 0, memoryMiB, gpus: [], model: { words: 'a model', givesWayToJobs: false } });
 }
 
 type SpecInput = Partial<Record<'args' | 'resources' | 'constraints' | 'limits' | 'trust', unknown>>;

@@ -1,0 +1,95 @@
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
+import { MIB } from '#contract/primitives.ts';
+
+/** What one attempt or one model holds of a machine. */
+export interface Claim {
+  readonly cores: number;
+  readonly memoryMiB: number;
+  readonly diskMiB: number;
+  readonly inputMiB?: number | undefined;
+  readonly gpus: readonly { readonly index: number; readonly memoryMiB: number }[];
+  /** Absent for an attempt. `words` name the model in messages. */
+  readonly model?: { readonly words: string; readonly givesWayToJobs: boolean };
+}
+
+/** The use of the main memory or of one GPU's memory. A fraction of a MiB is a whole number of bytes, so the sums are exact. */
+export interface MemoryUse {
+  shardsMiB: number;
+  modelsMiB: number;
+  /** An estimate for other programs (foreign-use.ts). */
+  foreignMiB: number;
+}
+
+/** A model request that waits for the memory of shards. */
+export interface AwaitedLoad {
+  /** Monotonic, ms. */
+  readonly since: number;
+  /** Whether the model would get its memory if these amounts were free as well. */
+  fitsWithout(amounts: readonly Claim[]): boolean;
+}
+
+/**
+ * The claims on one machine, and their sums. A session's DeviceActor and the PlacementActor of its process share this object (decision 0097).
+ * Placement writes the claims of shards, and the DeviceActor everything else.
+ */
+export interface MachineLedger {
+  readonly shards: Set<Claim>;
+  models: readonly Claim[];
+  cores: number;
+  diskMiB: number;
+  inputMiB: number;
+  readonly main: MemoryUse;
+  readonly gpus: readonly MemoryUse[];
+  /** While it is set, no further shard starts. */
+  awaited: AwaitedLoad | undefined;
+}
+
+export function newLedger({ gpus }: Pick<Capabilities, 'gpus'>, { gpuUsedBytes }: Pick<Vitals, 'gpuUsedBytes'>): MachineLedger {
+  const unclaimed = (bytes: number): MemoryUse => ({ shardsMiB: 0, modelsMiB: 0, foreignMiB: bytes / MIB });
+  const ofGpus = gpus.map((_, index) => unclaimed(gpuUsedBytes[index] ?? 0));
+  return { shards: new Set(), models: [], cores: 0, diskMiB: 0, inputMiB: 0, main: unclaimed(0), gpus: ofGpus, awaited: undefined };
+}
+
+export function addClaim(ledger: MachineLedger, claim: Claim): Claim {
+  if (claim.model === undefined) ledger.shards.add(claim);
+  else ledger.models = [...ledger.models, claim];
+  count(ledger, claim, 1);
+  return claim;
+}
+
+export function removeClaim(ledger: MachineLedger, claim: Claim): void {
+  if (claim.model === undefined) ledger.shards.delete(claim);
+  else ledger.models = ledger.models.filter((other) => other !== claim);
+  count(ledger, claim, -1);
+}
+
+/** A copy in which these amounts are free. An amount may be a part of a shard's claim, so the copy has only the sums of the shards. */
+export function ledgerWithout(ledger: MachineLedger, amounts: readonly Claim[] | 'shards'): MachineLedger {
+  const copyOf = (use: MemoryUse): MemoryUse => ({ ...use, shardsMiB: amounts === 'shards' ? 0 : use.shardsMiB });
+  const copy = { ...ledger, shards: new Set<Claim>(), main: copyOf(ledger.main), gpus: ledger.gpus.map(copyOf) };
+  if (amounts === 'shards') return Object.assign(copy, { cores: 0, diskMiB: 0, inputMiB: 0 });
+  for (const amount of amounts) removeClaim(copy, amount);
+  return copy;
+}
+
+/** What a further shard or model may take of one memory; negative if it is overcommitted. Other programs do not count against the limit. */
+export function freeMiB({ shardsMiB, modelsMiB, foreignMiB }: MemoryUse, totalMiB: number, limitMiB = Infinity): number {
+  return Math.min(totalMiB - foreignMiB, limitMiB) - shardsMiB - modelsMiB;
+}
+
+/** @param gpu null for the main memory */
+export function useOf({ main, gpus }: MachineLedger, gpu: number | null): MemoryUse {
+  const use = gpu === null ? main : gpus[gpu];
+  if (use === undefined) throw new RangeError(`the machine has no GPU ${gpu}`);
+  return use;
+}
+
+function count(ledger: MachineLedger, claim: Claim, sign: 1 | -1): void {
+  const sum = claim.model === undefined ? 'shardsMiB' : 'modelsMiB';
+  ledger.cores += sign * claim.cores;
+  ledger.diskMiB += sign * claim.diskMiB;
+  ledger.inputMiB += sign * (claim.inputMiB ?? 0);
+  ledger.main[sum] += sign * claim.memoryMiB;
+  for (const { index, memoryMiB } of claim.gpus) useOf(ledger, index)[sum] += sign * memoryMiB;
+}
