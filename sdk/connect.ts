@@ -14,7 +14,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { ErasureFilter } from './client/api/erasures.ts';
 import { awaitErasure } from './client/await-erasure.ts';
 import { connectionOf } from './client/credentials.ts';
-import { findDevice, findEnvironment, findErasure, findJob, findLock, newest } from './client/find-one.ts';
+import { findEnvironment, findErasure, findJob, findJobs, findLock, type JobFilter, newest } from './client/find-one.ts';
 import { createGridClient } from './client/grid-client.ts';
 import type { PackedJob } from './client/pack-job.ts';
 import { protectInputs } from './client/results/used-results.ts';
@@ -102,9 +102,9 @@ export interface Client extends Fleet, Deployments {
    */
   transcribe(model: string, file: string | URL | Blob | Uint8Array, options?: TranscribeOptions): Promise<Transcript>;
   readonly jobs: {
-    /** Newest first. `limit` is 100 by default and at most 1,000. `device`, an id or a name, keeps the jobs that ran there. */
-    list(options?: { readonly limit?: number; readonly device?: string }): Promise<JobSummary[]>;
-    /** By id, id prefix or name; a name selects the newest job that has it. @throws GridError NOT_FOUND */
+    /** Newest first. */
+    list(options?: JobFilter): Promise<JobSummary[]>;
+    /** By id, id prefix or name. A name selects your newest job, or else a colleague's, whom `warnings` names. @throws GridError NOT_FOUND */
     get(id: string): Promise<Job>;
     /** Cancels the jobs with these full ids. The outcomes are in their order, and a refusal affects no other job. */
     cancel(ids: readonly string[]): Promise<PromiseSettledResult<JobSummary>[]>;
@@ -242,8 +242,12 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
       return streamTranscription(client, model, blob, transcribeOptions);
     },
     jobs: {
-      list: async ({ limit, device } = {}) => client.jobs(limit, device === undefined ? undefined : await findDevice(client, device)),
-      get: async (given) => jobHandle(client, gridKey, (await client.job(await findJob(client, given, newest))).id),
+      list: (filter) => findJobs(client, filter),
+      async get(given) {
+        const warnings: string[] = [];
+        const { id } = await client.job(await findJob(client, given, newest, (line) => warnings.push(line)));
+        return jobHandle(client, gridKey, id, warnings);
+      },
       cancel: (ids) => Promise.allSettled(ids.map((id) => client.control(id, 'cancel'))),
       retry: (ids, how) => Promise.allSettled(ids.map((id) => jobHandle(client, gridKey, id).retry(how))),
     },

@@ -61,6 +61,10 @@ export interface JobListQuery {
   readonly schedule?: string;
   /** Only jobs with exactly this name. */
   readonly name?: string | undefined;
+  /** Only jobs of the person with this name. */
+  readonly by?: string | undefined;
+  /** Only jobs that have not ended. */
+  readonly areOpen?: true;
 }
 
 export interface JobListMethods {

@@ -62,6 +62,7 @@ import { Notices } from './migrations/2026-12-31-notices.ts';
 import { Buckets } from './migrations/2026-12-31-buckets.ts';
 import { Exec } from './migrations/2026-12-31-exec.ts';
 import { RetiredDevices } from './migrations/2026-12-31-retired-devices.ts';
+import { TokenIssuers } from './migrations/2027-01-01-token-issuers.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -129,4 +130,5 @@ export const migrations = [
   { name: '2026-12-31-pool-settings', class: PoolSettings },
   { name: '2026-12-31-watch-records', class: WatchRecords },
   { name: '2026-12-31-machine-faults', class: MachineFaults },
+  { name: '2027-01-01-token-issuers', class: TokenIssuers },
 ];

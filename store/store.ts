@@ -134,6 +134,8 @@ export interface Store
     builder?: boolean;
     /** The pools of the devices that enrol with the token. */
     pools?: readonly string[] | undefined;
+    /** The id of the key that created it. */
+    issuedBy?: string;
   }): Promise<void>;
   /** The tokens that are valid at `at`, oldest first. */
   listEnrolmentTokens(at: number): Promise<readonly EnrolmentTokenRow[]>;

@@ -2,7 +2,7 @@ import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { Role } from '#contract/api/access.ts';
 import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
-import type { HistoryEntry, JobsBefore, JobSnapshot, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { HistoryEntry, JobSnapshot, JobSummary, ShardDetail } from '#contract/api/live.ts';
 import type { Append, Appended, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '#contract/api/open-jobs.ts';
 import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
@@ -18,6 +18,7 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { ActorRef, Ref } from '#runtime/actor/ref.ts';
 import type { NewAttemptReport } from '#store/attempt-reports.ts';
 import type { HistoryQuery } from '#store/history.ts';
+import type { JobListQuery } from '#store/job-list.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import type {
@@ -133,11 +134,7 @@ export interface JobService extends OpenJobService {
   /** Writes the accepted results of a sealed job to a bucket of its tenant. CONFLICT before the seal. */
   exportResults(job: string, order: ExportOrder, tenant: string | null, signal: AbortSignal): Promise<ExportedResults>;
   /** Newest first. */
-  list(
-    tenant: string | null,
-    limit: number,
-    only?: { before?: JobsBefore | undefined; device?: string | undefined; prefix?: string | undefined; name?: string | undefined },
-  ): Promise<JobSummary[]>;
+  list(tenant: string | null, limit: number, only?: Omit<JobListQuery, 'tenant' | 'limit' | 'arePrivate'>): Promise<JobSummary[]>;
   /** The signed head of the log of manifests; NOT_FOUND while no job was sealed. */
   logHead(): Promise<SignedHead>;
   /** A consistency proof from the log's size `from` to its current size. CONFLICT if the log is smaller. */

@@ -149,6 +149,10 @@ export const tenantActor = defineActor({
         const createdAt = context.clock.wall();
         const expiresAt = createdAt + ttlSeconds * 1_000;
         await refuseWhileUnavailable(() => store.createEnrolmentToken({ ...about, hash, expiresAt, createdAt }));
+        // A revocation of the key at the same moment may not have seen this token.
+        const issuer = await refuseWhileUnavailable(() => store.findApiKey(about.issuedBy ?? ''));
+        if (issuer !== null && issuer.revokedAt !== null)
+          throw new GridError('UNAUTHENTICATED', 'the key was revoked', { fix: NEW_KEY_FIX });
         return { id: tokenIdOf(hash), token, expiresAt };
       },
       async listTokens() {

@@ -51,6 +51,7 @@ export const TenantProtocol = protocol('tenant', {
       trusted?: boolean;
       builder?: boolean;
       pools?: string[] | undefined;
+      issuedBy?: string;
     },
     { id: string; token: string; expiresAt: number }
   >(),

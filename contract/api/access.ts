@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import type { JobSummary } from './live.ts';
+
 /** docs/operate/users.md says what each role may do; the declaration of each route decides it. */
 export const ROLES = ['admin', 'submitter', 'inference', 'viewer', 'auditor', 'autoscaler'] as const;
 export const Role = z.enum(ROLES);
@@ -38,6 +40,8 @@ export interface TokenSummary {
   readonly id: string;
   readonly name: string;
   readonly usesLeft: number;
+  /** The id of the key that created it. Version 0.2.0 did not record it. */
+  readonly issuedBy?: string;
   readonly createdAt: number;
   readonly expiresAt: number;
   /** The principal of the devices that enrol with this token. */
@@ -93,4 +97,15 @@ export interface AuditEvent {
 export interface SignInMethods {
   /** Null without an OpenID provider. `provider` is its host, and `origin` that of the web UI as the provider knows it. */
   readonly oidc: { readonly provider: string; readonly origin?: string } | null;
+}
+
+/** What revoking a key leaves, and what it ends. */
+export interface KeyWork {
+  /** The newest 1,000 unfinished jobs of the key's person. They continue, as do the person's deployments. */
+  readonly jobs: readonly JobSummary[];
+  readonly deployments: readonly { readonly tenant: string; readonly name: string }[];
+  /** The schedules that submit with the key. They start no further runs. */
+  readonly schedules: readonly { readonly tenant: string; readonly name: string }[];
+  /** The valid enrolment tokens that the key has created. They are revoked with it. */
+  readonly tokens: readonly TokenSummary[];
 }

@@ -1,8 +1,18 @@
 import { z } from 'zod';
 
-import { type AuditEvent, type Identity, type KeySummary, ModelPattern, Role, ROLES, type SignInMethods } from '../api/access.ts';
+import {
+  type AuditEvent,
+  type Identity,
+  type KeySummary,
+  type KeyWork,
+  ModelPattern,
+  Role,
+  ROLES,
+  type SignInMethods,
+} from '../api/access.ts';
 import { ACT_KINDS, type AuditActsPage } from '../api/audit-acts.ts';
 import { CLI_SECRET, type CliApproved } from '../api/cli-sign-in.ts';
+import type { PreviousOwner } from '../api/person.ts';
 import { SecretChange, SecretSummary } from '../api/secrets.ts';
 import { PolicyChange, TenantName, type TenantSummary } from '../api/tenant-policy.ts';
 import type { KeyLimits } from '../api/usage.ts';
@@ -72,7 +82,8 @@ export const ACCESS_ROUTES = {
   'POST /api/keys': { id: 'createKey', summary: 'Create an API key', roles: ADMINS, body: NewKey, status: 201, response: json<KeySummary & { key: string }>(),
     audit: ['access', 'create/created the key {key}'] },
   'GET /api/keys': { id: 'listKeys', summary: 'List API keys', roles: ADMINS, response: json<KeySummary[]>() },
-  'POST /api/keys/:id/revoke': { id: 'revokeKey', summary: 'Revoke an API key', roles: ADMINS, params: ById,
+  'GET /api/keys/:id/work': { id: 'getKeyWork', summary: 'List what continues and what ends if a key is revoked', roles: ADMINS, params: ById, response: json<KeyWork>() },
+  'POST /api/keys/:id/revoke': { id: 'revokeKey', summary: 'Revoke an API key and its enrolment tokens', roles: ADMINS, params: ById, response: json<{ id: string; revoked: boolean; work?: KeyWork }>(),
     audit: ['access', 'revoke/revoked the key {key}'] },
   'GET /api/keys/:id/limits': { id: 'getKeyLimits', summary: 'Get the rate limits of a key', roles: ADMINS, params: ById, response: json<KeyLimits>() },
   'PUT /api/keys/:id/limits': { id: 'setKeyLimits', summary: 'Replace the rate limits of a key', roles: ADMINS, params: ById, body: Limits, response: json<KeyLimits>(),
@@ -84,9 +95,9 @@ export const ACCESS_ROUTES = {
   'DELETE /api/storage/uploads': { id: 'discardUploads', summary: 'Stop counting the uploads that nothing uses', roles: SUBMITTERS, query: OfTenant, response: TenantStorage,
     audit: ['settings', 'discard/discarded the unused uploads'] },
   'GET /api/secrets': { id: 'listSecrets', summary: 'List the names of secrets; an admin gets those of all tenants', roles: SUBMITTERS, query: OfTenant, response: SecretSummary.array() },
-  'PUT /api/secrets/:name': { id: 'setSecret', summary: 'Create or replace a secret', roles: SUBMITTERS, params: BySecret, body: SecretChange, response: SecretSummary,
+  'PUT /api/secrets/:name': { id: 'setSecret', summary: 'Create or replace a secret', roles: SUBMITTERS, params: BySecret, body: SecretChange, response: SecretSummary.extend({ previousOwner: z.string().optional() }),
     audit: ['access', 'set/set the secret {target}'] },
-  'DELETE /api/secrets/:name': { id: 'deleteSecret', summary: 'Delete a secret', roles: SUBMITTERS, params: BySecret, query: OfTenant, response: json<{ tenant: string; name: string }>(),
+  'DELETE /api/secrets/:name': { id: 'deleteSecret', summary: 'Delete a secret', roles: SUBMITTERS, params: BySecret, query: OfTenant, response: json<{ tenant: string; name: string } & PreviousOwner>(),
     audit: ['access', 'delete/deleted the secret {target}'] },
   'GET /api/events': { id: 'listAuditEvents', summary: 'Read the audit log, newest first', roles: AUDITORS, query: EventQuery, response: json<AuditEvent[]>() },
   'GET /api/events/acts': { id: 'listAuditActs', summary: 'Read the audit log in words, with one entry for each act', roles: AUDITORS, query: ActsQuery, response: json<AuditActsPage>() },

@@ -18,6 +18,7 @@ import {
   Rollback,
   SetAsideMessage,
 } from '../api/deployments.ts';
+import type { PreviousOwner } from '../api/person.ts';
 import { MAX_ID_LENGTH } from '../deployments/limits.ts';
 import { Name } from '../deployments/turns.ts';
 import { OfTenant, PageSize } from './parameters.ts';
@@ -52,7 +53,7 @@ export const DEPLOYMENT_ROUTES = {
     description: 'The spec is that of the job of a worker. `corpgrid deploy` and the SDK pack it.',
     audit: ['jobs', 'deploy/deployed a version of {target}'] },
   'GET /api/deployments/:name': { id: 'getDeployment', summary: 'Get the versions, workers and counts of a deployment', roles: VIEWERS, params: ByName, query: OfTenant, response: DeploymentDetail },
-  'DELETE /api/deployments/:name': { id: 'deleteDeployment', summary: 'Delete a deployment with all its entities', roles: SUBMITTERS, params: ByName, query: OfTenant, response: json<{ tenant: string; name: string }>(),
+  'DELETE /api/deployments/:name': { id: 'deleteDeployment', summary: 'Delete a deployment with all its entities', roles: SUBMITTERS, params: ByName, query: OfTenant, response: json<{ tenant: string; name: string } & PreviousOwner>(),
     audit: ['jobs', 'delete/deleted the deployment {target}'] },
   'POST /api/deployments/:name/rollback': { id: 'rollBackDeployment', summary: 'Add a copy of an earlier version', roles: SUBMITTERS, params: ByName, query: OfTenant, body: Rollback, response: DeploymentSummary,
     audit: ['jobs', 'roll/rolled back the deployment {target}'] },

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { DeploymentName } from '../api/deployments.ts';
+import type { PreviousOwner } from '../api/person.ts';
 import { NewSchedule, ScheduleChange, type ScheduleDetail, type ScheduleSummary } from '../schedules/schedules.ts';
 import { OfTenant } from './parameters.ts';
 import { json, type Routes, SUBMITTERS, VIEWERS } from './route.ts';
@@ -21,6 +22,6 @@ export const SCHEDULE_ROUTES = {
     audit: ['jobs', 'pause/paused the schedule {target}'] },
   'POST /api/schedules/:name/resume': { id: 'resumeSchedule', summary: 'Continue a paused schedule at its next due time', roles: SUBMITTERS, params: ByName, query: OfTenant, response: json<ScheduleSummary>(),
     audit: ['jobs', 'resume/resumed the schedule {target}'] },
-  'DELETE /api/schedules/:name': { id: 'deleteSchedule', summary: 'Delete a schedule; its jobs stay', roles: SUBMITTERS, params: ByName, query: OfTenant, response: json<{ tenant: string; name: string }>(),
+  'DELETE /api/schedules/:name': { id: 'deleteSchedule', summary: 'Delete a schedule; its jobs stay', roles: SUBMITTERS, params: ByName, query: OfTenant, response: json<{ tenant: string; name: string } & PreviousOwner>(),
     audit: ['jobs', 'delete/deleted the schedule {target}'] },
 } satisfies Routes;

@@ -4,12 +4,14 @@ import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { pinsOf } from '../access/grid-pins.ts';
+import { keyWork } from '../access/key-work.ts';
 import { type Login, loginBehind } from '../access/login-behind.ts';
 import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
 
 /** Keys and enrolment tokens, for admins only. A secret is returned once. */
-export function adminRoutes(serve: Serve, { tenants, services, host, tls, publicUrl }: GatewayArgs): void {
+export function adminRoutes(serve: Serve, args: GatewayArgs): void {
+  const { tenants, services, host, tls, publicUrl } = args;
   const loginOf = (keyId: string): Promise<Login | undefined> =>
     refuseWhileUnavailable(() => loginBehind(services.store, keyId, host.clock.wall()));
 
@@ -38,11 +40,16 @@ export function adminRoutes(serve: Serve, { tenants, services, host, tls, public
 
   serve('GET /api/keys', () => tenants.listKeys(undefined, ASK));
 
+  serve('GET /api/keys/:id/work', ({ params: { id } }) => keyWork(args, id));
+
   serve('POST /api/keys/:id/revoke', async ({ params: { id }, by }) => {
     if (id === by.keyId) throw new GridError('CONFLICT', 'a key cannot revoke itself', { path: 'id', fix: 'use another admin key' });
-    if (await tenants.revokeKey(id, ASK)) return { id, revoked: true };
-    const exists = (await tenants.listKeys(undefined, ASK)).some((key) => key.id === id);
-    throw new GridError('NOT_FOUND', exists ? `key ${id} is already revoked` : `there is no key ${id}`);
+    const revoked = await tenants.revokeKey(id, ASK);
+    const work = await keyWork(args, id);
+    // Also for a key that is revoked already: that request may have failed before this step, or was a sign-out, which keeps tokens.
+    for (const token of work.tokens) await tenants.revokeToken(token.id, ASK);
+    if (revoked || work.tokens.length > 0) return { id, revoked: true, work };
+    throw new GridError('NOT_FOUND', `key ${id} is already revoked`);
   });
 
   serve('POST /api/tokens', async ({ body: { owner, ...token }, by }) => {
@@ -50,7 +57,7 @@ export function adminRoutes(serve: Serve, { tenants, services, host, tls, public
       throw new GridError('BAD_REQUEST', 'a temporary device cannot have an owner', { path: 'owner', fix: 'omit the owner' });
     await requirePools(services.store, token.pools);
     const ttlSeconds = Math.min(token.ttlSeconds, (await loginOf(by.keyId))?.secondsLeft ?? Infinity);
-    const made = await tenants.createToken({ ...token, ttlSeconds, ...(owner === undefined ? {} : { owner }) }, ASK);
+    const made = await tenants.createToken({ ...token, ttlSeconds, issuedBy: by.keyId, ...(owner === undefined ? {} : { owner }) }, ASK);
     const shortened = ttlSeconds < token.ttlSeconds && { shortened: true as const };
     return { ...made, ...shortened, gridKey: services.key.publicKey, ...pinsOf(tls), publicUrl };
   });

@@ -29,7 +29,7 @@ export function autoscalerRoutes(serve: Serve, { demand, tenants, services: { st
     const ttlSeconds = Math.min(body.ttlSeconds, (await loginBehind(store, by.keyId, host.clock.wall()))?.secondsLeft ?? Infinity);
     const builder = (await store.poolRules()).settings?.get(name)?.temporaryBuilders === true;
     const made = await tenants.createToken(
-      { name: 'autoscaler', uses: 1, ttlSeconds, pools: [name], temporary: sourceOfPool(name), builder },
+      { name: 'autoscaler', uses: 1, ttlSeconds, pools: [name], temporary: sourceOfPool(name), builder, issuedBy: by.keyId },
       ASK,
     );
     // Counting afterwards keeps the bound even if two autoscalers ask at once.

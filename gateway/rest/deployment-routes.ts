@@ -5,7 +5,9 @@ import { ASK, type DeploymentName as Named, summaryOf } from '#actors/deployment
 import { listEntities, listSetAside, readDeployment, readEntity, readLogs } from '#actors/deployment/deployment-views.ts';
 import { admitBytes, fullTenants } from '#actors/services/storage/admit-bytes.ts';
 import { type CallOutcomes, IdempotencyKey } from '#contract/api/deployments.ts';
-import { ERRORS, type ErrorCode, GridError } from '#runtime/errors.ts';
+import { previousOwner } from '#contract/api/person.ts';
+import { ERRORS, type ErrorCode, GridError, nullIfNotFound } from '#runtime/errors.ts';
+import { currentVersion } from '#store/deployments.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { acceptMislabelledJson } from '../http/limits.ts';
@@ -50,8 +52,9 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
 
   serve('DELETE /api/deployments/:name', async ({ params, query, by }) => {
     const of = addressed({ by, params, query });
+    const row = await deployments.find(of).catch(nullIfNotFound);
     await deployments.remove(of);
-    return { ...of, deleted: true };
+    return { ...of, deleted: true, ...(row && previousOwner(by, currentVersion(row)?.createdBy)) };
   });
 
   serve('POST /api/deployments/:name/rollback', ({ params, query, body: { id = args.randomId(), version }, by }) => {

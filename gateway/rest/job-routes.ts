@@ -33,7 +33,9 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
   });
 
   serve('POST /api/jobs', ({ body: submission, by }) => jobs.submit(submission, by));
-  serve('GET /api/jobs', ({ query: { limit, ...only }, scope }) => jobs.list(scope, limit, only));
+  serve('GET /api/jobs', ({ query: { limit, mine, ...only }, by, scope }) =>
+    mine === true ? jobs.list(by.tenant, limit, { ...only, by: by.name }) : jobs.list(scope, limit, only),
+  );
 
   serve('GET /api/jobs/:id/updates', ({ params, query, scope, reply }) => {
     const left = new AbortController();

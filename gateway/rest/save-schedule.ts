@@ -6,6 +6,7 @@ import type { Services } from '#actors/services.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { previousOwner } from '#contract/api/person.ts';
 import { needsOf } from '#contract/jobs/job-spec.ts';
 import { CRON_ZONE } from '#contract/schedules/cron-zone.ts';
 import { MAX_SCHEDULES, type NewSchedule, type ScheduleChange } from '#contract/schedules/schedules.ts';
@@ -28,6 +29,11 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   const old = others.find((row) => row.name === name);
   if (old === undefined && others.length >= MAX_SCHEDULES)
     throw new GridError('CONFLICT', `the tenant ${tenant} has ${MAX_SCHEDULES} schedules, which is the limit`, { fix: 'delete one' });
+  const colleague = previousOwner(by, old?.key.name).previousOwner;
+  if (colleague !== undefined && !replace)
+    throw new GridError('CONFLICT', `the schedule ${name} exists, and belongs to ${colleague}`, {
+      fix: 'choose another name, or replace theirs (--replace)',
+    });
   if (old !== undefined && !replace) throw new GridError('CONFLICT', `the schedule ${name} exists`, { fix: 'replace it (--replace)' });
   // Of equal targets the last one stays, so those for every end, which includes failures, come last.
   const named = steps.flatMap((step) => step.targets).toSorted((a, b) => Number(a.on === 'end') - Number(b.on === 'end'));
@@ -39,9 +45,10 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   const warnings = steps.flatMap(({ spec }) => stepWarnings(spec, timeZone));
   if (old !== undefined && old.isDated !== true)
     warnings.push(`unlike the schedule that it replaced, it fills in {date}, and its commands have the time zone ${timeZone}`);
+  const replaced = colleague === undefined ? [] : [`the replaced schedule ${name} belonged to ${colleague}`];
   const derived = { cron, timeZone, warnings, isPaused, isDated: true, needsTrim: order.keep !== undefined };
   const row = { ...settings, ...derived, id, revision: revision + 1, overlap, key, targets, state, nextAt, reason: null, lastRun };
-  if (old?.state !== 'starting' && (await store.saveSchedule(row, { steps }))) return row;
+  if (old?.state !== 'starting' && (await store.saveSchedule(row, { steps }))) return { ...row, warnings: [...warnings, ...replaced] };
   throw busy(name);
 }
 

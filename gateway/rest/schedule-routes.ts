@@ -4,6 +4,7 @@ import { cronWarnings } from '#actors/schedule/due-times.ts';
 import { type Advancing, latestRuns } from '#actors/schedule/schedule-runs.ts';
 import { isOver, type JobStatus, jobStatus } from '#contract/api/job-status.ts';
 import { shownTargets } from '#contract/api/notices.ts';
+import { previousOwner } from '#contract/api/person.ts';
 import { awaitedUrls } from '#contract/jobs/job-sources.ts';
 import type { ScheduleSummary } from '#contract/schedules/schedules.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -89,8 +90,8 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
   }
 
   serve('DELETE /api/schedules/:name', async (checked) => {
-    const { tenant, name } = await rowOf(checked);
+    const { tenant, name, key } = await rowOf(checked);
     await store.deleteSchedule(tenant, name);
-    return { tenant, name };
+    return { tenant, name, ...previousOwner(checked.by, key.name) };
   });
 }

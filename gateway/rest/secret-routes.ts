@@ -1,4 +1,5 @@
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { type PreviousOwner, previousOwner } from '#contract/api/person.ts';
 import { isBucketSecret, parseBucketSecret } from '#contract/data/bucket-secret.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -22,18 +23,24 @@ export async function existingTenantOf(store: GatewayArgs['services']['store'], 
 
 /** The secrets of a tenant, for the roles that can submit its jobs. */
 export function secretRoutes(serve: Serve, { services: { secrets, store }, host }: GatewayArgs): void {
+  async function ownerBefore(by: Principal, tenant: string, name: string): Promise<PreviousOwner> {
+    return previousOwner(by, (await store.listSecrets(tenant)).find((secret) => secret.name === name)?.updatedBy);
+  }
+
   serve('GET /api/secrets', ({ query: { tenant }, by, scope }) => secrets.list(tenant === undefined ? scope : tenantOf(by, tenant)));
 
   serve('PUT /api/secrets/:name', async ({ params: { name }, body: { value, tenant: named }, by }) => {
     const tenant = await existingTenantOf(store, by, named);
     const parsed = isBucketSecret(name) && parseBucketSecret(value);
     if (typeof parsed === 'string') throw new GridError('BAD_REQUEST', `value: ${parsed}`, { path: 'value' });
-    return secrets.set({ tenant, name, updatedAt: host.clock.wall(), updatedBy: by.name }, value);
+    const owner = await ownerBefore(by, tenant, name);
+    return { ...(await secrets.set({ tenant, name, updatedAt: host.clock.wall(), updatedBy: by.name }, value)), ...owner };
   });
 
   serve('DELETE /api/secrets/:name', async ({ params: { name }, query, by }) => {
     const tenant = tenantOf(by, query.tenant);
-    if (await store.deleteSecret(tenant, name)) return { tenant, name };
+    const owner = await ownerBefore(by, tenant, name);
+    if (await store.deleteSecret(tenant, name)) return { tenant, name, ...owner };
     throw new GridError('NOT_FOUND', `the tenant ${tenant} has no secret ${name}`, { fix: '`corpgrid secrets` lists them' });
   });
 }

@@ -5,6 +5,7 @@ import { secretHash } from '#actors/tenant/key.ts';
 import { createSignInLink } from '#actors/tenant/sign-in-code.ts';
 import type { NewKey } from '#actors/tenant/tenant.protocol.ts';
 import { CLI_CODE_MINUTES, CLI_CODE_TRIES } from '#contract/api/cli-sign-in.ts';
+import { LINK_SESSION } from '#contract/api/person.ts';
 import type { KeyLimits } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -90,7 +91,7 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
     const { tenant, role, issuedBy } = user;
     const issued = issuedBy === null ? undefined : { issuedBy, ttlSeconds: await secondsLeft(issuedBy) };
     if (issued !== undefined && issued.ttlSeconds <= 0) throw linkEnded();
-    return startSession(request, reply, { tenant, role, name: `${user.name.slice(0, 110)} (web UI)`, ...issued });
+    return startSession(request, reply, { tenant, role, name: `${user.name.slice(0, 110)}${LINK_SESSION}`, ...issued });
   });
 
   serve('POST /api/sign-in/oidc/start', async ({ reply }) => {

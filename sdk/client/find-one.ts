@@ -1,5 +1,6 @@
 import { keyState } from '#contract/api/key-state.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { isSamePerson, ownerOf, type Person, personName } from '#contract/api/person.ts';
 import type { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 import { SHORT_ID, shortId } from '#contract/jobs/short-id.ts';
@@ -17,14 +18,40 @@ interface Named {
   readonly name: string;
 }
 
-/** The number of recent jobs that are searched. An older job needs its short or full id. */
+/** The number of recent jobs that are searched. An older job of a colleague needs its short or full id. */
 const RECENT = 1_000;
+const JOB_NAME = /^[^\0]{1,120}$/u;
 
 async function searchedJobs(client: GridClient, given: string): Promise<JobSummary[]> {
   const prefix = given.slice(0, 8);
   // A released coordinator ignores the prefix.
-  const lists = await Promise.all([client.jobs(RECENT), SHORT_ID.test(prefix) ? client.jobs(RECENT, undefined, prefix) : []]);
-  return [...new Map(lists.flat().map((job) => [job.id, job])).values()];
+  const [recent, byId] = await Promise.all([client.jobs(RECENT), SHORT_ID.test(prefix) ? client.jobs(RECENT, undefined, { prefix }) : []]);
+  const own = recent.length === RECENT && JOB_NAME.test(given) ? await client.jobs(RECENT, undefined, { name: given, mine: 'true' }) : [];
+  return [...new Map([...recent, ...own, ...byId].map((job) => [job.id, job])).values()];
+}
+
+export interface JobFilter {
+  /** 100 by default, and at most 1,000. */
+  readonly limit?: number | undefined;
+  /** Only the jobs that ran on the device with this id or name. */
+  readonly device?: string | undefined;
+  /** Only the jobs that keys of this name submitted. */
+  readonly by?: string | undefined;
+  /** Only the caller's own jobs. */
+  readonly mine?: boolean | undefined;
+}
+
+/** Newest first. */
+export async function findJobs(client: GridClient, { limit, device, by, mine }: JobFilter = {}): Promise<JobSummary[]> {
+  const caller = mine === true ? await client.whoami() : undefined;
+  const jobs = await client.jobs(limit, device === undefined ? undefined : await findDevice(client, device), {
+    by,
+    mine: caller && 'true',
+  });
+  // Version 0.2.0 ignores both filters.
+  return jobs
+    .filter((job) => by === undefined || ownerOf(job).name === personName(by))
+    .filter((job) => caller === undefined || isSamePerson(caller, ownerOf(job)));
 }
 
 const matching =
@@ -52,24 +79,41 @@ export const CONTROLLED = {
   resume: onlyOneIn('paused'),
 } as const;
 
+/** Receives a line for the user. */
+type OnNote = (line: string) => void;
+
 /**
- * Resolves an id, id prefix or name to a job's id.
+ * Resolves an id, id prefix or name to a job's id. A name means a colleague's job only if the caller has none of that name.
  *
  * @param meaning chooses among one tenant's jobs with the given name; without it, several matches are an error
- * @param onOlder receives a line for the user if the choice is not the newest job of that name
+ * @param onNote is told if the job is a colleague's, and if it is not the newest of that name
  * @throws GridError NOT_FOUND, or BAD_REQUEST if the text is ambiguous
  */
-export async function findJob(client: GridClient, given: string, meaning?: Meaning, onOlder?: (line: string) => void): Promise<string> {
-  if ((await idSchemas()).JobId.safeParse(given).success) return given;
-  const jobs = await searchedJobs(client, given);
+export async function findJob(client: GridClient, given: string, meaning?: Meaning, onNote?: OnNote): Promise<string> {
+  if ((await idSchemas()).JobId.safeParse(given).success) {
+    // The caller's next request reports a missing job or grid in its own terms.
+    const found = onNote && (await Promise.all([client.whoami(), client.job(given)]).catch(() => undefined));
+    if (found !== undefined) noteOwner(...found, onNote);
+    return given;
+  }
+  const [caller, all] = await Promise.all([client.whoami(), searchedJobs(client, given)]);
+  const isOwn = (job: JobSummary): boolean => job.name === given && isSamePerson(caller, ownerOf(job));
+  const jobs = all.some(isOwn) ? all.filter((job) => isOwn(job) || job.id.startsWith(given)) : all;
   const id = chooseJob(given, jobs, meaning) ?? findOne(given, jobs, { what: 'job', list: 'corpgrid jobs', about: aboutJob });
   const [latest, ...older] = jobs.filter(matching(given));
   const chosen = older.find((job) => job.id === id);
   if (latest !== undefined && chosen !== undefined)
-    onOlder?.(
+    onNote?.(
       `note: this is the older job ${shortId(id)} (${aboutJob(chosen)}); a newer job of that name is ${shortId(latest.id)} (${aboutJob(latest)})`,
     );
+  noteOwner(caller, chosen ?? latest, onNote);
   return id;
+}
+
+function noteOwner(caller: Person, job: JobSummary | undefined, onNote: OnNote | undefined): void {
+  if (job === undefined || isSamePerson(caller, ownerOf(job))) return;
+  const tenant = job.tenant === caller.tenant ? '' : ` of the tenant ${job.tenant}`;
+  onNote?.(`note: the job ${JSON.stringify(job.name)} (${shortId(job.id)}) belongs to ${job.submittedBy}${tenant}`);
 }
 
 /** Applies `meaning` if several jobs match and all have the given name and the same tenant. Otherwise returns null. */
@@ -79,8 +123,8 @@ export function chooseJob(given: string, jobs: readonly JobSummary[], meaning: M
   return isOneName ? (meaning?.(found)?.id ?? null) : null;
 }
 
-function aboutJob({ state, submittedAt }: JobSummary): string {
-  return `${state}, of ${new Date(submittedAt).toISOString().slice(0, 16)}Z`;
+function aboutJob({ state, submittedAt, submittedBy }: JobSummary): string {
+  return `${state}, of ${new Date(submittedAt).toISOString().slice(0, 16)}Z, by ${submittedBy}`;
 }
 
 /** Resolves an id, id prefix or name to a device's id. */
@@ -90,32 +134,33 @@ export async function findDevice(client: GridClient, given: string): Promise<str
 }
 
 /** Resolves an id, a prefix of an id or of a hash, or else a job as in `findJob`, to an environment's id. */
-export async function findEnvironment(client: GridClient, given: string): Promise<string> {
+export async function findEnvironment(client: GridClient, given: string, onNote?: OnNote): Promise<string> {
   const named = (await client.environments()).map(({ id, name, built }) => ({
     id,
     name: given !== '' && built?.id.startsWith(given) === true ? given : name,
   }));
   if (!named.some(matching(given))) {
     const isJob = (await idSchemas()).JobId.safeParse(given).success || (await searchedJobs(client, given)).some(matching(given));
-    const ofJob = isJob ? (await client.job(await findJob(client, given, newest))).environment?.id : undefined;
+    const ofJob = isJob ? (await client.job(await findJob(client, given, newest, onNote))).environment?.id : undefined;
     if (ofJob !== undefined) return ofJob;
   }
   return findOne(given, named, { what: 'environment', list: 'corpgrid environments' });
 }
 
 /** The lock of what `findEnvironment` finds. For a job it is that of the job's own environment, even if the request was built again since. */
-export async function findLock(client: GridClient, given: string): Promise<EnvironmentLock> {
+export async function findLock(client: GridClient, given: string, onNote?: OnNote): Promise<EnvironmentLock> {
   if ((await idSchemas()).JobId.safeParse(given).success) return client.jobLock(given);
   const isJob = SHORT_ID.test(given) && (await searchedJobs(client, given)).some(({ id }) => id.startsWith(given));
-  if (isJob) return client.jobLock(await findJob(client, given));
-  return client.environmentLock(await findEnvironment(client, given));
+  if (isJob) return client.jobLock(await findJob(client, given, undefined, onNote));
+  return client.environmentLock(await findEnvironment(client, given, onNote));
 }
 
 /** Resolves an id, an id prefix, or else a job as in `findJob`, to an erasure's id. A deleted job has no name any more. */
-export async function findErasure(client: GridClient, given: string): Promise<string> {
+export async function findErasure(client: GridClient, given: string, onNote?: OnNote): Promise<string> {
   if ((await idSchemas()).JobId.safeParse(given).success) return given;
   const named = (await client.erasures({ limit: RECENT })).map(({ id }) => ({ id, name: id }));
-  if (!named.some(matching(given)) && (await searchedJobs(client, given)).some(matching(given))) return findJob(client, given, newest);
+  if (!named.some(matching(given)) && (await searchedJobs(client, given)).some(matching(given)))
+    return findJob(client, given, newest, onNote);
   return findOne(given, named, { what: 'erasure', list: 'corpgrid erasures' });
 }
 

@@ -80,6 +80,8 @@ export const EnrolmentToken = defineEntity({
     builder: p.boolean().default(false),
     /** The pools of the devices that enrol with this token; null for none. */
     pools: p.json<string[]>().nullable(),
+    /** The id of the key that created it. */
+    issuedBy: p.text().nullable(),
   },
   indexes: [{ name: 'enrolment_tokens_unused', properties: ['expiresAt'], where: 'uses_left > 0' }],
   checks: [{ name: 'enrolment_tokens_uses_left_check', expression: 'uses_left >= 0' }],

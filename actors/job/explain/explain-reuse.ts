@@ -12,7 +12,7 @@ import { MAX_EARLIER_JOBS, unusableBecause } from '../reuse.ts';
 
 type Source = Pick<Services<'findJob' | 'finishedJobsOf' | 'listJobs'>, 'store' | 'objects'>;
 
-/** How many of the tenant's jobs before this one are searched for one of its name. */
+/** How many of its owner's jobs before this one are searched for one of its name. */
 const SEARCHED_JOBS = 200;
 const MAX_NAMED_FILES = 3;
 
@@ -31,7 +31,7 @@ export async function whyNotReused({ store, objects }: Source, job: JobRow, at: 
   const { spec, tenant } = job;
   if (spec.reusedShards !== 0) return null;
   const command = commandHashOf(spec) ?? '';
-  const listed = await store.listJobs({ tenant, limit: SEARCHED_JOBS, before: job }, at);
+  const listed = await store.listJobs({ tenant, by: job.submittedBy, limit: SEARCHED_JOBS, before: job }, at);
   const namesakes = listed.filter(({ outline }) => outline.name === spec.name).slice(0, MAX_EARLIER_JOBS);
   let similar: JobRow | undefined;
   for (const id of [...(await store.finishedJobsOf(tenant, command, MAX_EARLIER_JOBS)), ...namesakes.map((each) => each.id)]) {

@@ -6,7 +6,6 @@ import { ownerName } from '#bin/terminal/owner-name.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { keyState, signInOf } from '#contract/api/key-state.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
-import { findKey } from '#sdk/client/find-one.ts';
 
 import { printColumns, printResult } from '../../terminal/print.ts';
 import type { CreateKeyOptions } from './create-key.ts';
@@ -55,21 +54,14 @@ export function adminCommands(program: Command): void {
       );
     },
   );
-  withGrid(keys.command('revoke').argument('<id>', 'the id or name of the key').description('revoke an API key'))
+  withGrid(
+    keys
+      .command('revoke')
+      .argument('<id>', 'the id or name of the key')
+      .description('revoke an API key and its tokens, and list the work that it leaves'),
+  )
     .option('--all', 'revoke every key of that name, also expired ones, such as all sessions of a user who leaves')
-    .action(async (given: string, options: GridOptions & { readonly all?: true }) => {
-      const client = clientOf(options);
-      // Running jobs call models through an expired key until it is revoked.
-      const named = options.all ? (await client.keys()).filter((k) => k.name === given && k.revokedAt === null) : [];
-      const answers: unknown[] = [];
-      // The newest go first, because a login takes the keys that it has created with it, and a key cannot be revoked twice.
-      const ids = named.toSorted((a, b) => b.createdAt - a.createdAt).map((k) => k.id);
-      for (const id of ids.length > 0 ? ids : [await findKey(client, given)]) {
-        answers.push(await client.revokeKey(id));
-        if (!options.json) print(`revoked ${id}`);
-      }
-      if (options.json) printJson(options.all ? answers : answers[0]);
-    });
+    .action(async (given: string, options: GridOptions) => (await import('./revoke-key.ts')).revokeKey(given, options));
   limitCommand(keys);
   withGrid(
     keys.command('link').description('print a link that signs a browser in to the web UI as an admin, once, within 10 minutes'),

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { EXIT, print, printJson, printTable, timeText } from '#bin/terminal/print.ts';
+import { note, EXIT, print, printJson, printTable, timeText } from '#bin/terminal/print.ts';
 import { CAUSE_WORDS, type ErasureDetail, reasonWords, STATE_WORDS } from '#contract/api/erasures.ts';
 import { GridError } from '#runtime/errors.ts';
 import { awaitErasure } from '#sdk/client/await-erasure.ts';
@@ -26,7 +26,7 @@ export function erasureCommands(program: Command): void {
     .action(async (ids: string[], options: ErasuresOptions) => {
       const client = clientOf(options);
       const [jobs, erasures]: [string[], ErasureDetail[]] = [[], []];
-      for (const given of ids) jobs.push(await findJob(client, given));
+      for (const given of ids) jobs.push(await findJob(client, given, undefined, note));
       for (const id of jobs) await client.eraseJob(id);
       for (const id of jobs) erasures.push(await show(client, id, options));
       if (options.json) printJson(erasures);
@@ -52,7 +52,7 @@ export function erasureCommands(program: Command): void {
       }
       const client = clientOf(options);
       if (given === undefined) return list(client, options);
-      const erasure = await show(client, await findErasure(client, given), options);
+      const erasure = await show(client, await findErasure(client, given, note), options);
       if (options.json) printJson(erasure);
     });
 }

@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
+import { notePreviousOwner } from '#bin/terminal/previous-owner.ts';
 import { print, printJson } from '#bin/terminal/print.ts';
 import { readHiddenLine } from '#bin/terminal/read-hidden.ts';
 import { readPipedSecret } from '#bin/terminal/read-piped-secret.ts';
@@ -41,6 +42,7 @@ export function secretCommands(program: Command): void {
     const [client, checked] = [clientOf(options), checkedName(name)];
     const value = await (process.stdin.isTTY ? promptFor(name) : readPipedSecret(process.stdin));
     const secret = await client.setSecret(checked, value, options.tenant);
+    notePreviousOwner(`the replaced secret ${name}`, secret, '; all jobs of the tenant now get your value');
     const use = isBucketSecret(name) ? 'only the coordinator uses it, for s3:// URLs' : `a job gets it with --secret ${name}`;
     printResult(options, secret, `stored ${name} for the tenant ${secret.tenant}; ${use}`);
   });
@@ -48,6 +50,7 @@ export function secretCommands(program: Command): void {
   ofTenant(secrets.command('delete').argument('<name>').description('delete a secret; jobs that still need it fail')).action(
     async (name: string, options: Options) => {
       const deleted = await clientOf(options).deleteSecret(checkedName(name), options.tenant);
+      notePreviousOwner(`the secret ${name}`, deleted);
       printResult(options, deleted, `deleted ${name} of the tenant ${deleted.tenant}`);
     },
   );

@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { limitsText, printDeployment, printDeployments, printEntities, printEntity } from '#bin/terminal/deployment-lines.ts';
+import { notePreviousOwner } from '#bin/terminal/previous-owner.ts';
 import { EXIT, note, print, printError, printJson, withoutControls } from '#bin/terminal/print.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
@@ -205,7 +206,7 @@ export function deploymentCommands(program: Command): void {
     .action(setLimits);
 
   add('delete <name>', 'delete a deployment with the state of all its entities').action(async (name: string, options: Options) => {
-    await handleOf(name, options).delete();
+    notePreviousOwner(`the deployment ${name}`, await clientOf(options).deleteDeployment({ name, tenant: options.tenant }));
     done(options, { name, deleted: true }, `deleted ${name}`);
   });
 

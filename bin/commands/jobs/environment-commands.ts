@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
+import { note, onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import type { Builder, EnvironmentSummary } from '#contract/api/environments.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { findDevice, findEnvironment, findLock } from '#sdk/client/find-one.ts';
@@ -56,13 +56,13 @@ export function environmentCommands(program: Command): void {
   withGrid(environments.command('show').argument('<id>', ID).description('show an environment')).action(
     async (given: string, options: GridOptions) => {
       const client = clientOf(options);
-      printResult(options, await client.environment(await findEnvironment(client, given)), printEnvironment);
+      printResult(options, await client.environment(await findEnvironment(client, given, note)), printEnvironment);
     },
   );
   withGrid(
     environments.command('lock').argument('<id>', ID).description('print the exact packages of an environment, for `corpgrid run --lock`'),
   ).action(async (given: string, options: GridOptions) => {
-    const lock = await findLock(clientOf(options), given);
+    const lock = await findLock(clientOf(options), given, note);
     // Indented, so that a change of the file can be reviewed.
     process.stdout.write(`${JSON.stringify(lock, null, 2)}\n`);
   });
@@ -70,7 +70,7 @@ export function environmentCommands(program: Command): void {
     environments.command('delete').argument('<id>', ID).description('delete an environment; the next job that asks for it builds it again'),
   ).action(async (given: string, options: GridOptions) => {
     const client = clientOf(options);
-    const id = await findEnvironment(client, given);
+    const id = await findEnvironment(client, given, note);
     const deleted = await client.deleteEnvironment(id);
     printResult(options, deleted, `deleted the environment ${id.slice(0, SHORT_ID)}`);
   });

@@ -4,12 +4,12 @@ import { CLI } from '#bin/terminal/cli-name.ts';
 import { printJob } from '#bin/terminal/job-summary.ts';
 import { note, onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { resourceLines, unlessUnavailable } from '#bin/terminal/resource-lines.ts';
-import { interruptionsText } from '#contract/api/interruptions.ts';
+import { interruptionsText, shardActivity } from '#contract/api/interruptions.ts';
 import { isGrowing, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { GridError } from '#runtime/errors.ts';
-import { CONTROLLED, findDevice, findJob, newest } from '#sdk/client/find-one.ts';
+import { CONTROLLED, findJob, findJobs, type JobFilter, newest } from '#sdk/client/find-one.ts';
 import { isOver } from '#sdk/client/follow-job.ts';
 import { durationText } from '#sdk/client/run-flags/units.ts';
 
@@ -22,7 +22,7 @@ import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
 
 const OF_NEW_JOB = ['failed', 'update', 'workdir', 'cpus', 'memory', 'time', 'processes', 'scratch', 'maxOutput', 'out', 'table'];
 
-type JobsOptions = GridOptions & { limit: string; why?: boolean; shard?: string; device?: string; priority?: string };
+type JobsOptions = GridOptions & Omit<JobFilter, 'limit'> & { limit: string; why?: boolean; shard?: string; priority?: string };
 
 export function withGrid(command: Command): Command {
   return command
@@ -57,16 +57,20 @@ export function jobCommands(program: Command): void {
   withGrid(
     program
       .command('jobs')
-      .argument('[id]', 'id, id prefix or name of a job (the newest with that name)')
+      .argument('[id]', 'id, id prefix or name of a job (your newest with that name)')
       .description('list jobs, show one, or change its priority'),
   )
     .option('--limit <n>', 'maximum number of jobs to list', '50')
+    .addOption(new Option('--mine', 'list only your own jobs').conflicts('by'))
+    .option('--by <person>', 'list only the jobs that keys of this name submitted')
     .option('--device <device>', 'list only the jobs of which this device ran a shard; an id or a name')
     .option('--why', 'explain why the job’s shards are waiting, with device counts per reason')
     .option('--shard <n>', 'explain only this shard, or show its CPU and memory while it runs')
     .option('--priority <n>', 'change the job’s priority, from -100 to 100; it applies to the shards that have not started')
     .action(async (id: string | undefined, options: JobsOptions) => {
       const client = clientOf(options);
+      if (id !== undefined && (options.by ?? options.mine) !== undefined)
+        throw new GridError('BAD_REQUEST', '--mine and --by filter the list of jobs', { path: 'ID', fix: 'omit the job, or the option' });
       if (options.priority !== undefined) {
         if (id === undefined)
           throw new GridError('BAD_REQUEST', '--priority needs a job’s id or name', { path: 'ID', fix: 'corpgrid jobs ID --priority N' });
@@ -78,7 +82,7 @@ export function jobCommands(program: Command): void {
         if (id === undefined)
           throw new GridError('BAD_REQUEST', '--why and --shard need a job’s id or name', { path: 'ID', fix: 'corpgrid jobs ID --why' });
         const index = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, 1_000_000);
-        const found = await findJob(client, id, newest);
+        const found = await findJob(client, id, newest, note);
         const [why, { warning, interruptions }] = await Promise.all([client.why(found, index), client.job(found)]);
         const resources = index === undefined ? undefined : await client.shardResources(found, index).catch(unlessUnavailable);
         if (options.json) return printJson({ ...why, resources, interruptions });
@@ -90,10 +94,11 @@ export function jobCommands(program: Command): void {
         return;
       }
       if (id !== undefined)
-        return (await import('./show-job.ts')).showJob(client, await findJob(client, id, newest), options.json === true);
-      const device = options.device === undefined ? undefined : await findDevice(client, options.device);
-      const jobs = await client.jobs(parseWhole(options.limit, '--limit', 1, 1_000), device);
+        return (await import('./show-job.ts')).showJob(client, await findJob(client, id, newest, note), options.json === true);
+      const { device, by, mine } = options;
+      const jobs = await findJobs(client, { limit: parseWhole(options.limit, '--limit', 1, 1_000), device, by, mine });
       if (options.json) return printJson(jobs);
+      if (jobs.length === 0 && (by ?? mine) !== undefined) return print(`no job of ${by ?? 'yours'} was found`);
       if (jobs.length === 0 && device !== undefined) return print(`no job has run on ${device}`);
       if (jobs.length === 0) return print(`no jobs yet; try: ${CLI} run --no-workdir -- echo hello`);
       printColumns(jobs, {
@@ -105,6 +110,9 @@ export function jobCommands(program: Command): void {
         QUORUM: (j) => j.quorum,
         'SUBMITTED BY': (j) => (j.schedule === undefined ? j.submittedBy : `${j.submittedBy} (schedule ${j.schedule.name})`),
         DURATION: (j) => durationText(Math.max(0, (j.finishedAt ?? Date.now()) - j.submittedAt) / 1_000),
+        RUNNING: (j) => (isOver(j) ? null : shardActivity(j).running),
+        PRIORITY: (j) => j.priority,
+        TENANT: (j) => j.tenant,
         WHY: (j) => (isOver(j) ? interruptionsText(j.interruptions) : jobStatusNote(j)),
       });
     });
@@ -112,7 +120,7 @@ export function jobCommands(program: Command): void {
   withGrid(
     program
       .command('results')
-      .argument('<id>', 'id or name of a job. A name selects the newest job; with --out and without --wait, the newest completed one')
+      .argument('<id>', 'id or name of a job. A name selects your newest job; with --out and without --wait, the newest completed one')
       .description('download the outputs and receipts of a job, or print them as `run` does'),
   )
     .option('--wait', 'follow the job until it has ended, and deliver as `run` does; Ctrl-C leaves it running')
@@ -168,7 +176,7 @@ export function jobCommands(program: Command): void {
     const client = clientOf(options);
     const deleted: unknown[] = [];
     for (const given of ids) {
-      const id = await findJob(client, given);
+      const id = await findJob(client, given, undefined, note);
       deleted.push(await client.deleteJob(id));
       if (!options.json) print(`deleted ${id}`);
     }

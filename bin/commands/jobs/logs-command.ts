@@ -48,7 +48,7 @@ export function logsCommand(program: Command): void {
         });
       }
       const client = clientOf(options);
-      const job = await findJob(client, id, newest);
+      const job = await findJob(client, id, newest, note);
       await (showsOutput ? showOutput(client, job, shard, options) : showEvents(client, job, { shard, limit }, options));
     });
 }

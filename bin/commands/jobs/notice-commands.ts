@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { print, printJson, printTable, timeText } from '#bin/terminal/print.ts';
+import { note, print, printJson, printTable, timeText } from '#bin/terminal/print.ts';
 import { findJob, newest } from '#sdk/client/find-one.ts';
 
 import { printResult } from '../../terminal/print.ts';
@@ -18,7 +18,7 @@ export function noticeCommands(program: Command): void {
     .option('--limit <n>', 'the number of notices to list', '100')
     .action(async (given: string | undefined, { tenant, limit, ...options }: Options) => {
       const client = clientOf(options);
-      const job = given === undefined ? undefined : await findJob(client, given, newest);
+      const job = given === undefined ? undefined : await findJob(client, given, newest, note);
       const list = await client.notices({ job, tenant, limit: parseWhole(limit, '--limit', 1, 1_000) });
       if (options.json) return printJson(list);
       if (list.length === 0) return print('no notices: a job with `notify` or --notify sends them when it ends');

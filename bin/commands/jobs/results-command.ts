@@ -25,7 +25,7 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
   const { out, table, wait = false, partial = false } = options;
   const client = clientOf(options);
   if (wait || (out === undefined && table === undefined)) {
-    const job = await client.job(await findJob(client, given, newest));
+    const job = await client.job(await findJob(client, given, newest, note));
     if (!wait && !isOver(job)) throw notFinalError(job);
     checkWritable(options, job.hasOutputs === true);
     if (!isOver(job)) note(`following job ${shortId(job.id)}; Ctrl-C leaves it running`);

@@ -1,5 +1,6 @@
 import { type Command, Option } from 'commander';
 
+import { notePreviousOwner } from '#bin/terminal/previous-owner.ts';
 import { note, onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { targetsText } from '#contract/api/notices.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -80,6 +81,7 @@ export function scheduleCommands(program: Command): void {
 
   command('delete <name>', 'delete a schedule; its jobs stay').action(async (name: string, options: Options) => {
     const deleted = await clientOf(options).deleteSchedule(name, options.tenant);
+    notePreviousOwner(`the schedule ${name}`, deleted);
     return options.json ? printJson(deleted) : print(`deleted the schedule ${name} of the tenant ${deleted.tenant}`);
   });
 }
@@ -103,9 +105,9 @@ function printSchedule(schedule: ScheduleDetail): void {
 }
 
 function printSchedules(list: readonly ScheduleSummary[]): void {
-  const rows = list.map(({ name, tenant, cron, timeZone, state, nextAt, lastRun, reason }) => {
+  const rows = list.map(({ name, tenant, cron, timeZone, state, nextAt, lastRun, reason, key }) => {
     const last = lastRun?.status && `${lastRun.jobs[0]?.slice(0, 8)} ${lastRun.status}`;
-    return [name, tenant, cron, timeZone, state === 'active' ? dueText(nextAt, timeZone) : state, last, reason];
+    return [name, tenant, cron, timeZone, state === 'active' ? dueText(nextAt, timeZone) : state, last, key.name, reason];
   });
-  printTable(['NAME', 'TENANT', 'CRON', 'ZONE', 'NEXT', 'LAST RUN', 'PROBLEM'], rows);
+  printTable(['NAME', 'TENANT', 'CRON', 'ZONE', 'NEXT', 'LAST RUN', 'OWNER', 'PROBLEM'], rows);
 }

@@ -11,6 +11,7 @@ export function accessRoutes({ call }: RouteCalls) {
     createSignInLink: () => call('POST /api/sign-in/links'),
     keys: () => call('GET /api/keys'),
     createKey: (body: BodyOf<'POST /api/keys'>) => call('POST /api/keys', { body }),
+    keyWork: (id: string) => call('GET /api/keys/:id/work', { params: { id } }),
     revokeKey: (id: string) => call('POST /api/keys/:id/revoke', { params: { id } }),
     keyLimits: (id: string) => call('GET /api/keys/:id/limits', { params: { id } }),
     setKeyLimits: (id: string, limits: KeyLimits) => call('PUT /api/keys/:id/limits', { params: { id }, body: limits }),

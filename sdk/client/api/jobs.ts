@@ -19,8 +19,8 @@ export function jobRoutes({ call, open }: RouteCalls) {
     describeJob: (id: string) => call('GET /api/jobs/:id/description', { params: { id } }),
     /** A spec that `submit` takes, and that names the job's objects. */
     jobSpec: (id: string) => call('GET /api/jobs/:id/spec', { params: { id } }),
-    /** With `device`, only the jobs of which that device got a shard. With `prefix`, only those with that short id. */
-    jobs: (limit = 100, device?: string, prefix?: string) => call('GET /api/jobs', { query: { limit, device, prefix } }),
+    /** With `device`, only the jobs of which that device got a shard. Version 0.2.0 ignores `by` and `mine`. */
+    jobs: (limit = 100, device?: string, only: Query = {}) => call('GET /api/jobs', { query: { limit, device, ...only } }),
     job: (id: string) => call('GET /api/jobs/:id', { params: { id } }),
     /** Waits for a change if the query has `seen`. A released coordinator answers NOT_FOUND. */
     jobUpdate: (id: string, query: UpdateQuery, signal?: AbortSignal) =>

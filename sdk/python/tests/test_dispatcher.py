@@ -174,9 +174,13 @@ def test_a_detached_map_is_closed_at_once_and_collected_in_order(grid: Grid, mon
         name = path.rpartition("/")[2]
         sent[name] = body
         if name == "whoami":
-            return {"tenant": "lab"}
+            return {"tenant": "lab", "name": "ann"}
         if name.startswith("jobs?"):
-            return [{"id": "1", "name": "night", "submittedAt": 0, "tenant": "lab", "open": {}}] if "jobs" in sent else []
+            own = {"id": "1", "name": "night", "submittedAt": 0, "submittedBy": "ann", "tenant": "lab", "open": {"closed": True}}
+            newer = {**own, "id": "2", "submittedBy": "bob", "state": "done"}
+            return [newer, own] if "jobs" in sent else [newer]
+        if path == "/api/jobs/2/description":
+            return {"command": ["data"], "env": {"DETACHED_CALLS": "1 0 1 other"}}
         if name == "description":
             return {"command": ["data"], "env": sent["jobs"]["spec"]["env"]}
         return Grid.request(grid, method, path, body)

@@ -1,4 +1,4 @@
-import type { MikroORM } from '@mikro-orm/postgresql';
+import type { InferEntity, MikroORM } from '@mikro-orm/postgresql';
 
 import { EnrolmentToken } from '../../entities/access.ts';
 import { poolsField } from '../../pools.ts';
@@ -8,12 +8,21 @@ import type { EnrolmentTokenRow } from '../../rows.ts';
 import type { Store } from '../../store.ts';
 
 export async function createEnrolmentToken(orm: MikroORM, token: Parameters<Store['createEnrolmentToken']>[0]): Promise<void> {
-  const { hash, name, uses, expiresAt, createdAt, owner, trusted = false, builder = false } = token;
+  const { hash, name, uses, expiresAt, createdAt, owner, trusted = false, builder = false, issuedBy = null } = token;
   const principal = principalOf(hash, owner, token.temporary);
   const pools = token.pools === undefined ? null : [...token.pools];
-  await orm.em
-    .fork()
-    .insert(EnrolmentToken, { hash, name: storableText(name), usesLeft: uses, expiresAt, createdAt, principal, trusted, builder, pools });
+  await orm.em.fork().insert(EnrolmentToken, {
+    hash,
+    name: storableText(name),
+    usesLeft: uses,
+    expiresAt,
+    createdAt,
+    principal,
+    trusted,
+    builder,
+    pools,
+    issuedBy,
+  });
 }
 
 export async function listEnrolmentTokens(orm: MikroORM, at: number): Promise<readonly EnrolmentTokenRow[]> {
@@ -26,10 +35,10 @@ export async function findEnrolmentToken(orm: MikroORM, hash: string): Promise<E
   return token && rowOf(token);
 }
 
-type TokenRecord = Omit<EnrolmentTokenRow, 'pools'> & { readonly pools?: readonly string[] | null | undefined };
+type TokenRecord = InferEntity<typeof EnrolmentToken>;
 
-function rowOf({ hash, name, usesLeft, createdAt, expiresAt, principal, trusted, pools }: TokenRecord): EnrolmentTokenRow {
-  return { hash, name, usesLeft, createdAt, expiresAt, principal, trusted, ...poolsField(pools) };
+function rowOf({ hash, name, usesLeft, createdAt, expiresAt, principal, trusted, pools, issuedBy }: TokenRecord): EnrolmentTokenRow {
+  return { hash, name, usesLeft, createdAt, expiresAt, principal, trusted, ...poolsField(pools), ...(issuedBy && { issuedBy }) };
 }
 
 /** A machine that already enrolled with the token can still use it to look up its device. */

@@ -1,5 +1,6 @@
 import { type RawBuilder, sql } from 'kysely';
 
+import { LINK_SESSION, personName } from '#contract/api/person.ts';
 import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
 
 import { type JobListQuery, type JobOutline, type ListedJob, outlineOf, SETTLED_MS } from '../../job-list.ts';
@@ -22,7 +23,7 @@ interface Kept {
  * no spec twice, and counts only the shards of open jobs. An outline without `commandLine` is of an earlier release, and is replaced.
  */
 export async function listJobs(db: Database, query: JobListQuery, at: number): Promise<readonly ListedJob[]> {
-  const { tenant, limit, before, device, prefix, name, ids, schedule, arePrivate = false } = query;
+  const { tenant, limit, before, device, prefix, name, by, areOpen, ids, schedule, arePrivate = false } = query;
   const ofKind = sql`j.id ${arePrivate ? sql`between` : sql`not between`} ${PRIVATE_JOB_IDS[0]}::uuid and ${PRIVATE_JOB_IDS[1]}::uuid`;
   const ofTenant = tenant === null ? sql`` : sql`and j.tenant = ${tenant}`;
   const older = before === undefined ? sql`` : sql`and (j.submitted_at, j.id) < (${before.submittedAt}::bigint, ${before.id}::uuid)`;
@@ -30,11 +31,13 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
   const idOf = (digit: string): RawBuilder<unknown> => sql`${prefix?.padEnd(32, digit)}::uuid`;
   const listed = prefix === undefined ? sql`j.deployment is null` : sql`j.id between ${idOf('0')} and ${idOf('f')}`;
   const named = name === undefined ? sql`` : sql`and coalesce(j.outline ->> 'name', j.spec ->> 'name') = ${name}`;
+  const owned = by === undefined ? sql`` : sql`and j.submitted_by in (${by}, ${personName(by)}, ${by + LINK_SESSION})`;
+  const open = areOpen ? sql`and j.finished_at is null` : sql``;
   const scheduled = schedule === undefined ? sql`` : sql`and coalesce(j.outline, j.spec) -> 'schedule' ->> 'name' = ${schedule}`;
   const chosen = ids === undefined ? sql`` : sql`and j.id = any(${[...ids]}::uuid[])`;
   const { rows } = await sql<ListedRecord>`
     select ${LISTED_JOB_COLUMNS}, j.tally, case when j.outline -> 'commandLine' is not null then j.outline end as outline
-    from jobs j where ${listed} and ${ofKind} ${ofTenant} ${older} ${onDevice} ${named} ${chosen} ${scheduled}
+    from jobs j where ${listed} and ${ofKind} ${ofTenant} ${older} ${onDevice} ${owned} ${open} ${named} ${chosen} ${scheduled}
     order by j.submitted_at desc, j.id desc limit ${limit}
   `.execute(db);
   const outlines = await readOutlines(db, rows.flatMap(({ id, outline }) => (outline === null ? id : []))); // prettier-ignore

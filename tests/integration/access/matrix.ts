@@ -206,6 +206,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
 
   'POST /api/keys': { access: 'admin', body: { name: 'a', tenant: 'a', role: 'submitter', ttlSeconds: 60, models: ['a*'] } },
   'GET /api/keys': { access: 'admin' },
+  'GET /api/keys/:id/work': { access: 'admin', of: the.apiKey },
   'POST /api/keys/:id/revoke': { access: 'admin', of: the.apiKey },
   'GET /api/keys/:id/limits': { access: 'admin', of: the.apiKey },
   'PUT /api/keys/:id/limits': { access: 'admin', of: the.apiKey, body: { requestsPerMinute: 1, tokensPerMinute: 1, monthlyTokens: 1 } },

@@ -69,13 +69,25 @@ export function accessMethods(connection: Connection, tables: Tables, makeSeed: 
         }
         return false;
       }),
-    createEnrolmentToken: ({ hash, name, uses, createdAt, expiresAt, owner, temporary, trusted = false, builder = false, pools }) =>
+    createEnrolmentToken: ({
+      hash,
+      name,
+      uses,
+      createdAt,
+      expiresAt,
+      owner,
+      temporary,
+      trusted = false,
+      builder = false,
+      pools,
+      issuedBy,
+    }) =>
       connection.transaction('createEnrolmentToken', async (tx) => {
         await tx.statement();
         await tx.lock('token', [hash], 'update');
         if (tables.tokens.has(hash)) throw new Error('This enrolment token already exists.');
         const about = { name: storableText(name), principal: principalOf(hash, owner, temporary), trusted, builder, ...poolsField(pools) };
-        tx.put(tables.tokens, hash, { hash, usesLeft: uses, createdAt, expiresAt, ...about });
+        tx.put(tables.tokens, hash, { hash, usesLeft: uses, createdAt, expiresAt, ...about, ...(issuedBy && { issuedBy }) });
       }),
     listEnrolmentTokens: (at) =>
       connection.read('listEnrolmentTokens', () =>

@@ -1,3 +1,4 @@
+import { personName } from '#contract/api/person.ts';
 import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
 import { quorumOf } from '#contract/jobs/spec/trust.ts';
 import { SHARD_STATES, type JobState } from '#contract/jobs/job-states.ts';
@@ -69,7 +70,7 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
         const job = tables.jobs.get(id);
         return job ? jobRow(job) : null;
       }),
-    listJobs: ({ tenant, limit, before, device, prefix, name, ids, schedule, arePrivate = false }) =>
+    listJobs: ({ tenant, limit, before, device, prefix, name, by, areOpen, ids, schedule, arePrivate = false }) =>
       connection.read('listJobs', () =>
         (ids?.flatMap((id) => tables.jobs.get(id) ?? []) ?? [...tables.jobs.values()])
           .filter(({ row }) => (prefix === undefined ? row.spec.deployment === undefined : row.id.startsWith(prefix)))
@@ -77,6 +78,8 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
           .filter(({ row }) => before === undefined || bySubmission({ row }, { row: before }) < 0)
           .filter((job) => device === undefined || isOfDevice(tables, job, device))
           .filter(({ row }) => name === undefined || row.spec.name === name)
+          .filter(({ row }) => by === undefined || personName(row.submittedBy) === personName(by))
+          .filter(({ row }) => !areOpen || row.finishedAt === null)
           .filter(({ row }) => schedule === undefined || row.spec.schedule?.name === schedule)
           .sort((a, b) => bySubmission(b, a))
           .slice(0, limit)

@@ -35,14 +35,17 @@ _ATTEMPTS = 3
 """No client is there to repeat a call whose worker was killed."""
 
 
-def _find(connection: Connection, name: str) -> tuple[dict[str, Any], dict[str, Any]] | None:
-    """The summary and the description of the tenant's newest detached map of that name."""
-    tenant = connection.request("GET", "/api/whoami")["tenant"]
-    for job in connection.request("GET", f"/api/jobs?limit=1000&name={quote(name, safe='')}"):
-        if (job["name"], job["tenant"]) == (name, tenant) and "open" in job:
-            description = connection.request("GET", f"/api/jobs/{job['id']}/description")
-            if description.get("env", {}).get(_MARK):
-                return job, description
+def _find(connection: Connection, name: str) -> tuple[dict[str, Any], dict[str, Any], bool] | None:
+    """The summary and the description of the caller's newest detached map of that name, or else a colleague's, and whether it is theirs."""
+    caller = connection.request("GET", "/api/whoami")
+    for is_own in (True, False):
+        for job in connection.request("GET", f"/api/jobs?limit=1000&name={quote(name, safe='')}{'&mine=true' if is_own else ''}"):
+            # Version 0.2.0 ignores `mine`.
+            is_wanted = (job["submittedBy"] == caller["name"]) == is_own
+            if is_wanted and (job["name"], job["tenant"]) == (name, caller["tenant"]) and "open" in job:
+                description = connection.request("GET", f"/api/jobs/{job['id']}/description")
+                if description.get("env", {}).get(_MARK):
+                    return job, description, is_own
     return None
 
 
@@ -57,12 +60,12 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
         digest.update(data)
     mark = f"{_FORMAT} {len(calls)} {size} {digest.hexdigest()}"
     if (found := _find(connection, name)) is not None:
-        earlier, stored = found
+        earlier, stored, is_own = found
         state = earlier["state"]
         is_usable = earlier["open"]["closed"] and state != "cancelled" and (state != "failed" or earlier["votes"] > 0)
         if is_usable and stored["env"][_MARK] == mark:
             return
-        if is_usable:
+        if is_usable and is_own:
             fix = f"Get their results with Executor().collect({name!r}). To run these calls, choose another name, or first use "
             fix += f"`corpgrid {'delete' if state in ('done', 'failed') else 'cancel'} {earlier['id']}`."
             raise ConflictError("CONFLICT", f"Other calls are already detached as {name!r}.", path="detach", fix=fix)
@@ -83,7 +86,7 @@ class Collection:
     def __init__(self, connection: Connection, options: Options, name: str, origin: Origin) -> None:
         if (found := _find(connection, name)) is None:
             raise NotFoundError("NOT_FOUND", f"No map is detached as {name!r}.", fix="`corpgrid jobs` lists the names.")
-        job, description = found
+        job, description, is_own = found
         version, *counts = description["env"][_MARK].split()
         if version != str(_FORMAT):
             raise ConflictError("CONFLICT", f"Another version of the client has detached {name!r}.", fix="Collect it with that version.")
@@ -97,6 +100,8 @@ class Collection:
             raise ConflictError("CONFLICT", message, path="pickle_results", fix="Detach the calls again under another name.")
         self._calls, self._size = map(int, counts[:2])
         self._console = Console(options.progress)
+        if not is_own:
+            self._console.note(f"the map {name!r} belongs to {printable(job['submittedBy'])}")
         self._job = OpenJob(connection, lambda error: self._console.waiting("waiting for the coordinator", error.message), job["id"])
         self._options = options
         self._outputs = Outputs(connection, options)

@@ -12,6 +12,7 @@ const jobs = [
   { id: '2c04580f-dc9e-4361-ad2f-de6a1c3c42a9', name: '390b' },
   { id: '77d0c0a2-dc9e-4361-ad2f-de6a1c3c42a9', name: 'render' },
 ];
+const whoami = async () => ({ name: 'ann', tenant: 'default' });
 const find = (given: string): string => findOne(given, jobs, { what: 'job', list: 'corpgrid jobs' });
 
 it('finds an item by an id prefix or a unique name', () => {
@@ -29,9 +30,9 @@ it('does not guess: it lists the candidates, or names the command that lists the
 });
 
 it('finds a job by its short id when it is not among the recent ones', async () => {
-  const old = { id: '77d0c0a2-dc9e-4361-ad2f-de6a1c3c42a9', name: 'render' } as JobSummary;
-  const list: GridClient['jobs'] = (_limit, _device, prefix) => Promise.resolve(prefix === '77d0c0a2' ? [old] : []);
-  expect(await findJob({ jobs: list } as GridClient, shortId(old.id))).toBe(old.id);
+  const old = { id: '77d0c0a2-dc9e-4361-ad2f-de6a1c3c42a9', name: 'render', submittedBy: 'ann' } as JobSummary;
+  const list: GridClient['jobs'] = (_limit, _device, only) => Promise.resolve(only?.['prefix'] === '77d0c0a2' ? [old] : []);
+  expect(await findJob({ whoami, jobs: list } as GridClient, shortId(old.id))).toBe(old.id);
 });
 
 describe('a name that several jobs share', () => {
@@ -41,6 +42,7 @@ describe('a name that several jobs share', () => {
     id,
     state,
     tenant,
+    submittedBy: 'ann',
     submittedAt: 60_000,
   });
   const runs = [run('e', 'running'), run('d', 'cancelled'), run('c', 'done'), run('b', 'paused'), run('a', 'done')];
@@ -54,17 +56,25 @@ describe('a name that several jobs share', () => {
     expect(choose(newest, [...runs, { ...run('render-2', 'done'), name: 'other' }]), 'a name and the beginning of an id').toBeNull();
   });
 
+  it.each([998, 999, 1_000])('means the caller’s ended job behind %i newer ones of a colleague', async (count) => {
+    const own = { ...run('a', 'done'), submittedBy: 'ann (web UI)' };
+    const newer = Array.from({ length: count }, (_, n) => ({ ...run(`b${n}`, n === 0 ? 'running' : 'done'), submittedBy: 'bob' }));
+    const list: GridClient['jobs'] = async (limit, _device, only) => (only?.['mine'] ? [own] : [...newer, own].slice(0, limit));
+    for (const meaning of [newest, CONTROLLED.cancel, undefined])
+      expect(await findJob({ whoami, jobs: list } as GridClient, 'render', meaning, expect.unreachable)).toBe('a');
+  });
+
   it('never means an older job without saying so', async () => {
-    const client = { jobs: async () => runs } as unknown as GridClient;
+    const client = { whoami, jobs: async () => runs } as unknown as GridClient;
     const lines: string[] = [];
     for (const meaning of [newest, newestDone]) await findJob(client, 'render', meaning, (line) => lines.push(line));
     expect(lines).toEqual([expect.stringMatching(/older job c \(done.*newer job of that name is e \(running/)]);
   });
 
   it('is refused with the states of the candidates if it is ambiguous', async () => {
-    const client = { jobs: async () => runs.slice(0, 2) } as unknown as GridClient;
+    const client = { whoami, jobs: async () => runs.slice(0, 2) } as unknown as GridClient;
     await expect(findJob(client, 'render')).rejects.toMatchObject({
-      fix: 'give the id of one: e (running, of 1970-01-01T00:01Z), d (cancelled, of 1970-01-01T00:01Z)',
+      fix: 'give the id of one: e (running, of 1970-01-01T00:01Z, by ann), d (cancelled, of 1970-01-01T00:01Z, by ann)',
     });
   });
 });

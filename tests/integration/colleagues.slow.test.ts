@@ -1,0 +1,78 @@
+import { writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { afterAll, beforeAll, expect, it } from 'vitest';
+
+import { createGridClient } from '#sdk/client/grid-client.ts';
+import { connect } from '#sdk/index.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
+
+let grid: Grid;
+beforeAll(async () => {
+  grid = await startGrid();
+});
+afterAll(() => grid.end());
+
+async function person(name: string, tenant: string, role: 'admin' | 'submitter' = 'submitter') {
+  const { key } = await grid.client.createKey({ name, tenant, role });
+  const cli = (...args: string[]) => runCorpgrid(args, { CORPGRID_URL: grid.url, CORPGRID_KEY: key }, grid.folder);
+  const client = createGridClient({ url: grid.url, key });
+  async function submit(job: string, ...flags: string[]): Promise<string> {
+    await cli('run', '--no-workdir', '--no-wait', '--memory', '64M', '--name', job, ...flags, '--', 'sleep', '3600');
+    return (await client.jobs(1))[0]?.id ?? '';
+  }
+  return { cli, client, submit, sdk: await connect({ url: grid.url, key }) };
+}
+
+it('cancels no colleague’s job of the same name, and names the owner of one that it uses', async () => {
+  const ann = await person('ann', 'names');
+  const bob = await person('bob', 'names');
+  const hers = await ann.submit('train');
+  const his = await bob.submit('train');
+  expect((await ann.cli('cancel', 'train')).stderr).toBe('');
+  await ann.cli('cancel', 'train');
+  expect(await ann.sdk.jobs.list({ mine: true, limit: 1 })).toMatchObject([{ id: hers, state: 'cancelled' }]);
+  expect(await ann.sdk.jobs.list({ by: 'bob' })).toMatchObject([{ id: his, state: 'running' }]);
+  await ann.client.deleteJob(hers);
+  expect(await ann.sdk.jobs.get('train')).toMatchObject({ id: his, warnings: [expect.stringContaining('belongs to bob')] });
+  expect((await ann.cli('cancel', 'train')).stderr).toContain('belongs to bob');
+  expect((await ann.cli('delete', his)).stderr).toContain('belongs to bob');
+});
+
+async function scheduleLine(): Promise<string[]> {
+  await writeFile(path.join(grid.folder, 'job.yaml'), 'version: 1\nname: report\nrun: [echo]\nworkdir: false\n');
+  return ['schedules', 'create', 'nightly', 'job.yaml', '--cron', '0 0 29 2 *'];
+}
+
+it('names the owner of a secret or schedule that a colleague replaces or deletes', async () => {
+  const ann = await person('ann', 'owners');
+  const bob = await person('bob', 'owners');
+  await ann.client.setSecret('TOKEN', 'first');
+  expect(await bob.client.setSecret('TOKEN', 'second')).toMatchObject({ previousOwner: 'ann' });
+  expect(await bob.client.setSecret('TOKEN', 'third')).not.toHaveProperty('previousOwner');
+  expect((await ann.cli('secrets', 'delete', 'TOKEN')).stderr).toContain('belonged to bob');
+  const create = await scheduleLine();
+  expect((await ann.cli(...create)).stderr).toBe('');
+  expect((await bob.cli(...create)).stderr).toContain('belongs to ann');
+  expect((await bob.cli(...create, '--replace')).stderr).toContain('belonged to ann');
+  expect((await ann.cli('schedules', 'delete', 'nightly')).stderr).toContain('belonged to bob');
+});
+
+it('lists what a revoked key leaves, and ends its tokens and those of its sessions, which a sign-out keeps', async () => {
+  const dan = await person('dan', 'leavers', 'admin');
+  const job = await dan.submit('sweep');
+  await dan.cli(...(await scheduleLine()));
+  const code = (await dan.client.createSignInLink()).path.split(/[=#/]/).at(-1);
+  const { key } = await dan.client.post<{ key: string }>('/api/sign-in', { code });
+  const session = createGridClient({ url: grid.url, key });
+  await session.createToken({ name: 'from the UI' });
+  await session.post('/api/sign-out');
+  await dan.client.createToken({ name: 'from the CLI' });
+  await grid.client.createToken({ name: 'kept' });
+  const { stdout } = await grid.corpgrid('keys', 'revoke', 'dan', '--all');
+  expect(stdout).toMatch(/token .*from the UI.*\n.*from the CLI.*\n.*schedule nightly.*\n.*job sweep/);
+  expect((await grid.client.tokens()).filter(({ issuedBy }) => issuedBy !== undefined)).toMatchObject([{ name: 'kept' }]);
+  await grid.corpgrid(...(/ (cancel \w+)/.exec(stdout)?.[1]?.split(' ') ?? []));
+  expect((await grid.client.job(job)).state).toBe('cancelled');
+});
