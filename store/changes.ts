@@ -75,6 +75,7 @@ type Operation =
       readonly type: 'hold';
       readonly fence: Fence;
       readonly isSuspended: boolean;
+      readonly isDisplaced?: boolean | undefined;
       readonly at: number;
       readonly ranMs?: number | undefined;
     }

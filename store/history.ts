@@ -36,3 +36,5 @@ export const RECLAIMED = 'it was taken back before it started';
 export const OVERTAKEN = 'another attempt of its shard will finish first';
 export const GAVE_WAY = 'it was a spare copy, and other work needed its machine';
 export const NORMAL_REASONS: readonly (string | null)[] = [NOT_NEEDED, RECLAIMED, OVERTAKEN, GAVE_WAY];
+/** The reason of a leased attempt while it is displaced. */
+export const DISPLACED = 'it made room for other work, or its job was paused';

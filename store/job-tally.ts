@@ -12,7 +12,7 @@ export interface JobTally {
 
 /** Leaves the field out if attempts have only failed, been cancelled, or been taken back from a queue. */
 export function interruptionsField(sums: JobInterruptions | null | undefined): Pick<JobTally, 'interruptions'> {
-  return sums && Object.values({ ...sums, requeued: 0 }).some((sum) => sum > 0) ? { interruptions: sums } : {};
+  return sums && Object.values({ ...sums, requeued: 0 }).some((sum = 0) => sum > 0) ? { interruptions: sums } : {};
 }
 
 export function emptyTally(): JobTally {

@@ -37,9 +37,10 @@ export class Availability {
     const [count, suspended] = [attempts.held.working, status.condition.vitals.suspended?.length];
     if (progress?.state === 'downloading' && status.condition.vitals.updateWaits) return { ...progress, reason: 'its user has paused it' };
     if (progress?.state !== 'draining' || count === 0) return progress;
+    const cause = status.condition.vitals.displaced === undefined ? '' : ', for other work or by the pause of a job';
     return {
       ...progress,
-      reason: `waiting for ${count} ${count === 1 ? 'shard' : 'shards'}${suspended ? ` (${suspended} suspended)` : ''}`,
+      reason: `waiting for ${count} ${count === 1 ? 'shard' : 'shards'}${suspended ? ` (${suspended} suspended${cause})` : ''}`,
     };
   }
 

@@ -11,6 +11,7 @@ import { ActorClosed } from '#runtime/actor/errors.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import { RECORD_BOUNDS } from '#store/attempt-reports.ts';
+import { DISPLACED } from '#store/history.ts';
 import { emptyTally } from '#store/job-tally.ts';
 import type { JobRow } from '#store/rows.ts';
 
@@ -88,8 +89,9 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     const leased = index === null || !interruptions ? [] : (await store.attemptsOf(job.id, index)).filter((a) => a.state === 'leased');
     const suspended = index === null ? interruptions?.suspended : Number(leased.length > 0 && leased.every((one) => one.suspendedAt));
     if (!suspended || job.state !== 'running') return withMachineFault(store, why);
+    const displaced = index === null ? interruptions?.displaced : Number(leased.some(({ reason }) => reason === DISPLACED));
     const others = index === null && (counts.pending > 0 || why.shard !== null) ? `; for the next shard, ${why.text}` : '';
-    return withMachineFault(store, { ...why, text: suspensionText(suspended) + others });
+    return withMachineFault(store, { ...why, text: suspensionText(suspended, displaced) + others });
   }
 
   return {

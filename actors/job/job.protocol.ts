@@ -40,7 +40,7 @@ export interface Pace extends Pick<Plan, 'suspended' | 'atLeastMs'> {
   /** The fence numbers of the leased attempts. */
   readonly attempts: ReadonlySet<number>;
   /** A shard that keeps losing its progress. */
-  readonly losing?: { readonly index: number; readonly times: number; readonly lostMs: number } | undefined;
+  readonly losing?: Readonly<{ index: number; times: number; lostMs: number; madeRoom?: boolean | undefined }> | undefined;
 }
 
 /** The requests of an open job's client. A `tenant` of null matches any. */

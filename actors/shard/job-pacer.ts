@@ -23,6 +23,7 @@ export interface PacerArgs extends EndArgs {
   readonly placement: Pick<GridPlacement, 'outlook' | 'adopted'>;
   /** The number of shards that have an attempt or need one. */
   readonly openShards: () => number;
+  readonly isPaused: () => boolean;
 }
 
 interface Effects {
@@ -37,6 +38,8 @@ interface ShardPast {
   savedMs: number;
   /** The progress that each attempt lost, by its fence number. */
   readonly losses: Map<number, number>;
+  /** Its last loss was that of a displaced attempt. */
+  madeRoom?: boolean | undefined;
   hasFailedCopy?: true;
   hadFreeRetry?: true;
 }
@@ -55,6 +58,7 @@ export class JobPacer {
   /** The run times of the votes on open shards. */
   readonly #votes = new Map<number, { readonly device: string; readonly ms: number }[]>();
   readonly #pasts = new Map<number, ShardPast>();
+  #wasPaused = false;
   #next: { readonly timer: Timer; readonly isSoon: boolean } | undefined;
 
   constructor(context: Context<typeof ShardProtocol>, args: PacerArgs, attempts: LiveAttempts, effects: Effects) {
@@ -99,7 +103,9 @@ export class JobPacer {
     const [now, { index, fence }] = [this.#context.clock.now(), attempt];
     const keptMs = Math.max(this.savedMs(index), ...this.#attempts.copiesOf(attempt).map((copy) => progressMs(copy, now)));
     const lostMs = progressMs(attempt, now) - keptMs;
-    if (lostMs >= LOSING.ms) this.pastOf(index).losses.set(fence.seq, lostMs);
+    if (lostMs < LOSING.ms) return;
+    this.pastOf(index).losses.set(fence.seq, lostMs);
+    this.pastOf(index).madeRoom = attempt.clock.suspension?.isDisplaced;
   }
 
   adopted({ index, fence }: LiveAttempt): void {
@@ -127,10 +133,13 @@ export class JobPacer {
     for (const attempt of this.#attempts.all()) {
       const { fence, index, hasUser, clock, stored, state } = attempt;
       const [ran, suspended] = [ranMs(clock, now), suspendedMs(clock, now)];
-      const suspension = clock.suspension && { ...shifted(clock.suspension, clock.since - now), waitedMs: now - clock.since };
+      if (this.#wasPaused || this.#args.isPaused()) attempt.excusedMs = suspended;
+      const countedMs = suspended - (attempt.excusedMs ?? 0);
+      const currentMs = Math.min(now - clock.since, countedMs);
+      const suspension = clock.suspension && { ...shifted(clock.suspension, clock.since - now), waitedMs: currentMs };
       if (state !== 'leased') continue;
       if (ran >= this.deadlineMs) this.#effects.suspect(attempt);
-      else if (isSuspendedTooLong(suspension?.waitedMs ?? 0, suspended, ran))
+      else if (isSuspendedTooLong(suspension?.waitedMs ?? 0, countedMs, ran))
         this.#effects.release(attempt, 'it was suspended for too long');
       else {
         deadlineInMs = Math.min(deadlineInMs, suspension === undefined ? this.deadlineMs - ran : REVIEW.maxMs);
@@ -139,7 +148,8 @@ export class JobPacer {
         if (stored !== undefined) planned.push({ ...stored, fence, index, hasUser, progressMs: progressMs(attempt, now), suspension });
       }
     }
-    const intervalMs = Math.max(REVIEW.minMs, Math.min(oldestMs / 20, waitedMs / 2, REVIEW.maxMs));
+    this.#wasPaused = this.#args.isPaused();
+    const intervalMs = Math.max(REVIEW.minMs, Math.min(oldestMs / 20, this.#wasPaused ? Infinity : waitedMs / 2, REVIEW.maxMs));
     if (!isInteractive(spec)) this.#plan(planned, planned.length === 0 ? Infinity : 3 * intervalMs);
     this.#next?.timer.cancel();
     this.#next = undefined;
@@ -192,8 +202,9 @@ export class JobPacer {
       wishes,
       spares: spares.map(({ fence }) => fence),
     });
-    const [first] = losing.map(([index, { losses }]) => ({
+    const [first] = losing.map(([index, { losses, madeRoom }]) => ({
       index,
+      madeRoom,
       times: losses.size,
       lostMs: [...losses.values()].reduce((a, b) => a + b),
     }));

@@ -73,7 +73,9 @@ export class ShardAttempts {
     const change = { type: 'hold', partition: job.partition, epoch, at } as const;
     const changes = reports
       .filter((report) => this.#hold(report))
-      .map((report) => ({ ...change, fence: report.attempt.fence, isSuspended: report.suspension !== undefined, ranMs: report.ranMs }));
+      .map(({ attempt: { fence }, suspension, ranMs: ran }) => {
+        return { ...change, fence, isSuspended: suspension !== undefined, isDisplaced: suspension?.isDisplaced, ranMs: ran };
+      });
     const committed = changes.length === 0 ? Promise.resolve([]) : services.ledger.submitOwed(changes, { soon: true });
     this.#context.pipe(committed, (result) => {
       if (!result.ok) {
@@ -186,12 +188,14 @@ export class ShardAttempts {
     const [now, known] = [this.#context.clock.now(), this.live.get(fence)];
     if (sessionEpoch < (known?.sessionEpoch ?? 0)) return false;
     const clock = clockAfter(known?.clock ?? { since: now, ranMs: 0, suspendedMs: 0 }, suspension, now);
-    if (isRoutine === true && known?.state === 'leased' && !known.clock.suspension === !suspension) {
+    const isSame = !known?.clock.suspension === !suspension && known?.clock.suspension?.isDisplaced === suspension?.isDisplaced;
+    if (isRoutine === true && known?.state === 'leased' && isSame) {
       known.clock = clock;
       return false;
     }
     const state = known?.state === 'suspect' && ranMs(clock, now) >= this.pacer.deadlineMs ? 'suspect' : 'leased';
-    this.#add({ savedMs: 0, ...known, index, fence, device, sessionEpoch, hasUser, state, clock });
+    const wasDisplaced = known?.wasDisplaced === true || suspension?.isDisplaced === true;
+    this.#add({ savedMs: 0, ...known, index, fence, device, sessionEpoch, hasUser, state, clock, wasDisplaced });
     if (suspension && !known?.clock.suspension) this.checkpoints.of(fence)?.suspended(this.#context.clock.wall());
     return state === 'leased';
   }
@@ -237,8 +241,8 @@ export class ShardAttempts {
     const { failure: given } = reported;
     const failure = given && { ...given, message: given.message.slice(0, MAX_FAILURE_TEXT - note.length).toWellFormed() + note };
     const explained = failure === undefined ? reason + note : headlineOf(failure) + quoteNote(failure);
-    const isFree = past.hadFreeRetry !== true && allowsRepetition(this.#args.job.spec);
-    past.hadFreeRetry = true;
+    const isFree = (past.hadFreeRetry !== true || attempt.wasDisplaced === true) && allowsRepetition(this.#args.job.spec);
+    if (attempt.wasDisplaced !== true) past.hadFreeRetry = true;
     this.end(attempt, isFree ? 'released' : 'failed', explained, { ...reported, ...(failure && { failure }) });
   }
 }

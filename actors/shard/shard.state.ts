@@ -34,6 +34,9 @@ export interface LiveAttempt {
   /** Its own run time at its last checkpoint. */
   checkpointMs?: number;
   clock: AttemptClock;
+  readonly wasDisplaced?: boolean;
+  /** Its suspended time until the end of its job's last pause. That is no reason to move or release it. */
+  excusedMs?: number;
   /** The hash of the declared outputs that it may upload after a failure. */
   failedFiles?: string;
 }
@@ -67,8 +70,8 @@ export function clockAfter(clock: AttemptClock, suspension: Suspension | undefin
   return { ...clock, suspension: suspension && shifted(suspension, now - clock.since) };
 }
 
-export function shifted({ isHeat, endsInMs }: Suspension, ms: number): Suspension {
-  return { isHeat, endsInMs: endsInMs === undefined || endsInMs + ms <= 0 ? undefined : endsInMs + ms };
+export function shifted({ endsInMs, ...cause }: Suspension, ms: number): Suspension {
+  return { ...cause, endsInMs: endsInMs === undefined || endsInMs + ms <= 0 ? undefined : endsInMs + ms };
 }
 
 export type EndState = 'suspect' | 'expired' | 'failed' | 'released';

@@ -148,10 +148,10 @@ export class SessionAttempts {
   }
 
   describe(): RunningShard[] {
-    return this.started().map(({ command, startedAt = 0, suspendedAt = 0, memoryBytes, preemption }) => {
+    return this.started().map(({ command, startedAt = 0, suspendedAt = 0, memoryBytes, preemption, displacement }) => {
       const { job, shard, about: { name = null, tenant = null, submittedBy = null } = {} } = command;
       const suspended = preemption?.isSuspended === true;
-      const kept = suspended && { suspendedAt, keptBytes: memoryBytes ?? null };
+      const kept = suspended && { suspendedAt, keptBytes: memoryBytes ?? null, ...(displacement && { displaced: true as const }) };
       return { job, name, shard, tenant, submittedBy, ...reservedBy([command]), startedAt, suspended, ...kept };
     });
   }
@@ -178,8 +178,11 @@ export class SessionAttempts {
     const suspended = new Set(order.suspended.map(fenceText));
     const released = new Set(order.released.map(fenceText));
     for (const [key, held] of this.#held) {
-      if (held.displacement !== 'released')
-        held.displacement = released.has(key) ? 'released' : suspended.has(key) ? 'suspended' : undefined;
+      const next = released.has(key) ? 'released' : suspended.has(key) ? 'suspended' : undefined;
+      if (held.displacement === next || held.displacement === 'released') continue;
+      held.displacement = next;
+      const event = next === undefined ? 'may continue' : `is ${next}: it makes room for other work, or its job is paused`;
+      this.#args.log.info({ job: held.command.job, shard: held.command.shard }, `a shard ${event}`);
     }
     this.conditionChanged();
   }
@@ -416,14 +419,16 @@ export class SessionAttempts {
     return ref;
   }
 
-  #preempt({ preemption, command, isFinishing, displacement }: Held): void {
+  #preempt({ preemption, command, isFinishing, displacement, hasCheckpoint }: Held): void {
     const { vitals, isTooHot } = this.#parts.heartbeat;
     const order = isFinishing === true ? undefined : displacement;
     const cause = isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : order === undefined ? null : 'displaced';
+    // A drain need not wait for an attempt that can continue elsewhere.
+    const leaves = order === 'released' || (order === 'suspended' && hasCheckpoint === true && this.#parts.drain.on);
     const delivers = isFinishing === true && (!this.isStopping || this.#args.isLastRun === true);
     const stays = (vitals.outsideHours === true || delivers) && command.longSuspensions === true;
     if (vitals.paused !== undefined && !stays) preemption?.leave(this.#pauseReason());
-    else if (cause !== null && order === 'released') preemption?.leave(RELEASED_FOR.displaced, cause);
+    else if (cause !== null && leaves) preemption?.leave(RELEASED_FOR.displaced, cause);
     else if (cause !== null && command.process?.worker?.leavesAtOnce === true) preemption?.leave(RELEASED_FOR[cause]);
     else preemption?.update(cause);
   }

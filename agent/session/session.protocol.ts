@@ -29,6 +29,8 @@ export interface RunningShard {
   /** While it is suspended: since when, in ms since 1970, and the memory that it keeps, or null if that was not measured. */
   readonly suspendedAt?: number;
   readonly keptBytes?: number | null;
+  /** The grid has suspended it, for other work or because its job is paused. */
+  readonly displaced?: true;
 }
 
 /** What the machine's user is told about the session. */

@@ -46,7 +46,8 @@ function workWords(work: AgentStatus['running'][number], now: number): string {
   const memory = keptBytes == null ? `up to ${mibWords(memoryMiB)}` : bytesWords(keptBytes);
   const kept = suspendedAt === undefined ? '' : ` for ${since(suspendedAt)}, keeps ${memory} of memory`;
   const whose = tenant === null ? '' : ` for ${submittedBy} (tenant ${tenant})`;
-  const facts = [counted(cores, 'core'), mibWords(memoryMiB), since(startedAt), ...(suspended ? [`suspended${kept}`] : [])];
+  const cause = work.displaced === true ? ' (it made room for other work, or its job is paused)' : '';
+  const facts = [counted(cores, 'core'), mibWords(memoryMiB), since(startedAt), ...(suspended ? [`suspended${kept}${cause}`] : [])];
   return `shard ${shard} of ${name ?? 'job'} (${job.slice(0, 8)})${whose}: ${facts.join(', ')}`;
 }
 

@@ -25,7 +25,10 @@ export function isSuspended(job: Pick<JobSummary, 'state' | 'counts' | 'interrup
   return job.state === 'running' && suspended > 0 && running === 0;
 }
 
-export function suspensionText(shards: number): string {
+/** For a running job. `displaced` is part of `shards`. */
+export function suspensionText(shards: number, displaced = 0): string {
+  const madeRoom = `${some(displaced, 'shard is', 'shards are')} suspended to make room for other work`;
+  if (displaced > 0) return shards > displaced ? `${madeRoom}, and ${suspensionText(shards - displaced)}` : madeRoom;
   const subject = shards === 1 ? '1 shard is suspended while its machine is' : `${shards} shards are suspended while their machines are`;
   return `${subject} in use or unavailable`;
 }

@@ -24,6 +24,8 @@ export const JobInterruptions = z.strictObject({
   /** The shards whose attempts are all suspended now, and those that wait for another attempt. `counts` has both as started. */
   suspended: z.number().int(),
   requeued: z.number().int(),
+  /** Those of the suspended shards that made room for other work, or were paused. Absent if there are none. */
+  displaced: z.number().int().optional(),
   /** The spare copies so far, and the attempts that replaced a lost or failed one. */
   copies: z.number().int(),
   restarts: z.number().int(),

@@ -6,6 +6,7 @@ import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { FULL_SANDBOX_HINT } from '#contract/pools/own-sandbox.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { DISPLACED } from '#store/history.ts';
 import type { AttemptRow, JobRow } from '#store/rows.ts';
 import { STARTED_SHARD_STATES, VOTING_ATTEMPT_STATES } from '#store/rules/shard-rules.ts';
 
@@ -17,13 +18,14 @@ const MAX_CANDIDATES = 16;
 const LOCALLY = '`corpgrid run --local --shell` runs the shard on your machine, with a shell after a failure';
 
 // prettier-ignore
-const REFUSALS: Readonly<Record<ExecRefusal | 'offline', readonly [ErrorCode, message: string, fix: string]>> = {
+const REFUSALS: Readonly<Record<ExecRefusal | 'offline' | 'displaced', readonly [ErrorCode, message: string, fix: string]>> = {
   forbidden: ['FORBIDDEN', 'the owner or an admin of the shard’s machine forbids exec', LOCALLY],
   'not-linux': ['CONFLICT', 'exec needs Linux, and the shard’s machine runs another system', '`corpgrid logs ID -f` follows its output'],
   'own-sandbox': ['FORBIDDEN', 'the shard’s machine has the sandbox grade "own", which allows no exec', FULL_SANDBOX_HINT],
   'too-old': ['CONFLICT', 'the agent of the shard’s machine is too old for exec', 'ask an admin to update it'],
   'not-running': ['CONFLICT', 'the shard’s program is not running: it waits for a machine or its files, or has ended', 'see `corpgrid logs ID`'],
   suspended: ['CONFLICT', 'the shard is suspended: its machine is in use, on battery or too hot', 'try again when it has resumed or moved'],
+  displaced: ['CONFLICT', `the shard is suspended: ${DISPLACED}`, 'try again when it has resumed or moved'],
   offline: ['UNREACHABLE', 'the shard’s machine does not answer', 'try again'],
   busy: ['BUSY', 'the shard’s machine has too many exec sessions', 'close one, and try again'],
   unknown: ['NOT_FOUND', 'there is no such exec session: it was closed or idle, or its agent has restarted', 'start a new one'],
@@ -51,13 +53,13 @@ export function execRoutes(serve: Serve, { jobs, deviceService, services: { stor
 
   /** The first attempt that its agent would let a user enter, running ones first. Asking keeps a refusal from marking the attempt. */
   async function findRunning(job: string, shards: readonly number[]): Promise<AttemptRow> {
-    let first: ExecRefusal = 'not-running';
+    let first: keyof typeof REFUSALS = 'not-running';
     for (const index of shards) {
       const live = (await store.attemptsOf(job, index)).filter(({ state }) => VOTING_ATTEMPT_STATES.includes(state));
       for (const attempt of live.sort((a, b) => (a.suspendedAt ?? a.endedAt ?? 0) - (b.suspendedAt ?? b.endedAt ?? 0))) {
         const answer = await deviceService.exec(attempt.device, { fence: attempt.fence });
         if (answer !== null && answer.refusal === undefined && answer.pending !== true) return attempt;
-        if (first === 'not-running') first = answer?.refusal ?? first;
+        if (first === 'not-running') first = attempt.reason === DISPLACED ? 'displaced' : (answer?.refusal ?? first);
       }
     }
     return refuse(first);

@@ -4,7 +4,7 @@ import type { AttemptState, ShardState } from '#contract/jobs/job-states.ts';
 import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 
-import { NOT_NEEDED, RECLAIMED } from '../history.ts';
+import { DISPLACED, NOT_NEEDED, RECLAIMED } from '../history.ts';
 import { partitionOf } from './partition.ts';
 import { applyUpdate, type ReputationUnderChange } from './reputation-rules.ts';
 import { storableText } from './storable-text.ts';
@@ -280,12 +280,14 @@ function requestReplacement(workingSet: WorkingSet, { shard, attempt }: Found): 
   if (attempt.state === 'leased' && !isCovered(attempt, workingSet.attemptsOf(shard.id))) shard.wanted += 1;
 }
 
-function applyHold(workingSet: WorkingSet, { partition, fence, isSuspended, at, ranMs }: HoldChange): Outcome {
+function applyHold(workingSet: WorkingSet, { partition, fence, isSuspended, isDisplaced, at, ranMs }: HoldChange): Outcome {
   const found = find(workingSet, partition, fence);
   if (!found) return UNKNOWN;
   const { shard, attempt } = found;
   const isHeld = isOpen(shard) && mayVote(attempt) && (attempt.state === 'leased' || adopt(workingSet, found, at, ranMs));
-  if (isHeld && isSuspended !== (attempt.suspendedAt !== undefined)) {
+  const reason = isDisplaced === true ? DISPLACED : null;
+  if (isHeld && (isSuspended !== (attempt.suspendedAt !== undefined) || reason !== attempt.reason)) {
+    attempt.reason = reason;
     setSuspended(attempt, isSuspended, at);
     workingSet.touch(shard, attempt);
   }

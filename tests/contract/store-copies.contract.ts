@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { Candidate, Lease } from '#store/claims.ts';
+import { DISPLACED } from '#store/history.ts';
 
 import { type OpenStore, Scene } from './store-scene.ts';
 
@@ -28,7 +29,11 @@ export function storeCopiesContract(open: OpenStore): void {
       await scene.one(scene.end(first, 'released'));
       expect(await sums()).toMatchObject({ requeued: 1, restarts: 0, lostSeconds: 2 });
       const second = await scene.lease('a');
+      await scene.one({ ...scene.hold(second, true, 3_000), isDisplaced: true });
+      expect(await sums()).toMatchObject({ restarts: 1, suspended: 1, displaced: 1 });
+      expect((await store.attemptsOf(first.job, 0)).at(-1)).toMatchObject({ state: 'leased', reason: DISPLACED });
       await scene.one(scene.hold(second, true, 3_000));
+      expect(await sums()).not.toHaveProperty('displaced');
       expect(await sums()).toMatchObject({ requeued: 0, restarts: 1, suspended: 1 });
       expect(await store.runningAttempts('a')).toMatchObject([{ suspended: true }]);
       const [copy] = (await scene.copy(second, 'b')) as [Lease];

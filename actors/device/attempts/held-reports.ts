@@ -27,9 +27,11 @@ export function createHeldReports(options: ReportingSession, attempts: HeldAttem
   const { self, sessionEpoch, hello, voter, vitals, wall, jobs, placement } = options;
   /** The fence numbers that the agent last listed as suspended. */
   let suspended = new Set(hello.vitals.suspended);
+  let displaced = new Set(hello.vitals.displaced);
 
   function reportOf({ job, index, fence }: AttemptReport['attempt']): AttemptReport {
-    const suspension = suspended.has(fence.seq) ? suspensionOf(vitals(), wall()) : undefined;
+    const isDisplaced = displaced.has(fence.seq) && attempts.get(fence)?.wasDisplaced === true;
+    const suspension = suspended.has(fence.seq) ? suspensionOf(vitals(), wall(), isDisplaced) : undefined;
     const session = { device: voter.device, sessionEpoch };
     return { attempt: { job, index, fence }, held: true, device: self, session, hasUser: hasUser(vitals()), suspension };
   }
@@ -41,10 +43,13 @@ export function createHeldReports(options: ReportingSession, attempts: HeldAttem
   /** Reports what was suspended or resumed. `again` adds the long attempts, because a report or a stop can be lost between coordinators. */
   function sendSuspensions(again: boolean): void {
     const before = suspended;
+    const displacedBefore = displaced;
     suspended = new Set(vitals().suspended);
+    displaced = new Set(vitals().displaced);
     if (before.size + suspended.size === 0 && !again) return;
     const held = attempts.all().filter(({ fence, voted, isLease }) => (voted !== true || attempts.isUploading(fence)) && isLease !== true);
-    const due = held.filter(({ fence: { seq }, isLong }) => (again && isLong === true) || before.has(seq) !== suspended.has(seq));
+    const hasChanged = (seq: number): boolean => before.has(seq) !== suspended.has(seq) || displacedBefore.has(seq) !== displaced.has(seq);
+    const due = held.filter(({ fence: { seq }, isLong }) => (again && isLong === true) || hasChanged(seq));
     send(due, true);
     if (again) for (const attempt of held) attempt.isLong = true;
   }

@@ -17,7 +17,8 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
   const effect = outline.verified ? 'an entered attempt does not count, and its shard runs again' : 'a user may have changed the result';
   const { warnings: stored, notes } = splitNotes(job.warning);
   const warnings = [stored, entered ? `entered with \`corpgrid exec\`: shard ${entered.join(', ')}; ${effect}` : []].flat();
-  const text = isSuspended({ ...tally, state: job.state }) && suspensionText(shardActivity(tally).suspended);
+  const displaced = tally.interruptions?.displaced;
+  const text = isSuspended({ ...tally, state: job.state }) && suspensionText(shardActivity(tally).suspended, displaced);
   return {
     id: job.id,
     state: job.state,
@@ -28,7 +29,7 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
     priority: job.priority,
     ...outline,
     ...tally,
-    ...(text && { waiting: { status: 'waiting', reason: 'owner', text } }),
+    ...(text && { waiting: { status: 'waiting', reason: displaced === undefined ? 'owner' : 'slots', text } }),
     ...(outline.open && { shards: Object.values(tally.counts).reduce((sum, count) => sum + count, 0) }),
     ...(warnings.length > 0 && { warning: warnings.join('\n') }),
     ...(notes.length > 0 && { notes }),

@@ -51,23 +51,24 @@ export function speedScore(machine: Machine, workMs: number): number {
 
 /** A suspension, as its device's session reports it. */
 export interface Suspension {
-  /** The machine is only cooling down. */
-  readonly isHeat?: boolean | undefined;
+  /** It does not wait for a user: the machine is cooling down, or the attempt is displaced. */
+  readonly isBrief?: boolean | undefined;
+  readonly isDisplaced?: boolean | undefined;
   /** The time until the machine's hours begin. */
   readonly endsInMs?: number | undefined;
 }
 
 /** @param at wall clock */
-export function suspensionOf(vitals: Vitals, at: number): Suspension {
+export function suspensionOf(vitals: Vitals, at: number, isDisplaced: boolean): Suspension {
   const until = vitals.paused?.until ?? at;
-  return { isHeat: !isWantedBack(vitals) && !isMeteredOut(vitals), endsInMs: until > at ? until - at : undefined };
+  return { isDisplaced, isBrief: !isWantedBack(vitals) && !isMeteredOut(vitals), endsInMs: until > at ? until - at : undefined };
 }
 
 /**
  * How much longer a suspension will last. It is `likely` to last as long again. A decision that discards no progress prepares for what is
  * `possible`.
  */
-export function waitMs({ isHeat, endsInMs = 0 }: Suspension, waitedMs: number, outlook: 'likely' | 'possible'): number {
+export function waitMs({ isBrief, endsInMs = 0 }: Suspension, waitedMs: number, outlook: 'likely' | 'possible'): number {
   if (endsInMs > 0) return endsInMs;
-  return outlook === 'likely' || isHeat === true ? waitedMs : Math.max(waitedMs, WORKING_DAY_MS);
+  return outlook === 'likely' || isBrief === true ? waitedMs : Math.max(waitedMs, WORKING_DAY_MS);
 }

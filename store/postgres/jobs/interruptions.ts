@@ -2,24 +2,25 @@ import { type RawBuilder, sql } from 'kysely';
 
 import type { JobInterruptions } from '#contract/api/live.ts';
 
-import { NOT_NEEDED, RECLAIMED } from '../../history.ts';
+import { DISPLACED, NOT_NEEDED, RECLAIMED } from '../../history.ts';
 import type { Database } from '../transaction.ts';
 
 /** An expression for a job's `JobInterruptions`. It reads the index `shard_attempts_disturbed`, and is null if the job has no entry there. */
 export function interruptionsJson(job: RawBuilder<unknown>): RawBuilder<unknown> {
   const others = sql`select from shard_attempts b where b.shard_id = a.shard_id`;
+  const isSuspended = sql`a.state = 'leased' and not exists (${others} and b.state = 'leased' and b.suspended_at is null)`;
   return sql`(
-    select json_build_object(
-      'suspended', count(distinct a.shard_id) filter (
-        where a.state = 'leased' and not exists (${others} and b.state = 'leased' and b.suspended_at is null)),
+    select json_strip_nulls(json_build_object(
+      'suspended', count(distinct a.shard_id) filter (where ${isSuspended}),
+      'displaced', nullif(count(distinct a.shard_id) filter (where a.reason = ${DISPLACED} and ${isSuspended}), 0),
       'requeued', count(distinct a.shard_id) filter (
         where (select wanted > 0 from job_shards s where s.id = a.shard_id) and not exists (${others} and b.state = 'leased')),
       'copies', count(a.copy_of),
-      'restarts', count(*) filter (where a.copy_of is null and a.reason not in (${NOT_NEEDED}, ${RECLAIMED})
+      'restarts', count(*) filter (where a.copy_of is null and a.reason not in (${NOT_NEEDED}, ${RECLAIMED}, ${DISPLACED})
         and exists (${others} and b.copy_of is null and (b.seq > a.replaced_after or b.seq > a.seq and b.leased_at >= a.ended_at))),
       'lostSeconds', ceil(coalesce(sum(a.lost_ms) filter (where a.state not in ('voted', 'failed')), 0) / 1000),
       'suspendedSeconds', round(coalesce(sum(a.suspended_ms), 0) / 1000)
-    ) from shard_attempts a
+    )) from shard_attempts a
     where a.job_id = ${job} and (a.reason is not null or a.copy_of is not null or a.suspended_at is not null or a.suspended_ms is not null)
     having count(*) > 0
   )`;

@@ -1,6 +1,6 @@
 import type { JobInterruptions } from '#contract/api/live.ts';
 import { fenceText } from '#contract/primitives.ts';
-import { NORMAL_EVENTS, NORMAL_REASONS, NOT_NEEDED, RECLAIMED, type HistoryRow, type HistoryMethods } from '#store/history.ts';
+import { DISPLACED, NORMAL_EVENTS, NORMAL_REASONS, NOT_NEEDED, RECLAIMED, type HistoryRow, type HistoryMethods } from '#store/history.ts';
 import { marksOf } from '#store/rules/attempt-rules.ts';
 import { attemptsOfShard, type MemoryAttempt, type Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
@@ -28,9 +28,12 @@ export function countInterruptions(tables: Tables, id: string): JobInterruptions
   const seconds = (msOf: (a: MemoryAttempt) => number | undefined): number => disturbed.reduce((sum, a) => sum + (msOf(a) ?? 0), 0) / 1_000;
   const follows = (a: MemoryAttempt, { copyOf, fence: { seq }, leasedAt }: MemoryAttempt): boolean =>
     copyOf === undefined && (seq > (usageOf(a)?.replacedAfter ?? Infinity) || (seq > a.fence.seq && leasedAt >= (a.endedAt ?? Infinity)));
-  const ended = disturbed.filter((a) => a.copyOf === undefined && ![null, NOT_NEEDED, RECLAIMED].includes(a.reason));
+  const ended = disturbed.filter((a) => a.copyOf === undefined && ![null, NOT_NEEDED, RECLAIMED, DISPLACED].includes(a.reason));
+  const isSuspended = (a: MemoryAttempt) => a.state === 'leased' && leased(a).every(({ suspendedAt }) => suspendedAt !== undefined);
+  const displaced = shards((a) => a.reason === DISPLACED && isSuspended(a));
   return {
-    suspended: shards((a) => a.state === 'leased' && leased(a).every(({ suspendedAt }) => suspendedAt !== undefined)),
+    suspended: shards(isSuspended),
+    ...(displaced > 0 && { displaced }),
     requeued: shards((a) => (tables.jobs.get(id)?.shards[a.index]?.wanted ?? 0) > 0 && leased(a).length === 0),
     copies: disturbed.filter(({ copyOf }) => copyOf !== undefined).length,
     restarts: ended.filter((a) => others(a).some((b) => follows(a, b))).length,
