@@ -95,12 +95,12 @@ export function spawnGrid(
     restart: 'permanent',
     args: { services, pool: modelPoolActor, allModels: () => allModels },
   });
-  const isAlone = (): boolean => (peers?.others('placement', PlacementProtocol).size ?? 0) === 0;
+  const others = (): PlacementRef[] => [...(peers?.others('placement', PlacementProtocol).values() ?? [])];
   const placement = system.spawn({
     id: 'placement',
     actor: placementActor,
     restart: 'permanent',
-    args: { services, jobs: () => allJobs, isAlone },
+    args: { services, jobs: () => allJobs, others },
   });
   const wide = peers && spawnRelays(system, peers, { feed, placement });
   const jobs = system.spawn({

@@ -11,8 +11,10 @@ import type { Timer } from '#runtime/actor/actor.ts';
 
 import type { DeviceSessions } from './device-sessions.ts';
 import { assignModelHosts } from './model-room.ts';
-import type { PlacementContext } from './placement.protocol.ts';
+import type { PlacementContext, PlacementRef } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
+import { Reviewer } from './sharing/reviewer.ts';
+import type { PlaceOptions } from './slot-filling.ts';
 import type { Wanted } from './spare-copies.ts';
 
 /**
@@ -50,20 +52,23 @@ const CROWDED_BATCH_MS = 50;
 const REST = 4;
 /** The interval of a full scan, so that a lost wake-up cannot block anything. */
 const RESCAN_MS = 1_000;
+/** The most shards of one job that a probe reads, and that one review makes room for. */
+const PROBED_SHARDS = 64;
 /** Stands for the id of a shard that is not stored yet. */
 const NEW_SHARD = -1;
 
 export interface ClaimArgs {
   readonly services: Services<'claim' | 'appendLeased'>;
   readonly jobs: () => JobRoutes;
-  /** Whether no other coordinator claims shards or records votes. */
-  readonly isAlone: () => boolean;
+  /** The placements of the other coordinators, which also claim shards. */
+  readonly others: () => readonly PlacementRef[];
 }
 
 /** Runs the rounds of placement.state.ts: one claim at a time, and another while there may be more to place. */
 export class ClaimLoop {
   /** The memory of stored models in MiB, by name. Null unless a job that calls models is open. */
   storedModels: ReadonlyMap<string, number> | null = null;
+  readonly reviewer: Reviewer;
   readonly #context: PlacementContext;
   readonly #args: ClaimArgs;
   readonly #placement: PlacementState;
@@ -81,15 +86,22 @@ export class ClaimLoop {
     this.#args = args;
     this.#placement = placement;
     this.#sessions = sessions;
+    this.reviewer = new Reviewer(context, placement, sessions);
     // A claim in flight has started after the request, so it has missed nothing.
-    this.#claimAfter = singleTimer(context, () => (this.isClaiming ? undefined : this.claim()));
+    this.#claimAfter = singleTimer(context, () => (this.isClaiming ? undefined : this.proceed()));
   }
 
   get isClaiming(): boolean {
     return this.#state !== 'idle';
   }
 
+  /** Jobs or machines have changed. */
   readonly claim = (): void => {
+    this.reviewer.soon();
+    this.proceed();
+  };
+
+  readonly proceed = (): void => {
     if (this.isClaiming) return this.#apply('change');
     // Slots become free one by one; waiting briefly fills them in one transaction.
     const waitMs = this.#batchUntil - this.#context.clock.now();
@@ -107,6 +119,7 @@ export class ClaimLoop {
   claimUrgently(): void {
     // The claim in flight may have read the job before this change, and would set it aside.
     this.#apply('change');
+    this.reviewer.soon();
     if (!this.#isUrgent) this.#context.self.turnEnded();
     this.#isUrgent = true;
   }
@@ -141,13 +154,12 @@ export class ClaimLoop {
     this.claim();
   };
 
-  /** Schedules the next rescan, which repeats while there are jobs. */
+  /** Schedules the next rescan, which repeats while there are jobs or attempts. */
   scheduleRescan(): void {
     this.#rescans ??= this.#context.every(RESCAN_MS, () => {
       this.rescan();
-      const { eviction } = this.#placement.reservation;
-      if (eviction !== null) this.#sessions.refOf(eviction.device)?.freeForJob(eviction.share);
-      if (this.#placement.jobs.size > 0) return;
+      this.reviewer.readShares(this.#placement.jobs.size > 1 ? this.#args.others() : []);
+      if (this.#placement.jobs.size + this.#placement.held.size > 0) return;
       this.#rescans?.cancel();
       this.#rescans = undefined;
     });
@@ -168,6 +180,7 @@ export class ClaimLoop {
   #round(): void {
     const { clock, self } = this.#context;
     const placement = this.#placement;
+    if (this.reviewer.isDue && this.#review()) return;
     const startedAt = clock.now();
     this.#isUrgent = false;
     const at = clock.wall();
@@ -178,6 +191,44 @@ export class ClaimLoop {
     if (!placement.ahead.isActive) return;
     this.reclaim();
     this.#batchUntil = clock.now() + REST * (clock.now() - startedAt);
+  }
+
+  /** Returns whether a probe has started, after which the review follows. */
+  #review(): boolean {
+    const { reviewer } = this;
+    const { services } = this.#args;
+    const waits = reviewer.begin();
+    if (waits.length === 0) return false;
+    const at = this.#context.clock.wall();
+    const draws = waits.map(({ job }) => ({ jobs: [job.job], limit: PROBED_SHARDS }));
+    let found: readonly Candidate[] = [];
+    let rooms: PlaceOptions['rooms'];
+    const request = this.#requestOf(draws, at, (...read) => {
+      [found, rooms] = read;
+      return [];
+    });
+    this.#apply('started');
+    this.#context.pipe(services.store.claim({ ...request, devices: [...this.#placement.nodes.keys()] }), (result) => {
+      this.#apply('finished');
+      if (result.ok) this.#placement.probed(waits, found, { at, rooms });
+      reviewer.review(result.ok ? waits : []);
+      this.#round();
+    });
+    return true;
+  }
+
+  #requestOf(draws: readonly Draw[], at: number, place: ClaimRequest['place']): ClaimRequest {
+    const placement = this.#placement;
+    const needsClasses = draws.some(({ jobs }) => jobs.some((job) => (placement.jobs.get(job)?.demand.classBy ?? null) !== null));
+    return {
+      epochs: this.#args.services.epochs,
+      devices: placement.openDevices(),
+      classes: needsClasses ? new Map(Array.from(placement.nodes.values(), ({ device, classes }) => [device, classes])) : undefined,
+      draws,
+      limit: draws.reduce((sum, draw) => sum + draw.limit, 0),
+      at,
+      place,
+    };
   }
 
   /** Starts a round for copies, if there are wishes and spare machines for them. */
@@ -202,38 +253,29 @@ export class ClaimLoop {
     claim: (request: ClaimRequest) => Promise<readonly Lease[]>,
     { delivered, copies }: { delivered?: (leases: readonly Lease[]) => void; copies?: readonly Wanted[] } = {},
   ): void {
-    const { services, isAlone } = this.#args;
+    const { services, others } = this.#args;
     const [context, placement, sessions] = [this.#context, this.#placement, this.#sessions];
     const startedAt = context.clock.now();
-    const needsClasses = draws.some(({ jobs }) => jobs.some((job) => (placement.jobs.get(job)?.demand.classBy ?? null) !== null));
     // A job may close while its shards are claimed.
     const scopes = new Map(draws.flatMap(({ jobs }) => jobs.map((job) => [job, placement.jobs.get(job)?.demand.scope] as const)));
     const charged = new Set<string>();
     let seen: readonly Candidate[] = [];
-    const request: ClaimRequest = {
-      epochs: services.epochs,
-      devices: placement.openDevices(),
-      classes: needsClasses ? new Map(Array.from(placement.nodes.values(), ({ device, classes }) => [device, classes])) : undefined,
-      draws,
-      limit: draws.reduce((sum, draw) => sum + draw.limit, 0),
-      at,
-      place(candidates, rooms) {
-        seen = candidates;
-        const options = { at, random: () => context.random(), limit: BATCH, rooms };
-        const assignments = copies ? placement.placeCopies(candidates, copies, options) : placement.place(candidates, options);
-        for (const { device } of assignments) charged.add(device);
-        // Sent before the commit, because a model may ask for the memory meanwhile.
-        sessions.tellPromised(charged);
-        return assignments;
-      },
-    };
+    const request = this.#requestOf(draws, at, (candidates, rooms) => {
+      seen = candidates;
+      const options = { at, random: () => context.random(), limit: BATCH, rooms };
+      const assignments = copies ? placement.placeCopies(candidates, copies, options) : placement.place(candidates, options);
+      for (const { device } of assignments) charged.add(device);
+      // Sent before the commit, because a model may ask for the memory meanwhile.
+      sessions.tellPromised(charged);
+      return assignments;
+    });
     this.#apply('started');
     context.pipe(claim(request), (result) => {
       const state = this.#state;
       this.#apply('finished');
       const now = context.clock.now();
       this.#batchUntil = now + (placement.isCrowded() ? Math.max(BATCH_MS, Math.min(now - startedAt, CROWDED_BATCH_MS)) : BATCH_MS);
-      if (result.ok && !isAlone()) placement.noteSkippedShards();
+      if (result.ok && others().length > 0) placement.noteSkippedShards();
       if (result.ok) placement.settle(result.value, copies ? [] : draws, seen);
       else placement.settle([]);
       sessions.tellPromised(charged);
@@ -249,7 +291,7 @@ export class ClaimLoop {
       if (state === 'missedChanges') placement.retrySetAside();
       else if (state === 'missedCapacity') placement.aside.retryStuck();
       // The loop ends, because jobs that yielded nothing are left out of the next round.
-      this.claim();
+      this.proceed();
     });
   }
 
@@ -268,9 +310,7 @@ export class ClaimLoop {
       const ref = live ?? departed.get(device);
       const node = this.#placement.nodes.get(device);
       const machine = { hasOwnSandbox: node?.ownSandbox !== undefined, hasUser: node !== undefined && hasUser(node.vitals) };
-      if (ref !== undefined)
-        for (const lease of ofDevice)
-          placed.push({ lease, device: ref, ...machine, unmetMiB: this.#placement.held.working(lease.fence)?.unmetMiB });
+      if (ref !== undefined) for (const lease of ofDevice) placed.push({ lease, device: ref, ...machine });
     }
     if (placed.length > 0) this.#args.jobs().leased(placed);
   }

@@ -24,6 +24,7 @@ import { type JobScope, jobScopeOf } from '#contract/pools/job-scope.ts';
 import { MIB } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { programOf } from '#store/program.ts';
+import { allowsRepetition } from '#actors/services/scheduling/job-rules.ts';
 import { adaptsMemory } from '#actors/services/scheduling/memory.ts';
 
 /** The resources and properties that one attempt of a job needs from its machine. */
@@ -91,6 +92,12 @@ export interface Demand {
   readonly hasParallelLimit: boolean;
   /** Attempts may wait on a device. Those with credentials or GPUs do not, because both are granted with the lease. */
   readonly mayQueue: boolean;
+  /** A caller or another job waits for each result. */
+  readonly isAwaited: boolean;
+  /** Its attempts may make room for other work. A connection may not survive that, so work with effects needs retries. */
+  readonly mayInterrupt: boolean;
+  /** The time between its checkpoints; 0 without any. */
+  readonly checkpointMs: number;
 }
 
 const ANYWHERE: Constraints = Constraints.parse({});
@@ -145,6 +152,9 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,
     mayQueue: !hasEffects(spec) && resources.gpu === undefined && spec.open?.calls === undefined,
+    isAwaited: spec.open !== undefined || spec.build !== undefined,
+    mayInterrupt: allowsRepetition(spec) && spec.build === undefined,
+    checkpointMs: 1_000 * (spec.checkpoint?.everySeconds ?? 0),
   };
 }
 

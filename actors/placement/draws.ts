@@ -1,23 +1,24 @@
 import type { Draw } from '#store/claims.ts';
 
-import { divide, least } from './fair-share.ts';
+import type { Demand } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';
 import type { Fleet } from './fleet.ts';
-import { byUrgency, type OpenJob } from './job-order.ts';
+import { roomBlock } from './hard-filters.ts';
+import type { OpenJob } from './job-order.ts';
 import type { LeaseAhead } from './lease-ahead.ts';
-import { couldServe } from './reservation.ts';
+import { lanesOf } from './sharing/line.ts';
 
-/** The most jobs of one tenant that a round examines. */
+/** The most jobs of one lane that a round examines. */
 const JOBS_PER_DRAW = 64;
 /**
- * How many jobs one round may fail to place, divided equally among the tenants; each was checked against all nodes. The rest wait for the
+ * How many jobs one round may fail to place, divided equally among the lanes; each was checked against all nodes. The rest wait for the
  * next round.
  */
 const MISSES_PER_DRAW = 512;
-/** How many shards beyond its share a round examines for each tenant. */
+/** How many shards beyond the free slots a round examines for each lane: some may not fit, and must not leave capacity unused. */
 const SPARE = 8;
 
-export interface Round {
+export interface DrawOptions {
   /** The free slots. */
   readonly room: number;
   /** The most shards of one draw. */
@@ -27,62 +28,78 @@ export interface Round {
   readonly sparesFor: (job: OpenJob) => readonly FleetNode[];
 }
 
-/** Decides how many shards of which jobs a round examines. `queueing` are the machines whose queues may take them, or yield to them. */
-export function drawsOf(
-  fleet: Fleet,
-  ahead: LeaseAhead,
-  { room, limit, at, sparesFor }: Round,
-): { draws: Draw[]; queueing: Set<FleetNode> } {
-  const { aside, reservation } = fleet;
-  const asking = [...fleet.jobs.values()].filter((job) => !aside.has(job.job) && fleet.quotas.isWorthAsking(job));
-  const byTenant = Map.groupBy(asking, ({ tenant }) => tenant);
-  const misses = Math.max(1, Math.floor(MISSES_PER_DRAW / byTenant.size));
+export interface Drawn extends Pick<DrawOptions, 'room'> {
+  readonly forSlots: readonly Draw[];
+  readonly forQueues: readonly Draw[];
+  /** The machines whose queues may take the shards, or yield to them. */
+  readonly queueing: ReadonlySet<FleetNode>;
+}
+
+/** Decides how many shards of which jobs a round examines. */
+export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, sparesFor }: DrawOptions): Drawn {
+  const { aside, quotas, shares } = fleet;
+  const resuming = fleet.reservations.awaitingQuota();
+  const asking = [...fleet.jobs.values()].filter((job) => !aside.has(job.job) && quotas.isWorthAsking(job) && !resuming.has(job));
+  const lanes = lanesOf(shares, asking, (job) => job);
+  const misses = Math.max(1, Math.floor(MISSES_PER_DRAW / lanes.length));
+  const withRoom: string[][] = [];
   const forQueues: Draw[] = [];
   const queueing = new Set<FleetNode>();
-  const waited: OpenJob[] = [];
+  const anyRoom = roomCheck(fleet, at);
   aside.isThrough = true;
 
-  const tenants = [...byTenant].flatMap(([tenant, ofTenant]) => {
-    const jobs: OpenJob[] = [];
+  for (const lane of lanes) {
+    const jobs: string[] = [];
     const rivals: string[] = [];
-    let [seen, missed, displaced] = [0, 0, 1];
-    for (const job of ofTenant.sort(byUrgency)) {
+    let seen = 0;
+    let missed = 0;
+    let yielding = 1;
+    for (const job of lane) {
       if (seen - missed === JOBS_PER_DRAW || missed === misses) break;
       seen += 1;
-      const hasRoom = room > 0 && fleet.anyRoom(job, at);
+      const hasRoom = room > 0 && anyRoom(job);
       const wanted = ahead.wanted(job, at);
-      const nodes = wanted.length > 0 ? wanted.map(({ queue }) => queue.node) : hasRoom ? [] : ahead.displacedBy(job, at);
+      const nodes = wanted.length > 0 ? wanted.map(({ queue }) => queue.node) : hasRoom ? [] : ahead.yieldingTo(job, at);
       const spares = sparesFor(job);
-      displaced = Math.min(limit, Math.max(displaced, spares.length));
+      yielding = Math.min(limit, Math.max(yielding, spares.length));
       for (const node of [...nodes, ...spares]) queueing.add(node);
-      if (hasRoom) reservation.foundRoom(job);
       if (wanted.length > 0) {
         const attempts = wanted.reduce((sum, queue) => sum + queue.room, hasRoom ? room : 0);
         forQueues.push({ jobs: [job.job], limit: Math.min(limit, attempts) + 1 });
-      } else if (hasRoom) jobs.push(job);
-      else if (nodes.length > 0) rivals.push(job.job);
+      } else if (hasRoom) jobs.push(job.job);
+      else if (nodes.length + spares.length > 0) rivals.push(job.job);
       else {
-        if (spares.length > 0) rivals.push(job.job);
-        else {
-          missed += 1;
-          aside.markStuck(job.job);
-        }
-        if (room > 0 && reservation.foundNone(job, at, () => fleet.able(job, at).some((n) => couldServe(n, job.demand)))) waited.push(job);
+        missed += 1;
+        aside.markStuck(job.job);
       }
     }
-    if (rivals.length > 0) forQueues.push({ jobs: rivals, limit: displaced });
-    if (missed === seen && seen < ofTenant.length) aside.isThrough = false;
-    const [first] = jobs;
-    return first === undefined ? [] : [{ tenant, jobs, demand: first.demand, usage: { ...fleet.tenants.usageOf(tenant) }, limit: 0 }];
-  });
+    if (jobs.length > 0) withRoom.push(jobs);
+    if (rivals.length > 0) forQueues.push({ jobs: rivals, limit: yielding });
+    if (missed === seen && seen < lane.length) aside.isThrough = false;
+  }
 
-  aside.seesAll = tenants.length > 0 && fleet.held.vacated === 0 && fleet.allHaveSlots();
-  divide(room, tenants, ({ tenant, usage }) => fleet.shareOf(tenant, usage));
-  const asked = waited.length === 0 ? null : least(waited, ({ tenant }) => fleet.shareOf(tenant));
-  reservation.ask(asked);
-  // Draw more than the tenant's share: some shards may not fit, and must not leave capacity unused.
-  const spare = SPARE + Math.min(fleet.failed.size, limit);
-  const forSlots = tenants.map(({ jobs, limit: n }) => ({ jobs: jobs.map(({ job }) => job), limit: n + spare }));
-  const others = forQueues.map((draw) => ({ ...draw, jobs: draw.jobs.filter((job) => job !== asked?.job) }));
-  return { draws: [...(asked === null ? [] : [{ jobs: [asked.job], limit: 1 }]), ...forSlots, ...others], queueing };
+  aside.seesAll = withRoom.length > 0 && fleet.held.vacated === 0 && fleet.allHaveSlots();
+  const perLane = Math.min(room, Math.ceil(limit / withRoom.length)) + SPARE + Math.min(fleet.failed.size, limit);
+  return { room, forSlots: withRoom.map((jobs) => ({ jobs, limit: perLane })), forQueues, queueing };
+}
+
+/** Like `Fleet.anyRoom`. Once a job has found no room, those of the same size examine only the machines that have that much free. */
+function roomCheck(fleet: Fleet, at: number): (job: OpenJob) => boolean {
+  const missed = new Map<string | undefined, { readonly demand: Demand; fitting?: FleetNode[] }>();
+  return (job) => {
+    const { demand } = job;
+    const shape = fleet.waits.of(job.job)?.shape;
+    const miss = missed.get(shape);
+    if (
+      miss !== undefined &&
+      miss.demand.cachedMiB === demand.cachedMiB &&
+      miss.demand.measured?.reservedMiB === demand.measured?.reservedMiB
+    ) {
+      miss.fitting ??= [...fleet.nodes.values()].filter((node) => roomBlock(node, demand) === null);
+      return miss.fitting.some((node) => fleet.hasRoom(node, job, at));
+    }
+    if (fleet.anyRoom(job, at)) return true;
+    missed.set(shape, { demand });
+    return false;
+  };
 }

@@ -5,6 +5,8 @@ import { type FleetNode, without } from './fleet-node.ts';
 import { largeShardBlock, reputationBlock, roomBlock } from './hard-filters.ts';
 import type { Blocks, BlocksQuestion } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
+import { RoomFinder } from './sharing/find-room.ts';
+import { comesFirst } from './sharing/line.ts';
 
 /** Counts the connected devices by the reason that keeps each from a shard. Null if the job is not open here. */
 export function explainBlocks(placement: PlacementState, question: BlocksQuestion, at: number): Blocks | null {
@@ -37,7 +39,12 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
     if (reason === null) eligible += 1;
     else reasons.set(reason, (reasons.get(reason) ?? 0) + 1);
   }
-  const models = nodes.filter(({ device }) => busy.has(device)).flatMap((node) => modelsInTheWay(node, large ?? job.demand));
+  const busyNodes = nodes.filter(({ device }) => busy.has(device));
+  const waiting = [...placement.waits.all()].flatMap((wait) =>
+    wait.found === undefined || placement.quotas.isBeyondSuspension(wait.job) ? [] : wait.job,
+  );
+  const ahead = waiting.filter((other) => placement.shares.compete(other, job) && comesFirst(placement.shares, other, job));
+  const models = busyNodes.flatMap((node) => modelsInTheWay(node, large ?? job.demand));
   const idleSystems = idleSystemsFor(job.demand, placement.nodes.values(), at);
   return {
     reasons,
@@ -45,6 +52,8 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
     connected,
     overQuota: placement.quotas.isOverQuota(job),
     holders: placement.held.countByJob(busy),
+    ahead: ahead.map((other) => other.job),
+    obstacles: new RoomFinder(placement).obstacles({ job, demand: large ?? job.demand, since: 0 }, busyNodes),
     ...(models.length > 0 && { models }),
     ...(idleSystems.size > 0 && { idleSystems }),
   };

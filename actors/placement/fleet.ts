@@ -1,17 +1,20 @@
+import type { Candidate } from '#store/claims.ts';
+
 import { AppReputations } from './app-reputations.ts';
 import { DeviceRecord } from './device-record.ts';
 import { FailedShards } from './failed-shards.ts';
-import { noUsage, type Usage } from './fair-share.ts';
 import type { FleetNode } from './fleet-node.ts';
-import { roomBlock } from './hard-filters.ts';
-import { HeldRoom } from './held-room.ts';
+import { hasRoomAlone, roomBlock, type ShardBars, shardBlock } from './hard-filters.ts';
 import type { OpenJob } from './job-order.ts';
 import { KnownQuotas } from './known-quotas.ts';
-import { PoolIndex } from './pool-index.ts';
-import { Reservation } from './reservation.ts';
-import { SetAside } from './set-aside.ts';
-import { TenantShares } from './tenant-shares.ts';
+import { LeaseTable } from './lease-table.ts';
 import { Outlooks } from './outlooks.ts';
+import { PoolIndex } from './pool-index.ts';
+import { SetAside } from './set-aside.ts';
+import { barsOf, type ShardRequest } from './shard-request.ts';
+import { Reservations } from './sharing/reservations.ts';
+import { Shares } from './sharing/shares.ts';
+import { WAIT_MS, Waits, type WaitTimes } from './sharing/waits.ts';
 
 /** How many votes may be unrecorded while their machines take new work: enough for a few commits. */
 export const MAX_VACATED = 2_000;
@@ -23,13 +26,18 @@ export class Fleet {
   readonly jobs = new Map<string, OpenJob>();
   readonly reputations = new AppReputations();
   readonly record = new DeviceRecord();
-  readonly tenants = new TenantShares();
+  readonly shares = new Shares();
   readonly quotas = new KnownQuotas();
   readonly failed = new FailedShards();
   readonly aside = new SetAside();
-  readonly reservation = new Reservation();
-  readonly total: Usage = noUsage();
-  readonly held: HeldRoom;
+  /** For jobs with persistent workers: the machines that got an attempt, or with `followsWorker` the one that voted last. */
+  readonly workers = new WeakMap<OpenJob, WeakSet<FleetNode>>();
+  /** See `Preferences`. */
+  coresPerGpu = 8;
+  readonly held: LeaseTable;
+  readonly reservations: Reservations;
+  readonly waits: Waits;
+  readonly times: WaitTimes;
   readonly outlooks: Outlooks;
   /** Monotonic, ms. */
   readonly now: () => number;
@@ -38,10 +46,13 @@ export class Fleet {
   /** The node that `allHaveSlots` last found without one. */
   #lastFull: FleetNode | undefined;
 
-  constructor(now: () => number = () => 0) {
+  constructor(now: () => number = () => 0, times: WaitTimes = WAIT_MS) {
+    this.times = times;
     this.now = now;
     this.outlooks = new Outlooks(now);
-    this.held = new HeldRoom(this.tenants, this.quotas, now);
+    this.held = new LeaseTable(this);
+    this.reservations = new Reservations(this.shares, this.held, this.jobs);
+    this.waits = new Waits(now, times);
   }
 
   /** The slots that may be filled now, counted up to `limit`. As backpressure, each unrecorded vote beyond MAX_VACATED blocks one slot. */
@@ -55,7 +66,7 @@ export class Fleet {
   }
 
   hasSlot(node: FleetNode): boolean {
-    return node.freeSlots > 0 && !node.draining && !node.suspended && !this.reservation.isEmptying(node);
+    return node.freeSlots > 0 && !node.draining && !node.suspended;
   }
 
   allHaveSlots(): boolean {
@@ -67,11 +78,6 @@ export class Fleet {
       return false;
     }
     return true;
-  }
-
-  /** The tenant's weighted dominant share. The tenant with the smallest is served next. */
-  shareOf(tenant: string, usage = this.tenants.usageOf(tenant)): number {
-    return this.tenants.shareOf(tenant, usage, this.total);
   }
 
   /** Machines that may run the job, busy or not. */
@@ -103,10 +109,48 @@ export class Fleet {
   }
 
   hasRoom(node: FleetNode, job: OpenJob, at: number): boolean {
-    return roomBlock(node, job.demand) === null && this.mayUse(node, job, at) && this.outlooks.block(node, job, at) === null;
+    return (
+      roomBlock(node, job.demand) === null &&
+      this.mayUse(node, job, at) &&
+      this.outlooks.block(node, job, at) === null &&
+      !this.reservations.keeps(node, job)
+    );
   }
 
   mayUse(node: FleetNode, job: OpenJob, at: number): boolean {
-    return this.reputations.block(node, job, at) === null && !this.reservation.keeps(node, job);
+    return this.reputations.block(node, job, at) === null;
+  }
+
+  /** The site of a device, even one that is not connected here; null if unknown. */
+  siteOf(device: string): string | null {
+    return this.nodes.get(device)?.site ?? this.record.siteOf(device);
+  }
+
+  requestOf(candidate: Candidate, job: OpenJob, at: number, beginning?: ShardBars['alike']): ShardRequest {
+    const owners = this.record.ownerBar(job.demand, candidate.barred);
+    let large = this.failed.large(job.job, candidate.index);
+    if (candidate.memoryMiB !== undefined && job.demand.measured !== undefined) {
+      large = { ...(large ?? job.demand), memoryMiB: candidate.memoryMiB, measured: undefined, hasOwnLimit: true };
+      this.failed.addLarge(job.job, candidate.index, large);
+    }
+    const bars = { owners, large, ...barsOf(candidate, job, (device) => this.siteOf(device), beginning) };
+    for (const device of this.reputations.exclusions.barred(job.job, candidate.index, this.nodes)) bars.devices.add(device);
+    const failed = this.failed.bar(job.job, candidate.index, at, (than) => this.#othersMayRun(job, bars, than, at));
+    for (const device of failed) bars.devices.add(device);
+    return { candidate, job, placed: 0, bars };
+  }
+
+  #othersMayRun(job: OpenJob, bars: ShardBars, than: ReadonlySet<string>, at: number): boolean {
+    for (const node of this.nodes.values()) {
+      if (than.has(node.device) || shardBlock(node, bars) !== null || !hasRoomAlone(node, job.demand)) continue;
+      if (this.reputations.block(node, job, at) === null) return true;
+    }
+    return false;
+  }
+
+  /** The classes in which a new shard may start, if the job's shards must stay in one class. */
+  beginning(job: OpenJob, at: number): ShardBars['alike'] {
+    if (job.demand.classBy === null) return undefined;
+    return this.record.beginning(job.demand, this.able(job, at), this.nodes);
   }
 }

@@ -2,6 +2,7 @@ import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import type { Admission } from '#runtime/actor/ref.ts';
 
+import { sumUsage } from './job-usage.ts';
 import { type Blocks, type GridPlacement, PlacementProtocol, type PlacementRef } from './placement.protocol.ts';
 
 function sumByKey<K>(maps: readonly (ReadonlyMap<K, number> | undefined)[]): Map<K, number> {
@@ -14,6 +15,7 @@ function sumByKey<K>(maps: readonly (ReadonlyMap<K, number> | undefined)[]): Map
 function together(answers: readonly (Blocks | null)[]): Blocks | null {
   const all = answers.filter((blocks) => blocks !== null);
   if (all.length === 0) return null;
+  const obstacles = all.map((blocks) => blocks.obstacles).filter((list) => list !== undefined);
   return {
     reasons: sumByKey(all.map(({ reasons }) => reasons)),
     holders: sumByKey(all.map(({ holders }) => holders)),
@@ -22,6 +24,8 @@ function together(answers: readonly (Blocks | null)[]): Blocks | null {
     eligible: all.reduce((sum, { eligible }) => sum + eligible, 0),
     connected: all.flatMap(({ connected }) => connected),
     overQuota: all.some(({ overQuota }) => overQuota),
+    ahead: [...new Set(all.flatMap(({ ahead = [] }) => ahead))],
+    ...(obstacles.length > 0 && { obstacles: obstacles.some(({ length }) => length === 0) ? [] : [...new Set(obstacles.flat())] }),
   };
 }
 
@@ -64,6 +68,12 @@ export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPl
     ableDevices: async (job) => (await ask((placement) => placement.ableDevices(job, FORWARDED_ASK))).reduce((sum, count) => sum + count),
     suitableDevices: async (job) => (await ask((placement) => placement.suitableDevices(job, FORWARDED_ASK))).flat(),
     memoryOffers: async (job) => (await ask((placement) => placement.memoryOffers(job, FORWARDED_ASK), 'all')).flat(),
+    jobUsage: async () => sumUsage((await ask((placement) => placement.jobUsage(undefined, FORWARDED_ASK))).flatMap((jobs) => [...jobs])),
+    suspendJob: async (job) =>
+      (await ask((placement) => placement.suspendJob(job, FORWARDED_ASK), 'all')).reduce((a, b) => ({
+        suspended: a.suspended + b.suspended,
+        continuing: a.continuing + b.continuing,
+      })),
     blocks: async (of) => together(await ask((placement) => placement.blocks(of, FORWARDED_ASK))),
   };
 }

@@ -13,7 +13,7 @@ export interface OpenJob {
   readonly demand: Demand;
 }
 
-/** Strict priority within a tenant; ties go to the nearer deadline, then to the earlier submission. */
+/** The order of one person's jobs: by priority, then by the nearer deadline, then by the earlier submission. */
 export function byUrgency(a: OpenJob, b: OpenJob): number {
   return (
     b.priority - a.priority ||

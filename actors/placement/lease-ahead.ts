@@ -2,13 +2,15 @@ import type { Fence } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
 import type { DeviceQueue } from './device-queue.ts';
-import { addUsage } from './fair-share.ts';
 import { type FleetNode, reservedOn, without } from './fleet-node.ts';
 import { type Fleet, MAX_VACATED } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
-import type { Provisional } from './held-room.ts';
-import { byUrgency, type OpenJob } from './job-order.ts';
+import type { Provisional } from './lease.ts';
+import type { OpenJob } from './job-order.ts';
 import { addAttempt, fillingOf, type ShardRequest } from './shard-request.ts';
+import { precedence } from './sharing/line.ts';
+import { leavesRoom, lendsTo } from './sharing/reservations.ts';
+import { personOf, usageOf } from './sharing/shares.ts';
 
 /** Attempts that were taken back for an idle machine need this long to reach it. No more are taken meanwhile. */
 const MOVE_MS = 250;
@@ -31,7 +33,7 @@ interface Filling {
  * Decides which attempts are queued on devices, and which are taken back (decision 0054).
  *
  * A queue keeps its slots from everyone else, so it exists only while its job would win those slots again: while no rival has a shard
- * waiting. A rival is a job that could use the machine, and is more urgent within the tenant or belongs to a tenant with a smaller share.
+ * waiting. A rival is a job that could use the machine, and comes first in the line.
  * The lease of a worker keeps its slot between calls, so the same rule recalls it (decision 0076).
  */
 export class LeaseAhead {
@@ -60,7 +62,7 @@ export class LeaseAhead {
   }
 
   /** The machines whose queues or leased workers must yield to the job, if a claim finds that it has a shard waiting. Empty if that is known already. */
-  displacedBy(job: OpenJob, at: number): FleetNode[] {
+  yieldingTo(job: OpenJob, at: number): FleetNode[] {
     if (this.#waiting.has(job.job)) return [];
     const { queues, workerLeases } = this.#fleet.held;
     const ofQueues = [...queues.values()].flatMap((ofJob) => {
@@ -171,13 +173,15 @@ export class LeaseAhead {
 
   #mayQueue(job: OpenJob, at: number): (node: FleetNode) => boolean {
     const mayKeep = this.#mayKeep(job, at);
-    return (node) => fitsAgain(node, job.demand) && mayKeep(node);
+    // Other programs may have taken the memory or the disk since the running attempts were leased.
+    return (node) => roomBlock(afterOne(node, job.demand), job.demand) === null && mayKeep(node);
   }
 
   #mayKeep(job: OpenJob, at: number): (node: FleetNode) => boolean {
     const rivals = [...this.#waiting.values()].filter((request) => this.#outranks(request.job, job));
     return (node) =>
       this.#fleet.mayUse(node, job, at) &&
+      !this.#isOwed(node, job) &&
       !rivals.some((rival) => shardBlock(node, rival.bars) === null && this.#couldUse(node, rival.job, at));
   }
 
@@ -185,21 +189,26 @@ export class LeaseAhead {
     return this.#fleet.mayUse(node, job, at) && hasRoomAlone(node, job.demand);
   }
 
+  /** Whether work that waits for this machine would get the room that the job frees. */
+  #isOwed(node: FleetNode, job: OpenJob): boolean {
+    const lenders = this.#fleet.reservations.lendersOn(node);
+    const ahead = lenders.filter((lender) => !lendsTo(lender, job) && (lender.job === job || this.#outranks(lender.job, job)));
+    return ahead.length > 0 && !leavesRoom(afterOne(node, job.demand), job.demand, ahead);
+  }
+
   /** Whether `job` would get a slot that `holder` frees. */
   #outranks(job: OpenJob, holder: OpenJob): boolean {
-    if (job.tenant === holder.tenant) return job.job !== holder.job && byUrgency(job, holder) < 0;
-    const fleet = this.#fleet;
-    if (fleet.quotas.isOverQuota(job)) return false;
-    const without = { ...fleet.tenants.usageOf(holder.tenant) };
-    addUsage(without, holder.demand, -1);
-    return fleet.tenants.usageOf(job.tenant).slots === 0 || fleet.shareOf(job.tenant) < fleet.shareOf(holder.tenant, without);
+    const { quotas, shares } = this.#fleet;
+    if (job.job === holder.job || (job.tenant !== holder.tenant && quotas.isOverQuota(job))) return false;
+    if (personOf(job) !== personOf(holder) && quotas.isBeyondSuspension(job)) return false;
+    const order = precedence(shares, job, holder, usageOf(holder.demand));
+    return order < 0 || (order === 0 && shares.against(job, holder) === 0);
   }
 }
 
-/** Whether an attempt fits once one of its kind has ended. Other programs may have taken the memory or the disk since it was leased. */
-function fitsAgain(node: FleetNode, demand: Demand): boolean {
-  const after = without(node, [{ ...demand, memoryMiB: reservedOn(node, demand), gpus: [] }], 1);
-  return roomBlock(after, demand) === null;
+/** The machine once one attempt of this kind has ended. */
+function afterOne(node: FleetNode, demand: Demand): FleetNode {
+  return without(node, [{ ...demand, memoryMiB: reservedOn(node, demand), gpus: [] }], 1);
 }
 
 /** Lowers the rooms to the lowest level that takes all requests, so that the emptiest queues get them. */

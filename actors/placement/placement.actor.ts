@@ -8,18 +8,21 @@ import { DeviceSessions } from './device-sessions.ts';
 import { explainBlocks } from './explain-blocks.ts';
 import { type FleetNode, fleetNode, readVitals } from './fleet-node.ts';
 import { hasRoomAlone, memoryOffers, reputationBlock } from './hard-filters.ts';
+import type { OpenJob } from './job-order.ts';
+import { usageByJob } from './job-usage.ts';
 import { nodeLedger } from './node-ledger.ts';
-import { PlacementProtocol } from './placement.protocol.ts';
+import { type OpenedJob, PlacementProtocol } from './placement.protocol.ts';
 import { PlacementState } from './placement.state.ts';
+import type { WaitTimes } from './sharing/waits.ts';
 import { type ReadServices, StoreReads } from './store-reads.ts';
 
 /** Applies the reports of devices and jobs to the state of placement, and starts a claim when one may find work. */
 export const placementActor = defineActor({
   protocol: PlacementProtocol,
   mailbox: { capacity: 65_536 },
-  start(context, args: ClaimArgs & { readonly services: ReadServices }) {
+  start(context, args: ClaimArgs & { readonly services: ReadServices; readonly waitTimes?: WaitTimes | undefined }) {
     const { clock } = context;
-    const placement = new PlacementState(() => clock.now());
+    const placement = new PlacementState(() => clock.now(), args.waitTimes);
     const sessions = new DeviceSessions(placement.nodes);
     const loop = new ClaimLoop(context, args, placement, sessions);
     const reads = new StoreReads(context, args.services, placement, loop);
@@ -73,7 +76,6 @@ export const placementActor = defineActor({
         const peaksMiB = [...demand.measured.peaksMiB, ...added].slice(-Math.max(RECENT_PEAKS, added.length));
         demand.measured = { peaksMiB, reservedMiB: reservationFor(peaksMiB) };
       },
-      progressed() {},
       memoryOffers: ({ spec, tenant }) => memoryOffers(placement.nodes.values(), demandOf(spec, tenant), HEADROOM),
       condition({ vitals, ...beat }) {
         const node = sessions.nodeOf(beat);
@@ -83,7 +85,8 @@ export const placementActor = defineActor({
         if (vitals === null) return;
         const before = node.vitals;
         readVitals(node, vitals);
-        if ((before.suspended ?? vitals.suspended) !== undefined) placement.held.readSuspended(node);
+        if ((before.suspended ?? vitals.suspended) !== undefined) placement.held.recount(node);
+        loop.reviewer.compareOrders(node);
         if ([isWantedBack, isMeteredOut].some((bars) => bars(before) && !bars(vitals))) loop.rescan();
         else if (placement.ahead.isActive) loop.claim();
       },
@@ -94,14 +97,13 @@ export const placementActor = defineActor({
         if (on) loop.reclaim();
         else loop.rescan();
       },
-      open({ id, tenant, submittedBy: person, spec, submittedAt, priority = spec.priority }) {
-        const { deadlineSeconds } = spec;
-        const deadlineAt = deadlineSeconds === undefined ? null : submittedAt + deadlineSeconds * 1_000;
-        const job = { job: id, tenant, person, priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
+      open(row) {
+        const job = openJobOf(row);
         reads.prepare(job, () => {
-          const isLowered = priority < (placement.jobs.get(id)?.priority ?? priority);
+          const isLowered = job.priority < (placement.jobs.get(row.id) ?? job).priority;
+          loop.reviewer.paused.delete(row.id);
           sessions.tellPromised(placement.openJob(job));
-          // Jobs that were set aside may now displace its queues.
+          // Jobs that were set aside may now outrank its queues.
           if (isLowered) loop.rescan();
           loop.scheduleRescan();
           loop.claim();
@@ -110,13 +112,28 @@ export const placementActor = defineActor({
       closed(job) {
         placement.closeJob(job);
         loop.reclaim();
+        loop.reviewer.soon();
       },
+      suspendJob(row) {
+        placement.closeJob(row.id);
+        placement.held.opened(placement.held.ofJob(row.id)[0]?.open ?? openJobOf(row));
+        const counts = loop.reviewer.suspendJob(row.id);
+        loop.claim();
+        return counts;
+      },
+      progressed({ fence, usedMiB, hasSaved }) {
+        placement.held.progressed(fence, usedMiB, hasSaved);
+        loop.reviewer.soon();
+      },
+      shares: () => loop.reviewer.report(),
+      jobUsage: () => usageByJob(placement.held.all()),
       outlook(outlook) {
         const { job, wishes, spares, tooSlow } = outlook;
         if (!placement.jobs.has(job) && spares.length === 0) return;
         const before = placement.outlooks.of(job);
         const isFreer = tooSlow.length < (before?.tooSlow.length ?? 0) || spares.length > (before?.spares.length ?? 0);
         placement.outlooks.set(outlook);
+        if (args.others().length > 0) placement.waits.doubt(job);
         if (isFreer) placement.aside.retryStuck();
         if (wishes.length > 0) placement.copies.due.add(job);
         if ((isFreer || wishes.length > 0) && !loop.isClaiming) loop.claim();
@@ -143,7 +160,7 @@ export const placementActor = defineActor({
         else loop.claim();
       },
       appendLeased: (append) => context.answerLater<boolean>((reply) => loop.appendLeased(append, (isDone) => reply.resolve(isDone))),
-      turnEnded: loop.claim,
+      turnEnded: loop.proceed,
       policiesChanged: () => reads.policies(),
       pauses: (device) => placement.reputations.pauses(device, placement.jobs, clock.wall()),
       pardoned({ device, app }) {
@@ -165,6 +182,11 @@ export const placementActor = defineActor({
     };
   },
 });
+
+function openJobOf({ id, tenant, submittedBy: person, spec, submittedAt, priority = spec.priority }: OpenedJob): OpenJob {
+  const deadlineAt = spec.deadlineSeconds === undefined ? null : submittedAt + spec.deadlineSeconds * 1_000;
+  return { job: id, tenant, person, priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
+}
 
 function ableNodes({ nodes }: PlacementState, demand: Demand, at: number): FleetNode[] {
   return [...nodes.values()].filter((node) => reputationBlock(node, demand, undefined, at) === null);

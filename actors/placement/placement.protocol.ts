@@ -4,7 +4,7 @@ import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
 import type { InputSpace } from '#contract/data/job-sizes.ts';
-import type { DeviceReason } from '#contract/jobs/why-pending.ts';
+import type { DeviceReason, Obstacle } from '#contract/jobs/why-pending.ts';
 import type { Membership } from '#contract/pools/pool-rules.ts';
 import type { Fence } from '#contract/primitives.ts';
 import type { Context } from '#runtime/actor/actor.ts';
@@ -14,8 +14,9 @@ import type { SingleAppend } from '#store/appended-shards.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Outlook } from '#actors/services/scheduling/wishes.ts';
 
-import type { Attempt } from './held-room.ts';
+import type { Attempt } from './lease.ts';
 import type { Pause } from './host-backoff.ts';
+import type { MachineGroup } from './sharing/shares.ts';
 
 /** Identifies the sending session. Messages from an older session of the same device are ignored. */
 export interface SessionOf {
@@ -65,7 +66,29 @@ export interface Blocks {
   readonly models?: readonly string[];
   /** By system: the idle devices that could take a shard if the job named their system. */
   readonly idleSystems?: ReadonlyMap<string, number>;
+  /** The waiting jobs of all tenants that compete with this one, and come first. */
+  readonly ahead?: readonly string[];
+  /** Why no running work makes room. Empty if some will, and absent if no machine that could run the job is busy. */
+  readonly obstacles?: readonly Obstacle[] | undefined;
 }
+
+/** The attempts of a job. `cores` and `gpus` are those of the `running` ones. */
+export interface JobUsage {
+  readonly tenant: string;
+  readonly person: string;
+  running: number;
+  cores: number;
+  gpus: number;
+  displaced: number;
+}
+
+export interface SharesReport {
+  /** The id of one of the coordinator's devices, by which coordinators order themselves. */
+  readonly rank: string | undefined;
+  readonly groups: readonly MachineGroup[];
+}
+
+export type OpenedJob = Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec' | 'submittedAt' | 'priority'>;
 
 /**
  * Matches pending shards to free slots. Devices report their capacity in advance, so placement sends no query to an actor while a
@@ -108,8 +131,13 @@ export const PlacementProtocol = protocol('placement', {
   /** While `on`, the device gets no new attempts. */
   hold: tell<SessionOf & { why: 'draining' | 'suspended'; on: boolean }>(),
   /** A job is running. Sent again after its actor restarts, and when its priority changes. */
-  open: tell<Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec' | 'submittedAt' | 'priority'>>(),
+  open: tell<OpenedJob>(),
   closed: tell<string>(),
+  /** Suspends the attempts of a job that has been paused, until it is open again. */
+  suspendJob: ask<OpenedJob, { suspended: number; continuing: number }>(),
+  /** Who uses this coordinator's machines. */
+  shares: ask<void, SharesReport>(),
+  jobUsage: ask<void, ReadonlyMap<string, JobUsage>>(),
   outlook: tell<Outlook>(),
   exclude: tell<Exclusion>(),
   /** The device has returned with attempts of the job. It gets no further ones until they are `adopted`. */
@@ -154,6 +182,8 @@ export type GridPlacement = Pick<
   PlacementRef,
   | 'open'
   | 'closed'
+  | 'suspendJob'
+  | 'jobUsage'
   | 'outlook'
   | 'exclude'
   | 'suitableDevices'

@@ -10,8 +10,6 @@ export interface ShardRequest {
   readonly job: OpenJob;
   /** The attempts that this placement has assigned. */
   placed: number;
-  /** See `PlacedLease`. */
-  readonly unmetMiB?: number;
   readonly bars: {
     readonly devices: Set<string>;
     readonly sites: Set<string>;

@@ -2,14 +2,15 @@ import type { AttemptRecall } from '#actors/job/job-events.ts';
 import { chooseForCopy, isWorthCopy, isWorthMove, type Outlook, type Wish } from '#actors/services/scheduling/wishes.ts';
 import type { CopyRequest } from '#store/claims.ts';
 import type { Machine } from '#actors/services/scheduling/estimates.ts';
+import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
 
-import type { Demand } from './demand.ts';
-import { type FleetNode, refund, without } from './fleet-node.ts';
+import type { FleetNode } from './fleet-node.ts';
 import type { Fleet } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
-import type { Held } from './held-room.ts';
+import { type ChargedLease, isCharged, viewWithout } from './lease.ts';
 import { byUrgency, type OpenJob } from './job-order.ts';
 import type { ShardRequest } from './shard-request.ts';
+import { precedence } from './sharing/line.ts';
 
 /** A recall may be lost or refused, so it is repeated after this time. Its machine gets no copy until then. */
 const RECALL_MS = 2_000;
@@ -39,7 +40,7 @@ export class SpareCopies {
   readonly #fleet: Fleet;
   readonly #recalls: AttemptRecall[] = [];
   /** When each was last needed for other work. */
-  readonly #recalledAt = new WeakMap<Held | FleetNode, number>();
+  readonly #recalledAt = new WeakMap<ChargedLease | FleetNode, number>();
   readonly #served = new WeakSet<Wish>();
 
   constructor(fleet: Fleet) {
@@ -57,19 +58,21 @@ export class SpareCopies {
   }
 
   /** The spare attempts on this coordinator's machines. */
-  spares(): Held[] {
+  spares(): ChargedLease[] {
     const { outlooks, held } = this.#fleet;
-    return outlooks.all().flatMap(({ spares }) => spares.flatMap((fence) => held.working(fence) ?? []));
+    return outlooks.all().flatMap(({ spares }) => spares.flatMap((fence) => held.working(fence) ?? []).filter(isCharged));
   }
 
   /** The machines among those of `spares` that the job could use. */
-  displacedBy(job: OpenJob, spares: readonly Held[], at: number): FleetNode[] {
+  yieldingTo(job: OpenJob, spares: readonly ChargedLease[], at: number): FleetNode[] {
     return spares.flatMap(({ node }) => (this.#couldUse(node, job, at) ? node : []));
   }
 
   /** Recalls as many spare attempts as these shards need, which have found no capacity or no quota. */
-  giveWay(requests: readonly ShardRequest[], spares: readonly Held[], at: number): void {
-    const { quotas, reservation } = this.#fleet;
+  giveWay(requests: readonly ShardRequest[], at: number): void {
+    const { quotas, reservations } = this.#fleet;
+    const spares = this.spares();
+    if (spares.length === 0) return;
     // Those that are already leaving are counted first.
     const left = new Set(spares.toSorted((a, b) => Number(this.#isRecalled(b)) - Number(this.#isRecalled(a))));
     const byNode = Map.groupBy(left, ({ node }) => node);
@@ -79,12 +82,13 @@ export class SpareCopies {
       const { large: demand = job.demand, ...bars } = all;
       const need = `${job.job} ${demand.hasOwnLimit && demand.memoryMiB} ${demand.inputMiB}`;
       if (unserved.has(need)) continue;
-      let leaving: readonly Held[] = [];
-      if (quotas.isOverQuota(job)) leaving = [...left].filter(({ open }) => open?.tenant === job.tenant).slice(0, 1);
+      let leaving: readonly ChargedLease[] = [];
+      if (quotas.isOverQuota(job)) leaving = [...left].filter(({ open }) => open.tenant === job.tenant).slice(0, 1);
       for (const [node, ofNode] of quotas.isOverQuota(job) ? [] : byNode) {
         const own = ofNode.filter((spare) => left.has(spare));
         if (own.length === 0 || shardBlock(node, bars) !== null || !this.#couldUse(node, job, at)) continue;
-        leaving = reservation.isEmptying(node) ? own : roomFor(demand, node, own);
+        const enough = mustLeave(own, (gone) => roomBlock(viewWithout(node, [], gone), demand) === null);
+        leaving = enough ?? (reservations.collecting.get(node)?.job === job ? own : []);
         if (leaving.length > 0) break;
       }
       if (leaving.length === 0 && bars.devices.size === 0) unserved.add(need);
@@ -100,11 +104,12 @@ export class SpareCopies {
   /** The wishes that are worth a claim now, those of the most urgent job first. */
   wanted(at: number): Wanted[] {
     if (this.due.size === 0) return [];
-    const { jobs, outlooks, aside, quotas } = this.#fleet;
+    const { jobs, outlooks, aside, quotas, reservations } = this.#fleet;
     const wishing = [...this.due].flatMap((job) => jobs.get(job) ?? []);
     this.due.clear();
     const asking = [...jobs.values()].filter((job) => !aside.has(job.job) && quotas.isWorthAsking(job));
-    const isSpare = (node: FleetNode): boolean => !this.#isRecalled(node) && !asking.some((job) => this.#fleet.hasRoom(node, job, at));
+    const isSpare = (node: FleetNode): boolean =>
+      !this.#isRecalled(node) && reservations.lendersOn(node).length === 0 && !asking.some((job) => this.#fleet.hasRoom(node, job, at));
     return wishing.sort(byUrgency).flatMap((job) => this.#wantedBy(job, outlooks.of(job.job)?.wishes ?? [], isSpare, at));
   }
 
@@ -138,8 +143,9 @@ export class SpareCopies {
         if (isSpare(node)) free.push(offerOf(node));
       } else if (mayQueue && occupied.length < MAX_COMPARED && this.#couldUse(node, job, at)) {
         const outranked = fleet.held
-          .jobsOn(node)
-          .filter((other) => other !== job && (other.tenant !== job.tenant || byUrgency(job, other) < 0));
+          .on(node)
+          .map(({ open }) => open)
+          .filter((other) => other !== job && (other.tenant !== job.tenant || precedence(fleet.shares, job, other) < 0));
         const busyMs = Math.min(...outranked.map((other) => fleet.outlooks.of(other.job)?.workMs ?? Infinity));
         if (busyMs < Infinity) occupied.push(offerOf(node, busyMs));
       }
@@ -154,22 +160,10 @@ export class SpareCopies {
   }
 
   #couldUse(node: FleetNode, job: OpenJob, at: number): boolean {
-    const mayUse = this.#fleet.reservation.isFor(node, job) || this.#fleet.mayUse(node, job, at);
-    return mayUse && this.#fleet.outlooks.block(node, job, at) === null && hasRoomAlone(node, job.demand);
+    return this.#fleet.mayUse(node, job, at) && this.#fleet.outlooks.block(node, job, at) === null && hasRoomAlone(node, job.demand);
   }
 
-  #isRecalled(key: Held | FleetNode): boolean {
+  #isRecalled(key: ChargedLease | FleetNode): boolean {
     return this.#fleet.now() - (this.#recalledAt.get(key) ?? -Infinity) < RECALL_MS;
   }
-}
-
-/** The first of a machine's spare attempts that make room for the demand; none if all of them do not. */
-function roomFor(demand: Demand, node: FleetNode, spares: readonly Held[]): readonly Held[] {
-  const after = without(node, []);
-  for (const [n, { claim }] of spares.entries()) {
-    after.freeSlots += 1;
-    if (claim !== null) refund(after, claim);
-    if (roomBlock(after, demand) === null) return spares.slice(0, n + 1);
-  }
-  return [];
 }

@@ -158,3 +158,6 @@ export const JobWait = z.strictObject({
   lacks: z.array(DeviceLack).optional(),
 });
 export type JobWait = z.infer<typeof JobWait>;
+
+/** Why running work makes no room for a job. `progress`: long attempts keep their memory or GPUs. `effects`: they have a network or secrets. */
+export type Obstacle = 'share' | 'priority' | 'progress' | 'effects' | 'pool' | 'agentVersion';

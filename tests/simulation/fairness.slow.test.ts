@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { jainIndex } from '#actors/placement/fair-share.ts';
+import { jainIndex } from '#tests/support/jain-index.ts';
 import { withSystem } from '#tests/support/actors.ts';
 import { simulatedGrid, type SimulatedGrid } from '#tests/support/simulated-grid.ts';
 

@@ -31,6 +31,7 @@ export interface AttemptWorld {
 export class SimulatedProgram {
   readonly command: AttemptSpec;
   state: 'running' | 'suspended' | 'finished' | 'stopped' = 'suspended';
+  suspensions = 0;
   readonly #now: () => number;
   readonly #arm: () => Timer;
   #timer: Timer | undefined;
@@ -53,6 +54,7 @@ export class SimulatedProgram {
 
   become(state: SimulatedProgram['state']): void {
     if (!this.isLive) return;
+    if (this.state === 'running' && state === 'suspended') this.suspensions += 1;
     [this.#ranMs, this.#since, this.state] = [this.ranMs, this.#now(), state];
     this.#timer?.cancel();
     if (state === 'running') this.#timer = this.#arm();

@@ -38,7 +38,7 @@ function machine(stage: Stage, memory: 'GPU' | 'machine') {
     id: 'placement',
     actor: placementActor,
     restart: 'temporary',
-    args: { services, jobs: anybody, isAlone: () => true },
+    args: { services, jobs: anybody, others: () => [] },
   });
   const gpus = onGpu ? [{ name: 'one', backend: 'cuda', engine: 'cuda', memoryBytes: 16 * GIB } as const] : [];
   const { device, sent } = session(stage, {

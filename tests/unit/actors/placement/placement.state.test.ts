@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { jainIndex } from '#actors/placement/fair-share.ts';
+import { jainIndex } from '#tests/support/jain-index.ts';
 import { PlacementState } from '#actors/placement/placement.state.ts';
 import type { Candidate } from '#store/claims.ts';
 
@@ -166,10 +166,10 @@ describe('placement', () => {
     const [lease] = leasesOf(shards, placed);
     state.settle(lease === undefined ? [] : [lease]);
     expect(state.freeSlots()).toBe(1);
-    expect(state.tenants.usageOf('default')).toMatchObject({ slots: 1, cores: 2 });
+    expect(state.shares.usedBy('default')).toMatchObject({ slots: 1, cores: 2 });
     if (lease !== undefined) expect(state.release(lease.fence)?.demand.app).toBe('0'.repeat(64));
     expect(state.freeSlots()).toBe(2);
-    expect(state.tenants.usageOf('default')).toEqual({ slots: 0, cores: 0, memoryMiB: 0, gpus: 0 });
+    expect(state.shares.usedBy('default')).toEqual({ slots: 0, cores: 0, memoryMiB: 0, gpus: 0 });
   });
 
   it('frees an attempt’s resources once when it votes, and learns its outcome later', () => {
@@ -181,9 +181,9 @@ describe('placement', () => {
     state.settle(leases);
     const fences = leases.map(({ fence }) => fence);
     for (const _twice of [1, 2]) state.vacate(fences);
-    expect([state.freeSlots(), machine.ledger.cores, state.tenants.usageOf('default').slots]).toEqual([1, 0, 0]);
+    expect([state.freeSlots(), machine.ledger.cores, state.shares.usedBy('default').slots]).toEqual([1, 0, 0]);
     expect(fences.map((fence) => state.release(fence)?.demand.app)).toEqual(['0'.repeat(64)]);
-    expect([state.freeSlots(), machine.ledger.cores, state.tenants.usageOf('default').slots]).toEqual([1, 0, 0]);
+    expect([state.freeSlots(), machine.ledger.cores, state.shares.usedBy('default').slots]).toEqual([1, 0, 0]);
   });
 
   it('counts votes that wait to be recorded as slots once there are very many', () => {
@@ -224,7 +224,7 @@ describe('placement', () => {
     expect(machine.ledger.cores).toBe(3);
     state.closeJob('j');
     state.release(fence);
-    expect([machine.ledger.cores, state.freeSlots(), state.tenants.usageOf('default').slots]).toEqual([0, 2, 0]);
+    expect([machine.ledger.cores, state.freeSlots(), state.shares.usedBy('default').slots]).toEqual([0, 2, 0]);
   });
 
   it('releases everything that a session held when it ends', () => {
@@ -233,7 +233,7 @@ describe('placement', () => {
     const shards = [candidate('j')];
     state.settle(leasesOf(shards, state.place(shards, NOW)));
     state.removeNode('a');
-    expect(state.tenants.usageOf('default').slots).toBe(0);
+    expect(state.shares.usedBy('default').slots).toBe(0);
     expect(state.freeSlots()).toBe(0);
   });
 
@@ -360,14 +360,14 @@ describe('tenants', () => {
     const state = stateOf(node('a', { slots: 60, cores: 60, memoryBytes: 2 ** 40 }));
     const shards: Candidate[] = [];
     for (const [tenant, weight] of Object.entries(weights)) {
-      state.tenants.setWeight(tenant, weight);
+      state.shares.setPolicy(tenant, weight);
       state.openJob(job(tenant, {}, { tenant }));
     }
     // The first one has sent a thousand times as much.
     for (const [n, tenant] of Object.keys(weights).entries())
       for (let i = 0; i < (n === 0 ? 1000 : 60); i++) shards.push(candidate(tenant));
     state.settle(leasesOf(shards, state.place(shards, NOW)));
-    return Object.fromEntries(Object.keys(weights).map((tenant) => [tenant, state.tenants.usageOf(tenant).slots]));
+    return Object.fromEntries(Object.keys(weights).map((tenant) => [tenant, state.shares.usedBy(tenant).slots]));
   }
 
   it('get equal shares however much they ask for', () => {
@@ -385,7 +385,7 @@ describe('tenants', () => {
     state.openJob(job('cores', { resources: { cores: 3, memoryMiB: 512 } }, { tenant: 'cores' }));
     const shards = Array.from({ length: 200 }, (_, i) => candidate(i % 2 === 0 ? 'memory' : 'cores'));
     state.place(shards, NOW);
-    const share = { memory: (state.tenants.usageOf('memory').memoryMiB / 1024 / 90) * 1, cores: state.tenants.usageOf('cores').cores / 90 };
+    const share = { memory: (state.shares.usedBy('memory').memoryMiB / 1024 / 90) * 1, cores: state.shares.usedBy('cores').cores / 90 };
     expect(share.memory).toBeCloseTo(share.cores, 1);
     expect(jainIndex([share.memory, share.cores])).toBeGreaterThan(0.99);
   });

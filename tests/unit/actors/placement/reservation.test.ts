@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import { PlacementState } from '#actors/placement/placement.state.ts';
+import { Review } from '#actors/placement/sharing/review.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import type { Lease } from '#store/claims.ts';
 
@@ -13,7 +14,7 @@ const TICK_MS = 100;
 
 /** A busy fleet: each tick ends one attempt, and placement assigns its slot. */
 class BusyFleet {
-  readonly state = new PlacementState();
+  readonly state = new PlacementState(() => this.at);
   readonly running: Lease[] = [];
   /** Shards that want an attempt, by job. */
   readonly left = new Map<string, number>();
@@ -53,6 +54,15 @@ class BusyFleet {
     }
   }
 
+  /** Probes every job, and reviews the waiting ones. */
+  review(): void {
+    const waits = [...this.state.waits.all()];
+    const found = [...this.left].flatMap(([id, shards]) => (shards > 0 ? candidate(id) : []));
+    this.state.probed(waits, found, { at: this.at });
+    new Review(this.state, { at: this.at, confirmed: new Set(waits), mayTake: true }).run();
+    this.state.rescan();
+  }
+
   /** Ends attempts one after another. Returns how many attempts of this job started meanwhile. */
   end(attempts: number, of: string): number {
     const before = this.left.get(of) ?? 0;
@@ -63,7 +73,7 @@ class BusyFleet {
         this.running.splice(this.running.indexOf(ended), 1);
         this.state.release(ended.fence);
       }
-      if (this.at % 1_000 === 0) this.state.rescan();
+      if (this.at % 1_000 === 0) this.review();
       this.place();
       this.mostIdle = Math.max(this.mostIdle, this.idle());
     }
@@ -133,7 +143,7 @@ describe('a job that needs more than is freed at once', () => {
   });
 
   it('tries another machine when the first one leaves, or runs something that goes on for days', () => {
-    const fleet = new BusyFleet(...fourMachines());
+    const fleet = new BusyFleet(...fourMachines(), node('e'));
     for (const id of ['a', 'b', 'c']) fleet.endless.add(fleet.running.find(({ device }) => device === id) ?? expect.fail('idle'));
     fleet.open(job('large', { resources: { cores: 4 } }, { tenant: 'large' }), 5);
     fleet.endUntilReserved();

@@ -1,0 +1,22 @@
+import { isCharged, type LeaseEntry } from './lease.ts';
+import type { JobUsage } from './placement.protocol.ts';
+import { NO_USAGE } from './sharing/shares.ts';
+
+export function usageByJob(leases: readonly LeaseEntry[]): Map<string, JobUsage> {
+  return sumUsage(
+    leases.filter(isCharged).map(({ job, open: { tenant, person }, stake, displaced }) => {
+      const { slots: running, cores, gpus } = stake === undefined || displaced !== undefined ? NO_USAGE : stake.usage;
+      return [job, { tenant, person, running, cores, gpus, displaced: Number(displaced !== undefined) }];
+    }),
+  );
+}
+
+export function sumUsage(parts: readonly (readonly [job: string, JobUsage])[]): Map<string, JobUsage> {
+  const sums = new Map<string, JobUsage>();
+  for (const [job, part] of parts) {
+    const sum = sums.get(job);
+    if (sum === undefined) sums.set(job, { ...part });
+    else for (const field of ['running', 'cores', 'gpus', 'displaced'] as const) sum[field] += part[field];
+  }
+  return sums;
+}

@@ -1,0 +1,334 @@
+import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import { fenceText, type Fence } from '#contract/primitives.ts';
+
+import type { Demand } from './demand.ts';
+import { DeviceQueue } from './device-queue.ts';
+import { charge, refund, reservedOn, resize, type Claim, type FleetNode } from './fleet-node.ts';
+import type { OpenJob } from './job-order.ts';
+import type { KnownQuotas } from './known-quotas.ts';
+import { type Attempt, type ChargedLease, type Displacement, isCharged, keptMiB, type LeaseEntry, type Provisional } from './lease.ts';
+import type { ShardRequest } from './shard-request.ts';
+import { NO_USAGE, type Shares, usageOf } from './sharing/shares.ts';
+import type { WaitTimes } from './sharing/waits.ts';
+
+/** After a loan, an attempt runs this many times as long before it gives another. */
+const AFTER_LOAN = 4;
+
+/** The leases of the machines that are connected here, and what each is charged to its machine and its owner. lease.ts has their states. */
+export class LeaseTable {
+  /** By job and device. An empty queue stays until `dropEmptyQueues`, because it has measured the job's run time. */
+  readonly queues = new Map<string, Map<string, DeviceQueue>>();
+  /** The attempts that may be leases of workers, until they are recalled. */
+  readonly workerLeases = new Map<OpenJob, Set<LeaseEntry>>();
+  readonly displaced = new Map<FleetNode, Set<ChargedLease>>();
+  readonly #now: () => number;
+  readonly #times: WaitTimes;
+  readonly #shares: Shares;
+  readonly #quotas: KnownQuotas;
+  readonly #leases = new Map<string, LeaseEntry>();
+  readonly #ofDevices = new Map<string, Set<LeaseEntry>>();
+  readonly #ofJobs = new Map<string, Set<LeaseEntry>>();
+  #vacated = 0;
+
+  constructor({ shares, quotas, now, times }: { shares: Shares; quotas: KnownQuotas; now: () => number; times: WaitTimes }) {
+    this.#now = now;
+    this.#times = times;
+    this.#shares = shares;
+    this.#quotas = quotas;
+  }
+
+  get size(): number {
+    return this.#leases.size;
+  }
+
+  /** Attempts that left their slot with a vote that is not recorded yet. */
+  get vacated(): number {
+    return this.#vacated;
+  }
+
+  /** Undefined unless the attempt is held here and has not voted. */
+  working(fence: Fence): LeaseEntry | undefined {
+    const lease = this.#leases.get(fenceText(fence));
+    return lease?.vacated === false ? lease : undefined;
+  }
+
+  all(): LeaseEntry[] {
+    return [...this.#leases.values()];
+  }
+
+  on(node: FleetNode): ChargedLease[] {
+    return this.#allOn(node).filter(isCharged);
+  }
+
+  ofJob(job: string): ChargedLease[] {
+    return [...(this.#ofJobs.get(job) ?? [])].filter(isCharged);
+  }
+
+  /** Counts the machine's attempts anew, after a change of its vitals or its pools. */
+  recount(node: FleetNode): void {
+    for (const lease of this.#allOn(node)) this.#recount(lease);
+  }
+
+  /** The number of attempts per job that are not queued, on these devices or on all. */
+  countByJob(devices?: ReadonlySet<string>): Map<string, number> {
+    const counts = new Map<string, number>();
+    for (const lease of this.#leases.values()) {
+      const { job, node, queue } = lease;
+      if (queue?.waiting.has(lease) === true) continue;
+      if (devices === undefined || devices.has(node.device)) counts.set(job, (counts.get(job) ?? 0) + 1);
+    }
+    return counts;
+  }
+
+  /** Charges an attempt that is not a lease yet. `confirm` or `unassign` must follow. */
+  assign({ candidate: { shardId }, job, bars }: ShardRequest, node: FleetNode): Provisional {
+    const demand = bars.large ?? job.demand;
+    const claim = charge(node, demand);
+    node.freeSlots -= 1;
+    this.#quotas.take(job);
+    return {
+      shardId,
+      node,
+      job,
+      claim,
+      memory: memoryOn(node, demand),
+      stake: this.#shares.add(job, node, usageOf(demand, claim.memoryMiB)),
+    };
+  }
+
+  unassign({ node, job, claim, stake }: Provisional): void {
+    this.#quotas.ended(job);
+    this.#shares.remove(stake);
+    if (claim === null) return;
+    refund(node, claim);
+    node.freeSlots += 1;
+  }
+
+  /** An attempt that was assigned to a queue takes a slot that its job has freed on the machine since then. */
+  confirm(attempt: Attempt, { node, job, claim, stake, behind, memory = memoryOn(node, job.demand) }: Provisional): void {
+    const lease = this.#hold({ ...attempt, memory, ranMs: 0 }, { node, open: job, claim, stake, bars: behind?.bars });
+    const slots = this.queues.get(job.job)?.get(node.device)?.slots ?? 0;
+    if (claim === null && slots < (behind?.slots ?? 1) && (slots === 0 || node.freeSlots >= 1)) {
+      node.freeSlots -= 1;
+      lease.claim = charge(node, job.demand);
+      this.#recount(lease);
+    }
+    this.#join(lease, job);
+  }
+
+  /**
+   * Adds an attempt of an earlier session, whose slot is already counted. Its other resources are charged now or when its job opens. Nothing
+   * is queued behind it, because a session may bring more attempts than it has slots.
+   */
+  adopt(attempt: Attempt, node: FleetNode, open: OpenJob | undefined): void {
+    const lease = this.#hold(attempt, { node, open: null, claim: null });
+    if (node.vitals.displaced?.includes(attempt.fence.seq) === true) this.displace(lease);
+    if (open !== undefined) this.#charge(lease, open);
+  }
+
+  /** Charges the attempts that were waiting for this job to open, and returns their devices. */
+  opened(job: OpenJob): string[] {
+    const waited = [...(this.#ofJobs.get(job.job) ?? [])].filter(({ open, vacated }) => open === null && !vacated);
+    for (const lease of waited) this.#charge(lease, job);
+    return waited.map(({ node }) => node.device);
+  }
+
+  /** Returns the GPUs or slots to send to the agent with a new lease. If the attempt may be queued there, marks it as reclaimable. */
+  grant({ fence, job }: Pick<Attempt, 'fence' | 'job'>): Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> & Pick<Attempt, 'memory'> {
+    const lease = this.#leases.get(fenceText(fence));
+    const gpus = lease?.claim?.gpus ?? [];
+    const common = { fence, job, ...(lease?.memory && { memory: lease.memory }) };
+    if (lease?.queue === undefined || lease.queue.waiting.size === 0) return { ...common, ...(gpus.length > 0 && { gpus: [...gpus] }) };
+    lease.queue.reclaimable.add(lease);
+    return { ...common, slots: lease.queue.slots };
+  }
+
+  /** Frees the slot and the cores of an attempt that has no queue behind it. */
+  displace(lease: LeaseEntry, why: Pick<Displacement, 'cause' | 'lingersFor'> = {}): void {
+    if (lease.displaced !== undefined) return;
+    const since = this.#now();
+    this.#leaveQueue(lease);
+    lease.displaced = { ...why, since, until: since + this.#times.displaced, memoryMiB: lease.claim?.memoryMiB ?? 0 };
+    lease.node.freeSlots += 1;
+    this.#shrink(lease);
+  }
+
+  resume(lease: ChargedLease): void {
+    const { node, open, claim, displaced } = lease;
+    if (displaced === undefined) return;
+    const now = this.#now();
+    if (displaced.cause === 'loan') lease.lendsAt = now + AFTER_LOAN * (now - displaced.since);
+    lease.ranMs += displaced.since - lease.startedAt;
+    lease.startedAt = now;
+    lease.displaced = undefined;
+    lease.claim = resize(node, claim, { cores: open.demand.cores, memoryMiB: displaced.memoryMiB });
+    node.freeSlots -= 1;
+    removeFrom(this.displaced, node, lease);
+    this.#recount(lease);
+    this.#shares.served(open);
+  }
+
+  /** The attempt keeps its resources until its agent has ended it. */
+  release(lease: LeaseEntry): void {
+    this.#leaveQueue(lease);
+    lease.isLeaving = true;
+    this.#recount(lease);
+  }
+
+  progressed(fence: Fence, usedMiB: number | undefined, hasSaved = false): void {
+    const lease = this.working(fence);
+    if (lease === undefined) return;
+    if (hasSaved) lease.savedAt = this.#now();
+    lease.usedMiB = usedMiB ?? lease.usedMiB;
+    this.#shrink(lease);
+  }
+
+  ordersFor(node: FleetNode): { suspended: Fence[]; released: Fence[] } {
+    const working = this.#allOn(node).filter(({ vacated }) => !vacated);
+    return {
+      suspended: working.flatMap(({ fence, displaced }) => (displaced === undefined ? [] : fence)),
+      released: working.flatMap(({ fence, isLeaving }) => (isLeaving === true ? fence : [])),
+    };
+  }
+
+  dropWorkerLease(lease: LeaseEntry): void {
+    if (lease.open !== null) removeFrom(this.workerLeases, lease.open, lease);
+  }
+
+  dropEmptyQueues(): void {
+    for (const [job, ofJob] of this.queues) {
+      for (const [device, { slots }] of ofJob) if (slots === 0) ofJob.delete(device);
+      if (ofJob.size === 0) this.queues.delete(job);
+    }
+  }
+
+  /** Releases the slot and resources of an attempt that has voted. Undefined if it is not held or has already voted. */
+  vacate(fence: Fence): LeaseEntry | undefined {
+    const lease = this.working(fence);
+    if (lease === undefined) return undefined;
+    this.#refund(lease, true);
+    lease.vacated = true;
+    this.#vacated += 1;
+    return lease;
+  }
+
+  /** Ends the attempt and releases what it still held. Undefined if it is not held. */
+  end(fence: Fence): LeaseEntry | undefined {
+    const key = fenceText(fence);
+    const lease = this.#leases.get(key);
+    if (lease === undefined) return undefined;
+    this.#leases.delete(key);
+    removeFrom(this.#ofDevices, lease.node.device, lease);
+    removeFrom(this.#ofJobs, lease.job, lease);
+    if (lease.open !== null) this.#quotas.ended(lease.open);
+    if (lease.vacated) this.#vacated -= 1;
+    else this.#refund(lease, false);
+    return lease;
+  }
+
+  /** Drops the attempts of a machine whose session has ended, so that their owners are no longer charged. */
+  forget(node: FleetNode): void {
+    for (const { fence } of this.#allOn(node)) this.end(fence);
+    for (const ofJob of this.queues.values()) ofJob.delete(node.device);
+  }
+
+  #allOn({ device }: FleetNode): LeaseEntry[] {
+    return [...(this.#ofDevices.get(device) ?? [])];
+  }
+
+  /** An attempt that the machine's user has suspended is no part of a share. A displaced one counts with the GPUs that it keeps. */
+  #recount(lease: LeaseEntry): void {
+    this.#shares.remove(lease.stake);
+    lease.stake = undefined;
+    if (!isCharged(lease) || lease.isLeaving === true) return;
+    const { node, open, claim, fence } = lease;
+    const { suspended, displaced } = node.vitals;
+    if (suspended?.includes(fence.seq) === true && displaced?.includes(fence.seq) !== true) return;
+    const usage = lease.displaced === undefined ? usageOf(open.demand, claim.memoryMiB) : { ...NO_USAGE, gpus: open.demand.gpus };
+    lease.stake = this.#shares.add(open, node, usage);
+  }
+
+  #hold(
+    { fence, job, index, gpus, memory, ranMs = this.#times.young }: Attempt,
+    place: Pick<LeaseEntry, 'node' | 'open' | 'claim' | 'bars' | 'stake'>,
+  ): LeaseEntry {
+    // A failover that lost commits may issue a fence again.
+    this.end(fence);
+    const lease: LeaseEntry = { fence, job, index, gpus, memory, ranMs, startedAt: this.#now(), ...place, vacated: false };
+    this.#leases.set(fenceText(fence), lease);
+    addTo(this.#ofDevices, lease.node.device, lease);
+    addTo(this.#ofJobs, job, lease);
+    return lease;
+  }
+
+  #join(lease: LeaseEntry, job: OpenJob): void {
+    const { node } = lease;
+    if (job.demand.takesCalls === true) addTo(this.workerLeases, job, lease);
+    if (!node.hasQueues || !job.demand.mayQueue) return;
+    const ofJob = this.queues.get(job.job) ?? new Map<string, DeviceQueue>();
+    lease.queue = ofJob.get(node.device) ?? new DeviceQueue(node, job, this.#now);
+    this.queues.set(job.job, ofJob.set(node.device, lease.queue));
+    lease.queue.add(lease);
+  }
+
+  #leaveQueue(lease: LeaseEntry): void {
+    lease.queue?.remove(lease, false);
+    lease.queue = undefined;
+  }
+
+  #charge(lease: LeaseEntry, job: OpenJob): void {
+    lease.open = job;
+    lease.claim = charge(lease.node, job.demand, lease.gpus);
+    if (job.demand.measured !== undefined) lease.claim = asAgentCounts(lease, lease.claim);
+    if (lease.displaced === undefined) return this.#recount(lease);
+    lease.displaced.memoryMiB = lease.claim.memoryMiB;
+    this.#shrink(lease);
+  }
+
+  #shrink(lease: LeaseEntry): void {
+    if (lease.displaced === undefined || !isCharged(lease)) return;
+    lease.claim = resize(lease.node, lease.claim, { cores: 0, memoryMiB: keptMiB(lease) });
+    addTo(this.displaced, lease.node, lease);
+    this.#recount(lease);
+  }
+
+  #refund(lease: LeaseEntry, hasResult: boolean): void {
+    const { node, claim, queue } = lease;
+    this.#shares.remove(lease.stake);
+    lease.stake = undefined;
+    this.dropWorkerLease(lease);
+    const [next] = queue?.waiting ?? [];
+    if (queue?.remove(lease, hasResult) === false) {
+      const heir = next && this.working(next.fence);
+      if (heir?.claim == null) return;
+      heir.claim = asAgentCounts(heir, heir.claim);
+      return this.#recount(heir);
+    }
+    if (lease.displaced === undefined) node.freeSlots += 1;
+    else if (isCharged(lease)) removeFrom(this.displaced, node, lease);
+    if (claim !== null) refund(node, claim);
+    for (const { displaced } of this.displaced.get(node) ?? [])
+      if (displaced?.lingersFor === lease.open && !this.#shares.isRunning(lease.job)) displaced.until = this.#now() + this.#times.linger;
+  }
+}
+
+/** Undefined unless the job adapts its memory. */
+function memoryOn(node: FleetNode, demand: Demand): Attempt['memory'] {
+  return (demand.measured ?? demand.hasOwnLimit) && { limitMiB: demand.memoryMiB, reservedMiB: reservedOn(node, demand) };
+}
+
+/** An adopted or inherited claim takes the size that the attempt's agent counts. */
+function asAgentCounts({ node, memory }: LeaseEntry, claim: Claim): Claim {
+  return memory === undefined
+    ? claim
+    : resize(node, claim, { cores: claim.cores, memoryMiB: Math.min(memory.reservedMiB, node.memoryMiB) });
+}
+
+function addTo<K, V>(sets: Map<K, Set<V>>, key: K, value: V): void {
+  sets.set(key, (sets.get(key) ?? new Set<V>()).add(value));
+}
+
+function removeFrom<K, V>(sets: Map<K, Set<V>>, key: K, value: V): void {
+  const set = sets.get(key);
+  if (set?.delete(value) === true && set.size === 0) sets.delete(key);
+}

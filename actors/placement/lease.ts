@@ -1,0 +1,99 @@
+import type { Fence } from '#contract/primitives.ts';
+
+import type { DeviceQueue, QueueEntry } from './device-queue.ts';
+import { type Claim, type FleetNode, without } from './fleet-node.ts';
+import type { ShardBars } from './hard-filters.ts';
+import type { OpenJob } from './job-order.ts';
+import type { Stake } from './sharing/shares.ts';
+
+/** An attempt of a shard, identified by the fence of its lease. */
+export interface Attempt extends Pick<QueueEntry, 'memory'> {
+  readonly fence: Fence;
+  readonly job: string;
+  readonly index: number;
+  /** If a session brought it along: the GPUs that it runs on, and the most that it has run, in ms. */
+  readonly gpus?: readonly number[] | undefined;
+  readonly ranMs?: number | undefined;
+}
+
+/** The resources of an assignment that is not a lease yet. */
+export interface Provisional extends Pick<Attempt, 'memory'> {
+  readonly shardId: number;
+  readonly node: FleetNode;
+  readonly job: OpenJob;
+  /** Null for an attempt that is queued. */
+  readonly claim: Claim | null;
+  readonly stake?: Stake;
+  /** For a queued attempt: the slots that its job had on the machine, and the bars of its shard. */
+  readonly behind?: { readonly slots: number; readonly bars: ShardBars };
+}
+
+/**
+ * What one lease holds on its machine. Times are monotonic, in ms.
+ *
+ *   queued ──▶ running ──vote──▶ vacated ──▶ ended
+ *              running ◀──▶ displaced             it is suspended, and other work has its slot and cores
+ *              running, displaced ──▶ leaving     other work needs its memory or its GPUs
+ */
+export interface LeaseEntry extends QueueEntry, Pick<Attempt, 'job' | 'index' | 'gpus'> {
+  /** Null until the job is opened, which is when its demand becomes known. */
+  open: OpenJob | null;
+  readonly node: FleetNode;
+  queue?: DeviceQueue | undefined;
+  stake?: Stake | undefined;
+  vacated: boolean;
+  displaced?: Displacement | undefined;
+  isLeaving?: true;
+  /** When it started or last resumed, and how long it had run before. */
+  startedAt: number;
+  ranMs: number;
+  /** When its last checkpoint was stored. */
+  savedAt?: number;
+  /** The earliest time of its next loan. */
+  lendsAt?: number;
+  usedMiB?: number | undefined;
+}
+
+export interface Displacement {
+  readonly since: number;
+  /** It does not resume before this time. */
+  until: number;
+  /** The memory that it reserves while it runs. */
+  memoryMiB: number;
+  /** `quota`: it gave up its place in its tenant's quota. `loan`: its owner is below their share until the loan ends. */
+  readonly cause?: 'quota' | 'loan' | undefined;
+  /** The job whose next call may use the room again. */
+  lingersFor?: OpenJob | undefined;
+}
+
+/** A lease that holds resources, and whose job is known. */
+export type ChargedLease = LeaseEntry & { open: OpenJob; claim: Claim };
+
+export function isCharged(lease: LeaseEntry): lease is ChargedLease {
+  return lease.open !== null && lease.claim !== null && !lease.vacated;
+}
+
+/** The measured memory of an attempt may be this much out of date. */
+const USE_MARGIN = 1.2;
+
+/** The memory that the attempt reserves while it is displaced and cannot grow. A small surplus would not be worth idle cores. */
+export function keptMiB({ claim, displaced, usedMiB = Infinity }: ChargedLease): number {
+  const { memoryMiB } = displaced ?? claim;
+  return USE_MARGIN * usedMiB <= memoryMiB / 2 ? Math.ceil(USE_MARGIN * usedMiB) : memoryMiB;
+}
+
+export function freedBy(suspended: readonly ChargedLease[], released: readonly ChargedLease[]): Claim[] {
+  const partOf = (lease: ChargedLease): Claim => ({
+    cores: lease.claim.cores,
+    memoryMiB: lease.claim.memoryMiB - keptMiB(lease),
+    diskMiB: 0,
+    gpus: [],
+  });
+  return [...suspended.map(partOf), ...released.map(({ claim }) => claim)];
+}
+
+/** The machine as it would be after these suspensions and releases. */
+export function viewWithout(node: FleetNode, suspended: readonly ChargedLease[], released: readonly ChargedLease[] = []): FleetNode {
+  const running = [...suspended, ...released].filter(({ displaced }) => displaced === undefined);
+  return without(node, freedBy(suspended, released), running.length);
+}

@@ -1,0 +1,77 @@
+import { byUrgency, type OpenJob } from '../job-order.ts';
+import { NO_USAGE, partyOf, personOf, type Shares, type Usage } from './shares.ts';
+
+/** A small shard has one core, no GPU, and at most this much memory. */
+const SMALL_MIB = 4_096;
+
+/**
+ * Whether the job gets one attempt despite the rival's priority, if its party runs nothing. Among colleagues that holds for a small shard.
+ * Among one person's jobs it holds only for work that a caller waits for.
+ */
+export function isOwedOne(job: OpenJob, rival: OpenJob): boolean {
+  const { cores, gpus, memoryMiB, isAwaited } = job.demand;
+  if (job.priority < 0 && job.tenant === rival.tenant) return false;
+  return isAwaited || (personOf(job) !== personOf(rival) && cores <= 1 && gpus === 0 && memoryMiB <= SMALL_MIB);
+}
+
+/** Negative if `job` gets a free slot before `rival`, and 0 for equal rights. `lost` is subtracted from the rival's usage. */
+export function precedence(shares: Shares, job: OpenJob, rival: OpenJob, lost: Usage = NO_USAGE): number {
+  if (job.job === rival.job) return 0;
+  const own = shares.against(job, rival);
+  const other = shares.against(rival, job, lost, -1);
+  if (job.tenant !== rival.tenant) return own - other;
+  if (own === 0 && other > 0 && isOwedOne(job, rival)) return -1;
+  if (other === 0 && own > 0 && isOwedOne(rival, job)) return 1;
+  return job.person === rival.person ? byUrgency(job, rival) : rival.priority - job.priority || own - other;
+}
+
+/** Like `precedence`; parties with equal rights alternate. */
+export function comesFirst(shares: Shares, job: OpenJob, rival: OpenJob): boolean {
+  return (precedence(shares, job, rival) || shares.servedAt(partyOf(job, rival)) - shares.servedAt(partyOf(rival, job))) < 0;
+}
+
+/** Splits work into lanes, within which the order does not depend on shares. Each person has one lane for awaited work, and one for the rest. */
+export function lanesOf<T>(shares: Shares, items: Iterable<T>, jobOf: (item: T) => OpenJob): T[][] {
+  const lanes = Map.groupBy(items, (item) => `${jobOf(item).demand.isAwaited} ${personOf(jobOf(item))}`);
+  const isServed = ({ job, demand }: OpenJob): number => Number(demand.isAwaited && shares.isRunning(job));
+  const inOrder = (a: OpenJob, b: OpenJob): number =>
+    a === b ? 0 : b.priority - a.priority || isServed(a) - isServed(b) || byUrgency(a, b);
+  return Array.from(lanes.values(), (lane) => lane.sort((a, b) => inOrder(jobOf(a), jobOf(b))));
+}
+
+/** Work in the order in which it is served. That order changes with every attempt that is added to the shares. */
+export class Line<T extends { readonly job: OpenJob }> {
+  readonly #shares: Shares;
+  /** The lanes of each tenant. A lane's first item is at its end. */
+  readonly #tenants: T[][][];
+
+  constructor(shares: Shares, items: Iterable<T>) {
+    const lanes = lanesOf(shares, items, ({ job }) => job).map((lane) => lane.reverse());
+    this.#shares = shares;
+    this.#tenants = [...Map.groupBy(lanes, (lane) => lane[0]?.job.tenant).values()];
+  }
+
+  /** Offers the first item again and again, until `serve` is `done` with all. Returns false after a `stop`. */
+  serve(serve: (item: T) => 'again' | 'done' | 'stop'): boolean {
+    for (;;) {
+      const lane = this.#first(this.#tenants.map((lanes) => this.#first(lanes)));
+      const item = lane.at(-1);
+      if (item === undefined) return true;
+      const outcome = serve(item);
+      if (outcome === 'stop') return false;
+      if (outcome === 'done') lane.pop();
+    }
+  }
+
+  #first(lanes: readonly T[][]): T[] {
+    let first: T[] = [];
+    // Jobs in different pools are not ordered, so the first pass may have passed over a rival of its winner.
+    for (const lane of lanes.length > 2 ? [...lanes, ...lanes] : lanes) {
+      const job = lane.at(-1)?.job;
+      const best = first.at(-1)?.job;
+      if (job === undefined || lane === first) continue;
+      if (best === undefined || (comesFirst(this.#shares, job, best) && this.#shares.compete(job, best))) first = lane;
+    }
+    return first;
+  }
+}

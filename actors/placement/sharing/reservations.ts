@@ -1,0 +1,154 @@
+import type { DeviceReason } from '#contract/jobs/why-pending.ts';
+
+import type { Demand } from '../demand.ts';
+import { awaitedLoad, fitsGpu, type FleetNode, freeCores, freeMemoryMiB, reservedOn } from '../fleet-node.ts';
+import { roomBlock } from '../hard-filters.ts';
+import type { OpenJob } from '../job-order.ts';
+import type { LeaseTable } from '../lease-table.ts';
+import { type ChargedLease, viewWithout } from '../lease.ts';
+import { precedence } from './line.ts';
+import { type Lender, mayBorrow, mustGiveBack } from './rights.ts';
+import type { Shares } from './shares.ts';
+
+export interface Reservation extends Lender {
+  /** Present if it is for one shard with its own memory limit. */
+  readonly index?: number | undefined;
+  /** When it is examined again. Monotonic, ms. */
+  until: number;
+}
+
+/**
+ * The free resources that machines keep for waiting work. Without that, small shards would refill every slot, and a large job or a displaced
+ * attempt would starve. Other work gets what is free beyond that, and may borrow the rest while something else blocks the waiting work.
+ */
+export class Reservations {
+  /** The large job for which each machine collects resources. Work that comes before that job may take them. */
+  readonly collecting = new Map<FleetNode, Reservation>();
+  /** The job for which room has just been made. No other work may take it. */
+  readonly granted = new Map<FleetNode, Reservation>();
+  readonly #shares: Shares;
+  readonly #leases: LeaseTable;
+  readonly #jobs: ReadonlyMap<string, OpenJob>;
+
+  constructor(shares: Shares, leases: LeaseTable, jobs: ReadonlyMap<string, OpenJob>) {
+    this.#shares = shares;
+    this.#leases = leases;
+    this.#jobs = jobs;
+  }
+
+  /** Returns whether any has ended. */
+  dropWhere(isOver: (reservation: Reservation, node: FleetNode) => boolean): boolean {
+    const before = this.collecting.size + this.granted.size;
+    for (const ofNodes of [this.collecting, this.granted])
+      for (const [node, reservation] of ofNodes) if (isOver(reservation, node)) ofNodes.delete(node);
+    return this.collecting.size + this.granted.size < before;
+  }
+
+  /** A reservation ends with its job's next lease on any machine, unless attempts are still leaving for it. */
+  settle(leasesByJob: ReadonlyMap<string, readonly { readonly index: number }[]>): boolean {
+    return this.dropWhere(({ job, index }, node) => {
+      const isLeased = leasesByJob.get(job.job)?.some((lease) => lease.index === (index ?? lease.index)) === true;
+      return isLeased && !this.#leases.on(node).some(({ isLeaving }) => isLeaving);
+    });
+  }
+
+  /** The jobs with a displaced attempt that lacks only a place in the quota. It gets that before any new shard of its job. */
+  awaitingQuota(): Set<OpenJob> {
+    const nodes = [...this.#leases.displaced].filter(([, leases]) => [...leases].some(({ displaced }) => displaced?.cause === 'quota'));
+    return new Set(nodes.flatMap(([node]) => this.displacedOn(node).flatMap((lender) => (fits(node, lender) ? lender.job : []))));
+  }
+
+  openTo(job: OpenJob, nodes: readonly FleetNode[]): readonly FleetNode[] {
+    return this.#isEmpty ? nodes : nodes.filter((node) => node.freeSlots > 0 && !this.keeps(node, job));
+  }
+
+  /** The machine's displaced attempts that may resume. Those of a paused job may not. */
+  displacedOn(node: FleetNode): Lender[] {
+    return [...(this.#leases.displaced.get(node) ?? [])].flatMap((lease) => {
+      const { open, claim, displaced } = lease;
+      if (displaced === undefined || lease.isLeaving === true || !this.#jobs.has(open.job)) return [];
+      const memoryMiB = displaced.memoryMiB - claim.memoryMiB;
+      return { job: open, lease, since: displaced.since, demand: { ...open.demand, memoryMiB, measured: undefined, gpus: 0 } };
+    });
+  }
+
+  /** All work that waits for this machine. */
+  lendersOn(node: FleetNode): Lender[] {
+    if (!this.#isInvolved(node)) return [];
+    return [this.granted.get(node) ?? [], this.collecting.get(node) ?? [], this.displacedOn(node)].flat();
+  }
+
+  /** Whether one more attempt of the job would take what the machine keeps for other work. */
+  keeps(node: FleetNode, job: OpenJob): boolean {
+    if (!this.#isInvolved(node)) return false;
+    if (this.isReservedAgainst(node, job, job.demand)) return true;
+    if (this.granted.get(node)?.job === job) return false;
+    const isAhead = (lender: Lender): boolean => !lendsTo(lender, job) && precedence(this.#shares, lender.job, job) <= 0;
+    return !this.#leavesOrBorrows(node, job, job.demand, this.displacedOn(node).filter(isAhead));
+  }
+
+  /** Like `keeps`, without regard to displaced attempts. */
+  isReservedAgainst(node: FleetNode, job: OpenJob, demand: Demand): boolean {
+    const reservation = this.granted.get(node) ?? this.collecting.get(node);
+    if (reservation === undefined || leavesRoom(node, demand, [reservation])) return false;
+    if (reservation.job === job) return reservation.index !== undefined && !fits(node, reservation);
+    if (this.granted.has(node)) return true;
+    return precedence(this.#shares, reservation.job, job) <= 0 && !this.#leavesOrBorrows(node, job, demand, [reservation]);
+  }
+
+  /** Why the job cannot start although the machine has a free slot; null if no waiting work is the cause. */
+  block(node: FleetNode, job: OpenJob): DeviceReason | null {
+    if (roomBlock(node, job.demand) === null) return this.keeps(node, job) ? 'reserved' : null;
+    return node.freeSlots > 0 && this.collecting.get(node)?.job === job ? 'emptying' : null;
+  }
+
+  borrowersOf(node: FleetNode, lender: Lender): ChargedLease[] {
+    return this.#leases.on(node).filter((lease) => lease.displaced === undefined && mustGiveBack(this.#shares, lender, lease));
+  }
+
+  get #isEmpty(): boolean {
+    return this.collecting.size + this.granted.size + this.#leases.displaced.size === 0;
+  }
+
+  #isInvolved(node: FleetNode): boolean {
+    return !this.#isEmpty && (this.collecting.has(node) || this.granted.has(node) || this.#leases.displaced.has(node));
+  }
+
+  #leavesOrBorrows(node: FleetNode, job: OpenJob, demand: Demand, lenders: readonly Lender[]): boolean {
+    if (lenders.length === 0 || leavesRoom(node, demand, lenders)) return true;
+    return lenders.every((lender) => {
+      if (!mayBorrow(node, job, lender)) return false;
+      const borrowers = this.borrowersOf(node, lender);
+      if (fits(viewWithout(node, borrowers), lender)) return false;
+      // A suspended borrower may keep all its memory.
+      const others = this.#leases.on(node).filter((lease) => lease.displaced === undefined && !borrowers.includes(lease));
+      return freeMemoryMiB(viewWithout(node, [], others)) >= reservedOn(node, demand) + reservedOn(node, lender.demand);
+    });
+  }
+}
+
+/** Whether the waiting work can start or resume on the machine. */
+export function fits(node: FleetNode, { demand, lease }: Pick<Lender, 'demand' | 'lease'>): boolean {
+  if (lease === undefined) return roomBlock(node, demand) === null;
+  if (node.freeSlots < 1 || (demand.memoryMiB > 0 && awaitedLoad(lease.node) !== undefined)) return false;
+  // No work of the grid is in the way. The agent decides what happens if other programs have taken the memory.
+  if (node.freeSlots >= node.slots && node.ledger.models.length === 0) return true;
+  return freeCores(node) >= demand.cores && Math.max(0, freeMemoryMiB(node)) >= demand.memoryMiB;
+}
+
+/** Whether the lender's room is on loan to the job's calls. */
+export function lendsTo({ lease }: Lender, job: OpenJob): boolean {
+  return lease?.displaced?.cause === 'loan' && lease.displaced.lingersFor === job;
+}
+
+/** Whether enough of each resource that the demand takes stays free for the lenders. */
+export function leavesRoom(node: FleetNode, demand: Demand, lenders: readonly Lender[]): boolean {
+  const all = [demand, ...lenders.map((lender) => lender.demand)];
+  const sum = (amountOf: (one: Demand) => number): number => all.reduce((total, one) => total + amountOf(one), 0);
+  if (node.freeSlots < all.length || freeCores(node) < sum(({ cores }) => cores)) return false;
+  if (freeMemoryMiB(node) < sum((one) => reservedOn(node, one))) return false;
+  return (
+    demand.gpus === 0 ||
+    node.gpus.filter((gpu) => all.every((one) => one.gpus === 0 || fitsGpu(one, gpu))).length >= sum(({ gpus }) => gpus)
+  );
+}

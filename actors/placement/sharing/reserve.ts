@@ -1,0 +1,70 @@
+import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
+
+import type { Demand } from '../demand.ts';
+import { type FleetNode, withoutModels } from '../fleet-node.ts';
+import type { Fleet } from '../fleet.ts';
+import { hasRoomAlone, isBlockedByModels, roomBlock } from '../hard-filters.ts';
+import { type ChargedLease, viewWithout } from '../lease.ts';
+import { precedence } from './line.ts';
+import type { Reservation } from './reservations.ts';
+import { personOf } from './shares.ts';
+
+/** A reservation stays on its machine for this long, and then for as long again as the job has waited. */
+const FIRST_HOLD_MS = 60_000;
+
+/**
+ * The machine would have capacity if no attempts ran there, and the demand exceeds one slot's share of it. A smaller job gets the next free
+ * slot without a reservation, unless models must leave for it.
+ */
+export function couldServe(node: FleetNode, demand: Demand): boolean {
+  if (isBlockedByModels(node, demand)) return true;
+  const { slots, ceilings } = node;
+  const cores = Math.min(node.cores, ceilings.cores);
+  const memoryMiB = Math.min(node.memoryMiB, ceilings.memoryMiB);
+  if (demand.gpus === 0 && demand.cores * slots <= cores && demand.memoryMiB * slots <= memoryMiB) return false;
+  return hasRoomAlone(withoutModels(node), demand);
+}
+
+/** Reserves the machine among `able` that is likely to have room first. A person has one reservation for each kind of work on the same machines. */
+export function reserve(fleet: Fleet, { job, demand, since, index }: Omit<Reservation, 'until'>, able: readonly FleetNode[]): void {
+  const { collecting } = fleet.reservations;
+  const now = fleet.now();
+  const yields = (other: Reservation | undefined): boolean =>
+    other === undefined || other.job === job || precedence(fleet.shares, job, other.job) < 0;
+  const current = able.find((node) => {
+    const other = collecting.get(node);
+    return other !== undefined && personOf(other.job) === personOf(job) && other.demand.gpus > 0 === demand.gpus > 0;
+  });
+  const held = current && collecting.get(current);
+  if (!yields(held) || (held?.job === job && held.index === index && now < held.until)) return;
+  const open = able.filter((node) => yields(collecting.get(node)) && couldServe(node, demand));
+  const unreserved = open.filter((node) => node === current || !collecting.has(node));
+  // A move gives up what has been collected, so it must promise much.
+  const costOf = (node: FleetNode): number => blockedMs(fleet, node, { job, demand }) * (node === current ? 0.5 : 1);
+  const [best] = (unreserved.length > 0 ? unreserved : open).map((node) => ({ node, ms: costOf(node) })).sort((a, b) => a.ms - b.ms);
+  if (best === undefined) return;
+  const collectedSince = collecting.get(best.node)?.since ?? now;
+  for (const [node, other] of collecting) if (node === current || other.job === job) collecting.delete(node);
+  collecting.set(best.node, { job, demand, index, since: collectedSince, until: now + Math.max(FIRST_HOLD_MS, now - since) });
+}
+
+/** The sum of the times that the attempts in the way are expected to need. An attempt that has run for long is likely to continue. */
+function blockedMs(
+  { held, outlooks, reservations, now }: Fleet,
+  node: FleetNode,
+  { job, demand }: Pick<Reservation, 'job' | 'demand'>,
+): number {
+  const reservation = reservations.collecting.get(node);
+  const borrowers = reservation === undefined ? [] : reservations.borrowersOf(node, reservation);
+  function leftMs(lease: ChargedLease): number {
+    const ranMs = lease.ranMs + now() - lease.startedAt;
+    return borrowers.includes(lease) ? 0 : Math.max(1, ranMs / 2, (outlooks.of(lease.job)?.workMs ?? 0) - ranMs);
+  }
+  // The job gains no room from the end of its own attempts, unless this shard is larger than they are.
+  const leases = held
+    .on(node)
+    .filter(({ open }) => open !== job || demand.hasOwnLimit)
+    .sort((a, b) => leftMs(a) - leftMs(b));
+  const inTheWay = mustLeave(leases, (gone) => roomBlock(viewWithout(withoutModels(node), [], gone), demand) === null);
+  return inTheWay?.reduce((sum, lease) => sum + leftMs(lease), 0) ?? Number.MAX_VALUE;
+}

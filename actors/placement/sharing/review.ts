@@ -1,0 +1,192 @@
+import { awaitedLoad, type FleetNode } from '../fleet-node.ts';
+import type { Fleet } from '../fleet.ts';
+import { isBlockedByModels, roomBlock, shardBlock } from '../hard-filters.ts';
+import type { OpenJob } from '../job-order.ts';
+import { type Displacement, freedBy, type Provisional } from '../lease.ts';
+import { type Means, RoomFinder, type RoomPlan } from './find-room.ts';
+import { Line } from './line.ts';
+import { fits, type Reservation } from './reservations.ts';
+import { couldServe, reserve } from './reserve.ts';
+import type { Lender } from './rights.ts';
+import type { Wait } from './waits.ts';
+
+/** The most jobs of one shape that a review serves. The others follow in the next. */
+const JOBS_PER_SHAPE = 16;
+/** A job must start this soon after its room is free. */
+const GRANT_MS = 10_000;
+
+export interface ReviewOptions {
+  /** Wall clock, ms. */
+  readonly at: number;
+  /** The waits that a probe has just confirmed. Room is made only for those. */
+  readonly confirmed: ReadonlySet<Wait>;
+  /** False while another coordinator may make room. */
+  readonly mayTake: boolean;
+}
+
+interface WaitingJob {
+  readonly job: OpenJob;
+  readonly wait: Wait;
+  /** Its shards that have found room in this review. */
+  served: number;
+}
+
+/** One pass over the work that has no room (docs/internals/placement.md). It suspends, releases, resumes and reserves, but leases nothing. */
+export class Review {
+  /** The machines whose displaced or released attempts have changed. */
+  readonly changed = new Set<FleetNode>();
+  /** When time alone may change the outcome. Monotonic, ms. */
+  nextAt = Infinity;
+  readonly #fleet: Fleet;
+  readonly #options: ReviewOptions;
+  readonly #finder: RoomFinder;
+  /** The attempts that the next round is expected to lease. They count during the review, so that no room is made twice. */
+  readonly #expected: Provisional[] = [];
+  readonly #failedShapes = new Set<string>();
+
+  constructor(fleet: Fleet, options: ReviewOptions) {
+    this.#fleet = fleet;
+    this.#options = options;
+    this.#finder = new RoomFinder(fleet);
+  }
+
+  run(): this {
+    const { shares, held, reservations } = this.#fleet;
+    this.#endReservations();
+    this.#serveModels();
+    const displaced = [...held.displaced.keys()].flatMap((node) => reservations.displacedOn(node));
+    new Line(shares, [...displaced, ...this.#waitingJobs()]).serve((item) => {
+      if ('wait' in item) return this.#serveShard(item) ? 'again' : 'done';
+      this.#resume(item);
+      return 'done';
+    });
+    for (const expected of this.#expected) held.unassign(expected);
+    return this;
+  }
+
+  #endReservations(): void {
+    const { reservations, waits, quotas, reputations, held, now } = this.#fleet;
+    reservations.dropWhere((reservation, node) => {
+      const { job, demand } = reservation;
+      if (waits.of(job.job)?.since == null || reputations.block(node, job, this.#options.at) !== null) return true;
+      if (reservations.granted.get(node) !== reservation) return quotas.isOverQuota(job) || !couldServe(node, demand);
+      if (held.on(node).some(({ isLeaving }) => isLeaving)) reservation.until = now() + GRANT_MS;
+      if (!this.#isPast(reservation.until)) return false;
+      waits.wasted(job.job);
+      return true;
+    });
+  }
+
+  /** A model serves everyone and needs no slot, so no share limits the memory that its requests get. */
+  #serveModels(): void {
+    for (const node of this.#fleet.nodes.values()) {
+      const load = awaitedLoad(node);
+      if (load === undefined) continue;
+      const planBy = (by: Means, afterMs: number): RoomPlan | undefined =>
+        this.#isPast(load.since + afterMs) ? this.#finder.planOn(node, by, (...gone) => load.fitsWithout(freedBy(...gone))) : undefined;
+      const plan = planBy('suspend', this.#fleet.times.awaited) ?? planBy('release', this.#fleet.times.room);
+      if (plan !== undefined) this.#apply(plan);
+    }
+  }
+
+  #waitingJobs(): WaitingJob[] {
+    const waiting = [...this.#fleet.waits.all()].filter(({ found }) => found !== undefined);
+    const chosen = [...Map.groupBy(waiting, ({ shape }) => shape).values()].flatMap((ofShape) => ofShape.slice(0, JOBS_PER_SHAPE));
+    return chosen.map((wait) => ({ job: wait.job, wait, served: 0 }));
+  }
+
+  /** Finds or makes room for the job's next shard, or reserves a machine. Returns whether the shard after it should be tried. */
+  #serveShard(item: WaitingJob): boolean {
+    const fleet = this.#fleet;
+    const { job, wait } = item;
+    const { at, confirmed } = this.#options;
+    if (wait.found === undefined || item.served >= wait.found.count) return false;
+    if (this.#failedShapes.has(wait.shape) || fleet.quotas.isBeyondSuspension(job)) return false;
+    const request = item.served === 0 ? wait.found.first : wait.found.last;
+    const { large: demand = job.demand, ...bars } = request.bars;
+    const waiter = { job, demand, since: wait.since ?? fleet.now(), index: demand.hasOwnLimit && request.candidate.index };
+    const able = fleet.able(job, at).filter((node) => shardBlock(node, bars) === null && fleet.outlooks.block(node, job, at) === null);
+    item.served += 1;
+
+    const free = fleet.shares.slotsLeft(job.tenant) < 1 ? undefined : able.find((node) => this.#getsRoom(node, waiter));
+    const plan = free !== undefined || able.some((node) => isBlockedByModels(node, demand)) ? undefined : this.#find(waiter, able);
+    if (plan !== undefined && !confirmed.has(wait)) {
+      fleet.waits.probeNow(wait);
+      return false;
+    }
+    if (plan !== undefined) this.#grant(plan, waiter);
+    const node = free ?? plan?.node;
+    if (node !== undefined) {
+      this.#expected.push(fleet.held.assign(request, node));
+      this.#finder.changed(node);
+      return true;
+    }
+    const isSpecial = request.bars.large !== undefined || bars.devices.size > 0;
+    if (item.served === 1 && !fleet.quotas.isOverQuota(job)) reserve(fleet, waiter, able);
+    if (!isSpecial && able.length > 0) this.#failedShapes.add(wait.shape);
+    return isSpecial && item.served === 1;
+  }
+
+  /** Whether the machine has room for the shard, or is still freeing the room that was granted to it. */
+  #getsRoom(node: FleetNode, { job, demand }: Lender): boolean {
+    const { reservations } = this.#fleet;
+    if (roomBlock(node, demand) === null) return !reservations.keeps(node, job);
+    return reservations.granted.get(node)?.job === job && !this.#expected.some((one) => one.node === node && one.job === job);
+  }
+
+  #resume(waiter: Lender): void {
+    const { held, reservations, shares, times } = this.#fleet;
+    const { job, demand, lease, since } = waiter;
+    if (lease?.displaced === undefined || lease.isLeaving === true || reservations.granted.has(lease.node)) return;
+    const { node, displaced } = lease;
+    const isLoanOver = displaced.cause === 'loan' && this.#isPast(since + times.loan) && displaced.lingersFor?.demand.takesCalls !== true;
+    if (!isLoanOver && !this.#isPast(displaced.until)) return;
+    if (isLoanOver) displaced.lingersFor = undefined;
+    const hasQuota = displaced.cause !== 'quota' || shares.slotsLeft(job.tenant) >= 1;
+    if (!hasQuota || !fits(node, waiter)) {
+      const plan = displaced.cause === 'loan' && !isLoanOver ? undefined : this.#find(waiter, [node]);
+      if (plan === undefined) return;
+      this.#apply(plan, job);
+    } else if (reservations.isReservedAgainst(node, job, demand)) return;
+    held.resume(lease);
+    this.#touch(node);
+  }
+
+  #find(waiter: Lender, able: readonly FleetNode[]): RoomPlan | undefined {
+    const { times, reservations } = this.#fleet;
+    const { job, since, lease } = waiter;
+    const means: Means[] = ['recall'];
+    const isNew = lease === undefined;
+    if (this.#isPast(since + (isNew && job.demand.isAwaited ? times.awaited : times.room)) && this.#options.mayTake) means.push('suspend');
+    if (isNew && this.#isPast(since + times.room) && this.#options.mayTake) means.push('release', 'loan');
+    const open = able.filter((node) => (reservations.granted.get(node)?.job ?? job) === job);
+    return this.#finder.find(waiter, open, means);
+  }
+
+  #grant(plan: RoomPlan, waiter: Omit<Reservation, 'until'>): void {
+    this.#apply(plan, waiter.job);
+    this.#fleet.reservations.granted.set(plan.node, { ...waiter, until: this.#fleet.now() + GRANT_MS });
+  }
+
+  /** `job` is absent for a model. */
+  #apply({ node, suspended, released, isLoan }: RoomPlan, job?: OpenJob): void {
+    const { held, shares } = this.#fleet;
+    let cause: Displacement['cause'];
+    if (job !== undefined && shares.slotsLeft(job.tenant) < 1) cause = 'quota';
+    if (isLoan === true) cause = 'loan';
+    for (const lease of suspended) held.displace(lease, { cause, lingersFor: job?.demand.isAwaited === true ? job : undefined });
+    for (const lease of released) held.release(lease);
+    this.#touch(node);
+  }
+
+  #touch(node: FleetNode): void {
+    this.changed.add(node);
+    this.#finder.changed(node);
+  }
+
+  #isPast(time: number): boolean {
+    if (time <= this.#fleet.now()) return true;
+    this.nextAt = Math.min(this.nextAt, time);
+    return false;
+  }
+}

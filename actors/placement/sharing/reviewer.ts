@@ -1,0 +1,154 @@
+import type { Timer } from '#runtime/actor/actor.ts';
+
+import type { DeviceSessions } from '../device-sessions.ts';
+import { charge, type FleetNode, withoutModels } from '../fleet-node.ts';
+import { isBlockedByModels } from '../hard-filters.ts';
+import type { PlacementContext, PlacementRef, SharesReport } from '../placement.protocol.ts';
+import type { PlacementState } from '../placement.state.ts';
+import { Review } from './review.ts';
+import type { Wait } from './waits.ts';
+
+/** The most jobs of one probe. Each costs a statement. */
+const MAX_PROBED = 32;
+/** A review is followed by a rest of at least this many times its duration. */
+const REST = 20;
+/** Coordinators make room one after another, each in the first half of a period of this many reviews. The others then learn the new shares. */
+const REVIEWS_PER_PERIOD = 4;
+
+/** Decides when a review runs, and sends its orders to the machines. */
+export class Reviewer {
+  /** The claim loop runs the review before its next round. */
+  isDue = false;
+  readonly #context: PlacementContext;
+  readonly #placement: PlacementState;
+  readonly #sessions: DeviceSessions;
+  /** The jobs that `pause --now` has suspended. A lease that was under way may still arrive. */
+  readonly paused = new Set<string>();
+  #next: { readonly at: number; readonly timer: Timer } | undefined;
+  #restMs = 0;
+  /** The `rank` of each other coordinator that has machines. */
+  #ranks: readonly string[] = [];
+
+  constructor(context: PlacementContext, placement: PlacementState, sessions: DeviceSessions) {
+    this.#context = context;
+    this.#placement = placement;
+    this.#sessions = sessions;
+  }
+
+  /** Something has changed that may give waiting work a right to room. */
+  soon(): void {
+    const { jobs, held } = this.#placement;
+    if (jobs.size > 0 || held.size > 0) this.#schedule(0);
+  }
+
+  /** Returns the waits to probe before `review`, new ones first. If there are none, the review has run. */
+  begin(): Wait[] {
+    const now = this.#placement.now();
+    const dueWaits = (): Wait[] => [...this.#placement.waits.all()].filter(({ probeAt }) => probeAt <= now);
+    this.isDue = false;
+    if (dueWaits().length === 0) this.review([]);
+    // One person's thousand new jobs must not delay another's.
+    const ranked = [...Map.groupBy(dueWaits(), ({ shape }) => shape).values()].flatMap((ofShape) =>
+      ofShape.map((wait, nth) => ({ wait, nth })),
+    );
+    ranked.sort((a, b) => a.wait.probes - b.wait.probes || a.nth - b.nth || a.wait.probeAt - b.wait.probeAt);
+    return ranked.slice(0, MAX_PROBED).map(({ wait }) => wait);
+  }
+
+  review(confirmed: readonly Wait[]): void {
+    // A slow probe must not be followed by another before any round.
+    this.isDue = false;
+    const placement = this.#placement;
+    const { clock } = this.#context;
+    const startedAt = clock.now();
+    for (const job of this.paused) this.suspendJob(job);
+    const { collecting, granted } = placement.reservations;
+    const reserved = [...collecting, ...granted];
+    const review = new Review(placement, { at: clock.wall(), confirmed: new Set(confirmed), mayTake: this.#mayTake() }).run();
+    for (const node of review.changed) this.sendOrders(node);
+    this.#evictModels();
+    const hasEndedAny = reserved.some(([node, before]) => collecting.get(node) !== before && granted.get(node) !== before);
+    if (review.changed.size > 0 || hasEndedAny) placement.aside.retryStuck();
+    // The store has by now learned of the suspensions, which may have freed quota.
+    for (const { job } of granted.values()) placement.wanting(job.job);
+    this.#restMs = REST * (clock.now() - startedAt);
+    let nextAt = review.changed.size > 0 ? 0 : review.nextAt;
+    for (const { probes, probeAt } of placement.waits.all()) if (probes === 0) nextAt = Math.min(nextAt, probeAt);
+    if (nextAt < Infinity) this.#schedule(nextAt);
+  }
+
+  /** Displaces the attempts of a paused job. They resume once it is open again. */
+  suspendJob(job: string): { suspended: number; continuing: number } {
+    const { held } = this.#placement;
+    const all = held.ofJob(job);
+    const suspended = all.filter(({ node, open }) => node.displaces && open.demand.mayInterrupt);
+    const running = suspended.filter(({ displaced, queue }) => displaced === undefined && !queue?.waiting.size);
+    for (const lease of running) held.displace(lease);
+    for (const node of new Set(running.map((lease) => lease.node))) this.sendOrders(node);
+    if (running.length > 0) this.#placement.aside.retryStuck();
+    if (all.length === 0 && this.paused.has(job)) this.paused.delete(job);
+    else this.paused.add(job);
+    return { suspended: suspended.length, continuing: all.length - suspended.length };
+  }
+
+  /** Repeats the orders if the machine's vitals show other displaced attempts, because an order may be lost. */
+  compareOrders(node: FleetNode): void {
+    const { held } = this.#placement;
+    if (node.vitals.displaced === undefined && !held.displaced.has(node)) return;
+    const ordered = new Set(held.ordersFor(node).suspended.map(({ seq }) => seq));
+    const { displaced = [] } = node.vitals;
+    if (displaced.length !== ordered.size || displaced.some((seq) => !ordered.has(seq))) this.sendOrders(node);
+  }
+
+  sendOrders(node: FleetNode): void {
+    this.#sessions.refOf(node.device)?.displace(this.#placement.held.ordersFor(node));
+    this.#sessions.tellPromised([node.device]);
+  }
+
+  report(): SharesReport {
+    const [rank] = this.#placement.nodes.keys();
+    return { rank, groups: this.#placement.shares.local };
+  }
+
+  /** Reads the shares on the machines of the other coordinators. One that does not answer counts as having none. */
+  readShares(others: readonly PlacementRef[]): void {
+    if (others.length + this.#ranks.length === 0) return;
+    this.#context.pipe(Promise.allSettled(others.map((other) => other.shares(undefined, { timeoutMs: 2_000 }))), (answers) => {
+      const reports = answers.ok ? answers.value.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : [])) : [];
+      this.#ranks = reports.flatMap(({ rank }) => rank ?? []);
+      this.#placement.shares.setRemote(reports.flatMap(({ groups }) => groups));
+    });
+  }
+
+  #mayTake(): boolean {
+    if (this.#ranks.length === 0) return true;
+    const { rank: own = '' } = this.report();
+    const periods = this.#context.clock.wall() / (REVIEWS_PER_PERIOD * this.#placement.times.review);
+    return Math.floor(2 * (periods % (this.#ranks.length + 1))) === 2 * this.#ranks.filter((rank) => rank < own).length;
+  }
+
+  /** Asks the models of a machine to leave once nothing else is in the way of the work that waits for it. */
+  #evictModels(): void {
+    const { reservations, held } = this.#placement;
+    for (const node of new Set([...reservations.granted.keys(), ...reservations.collecting.keys(), ...held.displaced.keys()])) {
+      const lender = reservations.lendersOn(node).find(({ demand }) => isBlockedByModels(node, demand));
+      if (lender === undefined) continue;
+      const { memoryMiB, gpus } = charge(withoutModels(node), lender.demand);
+      const vramMiB = node.gpus.map((_, at) => gpus.find(({ index }) => index === at)?.memoryMiB ?? 0);
+      this.#sessions.refOf(node.device)?.freeForJob({ memoryMiB, vramMiB });
+    }
+  }
+
+  #schedule(notBefore: number): void {
+    const now = this.#placement.now();
+    const at = Math.max(notBefore, now + this.#placement.times.review, now + this.#restMs);
+    if (this.#next !== undefined && this.#next.at <= at) return;
+    this.#next?.timer.cancel();
+    const timer = this.#context.after(Math.ceil(at - now), () => {
+      this.#next = undefined;
+      this.isDue = true;
+      this.#context.self.turnEnded();
+    });
+    this.#next = { at, timer };
+  }
+}

@@ -1,0 +1,72 @@
+import type { Obstacle } from '#contract/jobs/why-pending.ts';
+import { makesRoom } from '#contract/pools/pool-rules.ts';
+
+import type { Demand } from '../demand.ts';
+import type { FleetNode } from '../fleet-node.ts';
+import type { OpenJob } from '../job-order.ts';
+import type { ChargedLease } from '../lease.ts';
+import { isOwedOne, precedence } from './line.ts';
+import { type Shares, type Usage, usageOf } from './shares.ts';
+
+/**
+ * Who may take room from whom. No rule allows the holder to take the same room back, so making room does not oscillate. In each rule, `lost`
+ * is all that the holder's party would lose.
+ */
+
+/** Why the job's attempts on this machine are never interrupted for other work; null if they may be. */
+export function interruptionBar(node: FleetNode, { mayInterrupt }: Demand): Obstacle | null {
+  if (!makesRoom(node.membership)) return 'pool';
+  if (!node.displaces) return 'agentVersion';
+  return mayInterrupt ? null : 'effects';
+}
+
+/** Whether a release would lose little: the attempt is young, has a current checkpoint, or its job has accepted that. */
+export function mayRelease({ open, ranMs, startedAt, savedAt, displaced }: ChargedLease, now: number, youngMs: number): boolean {
+  const until = displaced?.since ?? now;
+  if (open.priority < 0 || ranMs + until - startedAt < youngMs) return true;
+  return savedAt !== undefined && until - savedAt < youngMs + open.demand.checkpointMs;
+}
+
+export function mayTake(shares: Shares, job: OpenJob, holder: OpenJob, lost: Usage): boolean {
+  if (job.job === holder.job) return false;
+  const own = shares.against(job, holder);
+  const left = shares.against(holder, job, lost, -1);
+  if (own === 0 && left > 0 && isOwedOne(job, holder)) return true;
+  if (job.tenant === holder.tenant) {
+    if (job.priority > holder.priority) return own === 0 || left > 0 || !isOwedOne(holder, job);
+    if (job.priority < holder.priority || job.person === holder.person) return false;
+  }
+  return left > 0 && shares.against(job, holder, usageOf(job.demand)) <= left;
+}
+
+/** Whether the job may briefly take the holder's last attempt, which is larger than its own first one, or which delays a caller. */
+export function mayTakeOnLoan(shares: Shares, job: OpenJob, holder: OpenJob): boolean {
+  if (job.job === holder.job || shares.against(job, holder) > 0 || !isOwedOne(job, holder)) return false;
+  return job.demand.isAwaited || (job.demand.mayInterrupt && job.demand.cores < holder.demand.cores);
+}
+
+/** Work that waits for one machine: a job that has reserved it, or an attempt that was displaced there. */
+export interface Lender {
+  readonly job: OpenJob;
+  /** What must be free for it. */
+  readonly demand: Demand;
+  /** Monotonic, ms. */
+  readonly since: number;
+  readonly lease?: ChargedLease | undefined;
+}
+
+/** Only a smaller attempt borrows, so two jobs never borrow from each other. A suspension would not give a GPU back. */
+export function mayBorrow(node: FleetNode, { demand }: OpenJob, { job: { demand: large } }: Lender): boolean {
+  if (demand.gpus > 0 || demand.cores > large.cores || interruptionBar(node, demand) !== null) return false;
+  return large.gpus > 0 || demand.cores < large.cores || demand.memoryMiB < large.memoryMiB;
+}
+
+/** Whether the attempt started in the lender's room, and must give it back even if that leaves its owner below their share. */
+export function mustGiveBack(shares: Shares, lender: Lender, { node, open, startedAt }: ChargedLease, lost?: Usage): boolean {
+  const { job, since, lease } = lender;
+  if (startedAt < since || open.job === job.job) return false;
+  if (lease?.displaced?.cause === 'loan') return true;
+  if (!mayBorrow(node, open, lender)) return false;
+  // The borrower could displace a resumed attempt again, unless that attempt's owner stays ahead.
+  return precedence(shares, job, open, lease && lost) <= 0;
+}

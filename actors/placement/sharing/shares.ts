@@ -1,0 +1,196 @@
+import { mayHave, NO_RULES } from '#contract/pools/pool-rules.ts';
+
+import type { Demand } from '../demand.ts';
+import type { FleetNode } from '../fleet-node.ts';
+import type { OpenJob } from '../job-order.ts';
+
+export interface Usage {
+  slots: number;
+  cores: number;
+  memoryMiB: number;
+  gpus: number;
+}
+
+export const NO_USAGE: Readonly<Usage> = { slots: 0, cores: 0, memoryMiB: 0, gpus: 0 };
+
+export function addUsage(sum: Usage, usage: Usage = NO_USAGE, times: 1 | -1 = 1): Usage {
+  sum.slots += times * usage.slots;
+  sum.cores += times * usage.cores;
+  sum.memoryMiB += times * usage.memoryMiB;
+  sum.gpus += times * usage.gpus;
+  return sum;
+}
+
+/** What one running attempt counts. */
+export function usageOf({ cores, gpus, measured, memoryMiB: limitMiB }: Demand, memoryMiB = measured?.reservedMiB ?? limitMiB): Usage {
+  return { slots: 1, cores, memoryMiB, gpus };
+}
+
+/** Machines that are open to the same jobs. */
+export interface MachineGroup extends Pick<FleetNode, 'os' | 'arch' | 'site' | 'trusted'> {
+  readonly pools: readonly string[];
+  readonly total: Usage;
+  /** By party, which is a tenant, a person or a job. */
+  readonly used: Map<string, Usage>;
+}
+
+/** What an attempt adds to the shares of its job, its person and its tenant. */
+export interface Stake {
+  readonly job: OpenJob;
+  readonly group: MachineGroup;
+  readonly usage: Usage;
+}
+
+export function personOf({ tenant, person }: Pick<OpenJob, 'tenant' | 'person'>): string {
+  return `${tenant}\n${person}`;
+}
+
+function jobParty(id: string): string {
+  return `\n${id}`;
+}
+
+/** The party for which `job` competes with `rival`: its tenant, within a tenant its person, and for one person the job itself. */
+export function partyOf(job: OpenJob, rival: OpenJob): string {
+  if (job.tenant !== rival.tenant) return job.tenant;
+  return job.person === rival.person ? jobParty(job.job) : personOf(job);
+}
+
+/**
+ * Who uses how much of which machines, on all coordinators. A share is dominant (Ghodsi et al., NSDI 2011): the largest fraction of any one
+ * resource. It exists only between two jobs, because it covers only the machines and resources that both can use.
+ */
+export class Shares {
+  readonly #groups = new Map<string, MachineGroup>();
+  readonly #groupOfNode = new WeakMap<FleetNode, MachineGroup>();
+  readonly #policies = new Map<string, { readonly weight: number; readonly maxRunning: number | null }>();
+  readonly #servedAt = new Map<string, number>();
+  #served = 0;
+  #remote: readonly MachineGroup[] = [];
+  #rules = NO_RULES;
+  #groupsOfJob = new WeakMap<OpenJob, ReadonlySet<MachineGroup>>();
+
+  /** The groups of this coordinator's machines. */
+  get local(): MachineGroup[] {
+    return [...this.#groups.values()];
+  }
+
+  setRemote(groups: readonly MachineGroup[]): void {
+    this.#remote = groups;
+    this.#groupsOfJob = new WeakMap();
+  }
+
+  setPolicy(tenant: string, weight: number, maxRunning: number | null = null): void {
+    this.#policies.set(tenant, { weight, maxRunning });
+  }
+
+  addNode(node: FleetNode): void {
+    const { os, arch, site, trusted, membership } = node;
+    const traits = { os, arch, site, trusted, pools: membership.pools };
+    const key = JSON.stringify([traits, node.gpus.length > 0]);
+    const group = this.#groups.get(key) ?? { ...traits, total: { ...NO_USAGE }, used: new Map() };
+    addUsage(group.total, capacityOf(node));
+    this.#groups.set(key, group);
+    this.#groupOfNode.set(node, group);
+    this.#rules = membership.rules;
+    this.#groupsOfJob = new WeakMap();
+  }
+
+  removeNode(node: FleetNode): void {
+    addUsage(this.#groupOf(node).total, capacityOf(node), -1);
+  }
+
+  add(job: OpenJob, node: FleetNode, usage: Usage): Stake {
+    const stake = { job, group: this.#groupOf(node), usage };
+    count(stake, 1);
+    return stake;
+  }
+
+  remove(stake: Stake | undefined): void {
+    if (stake !== undefined) count(stake, -1);
+  }
+
+  /** An attempt of the job has started or resumed. */
+  served(job: OpenJob): void {
+    this.#served += 1;
+    this.#servedAt.set(job.tenant, this.#served).set(personOf(job), this.#served);
+  }
+
+  /** Smaller for a party that was last served earlier. */
+  servedAt(party: string): number {
+    return this.#servedAt.get(party) ?? 0;
+  }
+
+  usedBy(party: string): Usage {
+    return [...this.#groups.values(), ...this.#remote].reduce((sum, { used }) => addUsage(sum, used.get(party)), { ...NO_USAGE });
+  }
+
+  isRunning(job: string): boolean {
+    return this.usedBy(jobParty(job)).slots > 0;
+  }
+
+  /** How many more attempts the tenant's `maxRunning` allows. Queued attempts do not count here, unlike in the store. */
+  slotsLeft(tenant: string): number {
+    const maxRunning = this.#policies.get(tenant)?.maxRunning ?? null;
+    return maxRunning === null ? Infinity : maxRunning - this.usedBy(tenant).slots;
+  }
+
+  /** Whether some machines are open to both jobs. */
+  compete(job: OpenJob, rival: OpenJob): boolean {
+    return [...this.#groupsFor(job)].some((group) => this.#groupsFor(rival).has(group));
+  }
+
+  /** The share of the job's party against the rival's, after it has gained (1) or lost (-1) `change`. */
+  against(job: OpenJob, rival: OpenJob, change: Usage = NO_USAGE, times: 1 | -1 = 1): number {
+    const party = partyOf(job, rival);
+    const ofRival = this.#groupsFor(rival);
+    const used = addUsage({ ...NO_USAGE }, change, times);
+    const total = { ...NO_USAGE };
+    for (const group of this.#groupsFor(job)) {
+      if (!ofRival.has(group)) continue;
+      addUsage(used, group.used.get(party));
+      addUsage(total, group.total);
+    }
+    const share =
+      job.demand.gpus > 0 && rival.demand.gpus > 0
+        ? part(used.gpus, total.gpus)
+        : Math.max(part(used.slots, total.slots), part(used.cores, total.cores), part(used.memoryMiB, total.memoryMiB));
+    return share / (this.#policies.get(party)?.weight ?? 1);
+  }
+
+  #groupOf(node: FleetNode): MachineGroup {
+    const group = this.#groupOfNode.get(node);
+    if (group === undefined) throw new Error(`placement does not know the device ${node.device}`);
+    return group;
+  }
+
+  #groupsFor(job: OpenJob): ReadonlySet<MachineGroup> {
+    const known = this.#groupsOfJob.get(job);
+    if (known !== undefined) return known;
+    const admits = ({ pools }: MachineGroup): boolean => mayHave({ pools, rules: this.#rules }, job.demand.scope);
+    const groups = new Set([...this.#groups.values(), ...this.#remote].filter((group) => admits(group) && suits(group, job.demand)));
+    this.#groupsOfJob.set(job, groups);
+    return groups;
+  }
+}
+
+function suits({ os, arch, site, trusted, total }: MachineGroup, { constraints, gpus }: Demand): boolean {
+  if (constraints.os?.includes(os) === false || constraints.arch?.includes(arch) === false) return false;
+  if (constraints.sites?.includes(site ?? '') === false) return false;
+  return (trusted || constraints.trusted !== true) && total.gpus >= gpus;
+}
+
+function count({ job, group: { used }, usage }: Stake, times: 1 | -1): void {
+  for (const party of [job.tenant, personOf(job), jobParty(job.job)]) {
+    const sum = addUsage(used.get(party) ?? { ...NO_USAGE }, usage, times);
+    if (sum.slots === 0 && sum.gpus === 0) used.delete(party);
+    else used.set(party, sum);
+  }
+}
+
+function capacityOf({ slots, cores, memoryMiB, gpus }: FleetNode): Usage {
+  return { slots, cores, memoryMiB, gpus: gpus.length };
+}
+
+function part(used: number, all: number): number {
+  return all === 0 ? 0 : Math.max(0, used) / all;
+}

@@ -1,0 +1,125 @@
+import type { OpenJob } from '../job-order.ts';
+import type { ShardRequest } from '../shard-request.ts';
+
+/** The times of sharing, in ms. */
+export const WAIT_MS = {
+  /** From a change to the review that follows it. */
+  review: 1_000,
+  /** Until a probe asks the store whether a job still waits. A large job then reserves a machine. */
+  probe: 2_000,
+  /** Until running work makes room. */
+  room: 20_000,
+  /** Until it is suspended for work that a caller waits for. */
+  awaited: 5_000,
+  /** The shortest displacement. The store must first learn of it, and lease the room. */
+  displaced: 3_000,
+  /** The room of a call stays free for this long, because another call is likely. */
+  linger: 10_000,
+  /** How long a holder may stay below its share for someone's first shard. */
+  loan: 120_000,
+  /** An attempt with less unsaved work than this may be released. */
+  young: 300_000,
+};
+export type WaitTimes = typeof WAIT_MS;
+
+/** What placement knows about the shards of a job that need an attempt. Times are monotonic, in ms. */
+export interface Wait {
+  readonly job: OpenJob;
+  /** Equal for the jobs of one person that fit into the same room. */
+  shape: string;
+  /** Null while nothing is thought to wait. */
+  since: number | null;
+  /** What the last probe found, if anything. Its last shard stands for all but the first, which often needs a special machine. */
+  found?: { readonly first: ShardRequest; readonly last: ShardRequest; readonly count: number } | undefined;
+  probeAt: number;
+  /** The probes since the job last changed. Their intervals grow. */
+  probes: number;
+  hasLeased: boolean;
+  /** How often room was made in vain since its last lease. */
+  unused: number;
+}
+
+/** Only the store knows whether a job has a shard to place, and a full grid makes no claims. A probe is a claim that leases nothing. */
+export class Waits {
+  readonly #ofJobs = new Map<string, Wait>();
+  readonly #now: () => number;
+  readonly #times: WaitTimes;
+
+  constructor(now: () => number, times: WaitTimes) {
+    this.#now = now;
+    this.#times = times;
+  }
+
+  all(): IterableIterator<Wait> {
+    return this.#ofJobs.values();
+  }
+
+  of(job: string): Wait | undefined {
+    return this.#ofJobs.get(job);
+  }
+
+  open(job: OpenJob): void {
+    const wait = this.of(job.job) ?? { job, shape: '', since: null, probeAt: Infinity, probes: 0, hasLeased: false, unused: 0 };
+    wait.shape = shapeOf(job);
+    this.#ofJobs.set(job.job, wait);
+  }
+
+  close(job: string): void {
+    this.#ofJobs.delete(job);
+  }
+
+  /** The job may have more or fewer shards to place than the last probe found. */
+  changed(job: string): void {
+    const wait = this.of(job);
+    if (wait === undefined) return;
+    wait.since ??= this.#now();
+    wait.probeAt = Math.min(wait.probeAt, this.#now() + this.#times.probe);
+    wait.probes = 0;
+  }
+
+  /** The shards that the last probe found may have been leased elsewhere. */
+  doubt(job: string): void {
+    if (this.of(job)?.found !== undefined) this.changed(job);
+  }
+
+  probeNow(wait: Wait): void {
+    wait.probeAt = 0;
+    wait.probes = 0;
+  }
+
+  /** `isComplete`: the claim found no further shard. It may have skipped one that only a busy machine can run, so probes continue. */
+  leased(job: string, isComplete: boolean): void {
+    const wait = this.of(job);
+    if (wait === undefined) return;
+    wait.hasLeased = true;
+    wait.unused = 0;
+    if (!isComplete) return this.changed(job);
+    wait.found = undefined;
+    wait.probes = 0;
+    this.probed(wait, []);
+  }
+
+  probed(wait: Wait, requests: readonly ShardRequest[]): void {
+    const [first] = requests;
+    const last = requests.at(-1);
+    // Another coordinator may have locked the shards, so the first probe that finds none does not end the wait.
+    const isDoubtful = first === undefined && wait.found !== undefined;
+    if (!isDoubtful) wait.since = first === undefined ? null : (wait.since ?? this.#now());
+    wait.found = first && last && { first, last, count: requests.length };
+    wait.probes = isDoubtful ? 0 : wait.probes + 1;
+    wait.probeAt = this.#now() + this.#times.probe * 4 ** wait.probes;
+  }
+
+  /** The job did not start in the room that was made for it. It waits longer each time, so that running work is left alone. */
+  wasted(job: string): void {
+    const wait = this.of(job);
+    if (wait?.found === undefined || (wait.since ?? 0) > this.#now()) return;
+    wait.since = this.#now() + this.#times.room * 2 ** wait.unused;
+    wait.unused += 1;
+  }
+}
+
+function shapeOf({ tenant, person, priority, deadlineAt, demand }: OpenJob): string {
+  const { app: _app, work: _work, measured: _measured, cachedMiB: _cached, ...needs } = demand;
+  return JSON.stringify([tenant, person, priority, deadlineAt === null, needs]);
+}
