@@ -1,5 +1,7 @@
 import { inspect, parseArgs } from 'node:util';
 
+import { GridError } from '#runtime/errors.ts';
+
 import { actors } from './actors.ts';
 import { agents } from './agents.ts';
 import { array } from './array.ts';
@@ -36,6 +38,7 @@ import { office } from './office.ts';
 import { partitions } from './partitions.ts';
 import { pipeline } from './pipeline.ts';
 import { prefix } from './prefix.ts';
+import { sharing } from './sharing.ts';
 import { soak } from './soak.ts';
 import { soakWeek } from './soak/week.ts';
 import { split } from './split.ts';
@@ -84,6 +87,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   partitions,
   pipeline,
   prefix,
+  sharing,
   soak,
   'soak-week': soakWeek,
   split,
@@ -93,7 +97,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   usage,
 };
 
-const USAGE = 'usage: npm run bench -- NAME [--quick] [--part 1/4] [--trace FILE]   or: npm run bench -- --list\n';
+const USAGE = 'usage: npm run bench -- NAME [--quick] [--part 1/4] [--trace FILE] [--machines 64x8g]   or: npm run bench -- --list\n';
 
 function listing(): string {
   const width = Math.max(...Object.keys(BENCHMARKS).map((name) => name.length));
@@ -125,6 +129,7 @@ async function main(): Promise<number> {
       list: { type: 'boolean', default: false },
       quick: { type: 'boolean', default: false },
       part: { type: 'string' },
+      machines: { type: 'string' },
       trace: { type: 'string' },
     },
   });
@@ -138,9 +143,13 @@ async function main(): Promise<number> {
     process.stderr.write(`${USAGE}\nThere are:\n${listing()}`);
     return 2;
   }
-  const { quick, part, trace } = values;
+  const { quick, part, trace, machines } = values;
   if (trace !== undefined && benchmark.readsTrace === undefined) {
     process.stderr.write(`${name} reads no trace\n${USAGE}`);
+    return 2;
+  }
+  if (machines !== undefined && (trace === undefined || benchmark.takesMachines === undefined)) {
+    process.stderr.write(`--machines is only for sharing with --trace FILE\n${USAGE}`);
     return 2;
   }
   const share: BenchmarkOptions['share'] | null = part === undefined ? (work) => work : partOf(part);
@@ -148,7 +157,7 @@ async function main(): Promise<number> {
     process.stderr.write(`${name} has no part ${part}\n${USAGE}`);
     return 2;
   }
-  const findings = await benchmark.run({ quick, share, trace, note: (text) => void process.stderr.write(`${text}\n`) });
+  const findings = await benchmark.run({ quick, share, trace, machines, note: (text) => void process.stderr.write(`${text}\n`) });
   const { figures, ratios, targets } = findings;
   const missed = missedOf(findings);
   process.stdout.write(table(findings));
@@ -165,6 +174,8 @@ try {
   process.exitCode = await main();
 } catch (error) {
   const wrongUsage = error instanceof Error && 'code' in error && String(error.code).startsWith('ERR_PARSE_ARGS');
-  process.stderr.write(`${wrongUsage ? `${error.message}\n${USAGE}` : describe(error)}\n`);
-  process.exitCode = wrongUsage ? 2 : 1;
+  const isBadInput = error instanceof GridError && error.code === 'BAD_SPEC';
+  if (isBadInput) process.stderr.write(`${error.message}\n${error.fix ?? ''}\n`);
+  else process.stderr.write(`${wrongUsage ? `${error.message}\n${USAGE}` : describe(error)}\n`);
+  process.exitCode = wrongUsage || isBadInput ? 2 : 1;
 }

@@ -17,6 +17,8 @@ export interface BenchmarkOptions {
   readonly quick: boolean;
   /** The file of `--trace`. */
   readonly trace?: string | undefined;
+  /** The value of `--machines`, on which a trace is replayed. */
+  readonly machines?: string | undefined;
   /** Prints a progress message. */
   readonly note: (text: string) => void;
   /** Selects this run's items of a list of work: all of them, unless `--part` was given. */
@@ -28,6 +30,7 @@ export interface Benchmark {
   /** The benchmark supports `--part`, for machines that are free for only a few minutes. It passes its work through `share`. */
   readonly inParts?: true;
   readonly readsTrace?: true;
+  readonly takesMachines?: true;
   run(options: BenchmarkOptions): Promise<Findings>;
 }
 

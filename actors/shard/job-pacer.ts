@@ -15,7 +15,7 @@ import type { ShardProtocol } from './shard.protocol.ts';
 import { type LiveAttempt, progressMs, ranMs, shifted, suspendedMs } from './shard.state.ts';
 
 /** A review follows each event within the shorter time. Without events, reviews become rarer as the attempts get older. */
-const REVIEW = { soonMs: 500, minMs: 1_000, maxMs: 5 * MINUTE_MS };
+export const REVIEW = { soonMs: 500, minMs: 1_000, maxMs: 5 * MINUTE_MS };
 /** A shard keeps losing its progress if it has lost this much, this often. */
 const LOSING = { ms: 3_000, times: 2 };
 

@@ -9,7 +9,7 @@ import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
-import { SimulatedAgent } from './simulated-agent.ts';
+import { type AgentWorld, SimulatedAgent } from './simulated-agent.ts';
 import { simulatedGrid } from './simulated-grid.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
 import { virtualProcess } from './virtual-process.ts';
@@ -17,7 +17,7 @@ import { virtualProcess } from './virtual-process.ts';
 const ADDRESS = 'grid';
 const FEATURES = ['machine-limits', 'drain'];
 
-export interface OfficeMachine {
+export interface OfficeMachine extends Partial<Pick<AgentWorld, 'onObeyed' | 'onMessage'>> {
   /** It takes this many times as long as a shard's time says. */
   readonly slowness?: number;
   readonly isServer?: boolean;
@@ -27,6 +27,7 @@ export interface OfficeMachine {
   readonly pools?: readonly string[];
   readonly capabilities?: Partial<Capabilities>;
   readonly memoryMiB?: (command: AttemptSpec) => number;
+  readonly allocatesWithinMs?: number;
   /** Default: the right output. */
   readonly answer?: (command: AttemptSpec) => Uint8Array | { fails: string } | undefined;
 }
@@ -73,6 +74,8 @@ export async function officeGrid(seed: number, periodMs?: number) {
     capabilities,
     answer,
     memoryMiB,
+    allocatesWithinMs,
+    ...observers
   }: OfficeMachine = {}) {
     const [id, key] = [`dev-${String(machines++).padStart(10, '0')}`, generateKeyPair(random)];
     await store.createEnrolmentToken({
@@ -98,11 +101,13 @@ export async function officeGrid(seed: number, periodMs?: number) {
         compute: (command) => answer?.(command) ?? rightOutput(command.shard),
         durationMs: ({ job, shard }) => slowness * (shardTimes.get(job)?.(shard) ?? 0),
         memoryMiB,
+        allocatesWithinMs,
         upload: () => Promise.reject(new Error('an office has no large objects')),
       },
       onObeyed() {},
       onSettled() {},
       onEnd() {},
+      ...observers,
     });
     agent.senses({ owner: isServer ? 'unwatched' : 'away' });
     agent.start();

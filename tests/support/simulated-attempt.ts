@@ -17,6 +17,8 @@ export interface AttemptWorld {
   readonly durationMs: (command: AttemptSpec) => number;
   /** The memory that the program uses from half of its time on, when it fails if that exceeds its limit. Samples show it earlier. Default: 16. */
   readonly memoryMiB?: ((command: AttemptSpec) => number) | undefined;
+  /** A long program uses that memory from this time on. */
+  readonly allocatesWithinMs?: number | undefined;
   /** Performs an upload that the grid has signed. Rejects if the object store is full, and the work is then lost. */
   readonly upload: (bytes: Uint8Array, put: SignedRequest) => Promise<void>;
   /** Holds each output until its vote is on the disk. */
@@ -126,7 +128,7 @@ export function simulatedAttempt(world: AttemptWorld): ActorDefinition<typeof At
         const durationMs = world.durationMs(command);
         if (command.checkpoint !== undefined) context.after(durationMs / 2, save);
         const mib = world.memoryMiB?.(command);
-        if (mib !== undefined) context.after(durationMs / 2, () => allocate(mib));
+        if (mib !== undefined) context.after(Math.min(durationMs / 2, world.allocatesWithinMs ?? Infinity), () => allocate(mib));
         if (durationMs > 10_000) context.after(SAMPLE_EVERY_MS, () => measure(mib));
         compute(command, durationMs, end);
       }

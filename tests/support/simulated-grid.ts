@@ -18,10 +18,12 @@ import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
 import type { Change, Outcome } from '#store/changes.ts';
 import type { Store } from '#store/store.ts';
-import { memoryStoreWithCluster, takePartitions } from '#tests/support/take-partitions.ts';
+import { takePartitions, withCluster } from '#tests/support/take-partitions.ts';
 
 import type { Stage } from './actors.ts';
 import { memoryObjects } from './memory-objects.ts';
+import { createMemoryDatabase } from './memory-store/memory-store.ts';
+import type { Tables } from './memory-store/tables.ts';
 import { type OwnCapabilities, SimulatedDevice, type Answer } from './simulated-device.ts';
 import { testVault } from './test-vault.ts';
 
@@ -37,6 +39,7 @@ export interface SimulatedGrid {
   readonly jobService: JobService;
   readonly services: Services;
   readonly store: Store;
+  readonly tables: Tables;
   /** The epoch of each partition. This coordinator owns all of them. */
   readonly epochs: ReadonlyMap<number, number>;
   /** Signs manifests. */
@@ -65,9 +68,12 @@ export async function simulatedGrid(
   { commitMs = 0, maxQueued = 10_000, watchers = {} }: { commitMs?: number; maxQueued?: number; watchers?: Partial<Audience> } = {},
 ): Promise<SimulatedGrid> {
   const random = (length: number): Uint8Array => Uint8Array.from({ length }, () => Math.floor(host.random() * 256));
-  const { store, cluster } = memoryStoreWithCluster({ randomBytes: random });
+  const database = createMemoryDatabase({ randomBytes: random });
+  const { store, cluster } = withCluster(database.connect());
   const objects = memoryObjects();
-  const presence = createInProcessPresence(host);
+  // The checks of presence are stretched with the heartbeats.
+  const tickMs = Math.max(50, (host.minPeriodMs ?? 0) / 1_000);
+  const presence = createInProcessPresence(host, { tickMs, stallMs: 20 * tickMs });
   const ledger = createLedger<Change, Outcome>({
     host,
     maxQueued,
@@ -105,6 +111,7 @@ export async function simulatedGrid(
     jobService,
     services,
     store,
+    tables: database.tables,
     epochs: services.epochs,
     devices,
     objects,

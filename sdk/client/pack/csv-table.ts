@@ -94,7 +94,7 @@ function headerOf({ line, cells }: CsvRecord, { name, warn }: TextSource, wanted
 }
 
 /** Yields the records from the header on, in batches. */
-async function* readRecords(source: TextSource, wanted: readonly string[]): AsyncGenerator<CsvRecord[]> {
+export async function* readRecords(source: TextSource, wanted: readonly string[]): AsyncGenerator<CsvRecord[]> {
   const batches = readLines(source);
   try {
     let sample: string[] = [];

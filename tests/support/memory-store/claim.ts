@@ -124,6 +124,7 @@ async function holdPartitionsWithWork(tx: Transaction, tables: Tables, known: Kn
   await tx.statement();
   const withWork = new Map<number, number>();
   for (const { row } of tables.jobs.values()) {
+    if (withWork.has(row.partition)) continue;
     const epoch = row.state === 'running' ? known.epochs[known.partitions.indexOf(row.partition)] : undefined;
     if (epoch !== undefined) withWork.set(row.partition, epoch);
   }
