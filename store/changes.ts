@@ -100,6 +100,11 @@ type Operation =
       readonly deferShardAt?: number;
       /** Its run time at its last checkpoint, if the job's owner has seen that. */
       readonly checkpointMs?: number | undefined;
+      /**
+       * Revises the end of an attempt whose shard still waits for more memory: with `nextLimitMiB`, or with the state `failed`, which uses
+       * up the shard's `maxFailures`.
+       */
+      readonly revision?: { readonly maxFailures: number } | undefined;
       /** The shard's own memory limit from now on. */
       readonly nextLimitMiB?: number | undefined;
       /** The run time, if the agent has reported it. */

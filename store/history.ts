@@ -21,7 +21,17 @@ export interface HistoryQuery {
   readonly trouble: boolean;
 }
 
+/** An open shard with a memory limit above the default. */
+export interface GrownShard {
+  readonly index: number;
+  readonly memoryMiB: number;
+  readonly isWaiting: boolean;
+  /** Of its last attempt that was released or has failed. */
+  readonly fence: Fence;
+}
+
 export interface HistoryMethods {
+  grownShards(job: string): Promise<readonly GrownShard[]>;
   /** The most recent events, newest first. */
   historyOf(job: string, query: HistoryQuery): Promise<readonly HistoryRow[]>;
   /** Null if each attempt of the job has run undisturbed. */

@@ -18,7 +18,11 @@ export interface EndArgs {
   readonly owner: JobRef;
 }
 
-type AttemptEnd = Omit<AttemptEvent, 'job' | 'event'> & { readonly state: EndState; readonly checkpointMs?: number | undefined };
+export type AttemptEnd = Omit<AttemptEvent, 'job' | 'event'> & {
+  readonly state: EndState;
+  readonly checkpointMs?: number | undefined;
+  readonly isRevision?: true;
+};
 
 /** Returns a function that commits the end of an attempt, and then tells the job whether its shard has failed or needs another attempt. */
 export function createEndCommitter(
@@ -30,7 +34,7 @@ export function createEndCommitter(
   const pause = retry === undefined ? {} : { pause: { firstMs: retry.pauseSeconds * 1_000, maxMs: retry.maxPauseSeconds * 1_000 } };
   const limit = continuesOnFailure(job.spec) ? { failShardAt: job.spec.maxFailures } : {};
 
-  return ({ index, fence, state, reason, damagedObject, seconds, failure, nextLimitMiB, checkpointMs, doubtedOn }) => {
+  return ({ index, fence, state, reason, damagedObject, seconds, failure, nextLimitMiB, checkpointMs, doubtedOn, isRevision }) => {
     const at = context.clock.wall();
     const change = {
       type: 'end',
@@ -46,6 +50,7 @@ export function createEndCommitter(
       nextLimitMiB,
       ...pause,
       ...limit,
+      revision: isRevision && { maxFailures: job.spec.maxFailures },
       ...(doubtedOn !== undefined && { deferShardAt: job.spec.maxFailures }),
     } as const;
     // Failures may wait for a group commit. Lost or released work is committed at once, so that it is leased again soon.
@@ -66,7 +71,7 @@ export function createEndCommitter(
       if (!isClosed && (!applied || shardState === null || !OPEN_SHARD_STATES.includes(shardState))) return;
       if (hasFailed) {
         if (isClosed) closeShard(index);
-        owner.shardFailed({ index, attempts: failures, fence, reason, failure, damagedObject });
+        owner.shardFailed({ index, attempts: isRevision ? 1 : failures, fence, reason, failure, damagedObject });
       } else {
         owner.reopened({ index, lost, fence });
       }

@@ -1,50 +1,84 @@
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import type { AttemptEvent } from '#actors/job/job-events.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
-import { adaptsMemory, grownLimit, limitBefore } from '#actors/services/scheduling/memory.ts';
+import type { Services } from '#actors/services.ts';
+import { adaptsMemory, grownLimit, limitBefore, revisedLimit } from '#actors/services/scheduling/memory.ts';
 import { mibWords } from '#contract/agent/machine-limits.ts';
-import type { Context } from '#runtime/actor/actor.ts';
-import { RECLAIMED } from '#store/history.ts';
+import type { Context, Timer } from '#runtime/actor/actor.ts';
+import { type GrownShard, RECLAIMED } from '#store/history.ts';
 import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
 import { NOTE } from '#contract/jobs/job-notes.ts';
 
-import type { EndArgs } from './end-committer.ts';
+import type { AttemptEnd, EndArgs } from './end-committer.ts';
 import type { ShardProtocol } from './shard.protocol.ts';
 import type { EndState, LiveAttempt } from './shard.state.ts';
 
 /** A grown shard waits at least this long for a large machine that may only be restarting. */
 const ABSENCE_MS = 4 * 60_000;
+const CHECK_MS = 30_000;
 /** A higher limit does not change a heap size that the job sets. */
 const OWN_HEAP = /-Xmx\d|--max[-_]old[-_]space[-_]size=/;
 
-export type GrowthArgs = EndArgs & { readonly placement: Pick<GridPlacement, 'memoryOffers'> };
+export type GrowthArgs = EndArgs & {
+  readonly placement: Pick<GridPlacement, 'memoryOffers'>;
+  readonly services: Services<'grownShards'>;
+  readonly isPaused: () => boolean;
+};
 export type Reported = Pick<AttemptEvent, 'damagedObject' | 'seconds' | 'failure' | 'limitMiB' | 'nextLimitMiB' | 'doubtedOn'>;
 type End = (attempt: LiveAttempt, state: EndState, reason: string, reported: Reported) => void;
 
 /** Node or Java has ended by itself, below the limit. */
 const isFullHeap = ({ failure }: Reported): boolean => failure !== undefined && failure.cause !== 'limit';
 
+function shortageOf(exceeded: number, reported: Reported = {}): Pick<AttemptEnd, 'reason' | 'failure'> {
+  const message = isFullHeap(reported)
+    ? `the program’s heap was full with a memory limit of ${mibWords(exceeded)}, and no connected machine may give it much more: raise its own heap size if it sets one, or split the work into more shards`
+    : `the program needs more than ${mibWords(exceeded)} of memory, and no connected machine may give it much more: split the work into more shards, or add a larger machine`;
+  // Without `limit`, clients do not suggest a retry with a limit that would wait for ever.
+  const failure = { ...reported.failure, cause: 'limit', limit: undefined, message } as const;
+  return { reason: headlineOf(failure) + quoteNote(failure), failure };
+}
+
 /** Repeats the shards that ran out of memory with a higher limit, or fails them if no machine may give that. */
-export function createMemoryGrowth(context: Context<typeof ShardProtocol>, { job, placement, owner }: GrowthArgs, end: End) {
+export function createMemoryGrowth(context: Context<typeof ShardProtocol>, args: GrowthArgs, end: End, commit: (end: AttemptEnd) => void) {
+  const { job, placement, owner, services, isPaused } = args;
   const grown = new Set<number>();
-  const unmetSince = new Map<number, number>();
+  let unmetSince = new Map<number, number>();
   let mostMiB = 0;
+  let timer: Timer | undefined;
 
-  function askLimit(exceeded: number, then: (limitMiB: number | null) => void): void {
-    // Without an answer the limit doubles. Placement reports the shard as unmet if that is too much.
-    context.pipe(placement.memoryOffers({ spec: job.spec, tenant: job.tenant }, FORWARDED_ASK), (offers) =>
-      then(grownLimit(job.spec, exceeded, offers.ok ? offers.value : [Infinity])),
-    );
+  const askOffers = (): Promise<number[]> => placement.memoryOffers({ spec: job.spec, tenant: job.tenant }, FORWARDED_ASK);
+
+  function scheduleCheck(): void {
+    timer ??= context.after(CHECK_MS, () => {
+      timer = undefined;
+      context.pipe(services.store.grownShards(job.id), (read) => {
+        if (!read.ok || read.value.length > 0) scheduleCheck();
+        const waiting = read.ok && !isPaused() ? read.value.filter(({ isWaiting }) => isWaiting) : [];
+        if (waiting.length === 0) unmetSince.clear();
+        else context.pipe(askOffers(), (offers) => revise(waiting, offers.ok ? offers.value : []));
+      });
+    });
   }
 
-  function fail(attempt: LiveAttempt, exceeded: number, reported: Reported = {}): void {
-    const message = isFullHeap(reported)
-      ? `the program’s heap was full with a memory limit of ${mibWords(exceeded)}, and no connected machine may give it much more: raise its own heap size if it sets one, or split the work into more shards`
-      : `the program needs more than ${mibWords(exceeded)} of memory, and no connected machine may give it much more: split the work into more shards, or add a larger machine`;
-    // Without `limit`, clients do not suggest a retry with a limit that would wait for ever.
-    const failure = { ...reported.failure, cause: 'limit', limit: undefined, message } as const;
-    end(attempt, 'failed', headlineOf(failure) + quoteNote(failure), { ...reported, failure });
+  /** Each shard keeps waiting, gets a limit that a machine may give now, or fails. Without any machine it waits, as other shards do. */
+  function revise(waiting: readonly GrownShard[], offers: readonly number[]): void {
+    const now = context.clock.now();
+    const before = unmetSince;
+    unmetSince = new Map();
+    for (const { index, fence, memoryMiB } of offers.length === 0 ? [] : waiting) {
+      const nextLimitMiB = revisedLimit(job.spec, memoryMiB, offers);
+      const since = before.get(index) ?? now;
+      const revision = { index, fence, isRevision: true } as const;
+      if (nextLimitMiB === memoryMiB) continue;
+      if (nextLimitMiB !== null) commit({ ...revision, state: 'released', reason: RECLAIMED, nextLimitMiB });
+      else if (now - since >= ABSENCE_MS) commit({ ...revision, state: 'failed', ...shortageOf(limitBefore(memoryMiB)) });
+      else unmetSince.set(index, since);
+    }
   }
+
+  // Shards may have grown before a restart.
+  if (adaptsMemory(job.spec)) scheduleCheck();
 
   return {
     /** Returns false if more memory is no remedy for this failure. */
@@ -53,27 +87,21 @@ export function createMemoryGrowth(context: Context<typeof ShardProtocol>, { job
       if (limit?.name !== 'memoryMiB' || !adaptsMemory(job.spec)) return false;
       if (isFullHeap(reported) && OWN_HEAP.test(JSON.stringify([job.spec.run, job.spec.env]))) return false;
       const exceeded = Math.max(job.spec.limits.memoryMiB, reported.limitMiB ?? Math.floor(limit.value));
-      unmetSince.delete(attempt.index);
-      askLimit(exceeded, (nextLimitMiB) => {
-        if (nextLimitMiB === null) return fail(attempt, exceeded, reported);
+      context.pipe(askOffers(), (offers) => {
+        // Without an answer the limit doubles. The next check revises it if that is too much.
+        const nextLimitMiB = grownLimit(job.spec, exceeded, offers.ok ? offers.value : [Infinity]);
+        if (nextLimitMiB === null) {
+          const { reason, failure } = shortageOf(exceeded, reported);
+          return end(attempt, 'failed', reason, { ...reported, failure });
+        }
         const reason = `it needed more than ${mibWords(exceeded)} of memory, and is repeated with ${mibWords(nextLimitMiB)}`;
         mostMiB = Math.max(mostMiB, nextLimitMiB);
         const needed = `${grown.add(attempt.index).size === 1 ? 'a shard' : `${grown.size} shards`} needed more than 2 GiB of memory`;
         owner.grew(`${NOTE}${needed} and started again with up to ${mibWords(mostMiB)}; a given memory limit avoids the repetition`);
         end(attempt, 'released', reason, { ...reported, nextLimitMiB });
+        context.pipe(services.ledger.answered(), scheduleCheck);
       });
       return true;
-    },
-    /** Ends a lease with `unmetMiB`. The shard keeps waiting, gets a limit that a machine may give now, or fails. */
-    unmet(attempt: LiveAttempt, unmetMiB: number): void {
-      const [exceeded, now] = [limitBefore(unmetMiB), context.clock.now()];
-      const since = unmetSince.get(attempt.index) ?? now;
-      askLimit(exceeded, (limitMiB) => {
-        if (limitMiB === null) unmetSince.set(attempt.index, since);
-        else unmetSince.delete(attempt.index);
-        if (limitMiB === null && now - since >= ABSENCE_MS) fail(attempt, exceeded);
-        else end(attempt, 'released', RECLAIMED, { nextLimitMiB: limitMiB ?? unmetMiB });
-      });
     },
   };
 }

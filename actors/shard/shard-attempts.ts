@@ -21,7 +21,7 @@ import type { ShardProtocol } from './shard.protocol.ts';
 import { clockAfter, type EndState, type LiveAttempt, moves, ranMs, suspendedMs } from './shard.state.ts';
 
 export interface AttemptsArgs extends PacerArgs {
-  readonly services: CheckpointServices;
+  readonly services: CheckpointServices & GrowthArgs['services'];
   readonly placement: PacerArgs['placement'] & GrowthArgs['placement'];
 }
 
@@ -43,7 +43,7 @@ export class ShardAttempts {
     this.#context = context;
     this.#args = args;
     this.#commitEnd = createEndCommitter(context, args, (index) => this.closeShard(index));
-    this.#growth = createMemoryGrowth(context, args, (...end) => this.end(...end));
+    this.#growth = createMemoryGrowth(context, args, (...end) => this.end(...end), this.#commitEnd);
     this.live = new LiveAttempts(
       (device, ended) => context.watch(device, ended),
       // A session's leases end with it, whatever the cause.
@@ -56,14 +56,11 @@ export class ShardAttempts {
     });
   }
 
-  leased({ lease, device, hasUser = false, unmetMiB }: PlacedLease): void {
+  leased({ lease, device, hasUser = false }: PlacedLease): void {
     const { index, fence, shardId } = lease;
     const stored = { shardId, device: lease.device, group: groupOf(lease) };
     const clock = { since: this.#context.clock.now(), ranMs: 0, suspendedMs: 0 };
-    const attempt: LiveAttempt = { index, fence, device, hasUser, state: 'leased', stored, savedMs: this.pacer.savedMs(index), clock };
-    if (unmetMiB === undefined) return this.#add(attempt);
-    this.stop(attempt);
-    this.#growth.unmet(attempt, unmetMiB);
+    this.#add({ index, fence, device, hasUser, state: 'leased', stored, savedMs: this.pacer.savedMs(index), clock });
   }
 
   /** Devices hold these attempts. Each may be unknown here or silent, or may have been suspended or resumed. */

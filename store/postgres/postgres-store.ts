@@ -11,7 +11,7 @@ import { checkpointMethods } from './jobs/checkpoints.ts';
 import { claim } from './claims/claim.ts';
 import { FenceNumbers } from './claims/fence-numbers.ts';
 import { clusterSecret } from './cluster-secret.ts';
-import { countInterruptions } from './jobs/interruptions.ts';
+import { countInterruptions, grownShards } from './jobs/interruptions.ts';
 import { jobRowMethods } from './jobs/job-rows.ts';
 import { commit } from './shards/commit.ts';
 import * as tokens from './devices/enrolment-tokens.ts';
@@ -108,6 +108,7 @@ export function createPostgresStore(orm: MikroORM): Store {
 
     votesOf: (job, range) => votesOf(db, job, range),
     ...machineFaultMethods(db),
+    grownShards: (job) => grownShards(db, job),
     countInterruptions: (job) => countInterruptions(db, job),
     attemptsOf: (job, range) => attemptsOf(db, job, range),
     historyOf: (job, query) => historyOf(db, job, query),

@@ -96,7 +96,7 @@ export function applyChange(workingSet: WorkingSet, change: Change): Outcome {
     case 'refuse':
       return applyRefusal(workingSet, change);
     case 'end':
-      return applyEnd(workingSet, change);
+      return change.revision === undefined ? applyEnd(workingSet, change) : applyRevision(workingSet, change, change.revision.maxFailures);
     case 'rule':
       return applyRuling(workingSet, change);
     case 'hold':
@@ -250,6 +250,21 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
   close(attempt, change.state, storableText(change.reason), at);
   workingSet.touch(shard, attempt);
   return outcome(true, shard, attempt.doubt === 'doubted');
+}
+
+function applyRevision(workingSet: WorkingSet, change: EndChange, maxFailures: number): Outcome {
+  const found = find(workingSet, change.partition, change.fence);
+  if (!found) return UNKNOWN;
+  const { shard, attempt } = found;
+  if (!isOpen(shard) || shard.wanted === 0) return outcome(false, shard);
+  shard.memoryMiB = change.nextLimitMiB;
+  if (change.state === 'failed') {
+    shard.failures = Math.max(shard.failures, maxFailures);
+    failAt(shard, change.failShardAt);
+    Object.assign(attempt, { state: change.state, reason: change.reason, failure: change.failure });
+  }
+  workingSet.touch(shard, attempt);
+  return outcome(true, shard);
 }
 
 function applyRuling(workingSet: WorkingSet, { partition, fence, ruling, failShardAt }: RuleChange): Outcome {

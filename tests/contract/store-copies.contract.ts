@@ -60,6 +60,22 @@ export function storeCopiesContract(open: OpenStore): void {
       expect(limits).toEqual([4096, 4096]);
     });
 
+    it('are not needed to lower the limit of a waiting shard, or to fail it', async () => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ trust: { quorum: 1 } });
+      const first = await scene.lease('a');
+      const revision = { maxFailures: 3 };
+      const fail = (lease: Lease) => scene.one({ ...scene.end(lease, 'failed'), revision, failShardAt: 3 });
+      await scene.one({ ...scene.end(first, 'released'), nextLimitMiB: 4096 });
+      await scene.one({ ...scene.end(first, 'released'), nextLimitMiB: 3000, revision });
+      expect(await scene.store.grownShards(first.job)).toEqual([{ index: 0, memoryMiB: 3000, isWaiting: true, fence: first.fence }]);
+      const second = await scene.lease('a');
+      expect([await fail(first), await scene.store.grownShards(first.job)]).toMatchObject([{ applied: false }, [{ isWaiting: false }]]);
+      await scene.one(scene.end(second, 'released'));
+      expect([await fail(second), await scene.store.grownShards(first.job)]).toMatchObject([{ shardState: 'failed', failures: 3 }, []]);
+      expect(await scene.store.attemptsOf(first.job, 0)).toMatchObject([{ state: 'released' }, { state: 'failed' }]);
+    });
+
     it('include the replacement of an adopted attempt, and cast one vote together', async () => {
       const scene = await Scene.open(open);
       await scene.runningJob({ trust: { quorum: 2 } });

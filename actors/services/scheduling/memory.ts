@@ -32,11 +32,22 @@ export function reservationFor(peaks: readonly number[]): number {
   return Math.min(DEFAULT_RUN_MIB, Math.ceil(wanted / STEP_MIB) * STEP_MIB);
 }
 
-/** The limit after `exceeded`; null if too few machines offer more. In a verified job, one machine cannot attract a shard by its size. */
-export function grownLimit(spec: JobSpec, exceeded: number, offers: readonly number[]): number | null {
+/** What enough machines offer. In a verified job, one machine cannot attract a shard by its size. */
+function bestOffer(spec: JobSpec, offers: readonly number[]): number {
   const machines = Math.min(offers.length, Math.max(quorumOf(spec), isVerified(spec) ? 2 : 1));
-  const limit = Math.min(2 * exceeded, offers.toSorted((a, b) => b - a)[machines - 1] ?? 0, MAX_LIMIT_MIB);
+  return offers.toSorted((a, b) => b - a)[machines - 1] ?? 0;
+}
+
+/** The limit after `exceeded`; null if too few machines offer more. */
+export function grownLimit(spec: JobSpec, exceeded: number, offers: readonly number[]): number | null {
+  const limit = Math.min(2 * exceeded, bestOffer(spec, offers), MAX_LIMIT_MIB);
   return limit >= MARGIN * exceeded ? limit : null;
+}
+
+/** The limit of a shard that waits with a grown one. It is lowered to what machines offer now; null if that is too little. */
+export function revisedLimit(spec: JobSpec, grown: number, offers: readonly number[]): number | null {
+  const offer = bestOffer(spec, offers);
+  return offer >= (1 - HEADROOM) * grown ? Math.min(grown, offer) : grownLimit(spec, limitBefore(grown), offers);
 }
 
 /** The last doubling of the default below a grown limit. */

@@ -1,8 +1,9 @@
 import { type RawBuilder, sql } from 'kysely';
 
+import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 import type { JobInterruptions } from '#contract/api/live.ts';
 
-import { DISPLACED, NOT_NEEDED, RECLAIMED } from '../../history.ts';
+import { DISPLACED, type GrownShard, NOT_NEEDED, RECLAIMED } from '../../history.ts';
 import type { Database } from '../transaction.ts';
 
 /** An expression for a job's `JobInterruptions`. It reads the index `shard_attempts_disturbed`, and is null if the job has no entry there. */
@@ -28,4 +29,17 @@ export function interruptionsJson(job: RawBuilder<unknown>): RawBuilder<unknown>
 
 export async function countInterruptions(db: Database, job: string): Promise<JobInterruptions | null> {
   return (await sql<{ n: JobInterruptions | null }>`select ${interruptionsJson(sql`${job}::uuid`)} as n`.execute(db)).rows[0]?.n ?? null;
+}
+
+/** It also reads the index `shard_attempts_disturbed`. */
+export async function grownShards(db: Database, job: string): Promise<GrownShard[]> {
+  const { rows } = await sql<GrownShard>`
+    select distinct on (s.id) s.shard_index as index, s.memory_mib as "memoryMiB", s.wanted > 0 as "isWaiting",
+      json_build_object('epoch', a.epoch, 'seq', a.seq) as fence
+    from shard_attempts a join job_shards s on s.id = a.shard_id
+    where a.job_id = ${job} and a.reason is not null and a.state in ('released', 'failed')
+      and s.memory_mib > ${DEFAULT_RUN_MIB} and s.state in ('leased', 'voting')
+    order by s.id, a.seq desc
+  `.execute(db);
+  return rows;
 }

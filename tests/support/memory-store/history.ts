@@ -1,3 +1,4 @@
+import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 import type { JobInterruptions } from '#contract/api/live.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { DISPLACED, NORMAL_EVENTS, NORMAL_REASONS, NOT_NEEDED, RECLAIMED, type HistoryRow, type HistoryMethods } from '#store/history.ts';
@@ -44,6 +45,14 @@ export function countInterruptions(tables: Tables, id: string): JobInterruptions
 
 export function historyMethods(connection: Connection, tables: Tables): HistoryMethods {
   return {
+    grownShards: (job) =>
+      connection.read('grownShards', () =>
+        (tables.jobs.get(job)?.shards ?? []).flatMap(({ id, index, state, wanted, memoryMiB = 0 }) => {
+          if (memoryMiB <= DEFAULT_RUN_MIB || (state !== 'leased' && state !== 'voting')) return [];
+          const last = attemptsOfShard(tables, { id }).findLast((a) => a.state === 'released' || a.state === 'failed');
+          return last === undefined ? [] : { index, memoryMiB, isWaiting: wanted > 0, fence: last.fence };
+        }),
+      ),
     countInterruptions: (id) => connection.read('countInterruptions', () => countInterruptions(tables, id)),
     historyOf: (id, { index, limit, trouble }) =>
       connection.read('historyOf', () => {
