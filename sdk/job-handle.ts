@@ -116,6 +116,8 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
     },
     exec: (options = {}) => openExec(client, id, options),
     cancel: () => client.control(id, 'cancel'),
+    pause: ({ now = false } = {}) => (now ? client.suspendJob(id) : client.control(id, 'pause')),
+    resume: () => client.control(id, 'resume'),
     setPriority: (priority) => client.setPriority(id, priority),
     restartShard: async (shard) => void (await client.restartShard(id, shard)),
     resources: (shard) => client.shardResources(id, shard),

@@ -1,7 +1,7 @@
 import type { ErasureDetail } from '#contract/api/erasures.ts';
 import type { AttemptResourceUse } from '#contract/api/history.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
-import type { JobSummary } from '#contract/api/live.ts';
+import type { JobSummary, SuspendedJob } from '#contract/api/live.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
@@ -118,6 +118,9 @@ export interface Job {
   /** Starts a command or a shell in a running shard's sandbox, which marks it as entered. @throws GridError CONFLICT; FORBIDDEN */
   exec(options?: ExecRequest): Promise<ExecSession & Omit<ExecStarted, 'session'>>;
   cancel(): Promise<JobSummary>;
+  /** Starts no further shards. With `now` it also suspends the running ones, and `suspension` says how many. */
+  pause(options?: { readonly now?: boolean }): Promise<JobSummary & Partial<Pick<SuspendedJob, 'suspension'>>>;
+  resume(): Promise<JobSummary>;
   /** From -100 to 100, for the shards that have not started. @throws GridError CONFLICT if the job has ended */
   setPriority(priority: number): Promise<JobSummary>;
   /** Stops a running shard and runs it again. That uses none of its retries. @throws GridError CONFLICT if it is not running */

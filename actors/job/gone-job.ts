@@ -41,6 +41,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     jobEnded: ignore,
     quorum: refuse,
     control: refuse,
+    suspend: refuse,
     setPriority: refuse,
     restartShard: refuse,
     append: refuse,

@@ -1,7 +1,9 @@
+import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
 import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
-import type { JobSummary } from '#contract/api/live.ts';
+import type { JobSummary, SuspendedJob } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import { pauseText } from './explain/pause-text.ts';
 import { shardFailure } from './failure-reasons.ts';
 import type { JobParts } from './job-parts.ts';
 import { createJobSealing } from './job-sealing.ts';
@@ -99,6 +101,17 @@ export class JobLifecycle {
     const answer = job.summary();
     if (to === 'cancelled') this.#finish();
     return answer;
+  }
+
+  /** The job waits for placement's reply, so that no resumption comes between the pause and the suspension. */
+  async suspend(): Promise<SuspendedJob> {
+    const { job, args } = this.#parts;
+    if (job.state !== 'paused') await this.control('pause');
+    const counts = await args.placement.suspendJob(job.row, FORWARDED_ASK).catch((cause: unknown) => {
+      const message = 'the job is paused, but a coordinator did not answer, so some of its shards may still run';
+      throw new GridError('CONFLICT', message, { fix: 'try again', cause });
+    });
+    return { ...job.summary(), suspension: { ...counts, text: pauseText(job.row.spec, counts) } };
   }
 
   async setPriority(priority: number): Promise<JobSummary> {

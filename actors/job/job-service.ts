@@ -110,6 +110,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       return asSubmitted({ ...(await specAgain(store, job)), tenant: job.tenant });
     },
     control: (id, action, tenant) => command(id, tenant, action, (job) => job.control(action, ASK)),
+    suspend: (id, tenant) => command(id, tenant, 'pause', (job) => job.suspend(undefined, ASK)),
     async setPriority(id, priority, tenant) {
       const summary = await command(id, tenant, 'change its priority', (job) => job.setPriority(priority, ASK));
       const build = summary.environment?.build;

@@ -131,6 +131,7 @@ function handlersOf(
     },
     entered: (mark) => job.update({ entered: [...(job.row.entered ?? []), mark] }),
     control: (action) => lifecycle.control(action),
+    suspend: () => lifecycle.suspend(),
     setPriority: (priority) => lifecycle.setPriority(priority),
     restartShard: (index) => shards.restart(index, ASK),
     append: (order) => open.append(order),

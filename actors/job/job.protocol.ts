@@ -10,7 +10,7 @@ import type {
 } from '#actors/job/job-events.ts';
 import type { QuorumRef } from '#actors/quorum/quorum.protocol.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
-import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
+import type { JobSnapshot, JobSummary, SuspendedJob } from '#contract/api/live.ts';
 import type { Appended, ResultsPage } from '#contract/api/open-jobs.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
@@ -131,6 +131,7 @@ export const JobProtocol = protocol('job', {
   /** The store has this mark. */
   entered: ask<EnteredAttempt>(),
   control: ask<'pause' | 'resume' | 'cancel', JobSummary>(),
+  suspend: ask<void, SuspendedJob>(),
   setPriority: ask<number, JobSummary>(),
   /** Replies with the number of attempts that it has stopped. */
   restartShard: ask<number, number>(),

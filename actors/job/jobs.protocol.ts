@@ -2,7 +2,7 @@ import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { Role } from '#contract/api/access.ts';
 import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
-import type { HistoryEntry, JobSnapshot, JobSummary, ShardDetail } from '#contract/api/live.ts';
+import type { HistoryEntry, JobSnapshot, JobSummary, ShardDetail, SuspendedJob } from '#contract/api/live.ts';
 import type { Append, Appended, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '#contract/api/open-jobs.ts';
 import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import type { LogPage, ShardReport } from '#contract/api/shard-reports.ts';
@@ -103,6 +103,8 @@ export interface JobService extends OpenJobService {
   spec(job: string, tenant: string | null): Promise<JobSpec>;
   /** A `tenant` of null matches any tenant. Rejects with NOT_FOUND if there is no such job for the tenant. */
   control(job: string, action: 'pause' | 'resume' | 'cancel', tenant: string | null): Promise<JobSummary>;
+  /** Pauses the job unless it is paused, and suspends its running attempts until it is resumed. */
+  suspend(job: string, tenant: string | null): Promise<SuspendedJob>;
   /** Applies to the shards that have not started, and raises that of a build for which the job waits. CONFLICT if the job has ended. */
   setPriority(job: string, priority: number, tenant: string | null): Promise<JobSummary>;
   /** Stops the shard's attempts without counting a failure, so that it is leased again. CONFLICT if it has none. */

@@ -122,6 +122,12 @@ export const JobSummary = z.strictObject({
 });
 export type JobSummary = z.infer<typeof JobSummary>;
 
+/** A job after `pause --now`, with the numbers of its attempts that are suspended and that continue. `text` says why those continue. */
+export const SuspendedJob = JobSummary.extend({
+  suspension: z.strictObject({ suspended: z.number().int(), continuing: z.number().int(), text: z.string() }),
+});
+export type SuspendedJob = z.infer<typeof SuspendedJob>;
+
 /** The page size of the job list. A shorter page is the last one. */
 export const JOBS_AT_ONCE = 500;
 

@@ -4,7 +4,7 @@ import { LogStream } from '../agent/attempt-report.ts';
 import { AttemptResourceUse } from '../api/history.ts';
 import type { JobDescription } from '../api/job-description.ts';
 import { type JobUpdate, MAX_UPDATE_WAIT_MS } from '../api/job-update.ts';
-import { type HistoryEntry, JobSummary, ShardDetail } from '../api/live.ts';
+import { type HistoryEntry, JobSummary, ShardDetail, SuspendedJob } from '../api/live.ts';
 import { Append, AppendAnswer, AppendQuery, Close, ResultsPage, ResultsQuery, WorkerCall, WorkerCallAnswer } from '../api/open-jobs.ts';
 import { ResultTable } from '../api/result-table.ts';
 import { type JobFiles, RetryChanges } from '../api/retry.ts';
@@ -88,6 +88,8 @@ export const JOB_ROUTES = {
     audit: ['jobs', 'delete/deleted the job {job}'] },
   'POST /api/jobs/:id/pause': { id: 'pauseJob', summary: 'Pause a job', roles: SUBMITTERS, params: ByJob, response: JobSummary,
     audit: ['jobs', 'pause/paused the job {job}'] },
+  'POST /api/jobs/:id/suspend': { id: 'suspendJob', summary: 'Pause a job, and suspend its running shards', roles: SUBMITTERS, params: ByJob, response: SuspendedJob,
+    audit: ['jobs', 'pause/paused the job {job} and suspended its shards'] },
   'POST /api/jobs/:id/resume': { id: 'resumeJob', summary: 'Resume a paused job', roles: SUBMITTERS, params: ByJob, response: JobSummary,
     audit: ['jobs', 'resume/resumed the job {job}'] },
   'POST /api/jobs/:id/cancel': { id: 'cancelJob', summary: 'Cancel a job', roles: SUBMITTERS, params: ByJob, response: JobSummary,

@@ -52,6 +52,8 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
     serve(`POST /api/jobs/:id/${action}`, ({ params, scope }) => jobs.control(params.id, action, scope));
   }
 
+  serve('POST /api/jobs/:id/suspend', ({ params, scope }) => jobs.suspend(params.id, scope));
+
   serve('PUT /api/jobs/:id/priority', ({ params, body, scope }) => jobs.setPriority(params.id, body.priority, scope));
 
   serve('POST /api/jobs/:id/shards/:index/restart', async ({ params: { id, index }, scope }) => {

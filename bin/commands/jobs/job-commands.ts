@@ -155,16 +155,19 @@ export function jobCommands(program: Command): void {
     .action(async (ids: string[], options: RetryOptions) => (await import('./retry-command.ts')).retryCommand(ids, options));
 
   for (const action of ['cancel', 'pause', 'resume'] as const) {
-    withGrid(program.command(action).argument('<id...>').description(`${action} jobs`)).action(
-      async (ids: string[], options: GridOptions) => {
-        const client = clientOf(options);
-        await forEachJob(ids, options.json, async (id) => {
-          const job = await client.control(await findJob(client, id, CONTROLLED[action], note), action);
-          if (!options.json) printJob(job);
-          return job;
-        });
-      },
-    );
+    const command = program.command(action).argument('<id...>').description(`${action} jobs`);
+    if (action === 'pause') command.option('--now', 'also suspend the running shards, which frees their cores');
+    withGrid(command).action(async (ids: string[], options: GridOptions & { now?: true }) => {
+      const client = clientOf(options);
+      await forEachJob(ids, options.json, async (id) => {
+        const found = await findJob(client, id, CONTROLLED[options.now ? 'cancel' : action], note);
+        const suspended = options.now && (await client.suspendJob(found));
+        const job = suspended ?? (await client.control(found, action));
+        if (!options.json) printJob(job);
+        if (!options.json && suspended) print(`  ${suspended.suspension.text}`);
+        return job;
+      });
+    });
   }
 
   withGrid(

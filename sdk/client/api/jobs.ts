@@ -5,8 +5,16 @@ import type { RetryChanges } from '#contract/api/retry.ts';
 import type { ExecRequest, ExecStep } from '#contract/exec/exec.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import { specToSend } from '#contract/agent/auto-memory.ts';
+import { GridError } from '#runtime/errors.ts';
 
 import type { Query, RouteCalls } from './transport.ts';
+
+/** Coordinators up to version 0.2.0 lack the route. */
+function explainMissingSuspension(cause: unknown): never {
+  if (!(cause instanceof GridError) || !cause.message.includes('there is no route')) throw cause;
+  const fix = 'upgrade the coordinator, or pause the job without --now';
+  throw new GridError('NOT_FOUND', 'this coordinator is too old to suspend shards, so the job is unchanged', { fix, cause });
+}
 
 /** Jobs, their results and their environments. */
 export function jobRoutes({ call, open }: RouteCalls) {
@@ -36,6 +44,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
         ? call('GET /api/jobs/:id/why', { params: { id } })
         : call('GET /api/jobs/:id/shards/:index/why', { params: { id, index } }),
     control: (id: string, action: 'pause' | 'resume' | 'cancel') => call(`POST /api/jobs/:id/${action}`, { params: { id } }),
+    suspendJob: (id: string) => call('POST /api/jobs/:id/suspend', { params: { id } }).catch(explainMissingSuspension),
     setPriority: (id: string, priority: number) => call('PUT /api/jobs/:id/priority', { params: { id }, body: { priority } }),
     restartShard: (id: string, index: number) => call('POST /api/jobs/:id/shards/:index/restart', { params: { id, index } }),
     shardResources: (id: string, index: number) => call('GET /api/jobs/:id/shards/:index/resources', { params: { id, index } }),

@@ -109,6 +109,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/erasures': { access: 'anyKey', query: { limit: '100', open: 'false', tenant: TENANT } },
   'GET /api/erasures/:id': { access: 'tenantOrAdmin', of: the.erasure },
   'POST /api/jobs/:id/pause': { ...job, of: the.openJob },
+  'POST /api/jobs/:id/suspend': { ...job, of: the.openJob },
   'PUT /api/jobs/:id/priority': { ...job, of: the.openJob, body: { priority: 5 } },
   'POST /api/jobs/:id/shards/:index/restart': { ...job, status: 409 },
   'GET /api/jobs/:id/shards/:index/resources': job,

@@ -26,6 +26,8 @@
   let cancelDialog: Dialog;
   let retryDialog: RetryDialog;
   let eraseDialog: Dialog;
+  let suspendedDialog: Dialog;
+  let suspendedText = $state('');
   let priorityDialog: Confirm;
   const storedPriority = $derived(summary.priority ?? 0);
   let priority = $derived<number | null>(storedPriority);
@@ -52,6 +54,11 @@
     router.go(jobHref(id));
   }
 
+  async function suspend(): Promise<void> {
+    suspendedText = (await http.suspendJob(summary.id)).suspension.text;
+    suspendedDialog.open();
+  }
+
   async function erase(route: (id: string) => Promise<unknown>): Promise<void> {
     const { id } = summary;
     await route(id);
@@ -73,6 +80,9 @@
 <div class="flow" bind:this={buttons}>
   {#if isOpen && may(`POST /api/jobs/:id/${toggle}`)}
     <Button busy={action.busy} onclick={() => action.run(() => http.control(summary.id, toggle))}>{toggle === 'resume' ? 'Resume' : 'Pause'}</Button>
+  {/if}
+  {#if isOpen && summary.counts.leased + summary.counts.voting > 0 && may('POST /api/jobs/:id/suspend')}
+    <Button busy={action.busy} title="Pauses the job, and also suspends its running shards." onclick={() => action.run(suspend)}>Suspend</Button>
   {/if}
   {#if isOpen && may('PUT /api/jobs/:id/priority')}<Button onclick={() => priorityDialog.open()}>Priority</Button>{/if}
   {#if isOpen && may('POST /api/jobs/:id/cancel')}<Button onclick={() => cancelDialog.open()}>Cancel</Button>{/if}
@@ -100,6 +110,12 @@
 <Confirm bind:this={priorityDialog} title="Priority of {summary.name}" confirm="Change the priority" look="solid" onconfirm={() => http.setPriority(summary.id, priority ?? 0)}>
   <NumberField label="Priority" name="priority" hint="From -100 to 100, among the jobs of its tenant. Running shards are not interrupted." required min={-100} max={100} step={1} bind:value={priority} />
 </Confirm>
+<Dialog bind:this={suspendedDialog} title="{summary.name} is paused">
+  {#snippet children(close)}
+    <p>{suspendedText}.</p>
+    <div class="end flow"><Button onclick={close}>OK</Button></div>
+  {/snippet}
+</Dialog>
 <Dialog bind:this={eraseDialog} title="Delete or erase {summary.name}?">
   {#snippet children(close)}
     {@const choose = (route: (id: string) => Promise<unknown>): void => {

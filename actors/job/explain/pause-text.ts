@@ -1,0 +1,14 @@
+import { allowsRepetition, isInteractive } from '#actors/services/scheduling/job-rules.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+
+/** What `pause --now` has done to a job's running shards. */
+export function pauseText(spec: JobSpec, { suspended, continuing }: { suspended: number; continuing: number }): string {
+  const done = `${suspended} ${suspended === 1 ? 'shard is' : 'shards are'} suspended`;
+  return continuing === 0 ? done : `${done}; ${continuing} ${continuing === 1 ? 'continues' : 'continue'}, because ${obstacleOf(spec)}`;
+}
+
+function obstacleOf(spec: JobSpec): string {
+  if (isInteractive(spec) || spec.build !== undefined) return 'callers or other jobs wait for this job';
+  if (!allowsRepetition(spec)) return 'a job with a network or secrets is interrupted only if it has --retries';
+  return 'agents of version 0.2.0 or older cannot suspend a shard on request';
+}
