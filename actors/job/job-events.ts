@@ -12,8 +12,6 @@ import type { Suspension } from '../services/scheduling/estimates.ts';
 
 /** A committed lease, and the session that runs it. */
 export interface PlacedLease {
-  /** No machine of the leasing coordinator may give this memory limit of the shard. The attempt must not start. */
-  readonly unmetMiB?: number | undefined;
   readonly lease: Lease;
   readonly device: DeviceRef;
   /** The device runs programs in the sandbox grade `own`. */

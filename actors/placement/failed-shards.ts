@@ -54,15 +54,6 @@ export class FailedShards {
     return shard?.othersMay === true ? pausingFrom(shard, at) : NOBODY;
   }
 
-  /** Whether to check again that some machine may give the shard's own limit. The intervals double. */
-  isCheckDue(job: string, index: number, at: number): boolean {
-    const shard = this.#track(job, index);
-    if (shard === undefined || at < (shard.check?.at ?? 0)) return false;
-    const ms = shard.check === undefined ? FIRST_CHECK_MS : Math.min(LONGEST_MS, 2 * shard.check.ms);
-    shard.check = { at: at + ms, ms };
-    return ms > FIRST_CHECK_MS;
-  }
-
   done(job: string, index: number): void {
     if (this.#jobs.get(job)?.delete(index) === true) this.#size -= 1;
   }
@@ -88,7 +79,6 @@ interface FailedShard {
   readonly pauses: Map<string, { readonly until: number; readonly nextMs: number }>;
   othersMay: boolean;
   large?: Demand;
-  check?: { readonly at: number; readonly ms: number };
 }
 
 function pausingFrom({ pauses }: FailedShard, at: number): ReadonlySet<string> {
@@ -96,7 +86,6 @@ function pausingFrom({ pauses }: FailedShard, at: number): ReadonlySet<string> {
 }
 
 const FIRST_MS = 60_000;
-const FIRST_CHECK_MS = 20_000;
 const LONGEST_MS = 3_600_000;
 /** The most shards that are tracked. Beyond that, a machine may fail the same shard repeatedly. */
 const REMEMBERED = 100_000;

@@ -54,21 +54,21 @@ export const placementActor = defineActor({
         loop.claim();
       },
       freed({ fences, outcome, ...session }) {
-        const node = sessions.nodeOf(session);
-        if (node === undefined) return;
+        if (sessions.nodeOf(session) === undefined) return;
         const end = { outcome, at: clock.wall() };
         for (const fence of fences) {
           const open = placement.release(fence, end);
-          if (open !== null && outcome === 'needsChunks') open.demand.needsChunks = true;
-          else if (open !== null && outcome === 'needsRegularInputs') (open.demand.needsRegularInputs ??= new Set()).add(node.os);
-          else if (open !== null) placement.reputations.ended(session.device, open, end);
+          if (open !== null) placement.reputations.ended(session.device, open, end);
         }
         sessions.tellPromised([session.device]);
         loop.claim();
       },
-      tooLarge({ job, index, space }) {
-        const open = placement.jobs.get(job);
-        if (open !== undefined) placement.failed.addLarge(job, index, { ...open.demand, ...space });
+      refused({ job, index, need }) {
+        const demand = placement.jobs.get(job)?.demand;
+        if (demand === undefined) return;
+        if ('space' in need) placement.failed.addLarge(job, index, { ...demand, ...need.space });
+        else if ('chunks' in need) demand.needsChunks = true;
+        else (demand.needsRegularInputs ??= new Set()).add(need.regularInputsOn);
       },
       measured({ job, peaksMiB: added }) {
         const demand = placement.jobs.get(job)?.demand;

@@ -26,9 +26,12 @@ export interface SessionOf {
 
 /**
  * How an attempt ended on its device. `unserved`: it failed because the device could not get an object from the grid. `programFailed`: the
- * agent reports that the program itself failed. `needsChunks`, `needsRegularInputs`: the device's agent is too old for an input.
+ * agent reports that the program itself failed.
  */
-export type AttemptOutcome = 'accepted' | 'failed' | 'programFailed' | 'unserved' | 'needsChunks' | 'needsRegularInputs' | 'none';
+export type AttemptOutcome = 'accepted' | 'failed' | 'programFailed' | 'unserved' | 'none';
+
+/** What a shard's inputs need and a device lacks: disk space, or a feature of newer agents, possibly only on one system. */
+export type InputNeed = { readonly space: InputSpace } | { readonly chunks: true } | { readonly regularInputsOn: string };
 
 /** The machines that a job avoids because of their failures. It replaces the job's earlier exclusion. */
 export interface Exclusion {
@@ -118,8 +121,8 @@ export const PlacementProtocol = protocol('placement', {
   vacated: tell<SessionOf & { fences: readonly Fence[] }>(),
   /** These attempts have ended. The outcome updates the device's backoff for their job and app. */
   freed: tell<SessionOf & { fences: readonly Fence[]; outcome: AttemptOutcome }>(),
-  /** The inputs of this shard do not fit the device's disk. Sent before its attempt is freed. */
-  tooLarge: tell<{ job: string; index: number; space: InputSpace }>(),
+  /** A device cannot take the inputs of this shard. Sent before its attempt is freed. */
+  refused: tell<{ job: string; index: number; need: InputNeed }>(),
   /** The peak memory of attempts of a job that adapts its memory. Sent before their slots are refilled. */
   measured: tell<{ job: string; peaksMiB: readonly number[] }>(),
   /** The memory that an attempt uses, when it has changed by a tenth, or that it has stored a checkpoint. */

@@ -125,7 +125,8 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
     const [tallies, policies] = await Promise.all([store.tallyJobs([...jobs.keys()]), store.tenantPolicies()]);
     const quotas = new Map(Array.from(policies, ([tenant, { maxRunning }]) => [tenant, maxRunning ?? Infinity]));
     const charge = (tenant: string, count: number): void => void quotas.set(tenant, (quotas.get(tenant) ?? Infinity) - count);
-    for (const [id, { outline }] of jobs) charge(outline.tenant, attempts.get(id) ?? 0);
+    const runningOf = (id: string): number => Math.max(0, (attempts.get(id) ?? 0) - (tallies.get(id)?.interruptions?.suspended ?? 0));
+    for (const [id, { outline }] of jobs) charge(outline.tenant, runningOf(id));
     if (clock.now() - checkedAt >= lacksMachine.size * VALID_MS_PER_CHECK) [lacksMachine, checkedAt] = [new Map(), clock.now()];
     const found: Waiting[] = [];
     for (const [id, { outline, demand, kind }] of jobs) {

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 
 import { grownLimit, reservationFor } from '#actors/services/scheduling/memory.ts';
 import { withChanges } from '#actors/job/retry-spec.ts';
@@ -102,6 +102,21 @@ describe('a job without a given memory limit', () => {
     else large.crash(false);
     const failed = { state: 'failed', reason: expect.stringContaining('no connected machine') };
     expect([await grid.outcome(job), limits(small)]).toMatchObject([fate === 'returns' ? { state: 'done' } : failed, [2048]]);
+  });
+
+  it('lowers a grown limit to what the remaining machine offers, without a lease and after a restart of the job', async () => {
+    const grid = await gridOf(() => 2500);
+    const small = await grid.machine(3);
+    const large = await grid.machine(16);
+    large.senses({ owner: 'present' });
+    await grid.pass(1_000);
+    const job = await grid.run(1);
+    await grid.pass(MINUTE);
+    vi.spyOn(grid.store, 'grownShards').mockImplementationOnce(() => expect.fail('this crashes the job'));
+    large.crash(false);
+    await expect(grid.pass(6 * MINUTE)).rejects.toThrow('this crashes the job');
+    expect(await grid.store.attemptsOf(job, null)).toMatchObject([{ state: 'released' }, { state: 'voted' }]);
+    expect(limits(small)).toEqual([2048, 2918]);
   });
 
   it('gives a copy the grown limit, on a machine that has it', async () => {

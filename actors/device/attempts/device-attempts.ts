@@ -1,5 +1,5 @@
 import type { AttemptEvent, IncomingVote } from '#actors/job/job-events.ts';
-import type { AttemptOutcome } from '#actors/placement/placement.protocol.ts';
+import type { AttemptOutcome, InputNeed } from '#actors/placement/placement.protocol.ts';
 import { type DisplaceOrder, type FromAgent, type AttemptSpec, objectsOfAttempt } from '#contract/agent/agent-link.ts';
 import { ATTEMPT_REPORTS, type AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { type CallMessage, LEASE_TERMS, type LeaseReport, WORKER_LEASES } from '#contract/agent/lease-link.ts';
@@ -222,16 +222,20 @@ export class DeviceAttempts {
 
   #refuse(command: AttemptSpec, scope: JobScope): [AttemptOutcome, reason: string] | null {
     const { features, gate, vitals, placement, hello } = this.#options;
+    function lacks(need: InputNeed, reason: string): [AttemptOutcome, string] {
+      placement().refused({ job: command.job, index: command.shard, need });
+      return ['none', reason];
+    }
     if (!gate().allows(scope)) return ['none', NOT_ALLOWED];
-    if (lacksChunks(command, features)) return ['needsChunks', 'the agent of the device is too old for an input above 4 GiB'];
+    if (lacksChunks(command, features)) return lacks({ chunks: true }, 'the agent of the device is too old for an input above 4 GiB');
     if (!features.has(REGULAR_INPUTS) && command.needsRegularInputs?.includes(hello.capabilities.os) === true)
-      return ['needsRegularInputs', 'the agent of the device is too old to give these inputs as regular, writable files'];
+      return lacks(
+        { regularInputsOn: hello.capabilities.os },
+        'the agent of the device is too old to give these inputs as regular, writable files',
+      );
     // Placement does not know the inputs of an open job's shards.
     const space = inputSpaceOf(command);
-    if (inputsBlock(vitals(), space, 0) !== null) {
-      placement().tooLarge({ job: command.job, index: command.shard, space });
-      return ['none', 'the device has too little disk space for the inputs'];
-    }
+    if (inputsBlock(vitals(), space, 0) !== null) return lacks({ space }, 'the device has too little disk space for the inputs');
     // A command that the agent cannot parse would end the session, and with it every attempt on the device.
     const refusal = refusalOf(command, features);
     return refusal === null ? null : ['failed', refusal];
