@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
-import { GPU, HOUR, MINUTE, SECOND, team } from '#tests/support/team-grid.ts';
+import { GPU, HOST, HOUR, MINUTE, SECOND, team } from '#tests/support/team-grid.ts';
 
 describe('people of one tenant', () => {
   it('share the slots that become free, whatever their deadlines', async () => {
@@ -117,7 +117,7 @@ describe('an attempt whose GPU is needed', () => {
 it.each([
   ['pool', { slots: 2, pool: { makeRoom: 'off' } }, {}],
   ['agentVersion', { slots: 2, level: 1 }, {}],
-  ['effects', { slots: 2 }, { network: { allow: ['licences.example:27000'] } }],
+  ['effects', { slots: 2 }, { network: { allow: [HOST] } }],
   ['share', { slots: 1 }, {}],
 ])('no room is made, and the waiting job learns why: %s', async (obstacle, machine, changes) => {
   const grid = await team(machine);

@@ -1,11 +1,14 @@
 import { expect } from 'vitest';
 
+import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
+
 import { officeGrid } from './office-grid.ts';
 import type { SimulatedAgent } from './simulated-agent.ts';
 
 export const SECOND = 1_000;
 export const MINUTE = 60 * SECOND;
 export const HOUR = 60 * MINUTE;
+export const HOST = 'licences.example:27000';
 export const GPU = { resources: { gpu: { count: 1 } } };
 
 export interface Server {
@@ -19,17 +22,20 @@ export interface Server {
 /** Servers that several people use, in virtual time. */
 export async function team(...servers: Server[]) {
   const office = await officeGrid(1, HOUR);
+  await office.store.setTenantPolicy('default', { ...DEFAULT_POLICY, allowHosts: [HOST] }, 0);
   const agents: SimulatedAgent[] = [];
   for (const { slots, gpus = 0, level, pool } of servers) {
     if (pool !== undefined) {
       await office.store.createPool('own', ['default'], 0);
       await office.store.changePoolSettings('own', pool);
+      // The coordinator polls the pools.
+      await office.pass(HOUR + SECOND);
     }
     const capabilities = {
       slots,
       cores: slots,
       gpus: Array.from({ length: gpus }, () => ({ name: 'card', backend: 'cuda', memoryBytes: 2 ** 34 })),
-      access: { hosts: ['licences.example:27000'], folders: [], encryptionKey: office.key.publicKey },
+      access: { hosts: [HOST], folders: [], encryptionKey: office.key.publicKey },
       ...(level !== undefined && { level }),
     };
     agents.push(await office.add({ isServer: true, trusted: true, capabilities, pools: pool && ['own'] }));
