@@ -105,7 +105,11 @@ export class LeaseTable {
   }
 
   /** An attempt that was assigned to a queue takes a slot that its job has freed on the machine since then. */
-  confirm(attempt: Attempt, { node, job, claim, stake, behind, memory = memoryOn(node, job.demand) }: Provisional): void {
+  confirm(
+    attempt: Attempt,
+    { node, job, claim, stake, behind, memory = memoryOn(node, job.demand) }: Provisional,
+    isGranted: boolean,
+  ): void {
     const lease = this.#hold({ ...attempt, memory, ranMs: 0 }, { node, open: job, claim, stake, bars: behind?.bars });
     const slots = this.queues.get(job.job)?.get(node.device)?.slots ?? 0;
     if (claim === null && slots < (behind?.slots ?? 1) && (slots === 0 || node.freeSlots >= 1)) {
@@ -113,6 +117,7 @@ export class LeaseTable {
       lease.claim = charge(node, job.demand);
       this.#recount(lease);
     }
+    lease.isGranted = isGranted;
     this.#join(lease, job);
   }
 
@@ -153,13 +158,15 @@ export class LeaseTable {
     this.#shrink(lease);
   }
 
-  resume(lease: ChargedLease): void {
+  resume(lease: ChargedLease, isGranted: boolean): void {
     const { node, open, claim, displaced } = lease;
     if (displaced === undefined) return;
     const now = this.#now();
     if (displaced.cause === 'loan') lease.lendsAt = now + AFTER_LOAN * (now - displaced.since);
     lease.ranMs += displaced.since - lease.startedAt;
     lease.startedAt = now;
+    lease.isGranted = isGranted;
+    lease.grants = (lease.grants ?? 0) + Number(isGranted);
     lease.displaced = undefined;
     lease.claim = resize(node, claim, { cores: open.demand.cores, memoryMiB: displaced.memoryMiB });
     node.freeSlots -= 1;

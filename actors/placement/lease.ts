@@ -47,6 +47,10 @@ export interface LeaseEntry extends QueueEntry, Pick<Attempt, 'job' | 'index' | 
   /** When it started or last resumed, and how long it had run before. */
   startedAt: number;
   ranMs: number;
+  /** Room was made for it, so it has borrowed none. */
+  isGranted?: boolean;
+  /** How often room was made for its resumption. */
+  grants?: number;
   /** When its last checkpoint was stored. */
   savedAt?: number;
   /** The earliest time of its next loan. */

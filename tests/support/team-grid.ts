@@ -1,5 +1,3 @@
-import { expect } from 'vitest';
-
 import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
 
 import { officeGrid } from './office-grid.ts';
@@ -61,7 +59,7 @@ export async function team(...servers: Server[]) {
     async obstacles(job: string) {
       const blocks = office.refs.placement.blocks({ job, shard: null, barred: new Map(), machineClass: null }, { timeoutMs: SECOND });
       await office.pass(1);
-      return ((await blocks) ?? expect.fail('the job is not open')).obstacles;
+      return (await blocks)?.obstacles;
     },
   };
 }

@@ -1,7 +1,7 @@
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 
 import type { Demand } from '../demand.ts';
-import { awaitedLoad, fitsGpu, type FleetNode, freeCores, freeMemoryMiB, reservedOn } from '../fleet-node.ts';
+import { awaitedLoad, fitsGpu, type FleetNode, freeCores, freeMemoryMiB, reservedOn, withoutModels } from '../fleet-node.ts';
 import { roomBlock } from '../hard-filters.ts';
 import type { OpenJob } from '../job-order.ts';
 import type { LeaseTable } from '../lease-table.ts';
@@ -81,19 +81,16 @@ export class Reservations {
   /** Whether one more attempt of the job would take what the machine keeps for other work. */
   keeps(node: FleetNode, job: OpenJob): boolean {
     if (!this.#isInvolved(node)) return false;
-    if (this.isReservedAgainst(node, job, job.demand)) return true;
-    if (this.granted.get(node)?.job === job) return false;
-    const isAhead = (lender: Lender): boolean => !lendsTo(lender, job) && precedence(this.#shares, lender.job, job) <= 0;
-    return !this.#leavesOrBorrows(node, job, job.demand, this.displacedOn(node).filter(isAhead));
-  }
-
-  /** Like `keeps`, without regard to displaced attempts. */
-  isReservedAgainst(node: FleetNode, job: OpenJob, demand: Demand): boolean {
-    const reservation = this.granted.get(node) ?? this.collecting.get(node);
-    if (reservation === undefined || leavesRoom(node, demand, [reservation])) return false;
-    if (reservation.job === job) return reservation.index !== undefined && !fits(node, reservation);
-    if (this.granted.has(node)) return true;
-    return precedence(this.#shares, reservation.job, job) <= 0 && !this.#leavesOrBorrows(node, job, demand, [reservation]);
+    const granted = this.granted.get(node);
+    const reservation = granted ?? this.collecting.get(node);
+    if (reservation !== undefined && !leavesRoom(node, job.demand, [reservation])) {
+      if (reservation.job === job ? reservation.index !== undefined && !fits(node, reservation) : granted !== undefined) return true;
+    }
+    if (granted?.job === job) return false;
+    const lenders = [...(reservation === undefined || reservation.job === job ? [] : [reservation]), ...this.displacedOn(node)];
+    const ahead = lenders.filter((lender) => this.#holdsAgainst(node, lender, job));
+    if (ahead.length === 0 || leavesRoom(node, job.demand, ahead)) return false;
+    return !ahead.every((lender) => this.#lends(node, lender, job));
   }
 
   /** Why the job cannot start although the machine has a free slot; null if no waiting work is the cause. */
@@ -103,7 +100,7 @@ export class Reservations {
   }
 
   borrowersOf(node: FleetNode, lender: Lender): ChargedLease[] {
-    return this.#leases.on(node).filter((lease) => lease.displaced === undefined && mustGiveBack(this.#shares, lender, lease));
+    return this.#runningOn(node).filter((lease) => mustGiveBack(this.#shares, lender, lease));
   }
 
   get #isEmpty(): boolean {
@@ -114,16 +111,25 @@ export class Reservations {
     return !this.#isEmpty && (this.collecting.has(node) || this.granted.has(node) || this.#leases.displaced.has(node));
   }
 
-  #leavesOrBorrows(node: FleetNode, job: OpenJob, demand: Demand, lenders: readonly Lender[]): boolean {
-    if (lenders.length === 0 || leavesRoom(node, demand, lenders)) return true;
-    return lenders.every((lender) => {
-      if (!mayBorrow(node, job, lender)) return false;
-      const borrowers = this.borrowersOf(node, lender);
-      if (fits(viewWithout(node, borrowers), lender)) return false;
-      // A suspended borrower may keep all its memory.
-      const others = this.#leases.on(node).filter((lease) => lease.displaced === undefined && !borrowers.includes(lease));
-      return freeMemoryMiB(viewWithout(node, [], others)) >= reservedOn(node, demand) + reservedOn(node, lender.demand);
-    });
+  /** Work holds nothing while it lacks quota, or memory that no running attempt will free. */
+  #holdsAgainst(node: FleetNode, lender: Lender, job: OpenJob): boolean {
+    if (lendsTo(lender, job) || precedence(this.#shares, lender.job, job) > 0) return false;
+    if (lender.lease?.displaced?.cause === 'quota' && this.#shares.slotsLeft(lender.job.tenant) < 1) return false;
+    if (!this.#leases.displaced.has(node) || lender.job === job || fits(node, lender)) return true;
+    return fits(viewWithout(withoutModels(node), [], this.#runningOn(node)), lender);
+  }
+
+  #lends(node: FleetNode, lender: Lender, job: OpenJob): boolean {
+    if (!mayBorrow(node, job, lender)) return false;
+    const borrowers = this.borrowersOf(node, lender);
+    if (fits(viewWithout(node, borrowers), lender)) return false;
+    // A suspended borrower may keep all its memory.
+    const others = this.#runningOn(node).filter((lease) => !borrowers.includes(lease));
+    return freeMemoryMiB(viewWithout(node, [], others)) >= reservedOn(node, job.demand) + reservedOn(node, lender.demand);
+  }
+
+  #runningOn(node: FleetNode): ChargedLease[] {
+    return this.#leases.on(node).filter(({ displaced }) => displaced === undefined);
   }
 }
 

@@ -4,7 +4,7 @@ import { isBlockedByModels, roomBlock, shardBlock } from '../hard-filters.ts';
 import type { OpenJob } from '../job-order.ts';
 import { type Displacement, freedBy, type Provisional } from '../lease.ts';
 import { type Means, RoomFinder, type RoomPlan } from './find-room.ts';
-import { Line } from './line.ts';
+import { Line, precedence } from './line.ts';
 import { fits, type Reservation } from './reservations.ts';
 import { couldServe, reserve } from './reserve.ts';
 import type { Lender } from './rights.ts';
@@ -136,30 +136,38 @@ export class Review {
 
   #resume(waiter: Lender): void {
     const { held, reservations, shares, times } = this.#fleet;
-    const { job, demand, lease, since } = waiter;
+    const { job, lease, since } = waiter;
     if (lease?.displaced === undefined || lease.isLeaving === true || reservations.granted.has(lease.node)) return;
     const { node, displaced } = lease;
     const isLoanOver = displaced.cause === 'loan' && this.#isPast(since + times.loan) && displaced.lingersFor?.demand.takesCalls !== true;
     if (!isLoanOver && !this.#isPast(displaced.until)) return;
     if (isLoanOver) displaced.lingersFor = undefined;
     const hasQuota = displaced.cause !== 'quota' || shares.slotsLeft(job.tenant) >= 1;
-    if (!hasQuota || !fits(node, waiter)) {
-      const plan = displaced.cause === 'loan' && !isLoanOver ? undefined : this.#find(waiter, [node]);
+    const needsRoom = !hasQuota || !fits(node, waiter);
+    if (needsRoom) {
+      // Three parties that compete for different machines could take room in a circle, so each further time takes longer.
+      const isDue = displaced.cause === 'loan' ? isLoanOver : this.#isPast(since + times.room * (4 ** (lease.grants ?? 0) - 1));
+      const plan = isDue ? this.#find(waiter, [node]) : undefined;
       if (plan === undefined) return;
       this.#apply(plan, job);
-    } else if (reservations.isReservedAgainst(node, job, demand)) return;
-    held.resume(lease);
+    }
+    held.resume(lease, needsRoom);
     this.#touch(node);
   }
 
   #find(waiter: Lender, able: readonly FleetNode[]): RoomPlan | undefined {
-    const { times, reservations } = this.#fleet;
+    const { times, reservations, shares } = this.#fleet;
     const { job, since, lease } = waiter;
     const means: Means[] = ['recall'];
     const isNew = lease === undefined;
     if (this.#isPast(since + (isNew && job.demand.isAwaited ? times.awaited : times.room)) && this.#options.mayTake) means.push('suspend');
     if (isNew && this.#isPast(since + times.room) && this.#options.mayTake) means.push('release', 'loan');
-    const open = able.filter((node) => (reservations.granted.get(node)?.job ?? job) === job);
+    // The room would soon go to such an attempt instead.
+    const resumesFirst = ({ job: other }: Lender): boolean =>
+      other === job ? isNew : other.tenant === job.tenant && other.priority > job.priority && precedence(shares, other, job) < 0;
+    const open = able.filter(
+      (node) => (reservations.granted.get(node)?.job ?? job) === job && !reservations.displacedOn(node).some(resumesFirst),
+    );
     return this.#finder.find(waiter, open, means);
   }
 

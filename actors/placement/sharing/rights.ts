@@ -57,16 +57,17 @@ export interface Lender {
 
 /** Only a smaller attempt borrows, so two jobs never borrow from each other. A suspension would not give a GPU back. */
 export function mayBorrow(node: FleetNode, { demand }: OpenJob, { job: { demand: large } }: Lender): boolean {
-  if (demand.gpus > 0 || demand.cores > large.cores || interruptionBar(node, demand) !== null) return false;
-  return large.gpus > 0 || demand.cores < large.cores || demand.memoryMiB < large.memoryMiB;
+  if (demand.gpus > 0 || interruptionBar(node, demand) !== null) return false;
+  return demand.cores < large.cores || (demand.cores === 1 && (large.gpus > 0 || demand.memoryMiB < large.memoryMiB));
 }
 
 /** Whether the attempt started in the lender's room, and must give it back even if that leaves its owner below their share. */
-export function mustGiveBack(shares: Shares, lender: Lender, { node, open, startedAt }: ChargedLease, lost?: Usage): boolean {
+export function mustGiveBack(shares: Shares, lender: Lender, { node, open, startedAt, isGranted }: ChargedLease, lost?: Usage): boolean {
   const { job, since, lease } = lender;
   if (startedAt < since || open.job === job.job) return false;
   if (lease?.displaced?.cause === 'loan') return true;
-  if (!mayBorrow(node, open, lender)) return false;
-  // The borrower could displace a resumed attempt again, unless that attempt's owner stays ahead.
-  return precedence(shares, job, open, lease && lost) <= 0;
+  if (isGranted === true || !mayBorrow(node, open, lender)) return false;
+  if (lease === undefined) return precedence(shares, job, open) <= 0;
+  // The borrower could displace the resumed attempt again, unless that attempt's owner stays ahead.
+  return open.demand.cores < job.demand.cores && precedence(shares, job, open, lost) <= 0;
 }
