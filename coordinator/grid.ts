@@ -95,7 +95,7 @@ export function spawnGrid(
     restart: 'permanent',
     args: { services, pool: modelPoolActor, allModels: () => allModels },
   });
-  const others = (): PlacementRef[] => [...(peers?.others('placement', PlacementProtocol).values() ?? [])];
+  const others = (): ReadonlyMap<string, PlacementRef> => peers?.others('placement', PlacementProtocol) ?? new Map();
   const placement = system.spawn({
     id: 'placement',
     actor: placementActor,

@@ -53,7 +53,7 @@ const REST = 4;
 /** The interval of a full scan, so that a lost wake-up cannot block anything. */
 const RESCAN_MS = 1_000;
 /** The most shards of one job that a probe reads, and that one review makes room for. */
-const PROBED_SHARDS = 64;
+const PROBED_SHARDS = 256;
 /** Stands for the id of a shard that is not stored yet. */
 const NEW_SHARD = -1;
 
@@ -61,7 +61,7 @@ export interface ClaimArgs {
   readonly services: Services<'claim' | 'appendLeased'>;
   readonly jobs: () => JobRoutes;
   /** The placements of the other coordinators, which also claim shards. */
-  readonly others: () => readonly PlacementRef[];
+  readonly others: () => ReadonlyMap<string, PlacementRef>;
 }
 
 /** Runs the rounds of placement.state.ts: one claim at a time, and another while there may be more to place. */
@@ -158,7 +158,7 @@ export class ClaimLoop {
   scheduleRescan(): void {
     this.#rescans ??= this.#context.every(RESCAN_MS, () => {
       this.rescan();
-      this.reviewer.readShares(this.#placement.jobs.size > 1 ? this.#args.others() : []);
+      this.reviewer.readShares(this.#args.others());
       if (this.#placement.jobs.size + this.#placement.held.size > 0) return;
       this.#rescans?.cancel();
       this.#rescans = undefined;
@@ -275,7 +275,7 @@ export class ClaimLoop {
       this.#apply('finished');
       const now = context.clock.now();
       this.#batchUntil = now + (placement.isCrowded() ? Math.max(BATCH_MS, Math.min(now - startedAt, CROWDED_BATCH_MS)) : BATCH_MS);
-      if (result.ok && others().length > 0) placement.noteSkippedShards();
+      if (result.ok && others().size > 0) placement.noteSkippedShards();
       if (result.ok) placement.settle(result.value, copies ? [] : draws, seen);
       else placement.settle([]);
       sessions.tellPromised(charged);

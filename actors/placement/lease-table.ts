@@ -6,7 +6,16 @@ import { DeviceQueue } from './device-queue.ts';
 import { charge, refund, reservedOn, resize, type Claim, type FleetNode } from './fleet-node.ts';
 import type { OpenJob } from './job-order.ts';
 import type { KnownQuotas } from './known-quotas.ts';
-import { type Attempt, type ChargedLease, type Displacement, isCharged, keptMiB, type LeaseEntry, type Provisional } from './lease.ts';
+import {
+  type Attempt,
+  type ChargedLease,
+  type Displacement,
+  isCharged,
+  keptMiB,
+  type LeaseEntry,
+  type Provisional,
+  ranMsOf,
+} from './lease.ts';
 import type { ShardRequest } from './shard-request.ts';
 import { NO_USAGE, type Shares, usageOf } from './sharing/shares.ts';
 import type { WaitTimes } from './sharing/waits.ts';
@@ -28,6 +37,8 @@ export class LeaseTable {
   readonly #leases = new Map<string, LeaseEntry>();
   readonly #ofDevices = new Map<string, Set<LeaseEntry>>();
   readonly #ofJobs = new Map<string, Set<LeaseEntry>>();
+  /** By shard: the run time of its released attempts. A shard that starts again and again must not stay young. */
+  readonly #lostMs = new WeakMap<OpenJob, Map<number, number>>();
   #vacated = 0;
 
   constructor({ shares, quotas, now, times }: { shares: Shares; quotas: KnownQuotas; now: () => number; times: WaitTimes }) {
@@ -105,19 +116,15 @@ export class LeaseTable {
   }
 
   /** An attempt that was assigned to a queue takes a slot that its job has freed on the machine since then. */
-  confirm(
-    attempt: Attempt,
-    { node, job, claim, stake, behind, memory = memoryOn(node, job.demand) }: Provisional,
-    isGranted: boolean,
-  ): void {
-    const lease = this.#hold({ ...attempt, memory, ranMs: 0 }, { node, open: job, claim, stake, bars: behind?.bars });
+  confirm(attempt: Attempt, { node, job, claim, stake, borrowed, behind, memory = memoryOn(node, job.demand) }: Provisional): void {
+    const ranMs = this.#lostMs.get(job)?.get(attempt.index) ?? 0;
+    const lease = this.#hold({ ...attempt, memory, ranMs }, { node, open: job, claim, stake, borrowed, bars: behind?.bars });
     const slots = this.queues.get(job.job)?.get(node.device)?.slots ?? 0;
     if (claim === null && slots < (behind?.slots ?? 1) && (slots === 0 || node.freeSlots >= 1)) {
       node.freeSlots -= 1;
       lease.claim = charge(node, job.demand);
       this.#recount(lease);
     }
-    lease.isGranted = isGranted;
     this.#join(lease, job);
   }
 
@@ -158,15 +165,13 @@ export class LeaseTable {
     this.#shrink(lease);
   }
 
-  resume(lease: ChargedLease, isGranted: boolean): void {
+  resume(lease: ChargedLease): void {
     const { node, open, claim, displaced } = lease;
     if (displaced === undefined) return;
     const now = this.#now();
     if (displaced.cause === 'loan') lease.lendsAt = now + AFTER_LOAN * (now - displaced.since);
-    lease.ranMs += displaced.since - lease.startedAt;
+    lease.ranMs = ranMsOf(lease, now);
     lease.startedAt = now;
-    lease.isGranted = isGranted;
-    lease.grants = (lease.grants ?? 0) + Number(isGranted);
     lease.displaced = undefined;
     lease.claim = resize(node, claim, { cores: open.demand.cores, memoryMiB: displaced.memoryMiB });
     node.freeSlots -= 1;
@@ -176,7 +181,9 @@ export class LeaseTable {
   }
 
   /** The attempt keeps its resources until its agent has ended it. */
-  release(lease: LeaseEntry): void {
+  release(lease: ChargedLease): void {
+    const lost = this.#lostMs.get(lease.open) ?? new Map<number, number>();
+    this.#lostMs.set(lease.open, lost.set(lease.index, ranMsOf(lease, this.#now())));
     this.#leaveQueue(lease);
     lease.isLeaving = true;
     this.#recount(lease);
@@ -257,7 +264,7 @@ export class LeaseTable {
 
   #hold(
     { fence, job, index, gpus, memory, ranMs = this.#times.young }: Attempt,
-    place: Pick<LeaseEntry, 'node' | 'open' | 'claim' | 'bars' | 'stake'>,
+    place: Pick<LeaseEntry, 'node' | 'open' | 'claim' | 'bars' | 'stake' | 'borrowed'>,
   ): LeaseEntry {
     // A failover that lost commits may issue a fence again.
     this.end(fence);

@@ -24,6 +24,7 @@ export interface Provisional extends Pick<Attempt, 'memory'> {
   /** Null for an attempt that is queued. */
   readonly claim: Claim | null;
   readonly stake?: Stake;
+  readonly borrowed?: readonly Borrowing[];
   /** For a queued attempt: the slots that its job had on the machine, and the bars of its shard. */
   readonly behind?: { readonly slots: number; readonly bars: ShardBars };
 }
@@ -44,11 +45,10 @@ export interface LeaseEntry extends QueueEntry, Pick<Attempt, 'job' | 'index' | 
   vacated: boolean;
   displaced?: Displacement | undefined;
   isLeaving?: true;
-  /** When it started or last resumed, and how long it had run before. */
+  /** When it started or last resumed, and how long its shard had run before, including attempts that were released for room. */
   startedAt: number;
   ranMs: number;
-  /** Room was made for it, so it has borrowed none. */
-  isGranted?: boolean;
+  borrowed?: readonly Borrowing[] | undefined;
   /** How often room was made for its resumption. */
   grants?: number;
   /** When its last checkpoint was stored. */
@@ -56,6 +56,14 @@ export interface LeaseEntry extends QueueEntry, Pick<Attempt, 'job' | 'index' | 
   /** The earliest time of its next loan. */
   lendsAt?: number;
   usedMiB?: number | undefined;
+}
+
+/** An attempt has started in room that this job had been waiting for `since` then, while something else blocked the job. */
+export interface Borrowing {
+  readonly job: OpenJob;
+  readonly since: number;
+  /** The job came before the attempt's own. */
+  readonly wasAhead: boolean;
 }
 
 export interface Displacement {
@@ -75,6 +83,10 @@ export type ChargedLease = LeaseEntry & { open: OpenJob; claim: Claim };
 
 export function isCharged(lease: LeaseEntry): lease is ChargedLease {
   return lease.open !== null && lease.claim !== null && !lease.vacated;
+}
+
+export function ranMsOf({ ranMs, startedAt, displaced }: LeaseEntry, now: number): number {
+  return ranMs + (displaced?.since ?? now) - startedAt;
 }
 
 /** The measured memory of an attempt may be this much out of date. */

@@ -133,7 +133,7 @@ export const placementActor = defineActor({
         const before = placement.outlooks.of(job);
         const isFreer = tooSlow.length < (before?.tooSlow.length ?? 0) || spares.length > (before?.spares.length ?? 0);
         placement.outlooks.set(outlook);
-        if (args.others().length > 0) placement.waits.doubt(job);
+        if (args.others().size > 0) placement.waits.doubt(job);
         if (isFreer) placement.aside.retryStuck();
         if (wishes.length > 0) placement.copies.due.add(job);
         if ((isFreer || wishes.length > 0) && !loop.isClaiming) loop.claim();

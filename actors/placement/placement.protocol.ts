@@ -89,6 +89,8 @@ export interface SharesReport {
   /** The id of one of the coordinator's devices, by which coordinators order themselves. */
   readonly rank: string | undefined;
   readonly groups: readonly MachineGroup[];
+  /** The jobs for which it is making room. */
+  readonly granted: readonly string[];
 }
 
 export type OpenedJob = Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec' | 'submittedAt' | 'priority'>;

@@ -233,7 +233,7 @@ export class PlacementState extends Fleet {
       const { shardId, node } = assigned;
       const lease = made.get(`${shardId} ${node.device}`);
       if (lease === undefined || this.nodes.get(node.device) !== node) this.held.unassign(assigned);
-      else this.held.confirm(lease, assigned, this.reservations.granted.get(node)?.job === assigned.job);
+      else this.held.confirm(lease, assigned);
     }
     this.aside.settle(leases, drawn, candidates, this.#slots?.unplaced ?? new Set());
     const byJob = Map.groupBy(leases, ({ job }) => job);

@@ -97,7 +97,8 @@ export class SlotFilling {
     if (hasWorker === true && followsWorker !== true) fleet.workers.set(job, (fleet.workers.get(job) ?? new WeakSet()).add(node));
     if (gpus > 0) fleet.coresPerGpu += (cores / gpus - fleet.coresPerGpu) * 0.01;
     fleet.shares.served(job);
-    this.assigned.push(fleet.held.assign(request, node));
+    const borrowed = fleet.reservations.borrowedBy(node, job);
+    this.assigned.push({ ...fleet.held.assign(request, node), borrowed });
   }
 
   #placeShard(request: ShardRequest, nodes: readonly FleetNode[]): void {

@@ -72,7 +72,7 @@ export class StoreReads {
       for (const [tenant, { weight, maxRunning, maxGpus, storageBytes }] of policies) {
         if (storageBytes === undefined) this.#storage.limited.delete(tenant);
         else this.#storage.limited.add(tenant);
-        shares.setPolicy(tenant, weight, maxRunning);
+        shares.setPolicy(tenant, weight, maxRunning, maxGpus);
         if (maxRunning === null && maxGpus === null) quotas.setRoom(tenant, undefined);
       }
       this.#loop.rescan();

@@ -15,17 +15,28 @@ export interface RoomPlan {
   readonly node: FleetNode;
   readonly suspended: readonly ChargedLease[];
   readonly released: readonly ChargedLease[];
-  readonly isLoan?: boolean;
+  readonly by: Means;
 }
 
 /** How far a search goes. Each includes the recall of borrowers. */
 export type Means = 'recall' | 'suspend' | 'release' | 'loan';
 
+type Holders = readonly (readonly [OpenJob, readonly ChargedLease[]])[];
+
+/** The attempts of a machine that may be interrupted, the newest first, and the machine as it would be without them. */
+interface Interruptible {
+  readonly leases: readonly ChargedLease[];
+  readonly releasable: readonly ChargedLease[];
+  readonly allSuspended: FleetNode;
+  readonly emptiest: FleetNode;
+}
+
 /** Finds the attempts that should make room. It changes nothing, and serves one review. */
 export class RoomFinder {
   readonly #fleet: Fleet;
-  /** For each machine: the attempts that may be interrupted, the newest first, and the machine as it would be without all of them. */
-  readonly #machines = new Map<FleetNode, { readonly leases: readonly ChargedLease[]; readonly emptiest: FleetNode }>();
+  readonly #machines = new Map<FleetNode, Interruptible>();
+  /** Kept for the further shards of a job, which ask with the same list of machines. */
+  readonly #holders = new WeakMap<readonly FleetNode[], Partial<Record<Means, Holders>>>();
 
   constructor(fleet: Fleet) {
     this.#fleet = fleet;
@@ -35,20 +46,18 @@ export class RoomFinder {
     this.#machines.delete(node);
   }
 
-  /** A plan on one of `nodes` by the first of `means` that has any. The holder that is last in line gives first. */
+  /** A plan that recalls borrowers, or else one by the first of `means` that has any. The holder that is last in line gives first. */
   find(waiter: Lender, nodes: readonly FleetNode[], means: readonly Means[]): RoomPlan | undefined {
     const { collecting } = this.#fleet.reservations;
-    const open = means.length > 1 ? nodes : nodes.filter((node) => waiter.lease !== undefined || collecting.get(node)?.job === waiter.job);
-    const leases = open.flatMap((node) => (fits(this.#machine(node).emptiest, waiter) ? this.#machine(node).leases : []));
-    const holders = [...Map.groupBy(leases, (lease) => lease.open)].filter(([holder]) => holder !== waiter.job);
+    const own = waiter.lease?.node ?? nodes.find((node) => collecting.get(node)?.job === waiter.job);
+    const recall = own && this.#planFor(waiter, own, 'recall');
+    if (recall !== undefined) return recall;
     for (const by of means) {
       const tried = new Set<FleetNode>();
-      const giving = holders.filter(
-        ([holder]) => by === 'recall' || by === 'loan' || mayTake(this.#fleet.shares, waiter.job, holder, NO_USAGE),
-      );
+      const giving = this.#holdersOn(nodes, waiter, by).filter(([holder]) => this.#mayTake(waiter.job, by, holder, NO_USAGE));
       for (const [, ofHolder] of giving.sort(([a], [b]) => this.#givingOrder(a, b, waiter.job))) {
-        for (const lease of ofHolder.sort(newestFirst)) {
-          if (tried.has(lease.node) || !this.#mayGive(waiter, by, lease, [])) continue;
+        for (const lease of ofHolder) {
+          if (tried.has(lease.node) || (lease.displaced && by !== 'release') || !this.#mayGive(waiter, by, lease, [])) continue;
           tried.add(lease.node);
           const plan = this.#planFor(waiter, lease.node, by);
           if (plan !== undefined) return plan;
@@ -63,7 +72,7 @@ export class RoomFinder {
     const { job } = waiter;
     const { held, reservations } = this.#fleet;
     if (nodes.some((node) => reservations.granted.get(node)?.job === job)) return [];
-    if (this.find(waiter, nodes, ['recall', 'suspend', 'release', 'loan']) !== undefined) return [];
+    if (this.find(waiter, nodes, ['suspend', 'release', 'loan']) !== undefined) return [];
     const obstacleOf = (lease: ChargedLease): Obstacle => {
       const { node, open } = lease;
       if (!this.#mayGive(waiter, 'suspend', lease, []))
@@ -94,17 +103,43 @@ export class RoomFinder {
     );
     if (gone === null || gone.length === 0) return undefined;
     const released = mustLeave(gone.filter(releases), (some) => isEnoughWith(gone, some)) ?? [];
-    return { node, suspended: except(gone, released), released, isLoan: by === 'loan' };
+    return { node, suspended: except(gone, released), released, by };
+  }
+
+  /** The attempts with which a plan may begin, on the machines where these means could be enough. */
+  #holdersOn(nodes: readonly FleetNode[], waiter: Lender, by: Means): Holders {
+    const leasesOn = (node: FleetNode): readonly ChargedLease[] => {
+      const { leases, releasable, allSuspended, emptiest } = this.#machine(node);
+      if (by === 'release') return releasable.length > 0 && fits(emptiest, waiter) ? releasable : [];
+      return fits(allSuspended, waiter) ? leases : [];
+    };
+    const known = this.#holders.get(nodes) ?? {};
+    this.#holders.set(nodes, known);
+    return (known[by] ??= [...Map.groupBy(nodes.flatMap(leasesOn).sort(newestFirst), ({ open }) => open)]);
+  }
+
+  /** False if the room would go to another job, or to a displaced attempt of the same tenant. */
+  #mayAsk(node: FleetNode, { job, lease }: Lender): boolean {
+    const { reservations, shares } = this.#fleet;
+    const resumesFirst = ({ job: other }: Lender): boolean =>
+      other === job
+        ? lease === undefined
+        : other.tenant === job.tenant && other.priority > job.priority && precedence(shares, other, job) < 0;
+    return (reservations.granted.get(node)?.job ?? job) === job && !reservations.displacedOn(node).some(resumesFirst);
   }
 
   #planFor(waiter: Lender, node: FleetNode, by: Means): RoomPlan | undefined {
     const { tenant } = waiter.job;
-    const slotsLeft = this.#fleet.shares.slotsLeft(tenant);
+    if (!this.#mayAsk(node, waiter)) return undefined;
+    const needsQuota = waiter.lease === undefined || waiter.lease.displaced?.cause === 'quota';
+    const { shares } = this.#fleet;
+    const freed = (leases: readonly ChargedLease[]): Usage => sumOf(leases.filter(({ open }) => open.tenant === tenant));
     // A resumption cannot wait for models to leave, because it follows the suspension at once.
     const base = waiter.lease === undefined ? withoutModels(node) : node;
     function isEnough(suspended: readonly ChargedLease[], released: readonly ChargedLease[]): boolean {
-      const { slots } = sumOf([...suspended, ...released].filter(({ open }) => open.tenant === tenant));
-      return slotsLeft + slots >= 1 && fits(viewWithout(base, suspended, released), waiter);
+      const { slots } = freed([...suspended, ...released]);
+      const hasQuota = !needsQuota || shares.allows(tenant, 1 - slots, waiter.demand.gpus - freed(released).gpus);
+      return hasQuota && fits(viewWithout(base, suspended, released), waiter);
     }
     return this.planOn(node, by, isEnough, waiter);
   }
@@ -115,8 +150,15 @@ export class RoomFinder {
     const lost = sumOf([lease, ...chosen.filter(({ open }) => partyOf(open, job) === partyOf(lease.open, job))]);
     const lender = waiter.lease === undefined ? reservations.collecting.get(lease.node) : waiter;
     if (lender?.job === job && mustGiveBack(shares, lender, lease, lost)) return true;
-    if (by === 'loan') return chosen.length === 0 && this.#isLoanDue(job, lease) && mayTakeOnLoan(shares, job, lease.open);
-    return by !== 'recall' && mayTake(shares, job, lease.open, lost);
+    return this.#mayTake(job, by, lease.open, lost) && (by !== 'loan' || (chosen.length === 0 && this.#isLoanDue(job, lease)));
+  }
+
+  #mayTake(job: OpenJob, by: Means, holder: OpenJob, lost: Usage): boolean {
+    const { shares, jobs } = this.#fleet;
+    if (by === 'loan') return mayTakeOnLoan(shares, job, holder);
+    // The suspended attempts of a paused job have no share that would protect their memory.
+    if (by === 'release' && !jobs.has(holder.job) && !shares.isRunning(holder.job)) return true;
+    return by !== 'recall' && mayTake(shares, job, holder, lost);
   }
 
   /** A job gets one loan, and none while an earlier one of its person has ended in a suspension. Calls cannot wait for that. */
@@ -138,15 +180,17 @@ export class RoomFinder {
     return mayRelease(lease, this.#fleet.now(), this.#fleet.times.young);
   }
 
-  #machine(node: FleetNode): { readonly leases: readonly ChargedLease[]; readonly emptiest: FleetNode } {
+  #machine(node: FleetNode): Interruptible {
     const known = this.#machines.get(node);
     if (known !== undefined) return known;
     const all = this.#fleet.held.on(node);
     // The room of an earlier plan is not free yet. An attempt with a queue behind it is about to end.
     const isLeaving = all.some((lease) => lease.isLeaving);
     const leases = all.filter(({ open, queue }) => !isLeaving && !queue?.waiting.size && interruptionBar(node, open.demand) === null);
-    const released = leases.filter((lease) => this.#mayRelease(lease));
-    const machine = { leases: leases.sort(newestFirst), emptiest: viewWithout(withoutModels(node), except(leases, released), released) };
+    const releasable = leases.filter((lease) => this.#mayRelease(lease));
+    const allSuspended = viewWithout(withoutModels(node), leases);
+    const emptiest = releasable.length === 0 ? allSuspended : viewWithout(withoutModels(node), except(leases, releasable), releasable);
+    const machine = { leases: leases.sort(newestFirst), releasable, allSuspended, emptiest };
     this.#machines.set(node, machine);
     return machine;
   }

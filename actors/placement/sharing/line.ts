@@ -5,13 +5,13 @@ import { NO_USAGE, partyOf, personOf, type Shares, type Usage } from './shares.t
 const SMALL_MIB = 4_096;
 
 /**
- * Whether the job gets one attempt despite the rival's priority, if its party runs nothing. Among colleagues that holds for a small shard.
+ * Whether the job gets one attempt despite the rival's priority, if its party runs nothing. Among colleagues that holds for a small shard or a build.
  * Among one person's jobs it holds only for work that a caller waits for.
  */
 export function isOwedOne(job: OpenJob, rival: OpenJob): boolean {
-  const { cores, gpus, memoryMiB, isAwaited } = job.demand;
+  const { cores, gpus, memoryMiB, isAwaited, isBuild } = job.demand;
   if (job.priority < 0 && job.tenant === rival.tenant) return false;
-  return isAwaited || (personOf(job) !== personOf(rival) && cores <= 1 && gpus === 0 && memoryMiB <= SMALL_MIB);
+  return personOf(job) === personOf(rival) ? isAwaited : isBuild || (cores <= 1 && gpus === 0 && memoryMiB <= SMALL_MIB);
 }
 
 /** Negative if `job` gets a free slot before `rival`, and 0 for equal rights. `lost` is subtracted from the rival's usage. */
@@ -70,8 +70,14 @@ export class Line<T extends { readonly job: OpenJob }> {
       const job = lane.at(-1)?.job;
       const best = first.at(-1)?.job;
       if (job === undefined || lane === first) continue;
-      if (best === undefined || (comesFirst(this.#shares, job, best) && this.#shares.compete(job, best))) first = lane;
+      if (best === undefined || this.#overtakes(job, best)) first = lane;
     }
     return first;
+  }
+
+  /** A job for certain pools goes before one that it does not compete with, because the job behind it may compete. */
+  #overtakes(job: OpenJob, other: OpenJob): boolean {
+    if (this.#shares.compete(job, other)) return comesFirst(this.#shares, job, other);
+    return job.demand.scope.pools !== undefined && other.demand.scope.pools === undefined;
   }
 }

@@ -5,7 +5,7 @@ import { awaitedLoad, fitsGpu, type FleetNode, freeCores, freeMemoryMiB, reserve
 import { roomBlock } from '../hard-filters.ts';
 import type { OpenJob } from '../job-order.ts';
 import type { LeaseTable } from '../lease-table.ts';
-import { type ChargedLease, viewWithout } from '../lease.ts';
+import { type Borrowing, type ChargedLease, viewWithout } from '../lease.ts';
 import { precedence } from './line.ts';
 import { type Lender, mayBorrow, mustGiveBack } from './rights.ts';
 import type { Shares } from './shares.ts';
@@ -99,6 +99,14 @@ export class Reservations {
     return node.freeSlots > 0 && this.collecting.get(node)?.job === job ? 'emptying' : null;
   }
 
+  /** What an attempt of the job would borrow by starting or resuming on the machine now. */
+  borrowedBy(node: FleetNode, job: OpenJob): Borrowing[] {
+    if (this.granted.has(node)) return [];
+    return this.lendersOn(node)
+      .filter((lender) => mayBorrow(node, job, lender) && !fits(viewWithout(node, this.borrowersOf(node, lender)), lender))
+      .map(({ job: other, since }) => ({ job: other, since, wasAhead: precedence(this.#shares, other, job) <= 0 }));
+  }
+
   borrowersOf(node: FleetNode, lender: Lender): ChargedLease[] {
     return this.#runningOn(node).filter((lease) => mustGiveBack(this.#shares, lender, lease));
   }
@@ -114,7 +122,7 @@ export class Reservations {
   /** Work holds nothing while it lacks quota, or memory that no running attempt will free. */
   #holdsAgainst(node: FleetNode, lender: Lender, job: OpenJob): boolean {
     if (lendsTo(lender, job) || precedence(this.#shares, lender.job, job) > 0) return false;
-    if (lender.lease?.displaced?.cause === 'quota' && this.#shares.slotsLeft(lender.job.tenant) < 1) return false;
+    if (lender.lease?.displaced?.cause === 'quota' && !this.#shares.allows(lender.job.tenant)) return false;
     if (!this.#leases.displaced.has(node) || lender.job === job || fits(node, lender)) return true;
     return fits(viewWithout(withoutModels(node), [], this.#runningOn(node)), lender);
   }

@@ -4,7 +4,7 @@ import type { Demand } from '../demand.ts';
 import { type FleetNode, withoutModels } from '../fleet-node.ts';
 import type { Fleet } from '../fleet.ts';
 import { hasRoomAlone, isBlockedByModels, roomBlock } from '../hard-filters.ts';
-import { type ChargedLease, viewWithout } from '../lease.ts';
+import { type ChargedLease, ranMsOf, viewWithout } from '../lease.ts';
 import { precedence } from './line.ts';
 import type { Reservation } from './reservations.ts';
 import { personOf } from './shares.ts';
@@ -43,7 +43,7 @@ export function reserve(fleet: Fleet, { job, demand, since, index }: Omit<Reserv
   const costOf = (node: FleetNode): number => blockedMs(fleet, node, { job, demand }) * (node === current ? 0.5 : 1);
   const [best] = (unreserved.length > 0 ? unreserved : open).map((node) => ({ node, ms: costOf(node) })).sort((a, b) => a.ms - b.ms);
   if (best === undefined) return;
-  const collectedSince = collecting.get(best.node)?.since ?? now;
+  const collectedSince = best.node === current && held?.job === job ? held.since : now;
   for (const [node, other] of collecting) if (node === current || other.job === job) collecting.delete(node);
   collecting.set(best.node, { job, demand, index, since: collectedSince, until: now + Math.max(FIRST_HOLD_MS, now - since) });
 }
@@ -57,7 +57,7 @@ function blockedMs(
   const reservation = reservations.collecting.get(node);
   const borrowers = reservation === undefined ? [] : reservations.borrowersOf(node, reservation);
   function leftMs(lease: ChargedLease): number {
-    const ranMs = lease.ranMs + now() - lease.startedAt;
+    const ranMs = ranMsOf(lease, now());
     return borrowers.includes(lease) ? 0 : Math.max(1, ranMs / 2, (outlooks.of(lease.job)?.workMs ?? 0) - ranMs);
   }
   // The job gains no room from the end of its own attempts, unless this shard is larger than they are.

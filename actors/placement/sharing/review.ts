@@ -1,10 +1,11 @@
 import { awaitedLoad, type FleetNode } from '../fleet-node.ts';
 import type { Fleet } from '../fleet.ts';
 import { isBlockedByModels, roomBlock, shardBlock } from '../hard-filters.ts';
-import type { OpenJob } from '../job-order.ts';
+import { byUrgency, type OpenJob } from '../job-order.ts';
 import { type Displacement, freedBy, type Provisional } from '../lease.ts';
+import type { ShardRequest } from '../shard-request.ts';
 import { type Means, RoomFinder, type RoomPlan } from './find-room.ts';
-import { Line, precedence } from './line.ts';
+import { Line } from './line.ts';
 import { fits, type Reservation } from './reservations.ts';
 import { couldServe, reserve } from './reserve.ts';
 import type { Lender } from './rights.ts';
@@ -20,8 +21,8 @@ export interface ReviewOptions {
   readonly at: number;
   /** The waits that a probe has just confirmed. Room is made only for those. */
   readonly confirmed: ReadonlySet<Wait>;
-  /** False while another coordinator may make room. */
-  readonly mayTake: boolean;
+  /** False while another coordinator may make room for the job. */
+  readonly mayTake: (job: OpenJob) => boolean;
 }
 
 interface WaitingJob {
@@ -29,6 +30,8 @@ interface WaitingJob {
   readonly wait: Wait;
   /** Its shards that have found room in this review. */
   served: number;
+  /** The machines that may run its further shards. */
+  able?: readonly FleetNode[];
 }
 
 /** One pass over the work that has no room (docs/internals/placement.md). It suspends, releases, resumes and reserves, but leases nothing. */
@@ -91,7 +94,10 @@ export class Review {
 
   #waitingJobs(): WaitingJob[] {
     const waiting = [...this.#fleet.waits.all()].filter(({ found }) => found !== undefined);
-    const chosen = [...Map.groupBy(waiting, ({ shape }) => shape).values()].flatMap((ofShape) => ofShape.slice(0, JOBS_PER_SHAPE));
+    const kindOf = ({ job, shape, found }: Wait): string => (found !== undefined && isSpecial(found.first) ? job.job : shape);
+    const chosen = [...Map.groupBy(waiting, kindOf).values()].flatMap((alike) =>
+      alike.sort((a, b) => byUrgency(a.job, b.job)).slice(0, JOBS_PER_SHAPE),
+    );
     return chosen.map((wait) => ({ job: wait.job, wait, served: 0 }));
   }
 
@@ -105,12 +111,14 @@ export class Review {
     const request = item.served === 0 ? wait.found.first : wait.found.last;
     const { large: demand = job.demand, ...bars } = request.bars;
     const waiter = { job, demand, since: wait.since ?? fleet.now(), index: demand.hasOwnLimit && request.candidate.index };
-    const able = fleet.able(job, at).filter((node) => shardBlock(node, bars) === null && fleet.outlooks.block(node, job, at) === null);
+    const able =
+      item.able ?? fleet.able(job, at).filter((node) => shardBlock(node, bars) === null && fleet.outlooks.block(node, job, at) === null);
+    if (request === wait.found.last) item.able = able;
     item.served += 1;
 
-    const free = fleet.shares.slotsLeft(job.tenant) < 1 ? undefined : able.find((node) => this.#getsRoom(node, waiter));
+    const free = fleet.shares.allows(job.tenant, 1, demand.gpus) ? able.find((node) => this.#getsRoom(node, waiter)) : undefined;
     const plan = free !== undefined || able.some((node) => isBlockedByModels(node, demand)) ? undefined : this.#find(waiter, able);
-    if (plan !== undefined && !confirmed.has(wait)) {
+    if (plan !== undefined && !(confirmed.has(wait) && this.#mayApply(plan, job))) {
       fleet.waits.probeNow(wait);
       return false;
     }
@@ -121,10 +129,9 @@ export class Review {
       this.#finder.changed(node);
       return true;
     }
-    const isSpecial = request.bars.large !== undefined || bars.devices.size > 0;
     if (item.served === 1 && !fleet.quotas.isOverQuota(job)) reserve(fleet, waiter, able);
-    if (!isSpecial && able.length > 0) this.#failedShapes.add(wait.shape);
-    return isSpecial && item.served === 1;
+    if (!isSpecial(request) && able.length > 0) this.#failedShapes.add(wait.shape);
+    return isSpecial(request) && item.served === 1;
   }
 
   /** Whether the machine has room for the shard, or is still freeing the room that was granted to it. */
@@ -142,33 +149,33 @@ export class Review {
     const isLoanOver = displaced.cause === 'loan' && this.#isPast(since + times.loan) && displaced.lingersFor?.demand.takesCalls !== true;
     if (!isLoanOver && !this.#isPast(displaced.until)) return;
     if (isLoanOver) displaced.lingersFor = undefined;
-    const hasQuota = displaced.cause !== 'quota' || shares.slotsLeft(job.tenant) >= 1;
+    const hasQuota = displaced.cause !== 'quota' || shares.allows(job.tenant);
     const needsRoom = !hasQuota || !fits(node, waiter);
     if (needsRoom) {
       // Three parties that compete for different machines could take room in a circle, so each further time takes longer.
       const isDue = displaced.cause === 'loan' ? isLoanOver : this.#isPast(since + times.room * (4 ** (lease.grants ?? 0) - 1));
       const plan = isDue ? this.#find(waiter, [node]) : undefined;
-      if (plan === undefined) return;
+      if (plan === undefined || !this.#mayApply(plan, job)) return;
       this.#apply(plan, job);
+      lease.grants = (lease.grants ?? 0) + 1;
     }
-    held.resume(lease, needsRoom);
+    lease.borrowed = needsRoom ? [] : reservations.borrowedBy(node, job);
+    held.resume(lease);
     this.#touch(node);
   }
 
   #find(waiter: Lender, able: readonly FleetNode[]): RoomPlan | undefined {
-    const { times, reservations, shares } = this.#fleet;
+    const { times } = this.#fleet;
     const { job, since, lease } = waiter;
-    const means: Means[] = ['recall'];
+    const means: Means[] = [];
     const isNew = lease === undefined;
-    if (this.#isPast(since + (isNew && job.demand.isAwaited ? times.awaited : times.room)) && this.#options.mayTake) means.push('suspend');
-    if (isNew && this.#isPast(since + times.room) && this.#options.mayTake) means.push('release', 'loan');
-    // The room would soon go to such an attempt instead.
-    const resumesFirst = ({ job: other }: Lender): boolean =>
-      other === job ? isNew : other.tenant === job.tenant && other.priority > job.priority && precedence(shares, other, job) < 0;
-    const open = able.filter(
-      (node) => (reservations.granted.get(node)?.job ?? job) === job && !reservations.displacedOn(node).some(resumesFirst),
-    );
-    return this.#finder.find(waiter, open, means);
+    if (this.#isPast(since + (isNew && job.demand.isAwaited ? times.awaited : times.room))) means.push('suspend');
+    if (isNew && this.#isPast(since + times.room)) means.push('release', 'loan');
+    return this.#finder.find(waiter, able, means);
+  }
+
+  #mayApply({ by }: RoomPlan, job: OpenJob): boolean {
+    return by === 'recall' || this.#options.mayTake(job);
   }
 
   #grant(plan: RoomPlan, waiter: Omit<Reservation, 'until'>): void {
@@ -177,11 +184,11 @@ export class Review {
   }
 
   /** `job` is absent for a model. */
-  #apply({ node, suspended, released, isLoan }: RoomPlan, job?: OpenJob): void {
+  #apply({ node, suspended, released, by }: RoomPlan, job?: OpenJob): void {
     const { held, shares } = this.#fleet;
     let cause: Displacement['cause'];
-    if (job !== undefined && shares.slotsLeft(job.tenant) < 1) cause = 'quota';
-    if (isLoan === true) cause = 'loan';
+    if (job !== undefined && !shares.allows(job.tenant)) cause = 'quota';
+    if (by === 'loan') cause = 'loan';
     for (const lease of suspended) held.displace(lease, { cause, lingersFor: job?.demand.isAwaited === true ? job : undefined });
     for (const lease of released) held.release(lease);
     this.#touch(node);
@@ -197,4 +204,9 @@ export class Review {
     this.nextAt = Math.min(this.nextAt, time);
     return false;
   }
+}
+
+/** Whether the shard can use fewer machines than the others of its shape. */
+function isSpecial({ bars }: ShardRequest): boolean {
+  return bars.large !== undefined || bars.devices.size > 0;
 }

@@ -3,6 +3,7 @@ import type { Timer } from '#runtime/actor/actor.ts';
 import type { DeviceSessions } from '../device-sessions.ts';
 import { charge, type FleetNode, withoutModels } from '../fleet-node.ts';
 import { isBlockedByModels } from '../hard-filters.ts';
+import type { OpenJob } from '../job-order.ts';
 import type { PlacementContext, PlacementRef, SharesReport } from '../placement.protocol.ts';
 import type { PlacementState } from '../placement.state.ts';
 import { Review } from './review.ts';
@@ -14,6 +15,8 @@ const MAX_PROBED = 32;
 const REST = 20;
 /** Coordinators make room one after another, each in the first half of a period of this many reviews. The others then learn the new shares. */
 const REVIEWS_PER_PERIOD = 4;
+/** A coordinator that has not reported for this long counts as having no machines. */
+const REPORT_MS = 10_000;
 
 /** Decides when a review runs, and sends its orders to the machines. */
 export class Reviewer {
@@ -26,8 +29,8 @@ export class Reviewer {
   readonly paused = new Set<string>();
   #next: { readonly at: number; readonly timer: Timer } | undefined;
   #restMs = 0;
-  /** The `rank` of each other coordinator that has machines. */
-  #ranks: readonly string[] = [];
+  /** The last report of each other coordinator, by its name. */
+  readonly #reports = new Map<string, SharesReport & { readonly at: number }>();
 
   constructor(context: PlacementContext, placement: PlacementState, sessions: DeviceSessions) {
     this.#context = context;
@@ -64,8 +67,9 @@ export class Reviewer {
     for (const job of this.paused) this.suspendJob(job);
     const { collecting, granted } = placement.reservations;
     const reserved = [...collecting, ...granted];
-    const review = new Review(placement, { at: clock.wall(), confirmed: new Set(confirmed), mayTake: this.#mayTake() }).run();
-    for (const node of review.changed) this.sendOrders(node);
+    const review = new Review(placement, { at: clock.wall(), confirmed: new Set(confirmed), mayTake: (job) => this.#mayTake(job) }).run();
+    // The order of a release is repeated, because vitals do not show whether it has arrived.
+    for (const node of new Set([...review.changed, ...granted.keys()])) this.sendOrders(node);
     this.#evictModels();
     const hasEndedAny = reserved.some(([node, before]) => collecting.get(node) !== before && granted.get(node) !== before);
     if (review.changed.size > 0 || hasEndedAny) placement.aside.retryStuck();
@@ -106,25 +110,37 @@ export class Reviewer {
   }
 
   report(): SharesReport {
-    const [rank] = this.#placement.nodes.keys();
-    return { rank, groups: this.#placement.shares.local };
+    const { nodes, shares, reservations } = this.#placement;
+    const [rank] = nodes.keys();
+    return { rank, groups: shares.local, granted: Array.from(reservations.granted.values(), ({ job }) => job.job) };
   }
 
-  /** Reads the shares on the machines of the other coordinators. One that does not answer counts as having none. */
-  readShares(others: readonly PlacementRef[]): void {
-    if (others.length + this.#ranks.length === 0) return;
-    this.#context.pipe(Promise.allSettled(others.map((other) => other.shares(undefined, { timeoutMs: 2_000 }))), (answers) => {
-      const reports = answers.ok ? answers.value.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : [])) : [];
-      this.#ranks = reports.flatMap(({ rank }) => rank ?? []);
-      this.#placement.shares.setRemote(reports.flatMap(({ groups }) => groups));
-    });
+  /** Reads the shares on the machines of the other coordinators. */
+  readShares(others: ReadonlyMap<string, PlacementRef>): void {
+    const { shares, jobs, held, now } = this.#placement;
+    const apply = (): void => shares.setRemote([...this.#reports.values()].flatMap(({ groups }) => groups));
+    for (const [name, { at }] of this.#reports) {
+      if (others.has(name) && now() - at < REPORT_MS) continue;
+      this.#reports.delete(name);
+      apply();
+    }
+    if (jobs.size + held.displaced.size < 2) return;
+    for (const [name, other] of others) {
+      this.#context.pipe(other.shares(undefined, { timeoutMs: REPORT_MS / 2 }), (report) => {
+        if (report.ok) this.#reports.set(name, { ...report.value, at: now() });
+        apply();
+      });
+    }
   }
 
-  #mayTake(): boolean {
-    if (this.#ranks.length === 0) return true;
-    const { rank: own = '' } = this.report();
+  #mayTake({ job }: OpenJob): boolean {
+    const reports = [...this.#reports.values()];
+    const ranks = reports.flatMap(({ rank }) => rank ?? []);
+    if (ranks.length === 0) return true;
+    if (reports.some(({ granted }) => granted.includes(job))) return false;
+    const [own = ''] = this.#placement.nodes.keys();
     const periods = this.#context.clock.wall() / (REVIEWS_PER_PERIOD * this.#placement.times.review);
-    return Math.floor(2 * (periods % (this.#ranks.length + 1))) === 2 * this.#ranks.filter((rank) => rank < own).length;
+    return Math.floor(2 * (periods % (ranks.length + 1))) === 2 * ranks.filter((rank) => rank < own).length;
   }
 
   /** Asks the models of a machine to leave once nothing else is in the way of the work that waits for it. */

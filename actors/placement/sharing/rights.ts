@@ -4,14 +4,11 @@ import { makesRoom } from '#contract/pools/pool-rules.ts';
 import type { Demand } from '../demand.ts';
 import type { FleetNode } from '../fleet-node.ts';
 import type { OpenJob } from '../job-order.ts';
-import type { ChargedLease } from '../lease.ts';
+import { type ChargedLease, ranMsOf } from '../lease.ts';
 import { isOwedOne, precedence } from './line.ts';
 import { type Shares, type Usage, usageOf } from './shares.ts';
 
-/**
- * Who may take room from whom. No rule allows the holder to take the same room back, so making room does not oscillate. In each rule, `lost`
- * is all that the holder's party would lose.
- */
+/** Who may take room from whom (decision 0096). In each rule, `lost` is all that the holder's party would lose. */
 
 /** Why the job's attempts on this machine are never interrupted for other work; null if they may be. */
 export function interruptionBar(node: FleetNode, { mayInterrupt }: Demand): Obstacle | null {
@@ -21,10 +18,10 @@ export function interruptionBar(node: FleetNode, { mayInterrupt }: Demand): Obst
 }
 
 /** Whether a release would lose little: the attempt is young, has a current checkpoint, or its job has accepted that. */
-export function mayRelease({ open, ranMs, startedAt, savedAt, displaced }: ChargedLease, now: number, youngMs: number): boolean {
-  const until = displaced?.since ?? now;
-  if (open.priority < 0 || ranMs + until - startedAt < youngMs) return true;
-  return savedAt !== undefined && until - savedAt < youngMs + open.demand.checkpointMs;
+export function mayRelease(lease: ChargedLease, now: number, youngMs: number): boolean {
+  const { open, savedAt, displaced } = lease;
+  if (open.priority < 0 || ranMsOf(lease, now) < youngMs) return true;
+  return savedAt !== undefined && (displaced?.since ?? now) - savedAt < youngMs + open.demand.checkpointMs;
 }
 
 export function mayTake(shares: Shares, job: OpenJob, holder: OpenJob, lost: Usage): boolean {
@@ -42,7 +39,8 @@ export function mayTake(shares: Shares, job: OpenJob, holder: OpenJob, lost: Usa
 /** Whether the job may briefly take the holder's last attempt, which is larger than its own first one, or which delays a caller. */
 export function mayTakeOnLoan(shares: Shares, job: OpenJob, holder: OpenJob): boolean {
   if (job.job === holder.job || shares.against(job, holder) > 0 || !isOwedOne(job, holder)) return false;
-  return job.demand.isAwaited || (job.demand.mayInterrupt && job.demand.cores < holder.demand.cores);
+  const { takesCalls, isBuild, isAwaited, mayInterrupt, cores } = job.demand;
+  return takesCalls === true || isBuild || (mayInterrupt && (isAwaited || cores < holder.demand.cores));
 }
 
 /** Work that waits for one machine: a job that has reserved it, or an attempt that was displaced there. */
@@ -58,16 +56,20 @@ export interface Lender {
 /** Only a smaller attempt borrows, so two jobs never borrow from each other. A suspension would not give a GPU back. */
 export function mayBorrow(node: FleetNode, { demand }: OpenJob, { job: { demand: large } }: Lender): boolean {
   if (demand.gpus > 0 || interruptionBar(node, demand) !== null) return false;
-  return demand.cores < large.cores || (demand.cores === 1 && (large.gpus > 0 || demand.memoryMiB < large.memoryMiB));
+  return demand.cores < large.cores || (demand.cores <= Math.min(1, large.cores) && (large.gpus > 0 || demand.memoryMiB < large.memoryMiB));
 }
 
 /** Whether the attempt started in the lender's room, and must give it back even if that leaves its owner below their share. */
-export function mustGiveBack(shares: Shares, lender: Lender, { node, open, startedAt, isGranted }: ChargedLease, lost?: Usage): boolean {
-  const { job, since, lease } = lender;
-  if (startedAt < since || open.job === job.job) return false;
-  if (lease?.displaced?.cause === 'loan') return true;
-  if (isGranted === true || !mayBorrow(node, open, lender)) return false;
-  if (lease === undefined) return precedence(shares, job, open) <= 0;
+export function mustGiveBack(
+  shares: Shares,
+  { job, since, lease }: Lender,
+  { open, startedAt, borrowed }: ChargedLease,
+  lost?: Usage,
+): boolean {
+  if (lease?.displaced?.cause === 'loan') return startedAt >= since && open !== job;
+  const borrowing = borrowed?.find((one) => one.job === job && one.since === since);
+  if (borrowing === undefined) return false;
+  if (lease === undefined) return borrowing.wasAhead || precedence(shares, job, open) <= 0;
   // The borrower could displace the resumed attempt again, unless that attempt's owner stays ahead.
   return open.demand.cores < job.demand.cores && precedence(shares, job, open, lost) <= 0;
 }

@@ -1,4 +1,5 @@
 import { mayHave, NO_RULES } from '#contract/pools/pool-rules.ts';
+import type { TenantPolicy } from '#store/tenant-policy.ts';
 
 import type { Demand } from '../demand.ts';
 import type { FleetNode } from '../fleet-node.ts';
@@ -15,7 +16,8 @@ export const NO_USAGE: Readonly<Usage> = { slots: 0, cores: 0, memoryMiB: 0, gpu
 
 export function addUsage(sum: Usage, usage: Usage = NO_USAGE, times: 1 | -1 = 1): Usage {
   sum.slots += times * usage.slots;
-  sum.cores += times * usage.cores;
+  // Sums of fractional cores would drift, and equal shares must compare as equal.
+  sum.cores = Math.round(1e6 * (sum.cores + times * usage.cores)) / 1e6;
   sum.memoryMiB += times * usage.memoryMiB;
   sum.gpus += times * usage.gpus;
   return sum;
@@ -26,9 +28,14 @@ export function usageOf({ cores, gpus, measured, memoryMiB: limitMiB }: Demand, 
   return { slots: 1, cores, memoryMiB, gpus };
 }
 
-/** Machines that are open to the same jobs. */
+const SIZES = ['cores', 'memoryMiB', 'gpus'] as const;
+
+/** Machines of about one size that are open to the same jobs. */
 export interface MachineGroup extends Pick<FleetNode, 'os' | 'arch' | 'site' | 'trusted'> {
   readonly pools: readonly string[];
+  readonly backends: readonly string[];
+  /** The most that one of them has had. */
+  readonly largest: Usage;
   readonly total: Usage;
   /** By party, which is a tenant, a person or a job. */
   readonly used: Map<string, Usage>;
@@ -62,7 +69,7 @@ export function partyOf(job: OpenJob, rival: OpenJob): string {
 export class Shares {
   readonly #groups = new Map<string, MachineGroup>();
   readonly #groupOfNode = new WeakMap<FleetNode, MachineGroup>();
-  readonly #policies = new Map<string, { readonly weight: number; readonly maxRunning: number | null }>();
+  readonly #policies = new Map<string, Pick<TenantPolicy, 'weight' | 'maxRunning' | 'maxGpus'>>();
   readonly #servedAt = new Map<string, number>();
   #served = 0;
   #remote: readonly MachineGroup[] = [];
@@ -79,16 +86,18 @@ export class Shares {
     this.#groupsOfJob = new WeakMap();
   }
 
-  setPolicy(tenant: string, weight: number, maxRunning: number | null = null): void {
-    this.#policies.set(tenant, { weight, maxRunning });
+  setPolicy(tenant: string, weight: number, maxRunning: number | null = null, maxGpus: number | null = null): void {
+    this.#policies.set(tenant, { weight, maxRunning, maxGpus });
   }
 
   addNode(node: FleetNode): void {
     const { os, arch, site, trusted, membership } = node;
-    const traits = { os, arch, site, trusted, pools: membership.pools };
-    const key = JSON.stringify([traits, node.gpus.length > 0]);
-    const group = this.#groups.get(key) ?? { ...traits, total: { ...NO_USAGE }, used: new Map() };
-    addUsage(group.total, capacityOf(node));
+    const traits = { os, arch, site, trusted, pools: membership.pools, backends: [...new Set(node.gpus.map(({ backend }) => backend))] };
+    const capacity = capacityOf(node);
+    const key = JSON.stringify([traits, SIZES.map((size) => Math.round(Math.log2(capacity[size])))]);
+    const group = this.#groups.get(key) ?? { ...traits, largest: { ...capacity }, total: { ...NO_USAGE }, used: new Map() };
+    addUsage(group.total, capacity);
+    for (const size of SIZES) group.largest[size] = Math.max(group.largest[size], capacity[size]);
     this.#groups.set(key, group);
     this.#groupOfNode.set(node, group);
     this.#rules = membership.rules;
@@ -128,10 +137,12 @@ export class Shares {
     return this.usedBy(jobParty(job)).slots > 0;
   }
 
-  /** How many more attempts the tenant's `maxRunning` allows. Queued attempts do not count here, unlike in the store. */
-  slotsLeft(tenant: string): number {
-    const maxRunning = this.#policies.get(tenant)?.maxRunning ?? null;
-    return maxRunning === null ? Infinity : maxRunning - this.usedBy(tenant).slots;
+  /** Whether the tenant's quotas allow this many more running attempts and GPUs. Queued attempts do not count here, unlike in the store. */
+  allows(tenant: string, slots = 1, gpus = 0): boolean {
+    const { maxRunning = null, maxGpus = null } = this.#policies.get(tenant) ?? {};
+    if (maxRunning === null && maxGpus === null) return true;
+    const used = this.usedBy(tenant);
+    return used.slots + slots <= (maxRunning ?? Infinity) && (gpus <= 0 || used.gpus + gpus <= (maxGpus ?? Infinity));
   }
 
   /** Whether some machines are open to both jobs. */
@@ -173,10 +184,12 @@ export class Shares {
   }
 }
 
-function suits({ os, arch, site, trusted, total }: MachineGroup, { constraints, gpus }: Demand): boolean {
+function suits({ os, arch, site, trusted, backends, largest }: MachineGroup, demand: Demand): boolean {
+  const { constraints, gpus, backend } = demand;
+  if (gpus > 0 && backend !== null && !backends.includes(backend)) return false;
   if (constraints.os?.includes(os) === false || constraints.arch?.includes(arch) === false) return false;
   if (constraints.sites?.includes(site ?? '') === false) return false;
-  return (trusted || constraints.trusted !== true) && total.gpus >= gpus;
+  return (trusted || constraints.trusted !== true) && SIZES.every((size) => largest[size] >= demand[size]);
 }
 
 function count({ job, group: { used }, usage }: Stake, times: 1 | -1): void {

@@ -2,7 +2,7 @@ import { gib } from '#contract/gib.ts';
 
 /**
  * Who gets a machine's memory. A model's pool applies the rule, the device's ledger evicts by its result, and placement
- * counts on the models that give way to jobs. A running shard gives way to nobody.
+ * counts on the models that give way to jobs.
  */
 
 /** The work that needs memory. `batch` stands for all low-priority requests. */

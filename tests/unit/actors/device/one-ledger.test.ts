@@ -38,7 +38,7 @@ function machine(stage: Stage, memory: 'GPU' | 'machine') {
     id: 'placement',
     actor: placementActor,
     restart: 'temporary',
-    args: { services, jobs: anybody, others: () => [] },
+    args: { services, jobs: anybody, others: () => new Map() },
   });
   const gpus = onGpu ? [{ name: 'one', backend: 'cuda', engine: 'cuda', memoryBytes: 16 * GIB } as const] : [];
   const { device, sent } = session(stage, {

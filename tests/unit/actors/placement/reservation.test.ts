@@ -59,7 +59,7 @@ class BusyFleet {
     const waits = [...this.state.waits.all()];
     const found = [...this.left].flatMap(([id, shards]) => (shards > 0 ? candidate(id) : []));
     this.state.probed(waits, found, { at: this.at });
-    new Review(this.state, { at: this.at, confirmed: new Set(waits), mayTake: true }).run();
+    new Review(this.state, { at: this.at, confirmed: new Set(waits), mayTake: () => true }).run();
     this.state.rescan();
   }
 

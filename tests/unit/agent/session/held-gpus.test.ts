@@ -22,7 +22,7 @@ it('an agent that reconnects is charged for the GPU on which its attempt runs, n
   await withSystem(async (stage) => {
     const store = { tenantPolicies: async () => new Map(), openJobs: async () => [], standings: async () => [], claim: async () => [] };
     const services = { log: logRecord(), epochs: new Map(), store } as unknown as Services;
-    const args = { services, jobs: anybody, others: () => [] };
+    const args = { services, jobs: anybody, others: () => new Map() };
     const placement = stage.system.spawn({ id: 'placement', actor: placementActor, restart: 'temporary', args });
     const spec = JobSpec.parse({
       version: 1,
