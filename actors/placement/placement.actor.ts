@@ -1,6 +1,7 @@
 import { HEADROOM, RECENT_PEAKS, reservationFor } from '#actors/services/scheduling/memory.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { isMeteredOut, isWantedBack } from '#contract/agent/vitals.ts';
+import { personName } from '#contract/api/person.ts';
 
 import { type ClaimArgs, ClaimLoop } from './claim-loop.ts';
 import { type Demand, demandOf } from './demand.ts';
@@ -183,9 +184,9 @@ export const placementActor = defineActor({
   },
 });
 
-function openJobOf({ id, tenant, submittedBy: person, spec, submittedAt, priority = spec.priority }: OpenedJob): OpenJob {
+function openJobOf({ id, tenant, submittedBy, spec, submittedAt, priority = spec.priority }: OpenedJob): OpenJob {
   const deadlineAt = spec.deadlineSeconds === undefined ? null : submittedAt + spec.deadlineSeconds * 1_000;
-  return { job: id, tenant, person, priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
+  return { job: id, tenant, person: personName(submittedBy), priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
 }
 
 function ableNodes({ nodes }: PlacementState, demand: Demand, at: number): FleetNode[] {
