@@ -1,6 +1,7 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import path from 'node:path';
 
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { DeploymentService } from '#actors/deployment/deployment-service.ts';
 import { createDeviceService } from '#actors/device/device-service.ts';
 import { PoolService } from '#actors/services/pools/pool-service.ts';
@@ -14,6 +15,7 @@ import { wakerActor } from './demand/waker.actor.ts';
 import { deploymentRoutes } from './deployment-host.ts';
 import { guardJobService } from './guard-job-service.ts';
 import { guardStorage } from './guard-storage.ts';
+import { currentUsage } from './job-waits/current-usage.ts';
 import { WaitMonitor, withWaits } from './job-waits/wait-monitor.ts';
 import type { Storage } from './open-storage.ts';
 import type { Actors } from './start-actors.ts';
@@ -55,6 +57,8 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
     devices: grid.devices,
     deviceService,
     demand,
+    currentUsage: async (tenant) =>
+      currentUsage((await allPlacement.jobUsage(undefined, SLOW_ASK)).values(), waits.waiting(), tenant, host.clock.wall()),
     generate: explainingRefusals(forGateway.generate, demand, store, host),
     pools: new PoolService({ store, devices: grid.allDevices, clock: host.clock }),
     tenants: grid.tenants,

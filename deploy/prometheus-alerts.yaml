@@ -31,6 +31,12 @@ groups:
         annotations:
           summary: Shards are pending, but no device is running any.
           description: '`corpgrid jobs JOB --why` gives the reason.'
+      - alert: CorpGridJobWaitsLong
+        expr: max by (job, tenant) (corpgrid_longest_wait_seconds) > 1800
+        labels: { severity: warning }
+        annotations:
+          summary: A job of {{ $labels.tenant }} has run nothing for over 30 minutes.
+          description: '`corpgrid usage --now` shows who uses the grid, and `corpgrid jobs JOB --why` gives the reason.'
       - alert: CorpGridNoDevices
         expr: max by (job) (corpgrid_devices{state="present"}) == 0 and max by (job) (corpgrid_devices{state="absent"}) > 0
         for: 15m

@@ -19,6 +19,7 @@ import type { Services } from '#actors/services.ts';
 import type { KnownKeys } from '#actors/tenant/known-keys.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import type { ActorCrash } from '#contract/api/actor-summary.ts';
+import type { CurrentUsage } from '#contract/api/current-usage.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { System } from '#runtime/actor/system.ts';
 import type { Cluster } from '#runtime/cluster/cluster.ts';
@@ -49,6 +50,8 @@ export interface GatewayArgs {
   readonly deviceService: DeviceService;
   readonly pools: PoolService;
   readonly demand: DemandService;
+  /** As the people of this tenant may see it; undefined for all tenants. */
+  readonly currentUsage: (tenant: string | undefined) => Promise<CurrentUsage>;
   readonly tenants: TenantRef;
   readonly knownKeys: KnownKeys;
   readonly placement: Pick<GridPlacement, 'policiesChanged'>;

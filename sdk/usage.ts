@@ -1,3 +1,4 @@
+import type { CurrentUsage } from '#contract/api/current-usage.ts';
 import type { DeviceHistoryRow, Prices, UsageTotals } from '#contract/api/usage-totals.ts';
 import type { TenantStorage } from '#contract/data/storage.ts';
 
@@ -18,6 +19,8 @@ export interface Usage {
    * @throws GridError BAD_REQUEST if the options combine two of key, pool and device
    */
   totals(options?: UsageOptions): Promise<UsageTotals>;
+  /** The running cores and GPUs, and the waiting jobs, by tenant and person. */
+  now(options?: { readonly tenant?: string }): Promise<CurrentUsage>;
   /** What ran on a device, by day and job or model, the most recent first. `limit` is 50 by default. @throws GridError NOT_FOUND */
   ofDevice(device: string, page?: { readonly offset?: number; readonly limit?: number }): Promise<DeviceHistoryRow[]>;
   /** Each tenant's stored bytes by kind, its quota, and the largest things that it can delete. */
@@ -31,6 +34,7 @@ export interface Usage {
 export function usageOf(client: GridClient): Usage {
   return {
     totals: ({ from, to, ...filter } = {}) => client.usageTotals({ ...filter, from: from?.valueOf(), to: to?.valueOf() }),
+    now: ({ tenant } = {}) => client.currentUsage(tenant),
     ofDevice: (device, page) => client.deviceHistory(device, page),
     storage: ({ tenant } = {}) => client.tenantStorage(tenant),
     discardUploads: ({ tenant } = {}) => client.discardUploads(tenant),

@@ -25,6 +25,8 @@ export interface TotalsQuery {
   readonly from: number;
   readonly to: number;
   readonly groupBy: readonly ('tenant' | 'name' | 'day')[];
+  /** The present time. With it, the run time so far of leased attempts counts for its day, unless they were leased into a queue. */
+  readonly runningAt?: number;
 }
 
 /** Has the fields that the query grouped by. */

@@ -21,7 +21,7 @@ export async function readUsageTotals(store: Store, query: UsageTotalsQuery, now
   const to = query.to === undefined ? dayStart(Math.max(now, from)) + DAY_MS : dayStart(query.to + DAY_MS - 1);
   if (to <= from)
     throw new GridError('BAD_REQUEST', 'the period is empty', { path: 'to', fix: 'give an end that is later than the start' });
-  const selection = { from, to, ...(await selectionOf(store, query)) };
+  const selection = { from, to, runningAt: now, ...(await selectionOf(store, query)) };
   await store.sumUsage();
   const isOverlapping = by === 'pool' && selection.name === undefined;
   const [rows, whole, prices] = await Promise.all([

@@ -1,5 +1,5 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
-import { interruptionsText, isSuspended } from '#contract/api/interruptions.ts';
+import { interruptionsText, shardActivity } from '#contract/api/interruptions.ts';
 import type { JobSnapshot, JobSummary } from '#contract/api/live.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
@@ -153,7 +153,7 @@ export class JobRecord {
     const tally = { counts: shards.counts(), votes, ...interruptionsField(this.interruptions.sums) };
     const view = jobSummary(row, { ...tally, ...(byTrusted !== undefined && { byTrusted }) });
     if (row.state !== 'running' || takesShards(row.spec) || view.shards === 0) return view;
-    return { ...view, progress: this.progress.view(now, shards.finished, shards.states.length, isSuspended(view)) };
+    return { ...view, progress: this.progress.view(now, shards.finished, shards.states.length, shardActivity(view)) };
   }
 
   snapshot(): JobSnapshot {

@@ -45,13 +45,16 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
   );
   const ahead = waiting.filter((other) => placement.shares.compete(other, job) && comesFirst(placement.shares, other, job));
   const models = busyNodes.flatMap((node) => modelsInTheWay(node, large ?? job.demand));
+  const holders = placement.held.countByJob(busy);
+  for (const node of busyNodes)
+    for (const { job: other } of placement.held.displaced.get(node) ?? []) holders.set(other, (holders.get(other) ?? 1) - 1);
   const idleSystems = idleSystemsFor(job.demand, placement.nodes.values(), at);
   return {
     reasons,
     eligible,
     connected,
     overQuota: placement.quotas.isOverQuota(job),
-    holders: placement.held.countByJob(busy),
+    holders,
     ahead: ahead.map((other) => other.job),
     obstacles: new RoomFinder(placement).obstacles({ job, demand: large ?? job.demand, since: 0 }, busyNodes),
     ...(models.length > 0 && { models }),

@@ -63,7 +63,7 @@ export interface Blocks {
   readonly eligible: number;
   readonly connected: readonly string[];
   readonly overQuota: boolean;
-  /** Attempts per job on the devices that could run it but are busy. A coordinator of an earlier release omits it. */
+  /** Attempts per job, without displaced ones, on the suitable devices that are busy. A coordinator of an earlier release omits it. */
   readonly holders?: ReadonlyMap<string, number>;
   /** Words for the models whose memory would let a shard start. */
   readonly models?: readonly string[];

@@ -58,7 +58,7 @@ export function showJobProgress(
 ): Promise<JobSummary> {
   return withHeartbeat(null, async (progress) => {
     let before: JobSummary | undefined;
-    let shownLacks = '';
+    const shownLacks = new Set<string>();
     let reuseNote: Promise<void> | undefined;
     const buildLog = createBuildLog(client, () => progress.end());
     const listener: JobListener = {
@@ -88,12 +88,17 @@ export function showJobProgress(
         if (onlyWaiting && why === null) {
           progress.end();
           progress.clear();
-        } else if (isMidLine?.() !== true) progress.update(progressLine(job, why), isBuilding);
+        } else if (isMidLine?.() !== true)
+          progress.update(progressLine(job, why && job.waiting?.queue ? `place ${job.waiting.queue.place}; ${why}` : why), isBuilding);
         // The progress line is cut at the terminal's width.
-        if (lacks.length === 0 || shownLacks === lacks.join()) return;
-        shownLacks = lacks.join();
-        progress.end();
-        for (const lack of lacks) note(`  ${onOneLine(lack)}`);
+        for (const lack of lacks) {
+          // The number of shards that other jobs run changes all the time.
+          const kind = lack.replaceAll(/\d+/g, '');
+          if (shownLacks.has(kind)) continue;
+          shownLacks.add(kind);
+          progress.end();
+          note(`  ${onOneLine(lack)}`);
+        }
       },
       onUnreachable: () => (isMidLine?.() === true ? undefined : progress.update('the grid does not answer, trying again ...', false)),
     };

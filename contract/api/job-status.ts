@@ -1,6 +1,7 @@
 import type { JobFailure } from '../jobs/failure.ts';
 import type { JobState } from '../jobs/job-states.ts';
 import { jobFailureOf } from '../jobs/legacy/failure-texts.ts';
+import type { QueuePlace } from '../jobs/why-pending.ts';
 import { interruptionsText, isSuspended } from './interruptions.ts';
 import type { JobSummary } from './live.ts';
 
@@ -42,6 +43,26 @@ export function jobStatusNote(job: JobSummary): string | null {
   if (state === 'running' && isGrowing(job) && counts.provisional + counts.failed === shards)
     return 'open: waits for shards from its client';
   return waiting?.text ?? reasons[0]?.reason ?? interruptionsText(job.interruptions);
+}
+
+/** How long the job has run nothing. It is 0 for an unplaceable job, and for one that waits for its owner's other jobs. */
+export function waitedSeconds({ waiting, waitingSince }: JobSummary, now: number): number {
+  if (waiting?.status !== 'waiting' || waiting.queue?.isBehindOwn === true) return 0;
+  return Math.max(0, now - (waitingSince ?? now)) / 1_000;
+}
+
+/** Labelled texts on a job's place in the queue. */
+export function queueFacts({ place, ahead, holders, start, obstacles }: QueuePlace): [label: string, text: string][] {
+  return [
+    ['Place in the queue', ahead === undefined ? '1, so no waiting job is ahead' : `${place}, after ${ahead}`],
+    ['Machines held by', holders],
+    ['Start', start],
+    ...obstacles.map(({ text }): [string, string] => ['No room is made', text]),
+  ];
+}
+
+export function queueLines(queue: QueuePlace | undefined): string[] {
+  return queue === undefined ? [] : queueFacts(queue).map(([label, text]) => `${label.toLowerCase()}: ${text}`);
 }
 
 export const NO_MATCH = 'no new or changed file matched the declared outputs';

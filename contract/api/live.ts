@@ -109,6 +109,8 @@ export const JobSummary = z.strictObject({
   interruptions: JobInterruptions.optional(),
   /** Present while its state is `running` but no shard has run for about two seconds. `job` events have it only for suspensions. */
   waiting: JobWait.optional(),
+  /** When this coordinator first saw that wait. */
+  waitingSince: z.number().optional(),
   /** Something that its submitter should know, such as results that differ between machines. Each line is one warning. */
   warning: z.string().optional(),
   /** Facts that need no action, such as the sandbox grade `own` of a device that ran it. */

@@ -126,6 +126,23 @@ export type JobHold = z.infer<typeof JobHold>;
 export const DeviceLack = z.strictObject({ reason: DeviceReason, devices: z.number().int(), text: z.string() });
 export type DeviceLack = z.infer<typeof DeviceLack>;
 
+/** Where a job stands while the suitable devices are busy. Its texts name no job or person of another tenant. */
+export const QueuePlace = z.strictObject({
+  /** From 1, among the waiting jobs that compete for the same devices. */
+  place: z.number().int(),
+  /** The waiting jobs that come first; absent in place 1. */
+  ahead: z.string().optional(),
+  /** The jobs that run on those devices. */
+  holders: z.string(),
+  /** Its owner runs at least the average person's number of shards on them. */
+  isBehindOwn: z.boolean(),
+  /** When its next shard starts, or on what that depends. */
+  start: z.string(),
+  /** Why running work makes no room for it, with what helps. */
+  obstacles: z.array(z.strictObject({ reason: z.string(), text: z.string() })),
+});
+export type QueuePlace = z.infer<typeof QueuePlace>;
+
 export const WhyPending = z.strictObject({
   job: JobId,
   /** The shard that was asked about or, if no shard is untouched, one that needs another vote. Null means any untouched shard. */
@@ -142,6 +159,7 @@ export const WhyPending = z.strictObject({
   reasons: z.array(z.strictObject({ reason: DeviceReason, devices: z.number().int(), text: z.string() })),
   /** Only if no enrolled device can take the job, or the build of its environment. */
   lacks: z.array(DeviceLack).optional(),
+  queue: QueuePlace.optional(),
 });
 export type WhyPending = z.infer<typeof WhyPending>;
 
@@ -154,6 +172,7 @@ export const JobWait = z.strictObject({
   text: z.string(),
   /** The job of the same tenant that occupies most of the suitable devices. Jobs of other tenants are never named. */
   ahead: z.strictObject({ id: JobId, name: z.string() }).optional(),
+  queue: QueuePlace.optional(),
   /** For an unplaceable job. Devices outside its pools are left out. */
   lacks: z.array(DeviceLack).optional(),
 });

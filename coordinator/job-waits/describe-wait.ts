@@ -91,21 +91,15 @@ function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | n
 export interface WaitFacts extends ExplainedWait {
   readonly demand: Demand;
   readonly devices: readonly DeviceRow[];
-  readonly ahead: JobWait['ahead'];
 }
 
 /** Condenses the explanation of `--why` into one line for lists. */
 export function describeWait(facts: WaitFacts): JobWait {
-  const { why, blocks, ahead } = facts;
+  const { why, blocks } = facts;
   if (why.hold !== 'none' || why.eligible > 0) return { status: 'waiting', reason: why.hold, text: why.text };
   const busy = why.reasons.find(({ reason }) => BUSY_REASONS.has(reason));
   const idle = remediesText(blocks);
-  if (busy !== undefined) {
-    const wait = { status: 'waiting', reason: busy.reason } as const;
-    if (ahead !== undefined) return { ...wait, text: `behind ${ahead.name}${idle}`, ahead };
-    if ((blocks?.holders?.size ?? 0) > 0) return { ...wait, text: `behind the jobs of another tenant${idle}` };
-    return { ...wait, text: `the suitable devices ${busy.text}${idle}` };
-  }
+  if (busy !== undefined) return { status: 'waiting', reason: busy.reason, text: `the suitable devices ${busy.text}${idle}` };
   const never = unplaceable(facts);
   if (never !== null) return { ...never, text: never.text + idle };
   const passing = why.reasons.find(({ reason }) => reason !== 'revoked' && reason !== 'pool' && !(reason in REQUIREMENTS));

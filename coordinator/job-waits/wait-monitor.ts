@@ -6,7 +6,7 @@ import { readWhy } from '#actors/job/explain/read-why.ts';
 import { demandOf, type Demand } from '#actors/placement/demand.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { JobSummary } from '#contract/api/live.ts';
-import type { JobWait } from '#contract/jobs/why-pending.ts';
+import { BUSY_REASONS, type JobWait } from '#contract/jobs/why-pending.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -15,6 +15,7 @@ import type { Store } from '#store/store.ts';
 
 import { withDiskHold } from '../guard-job-service.ts';
 import { describeWait } from './describe-wait.ts';
+import { JobQueue } from './job-queue.ts';
 import type { PoolDemand } from '../demand/pool-demand.ts';
 import { waitingShards } from '../demand/waiting-work.ts';
 
@@ -64,14 +65,16 @@ interface IdleJob {
 export class WaitMonitor {
   readonly #args: WaitMonitorArgs;
   readonly #idle = new Map<string, IdleJob>();
-  /** The names and tenants of running jobs that others wait behind. */
-  readonly #holders = new Map<string, Pick<JobSummary, 'name' | 'tenant'>>();
+  /** When each wait began, and the job's votes then. Unlike `#idle`, it outlasts an update in the live feed. */
+  readonly #since = new Map<string, { readonly at: number; readonly votes: number }>();
+  readonly #queue: JobQueue;
   #devices: { readonly rows: readonly DeviceRow[]; readonly until: number } | null = null;
   #timer: { cancel(): void } | null = null;
   #isStopped = false;
 
   constructor(args: WaitMonitorArgs) {
     this.#args = args;
+    this.#queue = new JobQueue(args.store, args.placement, args.host.clock);
   }
 
   start(): void {
@@ -94,7 +97,17 @@ export class WaitMonitor {
 
   annotate(summary: JobSummary): JobSummary {
     const waiting = summary.state === 'running' ? this.waitOf(summary.id) : undefined;
-    return waiting === undefined ? summary : { ...summary, waiting };
+    return waiting === undefined ? summary : { ...summary, waiting, waitingSince: this.#since.get(summary.id)?.at };
+  }
+
+  /** The jobs of which no shard runs. */
+  waiting(): JobSummary[] {
+    return [...this.#idle.values()].flatMap(({ loaded, wait }) => (loaded && wait ? this.annotate(loaded.summary) : []));
+  }
+
+  placeOf(id: string): ReturnType<JobQueue['describe']> {
+    const now = this.#args.host.clock.wall();
+    return this.#queue.describe(id, now - (this.#since.get(id)?.at ?? now));
   }
 
   /** Passes the live feed on to `audience`, and notes which jobs are active. */
@@ -109,8 +122,11 @@ export class WaitMonitor {
   }
 
   async #poll(): Promise<void> {
-    const attempts = await this.#args.placement.attemptCounts(undefined, SLOW_ASK);
-    for (const id of this.#holders.keys()) if (!attempts.has(id)) this.#holders.delete(id);
+    const { placement } = this.#args;
+    const attempts = new Map(await placement.attemptCounts(undefined, SLOW_ASK));
+    for (const [id, { displaced }] of attempts.size > 1 ? await placement.jobUsage(undefined, SLOW_ASK) : [])
+      if (attempts.get(id) === displaced) attempts.set(id, 0);
+    for (const id of this.#since.keys()) if (attempts.get(id) !== 0) this.#since.delete(id);
     for (const [id, job] of this.#idle) {
       if (attempts.get(id) === 0) continue;
       // A further attempt of a leased shard changes no count, so the feed may not report it.
@@ -127,6 +143,7 @@ export class WaitMonitor {
     const maxExplanations = Math.min(MAX_EXPLANATIONS, Math.ceil(MAX_DEVICE_CHECKS / Math.max(1, devices.length)));
     const explained = new Map<string, JobWait | undefined>();
     let loads = 0;
+    let places = 0;
     for (const [id, job] of due) {
       if (this.#isStopped) return;
       if (job.loaded === undefined && loads++ < MAX_LOADS) await this.#load(id, job);
@@ -136,8 +153,17 @@ export class WaitMonitor {
         if (explained.size >= maxExplanations) continue;
         explained.set(loaded.key, await this.#explain(loaded, devices));
       }
+      let wait = explained.get(loaded.key);
+      if (wait !== undefined && isBusy(wait)) {
+        // Jobs with the same key have different places.
+        if (places++ >= maxExplanations) {
+          this.#update(id, job, job.wait ?? wait);
+          continue;
+        }
+        wait = { ...wait, ...(await this.placeOf(id)), ...(loaded.summary.waiting && { text: wait.text, ahead: undefined }) };
+      }
       job.explainedAt = this.#args.host.clock.wall();
-      this.#update(id, job, explained.get(loaded.key));
+      this.#update(id, job, wait);
     }
   }
 
@@ -152,31 +178,22 @@ export class WaitMonitor {
       outline: outlineOf(row),
       summary,
       demand,
-      key: isUntouched ? JSON.stringify([row.tenant, { ...demand, work: '' }]) : id,
+      key: isUntouched ? JSON.stringify([row.tenant, row.submittedBy, { ...demand, work: '' }]) : id,
     };
   }
 
   async #explain({ outline, summary, demand }: LoadedJob, devices: readonly DeviceRow[]): Promise<JobWait | undefined> {
+    // Its shards are suspended.
+    if (summary.waiting !== undefined) return summary.waiting;
     const { store, placement, host, diskFull } = this.#args;
     const counts = { ...summary.counts, leased: 0 };
     const facts = await readWhy({ store, placement, clock: host.clock }, { job: outline, index: null, counts, devices });
     // No shard needs a device: the last results are being recorded.
     if (facts.blocks === null || (counts.pending === 0 && facts.why.shard === null)) return undefined;
-    const ahead = await this.#jobAhead(outline.tenant, facts.blocks.holders);
     const why = withDiskHold(facts.why, await diskFull());
-    const wait = describeWait({ ...facts, why, demand, devices, ahead });
+    const wait = describeWait({ ...facts, why, demand, devices });
     if (why.hold !== 'none' || why.eligible > 0) return wait;
     return this.#args.explain?.(wait, waitingShards(outline.id, demand, 1), facts.rules, devices) ?? wait;
-  }
-
-  async #jobAhead(tenant: string, holders: ReadonlyMap<string, number> = new Map()): Promise<JobWait['ahead']> {
-    for (const [id] of [...holders].sort(([, a], [, b]) => b - a).slice(0, MAX_EXPLANATIONS)) {
-      const holder = this.#holders.get(id) ?? (await this.#args.jobs.summary(id, null).catch(() => null));
-      if (holder === null) continue;
-      this.#holders.set(id, { name: holder.name, tenant: holder.tenant });
-      if (holder.tenant === tenant) return { id, name: holder.name };
-    }
-    return undefined;
   }
 
   async #readDevices(): Promise<readonly DeviceRow[]> {
@@ -192,12 +209,19 @@ export class WaitMonitor {
     // The job may have become active while it was explained.
     if (this.#idle.get(id) !== job || job.loaded === undefined || JSON.stringify(wait) === JSON.stringify(job.wait)) return;
     job.wait = wait;
+    const { votes } = job.loaded.summary;
+    if (wait === undefined) this.#since.delete(id);
+    else if (this.#since.get(id)?.votes !== votes) this.#since.set(id, { at: this.#args.host.clock.wall(), votes });
     this.#args.onChange(this.annotate(job.loaded.summary));
   }
 }
 
-/** Adds the `waiting` field to the summaries that the service reads, and what the devices lack to its explanations. */
-export function withWaits(service: JobService, monitor: Pick<WaitMonitor, 'annotate' | 'waitOf'>): JobService {
+function isBusy({ reason }: { readonly reason: string }): boolean {
+  return (BUSY_REASONS as ReadonlySet<string>).has(reason);
+}
+
+/** Adds the `waiting` field to the summaries that the service reads, and the queue or what the devices lack to its explanations. */
+export function withWaits(service: JobService, monitor: Pick<WaitMonitor, 'annotate' | 'waitOf' | 'placeOf'>): JobService {
   return {
     ...service,
     list: async (...args) => (await service.list(...args)).map((summary) => monitor.annotate(summary)),
@@ -208,6 +232,9 @@ export function withWaits(service: JobService, monitor: Pick<WaitMonitor, 'annot
       const isBuilding = build !== undefined && hash === undefined;
       const wait = why.hold === 'none' || isBuilding ? monitor.waitOf(isBuilding ? build : id) : undefined;
       if (wait?.reason === 'starting' && why.eligible === 0) return { ...why, text: wait.text };
+      const isQueued = index === null && why.hold === 'none' && why.pending > 0 && why.eligible === 0 && why.reasons.some(isBusy);
+      const queue = (isQueued ? await monitor.placeOf(id) : wait)?.queue;
+      if (queue !== undefined) return { ...why, queue };
       if (wait?.status !== 'unplaceable' || why.eligible > 0) return why;
       return {
         ...why,

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { ASK, type DeploymentName as Named, summaryOf } from '#actors/deployment/deployment-service.ts';
 import { listEntities, listSetAside, readDeployment, readEntity, readLogs } from '#actors/deployment/deployment-views.ts';
 import { admitBytes, fullTenants } from '#actors/services/storage/admit-bytes.ts';
-import { type CallOutcomes, IdempotencyKey } from '#contract/api/deployments.ts';
+import { type CallOutcomes, type DeploymentDetail, IdempotencyKey } from '#contract/api/deployments.ts';
 import { previousOwner } from '#contract/api/person.ts';
 import { ERRORS, type ErrorCode, GridError, nullIfNotFound } from '#runtime/errors.ts';
 import { currentVersion } from '#store/deployments.ts';
@@ -24,6 +24,15 @@ function addressed({ by, params, query }: Pick<Checked<'GET /api/deployments/:na
   return { tenant: tenantOf(by, query.tenant), name: params.name };
 }
 
+function detailOf(args: GatewayArgs, of: Named): Promise<DeploymentDetail> {
+  return readDeployment(args, of, async (job) => {
+    // The job may not exist yet.
+    const wait = await shardsWait(args, job).catch(() => undefined);
+    const text = wait && [wait, ...(wait.lacks ?? []), ...(wait.queue?.obstacles ?? [])].map((part) => part.text).join('; ');
+    return wait?.queue === undefined ? text : `the suitable machines are full: ${text}`;
+  });
+}
+
 /** Deployments, their entities, and calls of these (docs/programs/durable-actors.md). */
 export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: GatewayArgs): void {
   const { deployments, services } = args;
@@ -41,14 +50,7 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
     return deployments.deploy(of, version, by);
   });
 
-  serve('GET /api/deployments/:name', async ({ params, query, by }) => {
-    const of = addressed({ by, params, query });
-    // The job may not exist yet.
-    return readDeployment(args, of, async (job) => {
-      const wait = await shardsWait(args, job).catch(() => undefined);
-      return wait && [wait, ...(wait.lacks ?? [])].map(({ text }) => text).join('; ');
-    });
-  });
+  serve('GET /api/deployments/:name', (checked) => detailOf(args, addressed(checked)));
 
   serve('DELETE /api/deployments/:name', async ({ params, query, by }) => {
     const of = addressed({ by, params, query });
@@ -133,11 +135,16 @@ function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
     const of = addressed({ by, params, query });
     const { 'idempotency-key': given = inBody, 'last-event-id': position } = parse(CallHeaders, request.headers);
     await admit(of);
-    const send = (key?: string): Promise<CallOutcomes> =>
-      deployments.call(of, params, [{ message: params.message, payload, key }], timeoutMs, by.keyId);
+    let why = '';
+    async function send(key?: string): Promise<CallOutcomes> {
+      const answer = await deployments.call(of, params, [{ message: params.message, payload, key }], timeoutMs, by.keyId);
+      const detail = answer.outcomes.length === 0 ? await detailOf(args, of).catch(() => undefined) : undefined;
+      if (detail?.waiting !== undefined) why = `: ${detail.waiting}`;
+      return answer;
+    }
     const outcomeOf = ({ outcomes: [first] }: CallOutcomes): CallOutcomes['outcomes'][number] => {
       if (first !== undefined) return first;
-      throw new GridError('ENTITY_TIMEOUT', `${params.kind}/${params.id} did not answer '${params.message}' within ${timeoutMs} ms`, {
+      throw new GridError('ENTITY_TIMEOUT', `${params.kind}/${params.id} did not answer '${params.message}' within ${timeoutMs} ms${why}`, {
         fix: `repeat the call with the same Idempotency-Key; \`corpgrid deployments show ${of.name}\` says what it waits for`,
       });
     };

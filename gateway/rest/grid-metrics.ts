@@ -1,5 +1,6 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import { currentLevels } from '#actors/services/storage/admit-bytes.ts';
+import type { CurrentFigures } from '#contract/api/current-usage.ts';
 import { NO_POOL } from '#contract/api/usage-totals.ts';
 import { DeviceState, SHARD_STATES } from '#contract/jobs/job-states.ts';
 import type { ActorReport } from '#runtime/actor/inspect.ts';
@@ -10,7 +11,10 @@ import type { GatewayArgs } from '../context.ts';
 import type { Metric } from './prometheus-text.ts';
 import type { Readiness } from './readiness.ts';
 
-export type MetricsSource = Pick<GatewayArgs, 'actors' | 'demand' | 'pools' | 'deviceService' | 'host' | 'models' | 'services' | 'version'>;
+export type MetricsSource = Pick<
+  GatewayArgs,
+  'actors' | 'currentUsage' | 'demand' | 'pools' | 'deviceService' | 'host' | 'models' | 'services' | 'version'
+>;
 
 const OPEN_JOB_STATES = ['queued', 'running', 'paused', 'sealing'] as const;
 const ALL_PARTITIONS = Array.from({ length: PARTITIONS }, (_, partition) => partition);
@@ -119,6 +123,20 @@ async function usageMetrics({ services: { store } }: MetricsSource, tenant: stri
   ];
 }
 
+async function sharingMetrics({ currentUsage }: MetricsSource, scope: string | undefined): Promise<Metric[]> {
+  const { tenants } = await currentUsage(scope);
+  const byTenant = (figure: keyof CurrentFigures) => tenants.map((row) => ({ labels: { tenant: row.tenant }, value: row[figure] }));
+  return [
+    gauge('running_cores', 'Cores of the running shards of a tenant.', byTenant('cores')),
+    gauge('running_gpus', 'GPUs of the running shards of a tenant.', byTenant('gpus')),
+    gauge(
+      'longest_wait_seconds',
+      'The longest that a job has run nothing, unless behind its owner’s jobs.',
+      byTenant('longestWaitSeconds'),
+    ),
+  ];
+}
+
 async function storageMetrics({ services, host }: MetricsSource, only: string | undefined): Promise<Metric[]> {
   const isShown = (tenant: string): boolean => tenant === (only ?? tenant);
   const levels = [...(await currentLevels(services, host.clock.wall(), isShown))].filter(([tenant]) => isShown(tenant));
@@ -178,6 +196,7 @@ export async function gridMetrics(source: MetricsSource, { missing }: Readiness,
     modelMetrics(source),
     demandMetrics(source, tenant ?? null),
     usageMetrics(source, tenant),
+    sharingMetrics(source, tenant),
     storageMetrics(source, tenant),
     deploymentMetrics(source, tenant),
   ]);

@@ -27,6 +27,7 @@ export async function shardsWait({ jobs, services }: Pick<GatewayArgs, 'jobs' | 
     reason: 'environment',
     text: buildText(build),
     ...(build.waiting?.lacks && { lacks: build.waiting.lacks }),
+    ...(build.waiting?.queue && { queue: build.waiting.queue }),
     build: { job: buildId, progress, line },
   };
 }

@@ -8,7 +8,7 @@ import { reportScope } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 
 /** What the grid delivered, its prices, and the usage limits of keys. */
-export function usageRoutes(serve: Serve, { tenants, services, usageLog, host }: GatewayArgs): void {
+export function usageRoutes(serve: Serve, { tenants, services, usageLog, currentUsage, host }: GatewayArgs): void {
   /** Limits set on a misspelt key would have no effect. */
   async function keyNamed(id: string): Promise<string> {
     if ((await tenants.listKeys(undefined, SLOW_ASK)).some((key) => key.id === id)) return id;
@@ -27,6 +27,8 @@ export function usageRoutes(serve: Serve, { tenants, services, usageLog, host }:
     await usageLog.flush(undefined, SLOW_ASK);
     return readUsageTotals(services.store, { ...query, tenant: reportScope(by) ?? query.tenant }, host.clock.wall());
   });
+
+  serve('GET /api/usage/now', ({ query, by }) => currentUsage(reportScope(by) ?? query.tenant));
 
   serve('GET /api/devices/:id/history', async ({ params: { id }, query: page, by }) => {
     await usageLog.flush(undefined, SLOW_ASK);

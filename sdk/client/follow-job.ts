@@ -1,5 +1,5 @@
 import { isSuspended } from '#contract/api/interruptions.ts';
-import { isOver } from '#contract/api/job-status.ts';
+import { isOver, queueLines } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 
@@ -17,7 +17,7 @@ export interface JobProgress {
   readonly job: JobSummary;
   /** Why no shard is running; null if one is running or none is due. */
   readonly why: string | null;
-  /** If no device can take the job: what they lack and how to supply it, one line for each group of them. */
+  /** Lines on what the devices lack for the job and how to supply it, or on its place in the queue. */
   readonly lacks: readonly string[];
 }
 
@@ -43,11 +43,11 @@ export async function whyWaiting(client: Pick<GridClient, 'why'>, job: JobSummar
 
 async function explainWait(client: Pick<GridClient, 'why'>, job: JobSummary): Promise<Explanation> {
   if (!isWaiting(job)) return NOT_WAITING;
-  const { shard, text, lacks = [] } = await client.why(job.id);
+  const { shard, text, lacks = [], queue } = await client.why(job.id);
   // A shard that has one vote may have other attempts running. The coordinator names no shard in that case.
   return shard === null && job.counts.pending + job.counts.blocked === 0 && !isSuspended(job)
     ? NOT_WAITING
-    : { why: text, lacks: lacks.map((lack) => lack.text) };
+    : { why: text, lacks: [...lacks.map((lack) => lack.text), ...queueLines(queue)] };
 }
 
 /** Waits until a job is done, failed or cancelled, and returns its last summary. Errors are those of `jobUpdates`. */

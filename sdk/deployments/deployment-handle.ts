@@ -58,6 +58,7 @@ export function deploymentHandle(client: GridClient, at: DeploymentAddress, onWa
     name: at.name,
     ...entityCalls({
       timers: TIMERS,
+      whyWaiting: async () => (await client.deployment(at)).waiting,
       send: (entity, calls, timeoutMs, signal) => client.callEntity(at, entity, { calls: [...calls], timeoutMs }, signal),
       async stream(entity, call, listener, signal) {
         const { followCall } = await import('./call-events.ts');

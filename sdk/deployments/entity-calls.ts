@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 
 import type { Call, CallOutcomes, PartListener } from '#contract/api/deployments.ts';
 import { DEFAULT_ASK_MS, isName, MAX_WAIT_MS, NAME_RULE } from '#contract/deployments/limits.ts';
+import { Refusal } from '#runtime/actor/errors.ts';
 import type { Protocol } from '#runtime/actor/protocol.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -11,9 +12,14 @@ import { CallQueue, type QueuedCall, type Timers } from './call-queue.ts';
 import type { EntityCallOptions, EntityCalls, EntityStreamOptions, RemoteRef } from './deployments.ts';
 import { PartStream } from './part-stream.ts';
 
+/** The longest time for which a call that has timed out waits for the cause. */
+const EXPLAIN_MS = 1_000;
+
 /** The requests to one deployment: on a grid, or in a test. */
 export interface CallTransport {
   readonly timers: Timers;
+  /** Why no machine runs the deployment's worker, if that is so. */
+  whyWaiting?(): Promise<string | undefined>;
   send(entity: EntityName, calls: readonly Call[], timeoutMs: number, signal: AbortSignal): Promise<CallOutcomes>;
   stream(entity: EntityName, call: StreamedCall, listener: PartListener, signal: AbortSignal): Promise<CallOutcomes>;
 }
@@ -31,8 +37,27 @@ function checkedCall(
   return { message, ...checkedPayload(payload), key, timeoutMs };
 }
 
+function causeOfWait(transport: CallTransport): Promise<string | undefined> {
+  return new Promise((resolve) => {
+    const timer = transport.timers.after(EXPLAIN_MS, () => resolve(undefined));
+    void Promise.resolve(transport.whyWaiting?.())
+      .then(resolve, () => resolve(undefined))
+      .finally(() => timer.cancel());
+  });
+}
+
 export function entityCalls(transport: CallTransport): EntityCalls {
   const queues = new Map<string, CallQueue>();
+  /** Calls that time out together share one request. */
+  let explaining: Promise<string | undefined> | undefined;
+
+  async function explained(error: unknown): Promise<never> {
+    if (!Refusal.is(error) || error.code !== 'ASK_TIMEOUT' || error.cause !== undefined) throw error;
+    explaining ??= causeOfWait(transport);
+    const why = await explaining;
+    explaining = undefined;
+    throw why === undefined ? error : new Refusal(error.code, `${error.message}: ${why}`, { ...(error.fix && { fix: error.fix }) });
+  }
 
   function enqueue(entity: EntityName, queued: QueuedCall): Promise<unknown> {
     const name = `${entity.kind}\0${entity.id}`;
@@ -46,7 +71,7 @@ export function entityCalls(transport: CallTransport): EntityCalls {
       );
       queues.set(name, queue);
     }
-    return queue.add(queued);
+    return queue.add(queued).catch(explained);
   }
 
   const call: EntityCalls['call'] = async (kind, id, message, payload, options = {}) =>

@@ -1,10 +1,12 @@
 import { sql, type RawBuilder } from 'kysely';
 
-import { DAY_MS, type Prices } from '#contract/api/usage-totals.ts';
+import { DAY_MS, dayStart, type Prices } from '#contract/api/usage-totals.ts';
+import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
 
 import { storableText } from '../rules/storable-text.ts';
 import { AMOUNTS, type DeviceWorkRow, type TotalsQuery, type TotalsRow, type UsageTotalsMethods } from '../usage-totals.ts';
 import { ADVISORY_LOCKS } from './advisory-locks.ts';
+import { chunkedAttempts } from './shards/chunks.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 
 const each = (part: (column: RawBuilder<unknown>, field: RawBuilder<unknown>) => RawBuilder<unknown>): RawBuilder<unknown> =>
@@ -13,6 +15,12 @@ const COLUMNS = each((column) => column);
 const SUMS = each((column, field) => sql`sum(${column}) as ${field}`);
 const ADD = each((column) => sql`${column} = t.${column} + excluded.${column}`);
 const DAY = sql.lit(DAY_MS);
+const POOL_NAMES = sql`jsonb_array_elements_text(case when pools -> 0 is null or pools = 'null' then '[""]' else pools end)`;
+const OWNERS = sql`
+  select id, tenant, submitted_by, coalesce((spec #>> '{resources,cores}')::float8, 1) as cores,
+    coalesce((spec #>> '{resources,gpu,count}')::float8, 0) as gpus
+  from jobs
+`;
 /** An upgrade can leave more entries than one statement could sum within its time limit. */
 const MAX_ENTRIES = 10_000;
 
@@ -61,11 +69,7 @@ export async function sumEntries(tx: Tx): Promise<boolean> {
         sum(completion_tokens) as completion_tokens
       from taken group by 1, device, job_id, tenant, api_key, model
     ),
-    owners as materialized (
-      select id, tenant, submitted_by, coalesce((spec #>> '{resources,cores}')::float8, 1) as cores,
-        coalesce((spec #>> '{resources,gpu,count}')::float8, 0) as gpus
-      from jobs where id = any(array(select job_id from entries))
-    ),
+    owners as materialized (${OWNERS} where id = any(array(select job_id from entries))),
     work as materialized (
       select e.day, e.last_at, coalesce(e.device, '') as device, d.pools, coalesce(j.tenant, e.tenant) as tenant,
         coalesce(j.submitted_by, k.name, e.api_key) as key_name, coalesce(e.job_id::text, '') as job, coalesce(e.model, '') as model,
@@ -89,7 +93,7 @@ export async function sumEntries(tx: Tx): Promise<boolean> {
         ) steps (step, start)
         cross join lateral (
           values ('key', key_name), ('device', device)
-          union all select 'pool', jsonb_array_elements_text(case when pools -> 0 is null or pools = 'null' then '[""]' else pools end)
+          union all select 'pool', ${POOL_NAMES}
         ) names (dimension, name)
       group by dimension, step, start, tenant, name
       on conflict (dimension, step, start, tenant, name) do update set ${ADD}
@@ -99,19 +103,41 @@ export async function sumEntries(tx: Tx): Promise<boolean> {
   return rows[0]?.count === MAX_ENTRIES;
 }
 
-async function usageTotals(db: Database, { dimension, name, tenant, from, to, groupBy }: TotalsQuery): Promise<readonly TotalsRow[]> {
+async function usageTotals(
+  db: Database,
+  { dimension, name, tenant, from, to, groupBy, runningAt }: TotalsQuery,
+): Promise<readonly TotalsRow[]> {
   const parts = stepsOf(from, to, !groupBy.includes('day')).map(
     ([step, start, end]) => sql`
-      select *, start as day from usage_totals
+      select tenant, name, start as day, ${COLUMNS} from usage_totals
       where dimension = ${dimension} and step = ${step} and start >= ${start} and start < ${end} ${equals('tenant', tenant)} ${equals('name', name)}
     `,
   );
+  if (runningAt !== undefined && runningAt >= from && runningAt < to)
+    parts.push(sql`select * from (${runningWork(dimension, runningAt)}) r where true ${equals('tenant', tenant)} ${equals('name', name)}`);
   const groups = groupBy.map((field) => sql.id(field));
   const { rows } = await sql<TotalsRow>`
     select ${sql.join([...groups, SUMS])} from (${sql.join(parts, sql` union all `)}) totals
     group by ${groups.length === 0 ? sql`()` : sql.join(groups)} having count(*) > 0
   `.execute(db);
   return rows;
+}
+
+/** Rows like those of the totals, with the amounts in the order of `AMOUNTS`. */
+function runningWork(dimension: TotalsQuery['dimension'], at: number): RawBuilder<unknown> {
+  const time = sql`job_id, device, greatest(0, coalesce(suspended_at, ${at}::bigint) - leased_at - coalesce(suspended_ms, 0)) as ms`;
+  const name = { key: sql`j.submitted_by`, device: sql`r.device`, pool: POOL_NAMES }[dimension];
+  return sql`
+    with running as (
+      select job_id, device, sum(ms)::float8 / 1000 as seconds from (
+        select ${time} from shard_attempts where state = 'leased' and not queued
+        union all select ${time} from (${chunkedAttempts(sql`d.state = 'leased' and not c.queued`)}) chunked
+      ) a where job_id not between ${PRIVATE_JOB_IDS[0]}::uuid and ${PRIVATE_JOB_IDS[1]}::uuid group by job_id, device
+    ),
+    owners as materialized (${OWNERS} where id in (select job_id from running))
+    select j.tenant, ${name} as name, ${dayStart(at)}::bigint as day, 0, seconds * j.cores, seconds * j.gpus, 0, 0, 0, 0, 0
+    from running r join owners j on j.id = r.job_id left join devices d on d.id = r.device
+  `;
 }
 
 /** Covers a period with its whole months, and the days before and after them. */

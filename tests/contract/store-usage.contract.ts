@@ -37,6 +37,22 @@ export function storeUsageContract(open: OpenStore): void {
       await expectTotal(scene, { shards: 3, coreSeconds: 7, gpuSeconds: 3.5 });
     });
 
+    it('count running attempts on request, without their suspensions, and not again when they end', async () => {
+      const scene = await Scene.open(open);
+      await scene.runningJob({ shards: { count: 3 }, trust: { quorum: 1 }, resources: { cores: 4, gpu: { count: 2 } } });
+      const [suspended, resumed] = (await scene.claim(['a'])) as [Lease, Lease];
+      for (const dimension of ['key', 'pool', 'device'] as const)
+        expect(await totals(scene, { runningAt: 3_000, dimension })).toEqual([{ ...NOTHING, coreSeconds: 12, gpuSeconds: 6 }]);
+      for (const other of [{ tenant: 'other' }, { name: 'other' }, { from: DAY_MS }])
+        expect(await totals(scene, { runningAt: 3_000, ...other })).toEqual([]);
+      await scene.store.commit([scene.hold(suspended, true, 3_000), scene.hold(resumed, true, 3_000), scene.hold(resumed, false, 8_000)]);
+      const query = { runningAt: 9_000, groupBy: ['day'] } as const;
+      const expected = [{ ...NOTHING, day: 0, coreSeconds: 40, gpuSeconds: 20 }];
+      expect(await totals(scene, query)).toEqual(expected);
+      await scene.move(['running'], 'cancelled');
+      expect(await totals(scene, query)).toEqual(expected);
+    });
+
     it('count interruptions and needless attempts as lost, and failures and cancelled work as used', async () => {
       const scene = await Scene.open(open);
       await scene.runningJob({ shards: { count: 7 }, trust: { quorum: 1 } });

@@ -76,3 +76,29 @@ it('lists what a revoked key leaves, and ends its tokens and those of its sessio
   await grid.corpgrid(...(/ (cancel \w+)/.exec(stdout)?.[1]?.split(' ') ?? []));
   expect((await grid.client.job(job)).state).toBe('cancelled');
 });
+
+it('shows who fills the grid, to another tenant only as a sum, and names that cause when a call times out', async () => {
+  const ann = await person('ann', 'physics');
+  const cy = await person('cy', 'finance');
+  const { device } = await grid.startAgent('server', { slots: 2 });
+  await grid.client.post('/api/pools', { name: 'fixed', tenants: ['physics', 'finance'] });
+  await grid.client.changePoolDevices('fixed', 'add', [device]);
+  await grid.corpgrid('pools', 'set', 'fixed', '--make-room', 'off');
+  const module = `import { ask, defineActor, protocol } from 'corpgrid/actors';
+    export const echo = defineActor({ protocol: protocol('echo', { ping: ask() }), start: () => ({ ping: () => 'pong' }) });`;
+  await writeFile(path.join(grid.folder, 'echo.js'), module);
+  const deploy = ['deploy', 'echo.js', '--name', 'app', '--no-environment'];
+  await (await person('di', 'finance')).cli(...deploy);
+  expect((await cy.cli(...deploy)).stderr).toContain('belonged to di');
+  await ann.submit('sweep', '--array', '1-5');
+  const patiently = { timeout: 60_000, interval: 500 };
+  await expect.poll(() => cy.sdk.usage.now(), patiently).toEqual({ tenants: [], others: { running: 2, cores: 2, gpus: 0 } });
+  expect(JSON.stringify(await cy.sdk.usage.now({ tenant: 'physics' }))).not.toMatch(/ann|physics/);
+  expect((await grid.corpgrid('usage', '--now')).stdout).toMatch(/^ann +physics +2 +0 +2 /m);
+  expect((await ann.sdk.usage.totals()).total.coreHours).toBeGreaterThan(0);
+  const cause = /machines are full: behind the jobs of another tenant.*--make-room on/;
+  const app = cy.sdk.deployments.get('app');
+  await expect.poll(() => app.call('echo', 'x', 'ping', null, { timeoutMs: 500 }).catch(String), patiently).toMatch(cause);
+  await expect(cy.client.post('/api/deployments/app/echo/x/ping', { timeoutMs: 100 })).rejects.toThrow(cause);
+  expect((await grid.corpgrid('deployments', 'delete', 'app', '--tenant', 'finance')).stderr).toContain('belonged to cy');
+});

@@ -129,6 +129,7 @@ export async function startFakeGrid({
     };
     const list = pathname.endsWith('/history') && pathname.startsWith('/api/devices/') ? [] : lists[pathname];
     if (pathname === '/api/usage/totals') return void response.writeHead(200).end(JSON.stringify(totalsOf(usage, request.url ?? '')));
+    if (pathname === '/api/usage/now') return void response.end(JSON.stringify({ tenants: [], others: { running: 0, cores: 0, gpus: 0 } }));
     if (list !== undefined) return void response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(list));
     if (pathname.endsWith('/resources')) return void response.end(JSON.stringify({ times: [], cores: [], memoryBytes: [] }));
     if (pathname.startsWith('/v1/')) return void speak(request, response);

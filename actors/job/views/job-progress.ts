@@ -1,16 +1,26 @@
+import type { shardActivity } from '#contract/api/interruptions.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 
 import type { Pace } from '../job.protocol.ts';
 
 /** A shorter observation gives an estimate that misleads more than it helps. */
 const MIN_OBSERVED_MS = 2_000;
+/** Shorter shards are leased in batches, so the number of their leases is averaged over this time. */
+const SHORT_MS = 2_000;
 
-/** The share of a job's work that is done, including what running shards report, and the time that the rest will take at the rate so far. */
+interface Observation {
+  readonly at: number;
+  readonly done: number;
+  /** The running shards at the last view, their recent average, and their sum over time. */
+  slots?: { readonly at: number; readonly running: number; readonly recent: number; readonly totalMs: number };
+}
+
+/** The share of a job's work that is done, including what running shards report, and the time that the rest will take on its present slots. */
 export class JobProgress {
   /** By shard and attempt. */
   readonly #running = new Map<number, Map<number, number>>();
   #pace: (Pace & { readonly at: number }) | undefined;
-  #start: { readonly at: number; readonly done: number } | null = null;
+  #start: Observation | null = null;
 
   /** Work is under way. The first call after the start or after `pause` begins the observation. `finished` counts whole shards. */
   working(at: number, finished: number): void {
@@ -40,13 +50,24 @@ export class JobProgress {
     return before !== this.#obstacle();
   }
 
-  view(at: number, finished: number, shards: number, isSuspended: boolean): NonNullable<JobSummary['progress']> {
+  /** Call it after each change of `activity`. */
+  view(at: number, finished: number, shards: number, activity: ReturnType<typeof shardActivity>): NonNullable<JobSummary['progress']> {
+    const { running, suspended, waiting } = activity;
+    const isSuspended = running === 0 && suspended > 0;
     const done = Math.min(shards, finished + this.#runningSum());
-    const [fraction, noEstimate] = [done / shards, this.#obstacle(isSuspended)];
-    const [observedMs, gained] = this.#start === null ? [0, 0] : [at - this.#start.at, done - this.#start.done];
+    const fraction = done / shards;
+    const start = this.#start ?? { at, done };
+    const { recent, totalMs } = observeSlots(start, at, running);
+    const noEstimate = this.#obstacle(isSuspended);
     if (noEstimate !== undefined) return { fraction, secondsLeft: null, noEstimate };
-    if (observedMs < MIN_OBSERVED_MS || gained <= 0) return { fraction, secondsLeft: null };
-    const [byRateMs, leastMs] = [((shards - done) * observedMs) / gained, (this.#pace?.atLeastMs ?? 0) - (at - (this.#pace?.at ?? at))];
+    const gained = done - start.done;
+    if (at - start.at < MIN_OBSERVED_MS || gained <= 0 || running + suspended === 0) return { fraction, secondsLeft: null };
+    const shardMs = totalMs / gained;
+    // While shards wait, the job's slots limit its rate, and other jobs may just have taken some. A single one may be the merge.
+    const intervalMs =
+      waiting > 1 && running > 0 ? shardMs / (shardMs < SHORT_MS ? Math.max(1, recent) : running) : (at - start.at) / gained;
+    const byRateMs = (shards - done) * intervalMs;
+    const leastMs = (this.#pace?.atLeastMs ?? 0) - (at - (this.#pace?.at ?? at));
     return { fraction, secondsLeft: Math.round((isSuspended ? byRateMs + Math.max(0, leastMs) : Math.max(byRateMs, leastMs)) / 1_000) };
   }
 
@@ -62,4 +83,11 @@ export class JobProgress {
   #runningSum(): number {
     return [...this.#running.values()].reduce((sum, own) => sum + Math.max(0, ...own.values()), 0);
   }
+}
+
+function observeSlots(start: Observation, at: number, running: number): NonNullable<Observation['slots']> {
+  const last = start.slots ?? { at: start.at, running, recent: running, totalMs: 0 };
+  const recent = last.running + (last.recent - last.running) * Math.exp((last.at - at) / SHORT_MS);
+  start.slots = { at, running, recent, totalMs: last.totalMs + last.running * (at - last.at) };
+  return start.slots;
 }

@@ -1,4 +1,4 @@
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { userOf } from '#contract/api/usage.ts';
@@ -13,7 +13,7 @@ import type { TotalsOptions } from './usage-totals.ts';
 
 type LimitOptions = GridOptions & { readonly requests?: string; readonly tokens?: string; readonly monthly?: string };
 type UsageOptions = TotalsOptions &
-  StorageOptions & { readonly jobs?: true; readonly since?: string; readonly from?: string; readonly to?: string };
+  StorageOptions & { readonly now?: true; readonly jobs?: true; readonly since?: string; readonly from?: string; readonly to?: string };
 
 const MAX_A_MINUTE = 0x7fff_ffff;
 
@@ -48,12 +48,15 @@ export function limitCommand(keys: Command): void {
     });
 }
 
+const NOT_NOW = ['storage', 'discardUploads', 'by', 'of', 'pool', 'device', 'since', 'from', 'to'];
+
 export function usageCommand(program: Command): void {
   withGrid(
     program
       .command('usage')
       .description('show model usage by tenant, key and model, or with --jobs all that the grid delivered (default: this month)'),
   )
+    .addOption(new Option('--now', 'show the running cores and GPUs, and the waiting jobs, by person and tenant').conflicts(NOT_NOW))
     .option('--jobs', 'show core-hours, GPU-hours, tokens, lost work and their worth, in whole days (UTC)')
     .option('--storage', 'show the stored bytes, the quota, and the largest things to delete')
     .option('--discard-uploads', 'stop counting the uploads that no job uses; implies --storage')
@@ -66,6 +69,7 @@ export function usageCommand(program: Command): void {
     .option('--from <date>', 'first day to include (UTC), such as 2026-12-01')
     .option('--to <date>', 'first day to exclude (UTC)')
     .action(async (options: UsageOptions) => {
+      if (options.now) return (await import('./usage-totals.ts')).showCurrent(options);
       if (options.storage ?? options.discardUploads) return (await import('./storage-usage.ts')).showStorage(options);
       const { tenant, of } = options;
       const to = options.to === undefined ? undefined : parseDay(options.to, '--to');

@@ -1,4 +1,6 @@
-import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
+import { note, print, printColumns, printJson, printTable } from '#bin/terminal/print.ts';
+import { currentRows } from '#contract/api/current-usage.ts';
+import { roughDuration } from '#contract/api/interruptions.ts';
 import { dateOf, hoursText, moneyText, tokensOf } from '#contract/api/usage-format.ts';
 import { type Prices, USAGE_GROUPINGS, type UsageFigures } from '#contract/api/usage-totals.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -39,6 +41,24 @@ export async function showTotals(
     ]),
   );
   note(`${days}; lost hours were interrupted, and are not part of the others`);
+}
+
+/** `usage --now`. */
+export async function showCurrent(options: TotalsOptions): Promise<void> {
+  const usage = await clientOf(options).currentUsage(options.tenant);
+  if (options.json) return printJson(usage);
+  const rows = currentRows(usage);
+  if (rows.length === 0) return print('no job runs or waits');
+  printColumns(rows, {
+    PERSON: (row) => row.person ?? '(all)',
+    TENANT: (row) => row.tenant,
+    CORES: (row) => row.cores,
+    GPUS: (row) => row.gpus,
+    RUNNING: (row) => row.running,
+    SUSPENDED: (row) => row.suspended,
+    'WAITING JOBS': (row) => row.waitingJobs,
+    'LONGEST WAIT': (row) => (row.longestWaitSeconds ? roughDuration(row.longestWaitSeconds) : null),
+  });
 }
 
 export type HistoryOptions = GridOptions & { readonly limit: string };

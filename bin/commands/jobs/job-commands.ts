@@ -5,7 +5,7 @@ import { printJob } from '#bin/terminal/job-summary.ts';
 import { note, onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts';
 import { resourceLines, unlessUnavailable } from '#bin/terminal/resource-lines.ts';
 import { interruptionsText, shardActivity } from '#contract/api/interruptions.ts';
-import { isGrowing, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
+import { isGrowing, jobStatus, jobStatusNote, queueLines } from '#contract/api/job-status.ts';
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -45,9 +45,9 @@ export function withNotify(command: Command, whose = 'its end'): Command {
     .option('--notify-on <event>', 'what --notify reports: end (default) or failure');
 }
 
-function printWhy({ shard, pending, text, reasons, eligible, devices, lacks = [] }: WhyPending): void {
+function printWhy({ shard, pending, text, reasons, eligible, devices, lacks = [], queue }: WhyPending): void {
   print(shard === null ? `${pending} shard${pending === 1 ? '' : 's'} pending: ${text}` : `shard ${shard}: ${text}`);
-  for (const lack of lacks) print(`  ${onOneLine(lack.text)}`);
+  for (const line of [...lacks.map((lack) => lack.text), ...queueLines(queue)]) print(`  ${onOneLine(line)}`);
   if (reasons.length === 0) return;
   const rows = reasons.map((r) => [r.devices, r.reason, textAfterCount(r)]);
   printTable(['DEVICES', 'REASON', 'DETAIL'], [...rows, [eligible, 'eligible', `of ${devices}`]]);

@@ -8,6 +8,7 @@ export type TotalsFilter = { readonly [Field in keyof UsageTotalsQuery]?: UsageT
 export function usageRoutes({ call }: RouteCalls) {
   return {
     usageTotals: (query: TotalsFilter) => call('GET /api/usage/totals', { query }),
+    currentUsage: (tenant?: string) => call('GET /api/usage/now', { query: { tenant } }),
     /** The most recent work first. */
     deviceHistory: (id: string, page: { offset?: number; limit?: number } = {}) =>
       call('GET /api/devices/:id/history', { params: { id }, query: page }),

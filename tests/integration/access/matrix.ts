@@ -263,6 +263,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/usage': { access: 'anyKey', query: { from: '0', to: '9000000000000' } },
   'GET /api/usage/totals': { access: 'anyKey', query: { by: 'key', from: '0', to: '9000000000000', tenant: TENANT } },
   'GET /api/devices/:id/history': { access: 'anyKey', of: the.worker, query: { offset: '0', limit: '100' } },
+  'GET /api/usage/now': { access: 'anyKey', query: { tenant: TENANT } },
   'GET /api/usage/prices': { access: 'anyKey' },
   'PUT /api/usage/prices': { access: 'admin', body: { currency: 'EUR', coreHour: 0.04, gpuHour: 1, millionPromptTokens: 0.1, millionCompletionTokens: 0.4 } },
   'DELETE /api/usage/prices': { access: 'admin' },

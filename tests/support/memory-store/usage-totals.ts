@@ -57,13 +57,26 @@ function countStop(tx: Transaction, tables: Tables, row: AttemptRow, stop: Stop,
   addTime(tx, tables, entry);
 }
 
-function addTime(tx: Transaction, tables: Tables, { job, device, at, shards, usedMs, lostMs }: TimeEntry): void {
+function addTime(tx: Transaction, tables: Tables, entry: TimeEntry): void {
+  for (const usage of usageOfTime(tables, entry)) add(tx, tables, usage);
+}
+
+function runningUsage(tables: Tables, at: number): MemoryUsage[] {
+  return [...tables.attempts.values()]
+    .filter((row) => row.state === 'leased' && countedAttempt(tables, row).queued !== true)
+    .flatMap(({ job, device, leasedAt, suspendedAt = at, suspendedMs = 0 }) =>
+      usageOfTime(tables, { job, device, at, shards: 0, usedMs: Math.max(0, suspendedAt - leasedAt - suspendedMs), lostMs: 0 }),
+    )
+    .map((usage) => ({ ...usage, pools: tables.devices.get(usage.device)?.row.pools ?? [''] }));
+}
+
+function usageOfTime(tables: Tables, { job, device, at, shards, usedMs, lostMs }: TimeEntry): Omit<MemoryUsage, 'pools'>[] {
   const row = tables.jobs.get(job)?.row;
-  if (row === undefined || isPrivateJob(job)) return;
+  if (row === undefined || isPrivateJob(job)) return [];
   const [cores, gpus] = [reservationOf(row.spec).cores, row.spec.resources?.gpu?.count ?? 0];
   const [used, lost] = [usedMs / 1_000, lostMs / 1_000];
   const time = { shards, coreSeconds: used * cores, gpuSeconds: used * gpus, lostCoreSeconds: lost * cores, lostGpuSeconds: lost * gpus };
-  add(tx, tables, { ...NOTHING, ...time, lastAt: at, device, tenant: row.tenant, key: row.submittedBy, job, model: '' });
+  return [{ ...NOTHING, ...time, lastAt: at, device, tenant: row.tenant, key: row.submittedBy, job, model: '' }];
 }
 
 /** A `sign` of -1 reverses an entry. */
@@ -78,8 +91,8 @@ function add(tx: Transaction, tables: Tables, entry: Omit<MemoryUsage, 'pools'>)
   tx.append(tables.usageEntries, { ...entry, pools: tables.devices.get(entry.device)?.row.pools ?? [''] });
 }
 
-function totals(tables: Tables, { dimension, name, tenant, from, to, groupBy }: TotalsQuery): TotalsRow[] {
-  const rows = tables.usageEntries
+function totals(tables: Tables, { dimension, name, tenant, from, to, groupBy, runningAt }: TotalsQuery): TotalsRow[] {
+  const rows = [...tables.usageEntries, ...(runningAt === undefined ? [] : runningUsage(tables, runningAt))]
     .flatMap((entry) =>
       (dimension === 'pool' ? entry.pools : [entry[dimension]]).map((one) => ({ ...entry, name: one, day: dayStart(entry.lastAt) })),
     )

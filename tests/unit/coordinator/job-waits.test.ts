@@ -73,17 +73,41 @@ it('calls a job waiting, not unplaceable, while its only suitable device is disc
   });
 });
 
-it('names the job ahead only within the same tenant', async () => {
+it('gives each job its place, and names jobs and people only within the same tenant', async () => {
   await run(async ({ grid, listed }) => {
     await grid.addDevice('aa', neverEnds);
-    await grid.submit(jobId(1), 2, 1, { changes: { name: 'render' } });
+    await grid.submit(jobId(1), 2, 1, { person: 'ann', changes: { name: 'render' } });
     await listed(1, 500);
-    await grid.submit(jobId(2), 1, 1);
-    await grid.submit(jobId(3), 1, 1, { tenant: 'other' });
-    const ahead = { id: jobId(1), name: 'render' };
-    expect((await listed(2))?.waiting).toEqual({ status: 'waiting', reason: 'slots', text: 'behind render', ahead });
-    expect((await listed(3, 0))?.waiting).toEqual({ status: 'waiting', reason: 'slots', text: 'behind the jobs of another tenant' });
+    await grid.submit(jobId(2), 1, 1, { person: 'bob', changes: { name: 'report' } });
+    await grid.submit(jobId(3), 1, 1, { tenant: 'other', person: 'cy' });
+    await grid.submit(jobId(4), 1, 1, { person: 'ann' });
+    expect((await listed(2))?.waiting).toMatchObject({
+      status: 'waiting',
+      reason: 'slots',
+      text: 'behind render (ann), in place 2 of the queue',
+      ahead: { id: jobId(1), name: 'render' },
+      queue: { ahead: '1 job of another tenant', holders: 'render (ann) with 2 of 2 shards running', isBehindOwn: false },
+    });
+    const foreign = (await listed(3, 0))?.waiting;
+    expect(foreign?.text).toBe('behind the jobs of another tenant, in place 1 of the queue');
+    expect(JSON.stringify(foreign)).not.toMatch(/render|report|\bann|bob|default|00000/);
+    expect((await listed(4, 0))?.waiting?.queue).toMatchObject({
+      place: 3,
+      ahead: 'report (bob), 1 job of another tenant',
+      isBehindOwn: true,
+      start: expect.stringMatching(/^not known/),
+      obstacles: [{ reason: 'share', text: expect.stringContaining('--priority 1') }],
+    });
     expect((await listed(1, 0))?.waiting).toBeUndefined();
+  });
+});
+
+it('keeps the start of a wait when the job changes', async () => {
+  await run(async ({ grid, listed }) => {
+    await grid.submit(jobId(1), 1, 1);
+    const since = (await listed(1))?.waitingSince ?? expect.unreachable();
+    await grid.jobService.setPriority(jobId(1), 5, null);
+    expect((await listed(1))?.waitingSince).toBe(since);
   });
 });
 

@@ -45,7 +45,7 @@
     );
   });
 
-  const jobItems = $derived(jobs.current.rows.map((job): PaletteItem => ({ label: job.name, detail: `${jobStatus(job)} · ${job.id.slice(0, 8)}`, keywords: `${job.id} ${job.commandLine ?? ''} ${job.schedule?.name ?? ''}`, target: jobHref(job.id) })));
+  const jobItems = $derived(jobs.current.rows.map((job): PaletteItem => ({ label: job.name, detail: `${jobStatus(job)} · ${job.id.slice(0, 8)} · ${job.submittedBy}`, keywords: `${job.id} ${job.commandLine ?? ''} ${job.schedule?.name ?? ''}`, target: jobHref(job.id) })));
   const deviceItems = $derived(devices.current.rows.map((device): PaletteItem => ({ label: device.name, detail: statusOf(device), keywords: `${device.id} ${device.site ?? ''}`, target: deviceHref(device.id) })));
   const modelItems = $derived(models.map(({ name }): PaletteItem => ({ label: name, target: modelHref(name) })));
 

@@ -11,6 +11,11 @@ export function runHref(jobs: readonly string[]): string {
   return `${jobHref(jobs[0] ?? '')}${jobs.length > 1 ? '/pipeline' : ''}`;
 }
 
+/** The unfinished jobs of a person. */
+export function openJobsHref(by: string, tenant: string): string {
+  return `/jobs?${new URLSearchParams({ state: 'open', by, tenant }).toString()}`;
+}
+
 export function deviceHref(device: string): string {
   return `/devices/${encodeURIComponent(device)}`;
 }

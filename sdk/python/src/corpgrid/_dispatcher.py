@@ -413,7 +413,7 @@ class Dispatcher:
 
     def _explain_wait(self, waiting: Mapping[str, Any]) -> None:
         build = waiting.get("build") or {}
-        advice = [lack["text"] for lack in waiting.get("lacks", ())]
+        advice = [lack["text"] for lack in waiting.get("lacks") or waiting.get("queue", {}).get("obstacles", ())]
         self._explain(waiting["text"], (build.get("line") or "")[:200], advice, build.get("progress"))
 
     def _explain(self, reason: str, detail: str, advice: Sequence[str] = (), done: float | None = None) -> None:

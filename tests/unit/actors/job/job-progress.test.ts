@@ -6,6 +6,8 @@ import { officeGrid } from '#tests/support/office-grid.ts';
 
 const PACE: Pace = { waiting: 0, suspended: 0, atLeastMs: 0, attempts: new Set([2]) };
 
+const running = (count: number, waiting = 0) => ({ running: count, suspended: 0, waiting });
+
 it.each([
   [{}, false, { secondsLeft: 10 }],
   [{ atLeastMs: 61_000 }, false, { secondsLeft: 60 }],
@@ -18,16 +20,35 @@ it.each([
   const progress = new JobProgress();
   progress.working(0, 0);
   progress.paced({ ...PACE, ...pace }, 9_000);
-  expect(progress.view(10_000, 5, 10, isSuspended)).toEqual({ fraction: 0.5, ...estimate });
+  expect(progress.view(10_000, 5, 10, isSuspended ? { ...running(0), suspended: 1 } : running(1))).toEqual({ fraction: 0.5, ...estimate });
+});
+
+it.each([
+  [4, 300],
+  [2, 600],
+  [0, null],
+])('does not estimate at the rate of 4 slots when it has %i', (slots, secondsLeft) => {
+  const progress = new JobProgress();
+  progress.working(0, 0);
+  progress.view(0, 0, 48, running(4, 44));
+  expect(progress.view(60_000, 8, 48, running(slots, 40 - slots)).secondsLeft).toBe(secondsLeft);
+});
+
+it('follows a lasting loss of slots with short shards, but not one batch', () => {
+  const progress = new JobProgress();
+  progress.working(0, 0);
+  progress.view(0, 0, 1_000, running(4, 996));
+  expect(progress.view(50_000, 200, 1_000, running(2, 798)).secondsLeft).toBe(200);
+  expect(progress.view(70_000, 240, 1_000, running(2, 758)).secondsLeft).toBe(380);
 });
 
 it('counts the best attempt of a shard while that is leased', () => {
   const progress = new JobProgress();
   for (const [n, fraction] of [0.8, 0.1, 0.2].entries()) progress.report(0, n + 1, fraction);
   progress.forget(0, 3);
-  expect(progress.view(0, 0, 1, false).fraction).toBe(0.8);
+  expect(progress.view(0, 0, 1, running(1)).fraction).toBe(0.8);
   progress.paced(PACE, 0);
-  expect(progress.view(0, 0, 1, false).fraction).toBe(0.1);
+  expect(progress.view(0, 0, 1, running(1)).fraction).toBe(0.1);
 });
 
 it('counts interruptions only for a disturbed job, and warns of a shard that keeps losing its progress', async () => {

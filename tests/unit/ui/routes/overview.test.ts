@@ -13,10 +13,11 @@ const device = inventDevice(0);
 const JOB = inventJob({ name: 'job', shards: 2, devices: [device], shardState: () => 'leased' }).summary;
 const job = (name: string, more: Partial<JobSummary> = {}): JobSummary => ({ ...JOB, id: name, name, ...more });
 
-it('lists faults before warnings, and no job that is old, retried or merely waiting', () => {
+it('lists faults before warnings, and no job that is old, retried or has waited briefly', () => {
   const jobs = [
     job('runs'),
-    job('behind', { waiting: { status: 'waiting', text: 'behind runs' } }),
+    job('behind', { waiting: { status: 'waiting', text: 'behind runs' }, waitingSince: NOW - 119_000 }),
+    job('late', { submittedBy: 'bob', waiting: { status: 'waiting', text: 'behind runs' }, waitingSince: NOW - 120_000 }),
     job('large', { waiting: { status: 'unplaceable', text: 'needs a GPU' } }),
     job('broken', { state: 'failed', finishedAt: NOW }),
     job('old', { state: 'failed', finishedAt: 0 }),
@@ -39,11 +40,12 @@ it('lists faults before warnings, and no job that is old, retried or merely wait
     'Deployment shop has set aside 2 messages',
     'Job broken failed',
     '1 device: too hot',
+    'Job late of bob has waited 2 min',
     'Job large is unplaceable',
   ]);
   expect(items.at(-1)?.detail).toBe('needs a GPU');
   expect(healthSentence(totals, splitOpenJobs(jobs), items.length)).toBe(
-    '1 of 1 device connected, 1 job running, 2 waiting. 5 things need attention.',
+    '1 of 1 device connected, 1 job running, 3 waiting. 6 things need attention.',
   );
 });
 

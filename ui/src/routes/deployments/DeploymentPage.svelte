@@ -8,6 +8,7 @@
   import FigureBand from '../../parts/FigureBand.svelte';
   import { bytes, count, counted, duration } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
+  import OwnerNotice from '../../parts/OwnerNotice.svelte';
   import ReadState from '../../parts/ReadState.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import Tabs from '../../parts/Tabs.svelte';
@@ -77,5 +78,6 @@
   {/if}
 </div>
 <Confirm bind:this={confirm} title="Delete {name}?" confirm="Delete the deployment" onconfirm={() => http.deleteDeployment(at).then(() => router.go('/deployments'))}>
+  <OwnerNotice subject="This deployment belongs" owners={[polled.value?.versions.find(({ state }) => state === 'current')?.createdBy]} />
   <p>The state, messages and timers of all its entities are deleted. This cannot be undone.</p>
 </Confirm>

@@ -13,9 +13,10 @@
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import Dialog from '../../parts/Dialog.svelte';
-  import { counted } from '../../parts/format.ts';
   import NumberField from '../../parts/NumberField.svelte';
+  import OwnerNotice from '../../parts/OwnerNotice.svelte';
   import { saveFile } from '../../parts/save-file.ts';
+  import { cancelText } from './cancel-text.ts';
   import RetryDialog from './RetryDialog.svelte';
 
   /** The actions that the job's state and the user's role allow. The parent shows the error of `action`. */
@@ -108,10 +109,12 @@
 
 <RetryDialog bind:this={retryDialog} {summary} onretry={(changes) => retry(true, changes)} />
 <Confirm bind:this={priorityDialog} title="Priority of {summary.name}" confirm="Change the priority" look="solid" onconfirm={() => http.setPriority(summary.id, priority ?? 0)}>
-  <NumberField label="Priority" name="priority" hint="From -100 to 100, among the jobs of its tenant. Running shards are not interrupted." required min={-100} max={100} step={1} bind:value={priority} />
+  <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
+  <NumberField label="Priority" name="priority" hint="From -100 to 100. It goes before its tenant’s jobs of a lower priority, whose running shards make room within about 20 s if they can be interrupted. Other tenants are not affected." required min={-100} max={100} step={1} bind:value={priority} />
 </Confirm>
 <Dialog bind:this={suspendedDialog} title="{summary.name} is paused">
   {#snippet children(close)}
+    <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
     <p>{suspendedText}.</p>
     <div class="end flow"><Button onclick={close}>OK</Button></div>
   {/snippet}
@@ -122,6 +125,7 @@
       close();
       void action.run(() => erase(route));
     }}
+    <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
     <p>The devices that ran the job erase their copies of its data. Deleting the job also removes its results, logs and receipts from the grid, and cannot be undone.</p>
     <div class="end flow">
       <Button onclick={close}>Keep everything</Button>
@@ -134,7 +138,8 @@
 <!-- It closes before the request, so that the focus is back on the button when the state changes. -->
 <Dialog bind:this={cancelDialog} title="Cancel {summary.name}?">
   {#snippet children(close)}
-    <p>{counted(remaining, 'shard')} without a result will not run. This cannot be undone.</p>
+    <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
+    <p>{cancelText([summary])}</p>
     <div class="end flow">
       <Button onclick={close}>Keep the job</Button>
       <Button

@@ -13,6 +13,7 @@
   import Sentence from '../../parts/Sentence.svelte';
   import SegmentBar from '../../parts/SegmentBar.svelte';
   import DeviceLacks from './DeviceLacks.svelte';
+  import QueueFacts from './QueueFacts.svelte';
   import WhyNotReused from './WhyNotReused.svelte';
   import WhyWaiting from './WhyWaiting.svelte';
 
@@ -67,9 +68,10 @@
     </p>
   {/if}
   {#if summary.waiting}
-    {@const { status, text, ahead, lacks } = summary.waiting}
+    {@const { status, text, ahead, lacks, queue } = summary.waiting}
     <Notice tone={status === 'unplaceable' ? 'warn' : 'note'} role="status">
       <p>{#if ahead}Waiting behind <a href={jobHref(ahead.id)}>{ahead.name}</a>{text.slice(`behind ${ahead.name}`.length).replaceAll('`', '')}.{:else}<Sentence {text} />{/if}</p>
+      {#if queue}<QueueFacts {queue} />{/if}
       {#if lacks}<DeviceLacks {lacks} />{/if}
       {#if status === 'unplaceable'}<p>The job starts when a suitable device joins.{lacks ? '' : ' Otherwise cancel it and ask for less.'}</p>{/if}
     </Notice>

@@ -11,6 +11,7 @@
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import DeviceLacks from './DeviceLacks.svelte';
+  import QueueFacts from './QueueFacts.svelte';
 
   /** Why the shards of a job wait, or why one does. It polls while it is expanded. */
   interface Props {
@@ -62,6 +63,7 @@
     <Problem {problem} title="The reason could not be loaded." />
   {:else if why}
     <p><Sentence text={why.text} /></p>
+    {#if why.queue && shard === undefined && (!isStalled || why.hold === 'queued')}<QueueFacts queue={why.queue} />{/if}
     {#if why.lacks && why.hold === 'queued'}<DeviceLacks lacks={why.lacks} />{/if}
     {#if why.reasons.length > 0}
       <ul aria-label="Devices by reason">

@@ -8,6 +8,8 @@
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import { counted } from '../../parts/format.ts';
+  import OwnerNotice from '../../parts/OwnerNotice.svelte';
+  import { cancelText } from '../job/cancel-text.ts';
   import { newestFirst } from './job-filter.ts';
 
   /** Cancels or retries those of the selected jobs that allow it. `ondone` receives each job that was changed. */
@@ -36,6 +38,7 @@
   {#if action.targets.length > 0}<Button onclick={() => ((asked = action), dialog.open())}>{action.verb} {counted(action.targets.length, 'job')}</Button>{/if}
 {/each}
 <Confirm bind:this={dialog} title="{asked.verb} {counted(asked.targets.length, 'job')}?" confirm="{asked.verb} the jobs" cancel={asked.verb === 'Cancel' ? 'Keep the jobs' : 'Cancel'} look={asked.verb === 'Cancel' ? 'danger' : 'solid'} onconfirm={send}>
+  <OwnerNotice subject="The selection has jobs that belong" owners={asked.targets.map((job) => job.submittedBy)} />
   <p>{asked.targets.slice(0, 10).map(({ name }) => name).join(', ')}{asked.targets.length > 10 ? ', …' : ''}</p>
-  <p>{asked.verb === 'Cancel' ? 'Their shards without a result will not run. This cannot be undone.' : 'A new job runs each one’s shards without a result. The later steps of a pipeline do not start again.'}</p>
+  <p>{asked.verb === 'Cancel' ? cancelText(asked.targets) : 'A new job runs each one’s shards without a result. The later steps of a pipeline do not start again.'}</p>
 </Confirm>

@@ -1,7 +1,9 @@
 <script lang="ts">
   import { SvelteSet } from 'svelte/reactivity';
 
+  import { shardActivity } from '#contract/api/interruptions.ts';
   import { isGrowing, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
+  import { ownerOf, personName } from '#contract/api/person.ts';
 
   import { useMay, useNow, useRouter, useSession } from '../../app/context.ts';
   import { runHref } from '../../app/links.ts';
@@ -31,8 +33,8 @@
   import { JOB_SORTS, jobOrder, type JobRow, jobRows, type JobSort } from './job-rows.ts';
 
   /** Every job of the tenant, with one row for each pipeline. Builds have a filter of their own. */
-  const query = useQuery({ state: param.oneOf(JOB_FILTERS, 'all'), find: param.text(), device: param.text(), sort: param.oneOf(JOB_SORTS, 'submitted'), reverse: param.flag() });
-  const { state: filter, find, device, sort, reverse } = $derived(query.current);
+  const query = useQuery({ state: param.oneOf(JOB_FILTERS, 'all'), find: param.text(), device: param.text(), mine: param.flag(), by: param.text(), tenant: param.text(), sort: param.oneOf(JOB_SORTS, 'submitted'), reverse: param.flag() });
+  const { state: filter, find, device, mine, by, sort, reverse } = $derived(query.current);
   const session = useSession();
   const list = reactive(session.jobs.view);
   const now = useNow();
@@ -40,15 +42,27 @@
   const router = useRouter();
 
   const FILTER_LABELS: Record<JobFilter, string> = { all: 'All', open: 'Active', running: 'Running', waiting: 'Waiting', done: 'Done', failed: 'Failed or cancelled', builds: 'Builds' };
-  const MAX_OF_DEVICE = 1_000;
-  const ofDevice = usePolled(async (id: string) => ({ id, jobs: await session.http.jobs(MAX_OF_DEVICE, id) }), () => (device === '' ? null : [device]), 15_000);
-  /** Null while the jobs of the chosen device are loading. The live list has the newer state of a job. */
+  const OWNERS = [{ value: 'all', text: 'Everyone', count: null }, { value: 'mine', text: 'Mine', count: null }];
+  const MAX_FILTERED = 1_000;
+  const identity = reactive(session.identity);
+  const person = $derived(personName(mine ? (identity.current?.name ?? '') : by));
+  const tenant = $derived(mine ? identity.current?.tenant : query.current.tenant);
+  const people = $derived([...new Set([by, ...list.current.rows.map((job) => ownerOf(job).name)])].filter(Boolean).sort());
+  const isFiltered = $derived(device !== '' || person !== '');
+  const filtered = usePolled(
+    async (id: string, name: string) => ({ id, name, jobs: await session.http.jobs(MAX_FILTERED, id || undefined, { by: name || undefined }) }),
+    () => (isFiltered ? [device, person] : null),
+    15_000,
+  );
+  /** Null while the jobs of the chosen device or person are loading. The live list has the newer state of a job. */
   const rows = $derived.by(() => {
-    if (device === '') return list.current.rows;
-    const live = new Map(list.current.rows.map((job) => [job.id, job]));
-    return ofDevice.value?.id === device ? ofDevice.value.jobs.map((job) => live.get(job.id) ?? job) : null;
+    if (!isFiltered) return list.current.rows;
+    if (filtered.value?.id !== device || filtered.value.name !== person) return null;
+    const jobs = new Map(filtered.value.jobs.map((job) => [job.id, job]));
+    for (const job of list.current.rows) if (jobs.has(job.id) || (device === '' && ownerOf(job).name === person)) jobs.set(job.id, job);
+    return [...jobs.values()].filter((job) => !tenant || job.tenant === tenant);
   });
-  const hasMore = $derived(device === '' && list.current.hasMore);
+  const hasMore = $derived(!isFiltered && list.current.hasMore);
   const hasTenants = $derived(new Set(list.current.rows.map(({ tenant }) => tenant)).size > 1);
   const known = $derived(list.current.phase === 'live' || list.current.phase === 'stale');
   const found = $derived(jobRows(rows ?? []).filter((row) => matchesSearch(find, [row.name, row.submittedBy, row.schedule?.name ?? '', row.tenant, jobStatus(row), ...row.steps.flatMap((step) => [step.id, step.commandLine])])));
@@ -87,11 +101,6 @@
 <div class="page">
   <header class="toolbar">
     <h1 tabindex="-1">Jobs</h1>
-    {#if list.current.rows.length > 0}
-      <Chips label="Jobs by state" {chips} chosen={filter} atLeast={hasMore} href={(value) => query.href({ state: value })} />
-      <FindField label="Find a job" value={find} onfind={(words) => query.set({ find: words })} />
-      <DeviceFilter {device} onchange={(id) => query.set({ device: id })} />
-    {/if}
     <div class="end">
       <BulkJobs jobs={shown.filter(isSelected).flatMap(({ steps }) => steps)} ondone={(id) => selected.delete(id)} />
       <a href="/environments">Environments</a>
@@ -99,12 +108,26 @@
       {#if may('POST /api/jobs')}<Button look="solid" onclick={() => router.go('/jobs/new')}>New job</Button>{/if}
     </div>
   </header>
+  {#if list.current.rows.length > 0}
+    <div class="toolbar">
+      <Chips label="Jobs by state" {chips} chosen={filter} atLeast={hasMore} href={(value) => query.href({ state: value })} />
+      <Chips label="Jobs by owner" chips={OWNERS} chosen={mine ? 'mine' : by === '' ? 'all' : ''} href={(value) => query.href({ mine: value === 'mine', by: '', tenant: '' })} />
+      {#if people.length > 1 || by !== ''}
+        <select class="filter-select" aria-label="Person" value={by} onchange={(event) => query.set({ by: event.currentTarget.value, mine: false, tenant: '' })}>
+          <option value="">Person…</option>
+          {#each people as name (name)}<option value={name}>{name}</option>{/each}
+        </select>
+      {/if}
+      <FindField label="Find a job" value={find} onfind={(words) => query.set({ find: words })} />
+      <DeviceFilter {device} onchange={(id) => query.set({ device: id })} />
+    </div>
+  {/if}
 
   {#if list.current.problem}
     <Problem problem={list.current.problem} title="The list of jobs could not be read." again={list.current.phase !== 'failed'} />
   {/if}
-  {#if device !== '' && ofDevice.problem}
-    <Problem problem={ofDevice.problem} title="The jobs of this device could not be read." />
+  {#if isFiltered && filtered.problem}
+    <Problem problem={filtered.problem} title="The jobs of {person || 'this device'} could not be read." />
   {:else if list.current.phase === 'loading' || rows === null}
     <Skeleton label="The list of jobs is loading" />
   {:else if !known}
@@ -114,7 +137,7 @@
       A job runs a command or a module once per file, row or index. The devices of the grid share these shards.
     </Empty>
   {:else if rows.length === 0}
-    <p class="quiet">No job has run on this device.</p>
+    <p class="quiet">{person === '' ? 'No job has run on this device.' : `No job of ${person} was found.`}</p>
   {:else if shown.length === 0}
     <p class="quiet">
       {hasMore ? `None of the newest ${count(list.current.rows.length)} jobs` : 'No job'}
@@ -129,6 +152,7 @@
             {@render heading('State', 'state')}
             <th scope="col">Progress</th>
             <th scope="col" class="n">Shards done</th>
+            <th scope="col" class="n">Running</th>
             {@render heading('Duration', 'duration', true)}
             {@render heading('Submitted by', 'by')}
             {@render heading('Submitted', 'submitted', true)}
@@ -149,8 +173,9 @@
                 {#if note === null}<SegmentBar slim {segments} label={segmentsText(segments, labelsOf(job.state))} />{:else}<p class="note"><Sentence text={note.replaceAll(/\b([\da-f]{8})(-[\da-f]{4}){3}-[\da-f]{12}\b/g, '$1')} isFragment /></p>{/if}
               </td>
               <td class="n accepted">{count(acceptedOf(job.counts))} <span>of {count(job.shards)}{isGrowing(job) ? '+' : ''}<i>&nbsp;{job.shards === 1 ? 'shard' : 'shards'}</i></span></td>
+              <td class="n slots">{job.finishedAt === null ? count(job.steps.reduce((sum, step) => sum + (step.finishedAt === null ? shardActivity(step).running : 0), 0)) : '–'}</td>
               <td class="n secondary">{duration((job.finishedAt ?? now.current) - job.submittedAt)}</td>
-              <td class="who secondary">{job.schedule ? `schedule ${job.schedule.name}` : job.submittedBy}{#if hasTenants}{' '}<span class="id">{job.tenant}</span>{/if}</td>
+              <td class="who secondary">{job.schedule ? `${job.submittedBy}, schedule ${job.schedule.name}` : job.submittedBy}{#if hasTenants}{' '}<span class="id">{job.tenant}</span>{/if}</td>
               <td class="n when secondary">{ago(job.submittedAt, now.current)}</td>
             </tr>
           {/each}
@@ -196,7 +221,7 @@
     container-type: inline-size;
   }
   th:nth-child(1) {
-    width: 28%;
+    width: 24%;
   }
   th:nth-child(2) {
     width: 128px;
@@ -205,12 +230,15 @@
     width: 136px;
   }
   th:nth-child(5) {
-    width: 108px;
+    width: 80px;
   }
   th:nth-child(6) {
-    width: 15%;
+    width: 108px;
   }
   th:nth-child(7) {
+    width: 15%;
+  }
+  th:nth-child(8) {
     width: 116px;
   }
   td {
@@ -221,7 +249,7 @@
     font-style: normal;
   }
   @container (max-width: 960px) {
-    th:nth-child(6),
+    th:nth-child(7),
     .who {
       display: none;
     }
@@ -271,6 +299,7 @@
     .accepted i {
       display: inline;
     }
+    .slots,
     .when {
       display: none;
     }

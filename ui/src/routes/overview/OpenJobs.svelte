@@ -26,7 +26,7 @@
       {@const status = jobStatus(job)}
       {@const secondsLeft = job.progress?.secondsLeft ?? null}
       <li>
-        <span>{#each all.slice(0, MAX_NAMED) as { id, name }, n (id)}{n === 0 ? '' : ', '}<a href={jobHref(id)}>{name}</a>{/each}{#if all.length > MAX_NAMED}{' '}and <a href="/jobs?state=waiting">{count(all.length - MAX_NAMED)} more</a>{/if}</span>
+        <span>{#each all.slice(0, MAX_NAMED) as { id, name }, n (id)}{n === 0 ? '' : ', '}<a href={jobHref(id)}>{name}</a>{/each}{#if all.length > MAX_NAMED}{' '}and <a href="/jobs?state=waiting">{count(all.length - MAX_NAMED)} more</a>{/if}{#if all.length === 1}{' '}<span class="small">by {job.submittedBy}</span>{/if}</span>
         {#if status === 'running' || status === 'sealing'}
           {@const segments = segmentsOf(job.counts)}
           <span>{count(acceptedOf(job.counts))} of {counted(job.shards, 'shard')}{soFar(job)}{secondsLeft === null ? '' : `, ${duration(secondsLeft * 1_000)} left`}</span>

@@ -17,6 +17,7 @@
   import { attentionItems, type GridState, healthSentence, splitOpenJobs } from './attention.ts';
   import Attention from './Attention.svelte';
   import Coordinators from './Coordinators.svelte';
+  import CurrentUsage from './CurrentUsage.svelte';
   import FirstRun from './FirstRun.svelte';
   import History from './History.svelte';
   import OpenJobs from './OpenJobs.svelte';
@@ -85,6 +86,7 @@
     {#if items.length > 0}<Attention {items} />{/if}
     <Coordinators />
     {#if !isEmpty}
+      <CurrentUsage jobs={open.running} />
       <div class="work">
         <OpenJobs title="Running" jobs={open.running} empty={serving.length === 0 ? 'No job is running, and no model is loaded.' : null}>
           {#each serving as { name, ready } (name)}

@@ -1,7 +1,8 @@
 import type { MapCell } from '#contract/api/cluster-map.ts';
 import type { DeploymentSummary } from '#contract/api/deployments.ts';
 import { DEVICE_STATUSES, type DeviceStatus, type FleetTotals } from '#contract/api/device-status.ts';
-import { failureOfJob, jobStatus, jobStatusNote } from '#contract/api/job-status.ts';
+import { roughDuration } from '#contract/api/interruptions.ts';
+import { failureOfJob, jobStatus, jobStatusNote, waitedSeconds } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { groupBy } from '#contract/group-by.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
@@ -31,6 +32,8 @@ export interface GridState {
 
 /** A job that has ended is listed for this long. */
 const RECENT_MS = 86_400_000;
+/** Room is normally made for a job within a minute. */
+const LONG_WAIT_SECONDS = 120;
 
 const DEVICE_PROBLEMS: Partial<Record<DeviceStatus, string>> = {
   'too hot': 'Work resumes below 85 °C. Check the cooling.',
@@ -102,6 +105,20 @@ function jobItems({ jobs, now }: GridState): AttentionItem[] {
   });
 }
 
+/** One item for each person, about the job that has waited longest. */
+function waitItems({ jobs, now }: GridState): AttentionItem[] {
+  const late = jobs
+    .filter((job) => waitedSeconds(job, now) >= LONG_WAIT_SECONDS)
+    .sort((a, b) => waitedSeconds(b, now) - waitedSeconds(a, now));
+  return [...groupBy(late, (job) => `wait ${job.tenant} ${job.submittedBy}`)].flatMap(([key, [job, ...others]]): AttentionItem[] => {
+    if (job?.waiting === undefined) return [];
+    const more = others.length === 0 ? '' : `, and ${counted(others.length, 'more waits', 'more wait')}`;
+    const title = `Job ${job.name} of ${job.submittedBy} has waited ${roughDuration(waitedSeconds(job, now))}${more}`;
+    const detail = [job.waiting, ...(job.waiting.queue?.obstacles ?? []).slice(0, 1)].map(({ text }) => text).join('. No room is made: ');
+    return [{ key, tone: 'warn', title, detail, href: jobHref(job.id) }];
+  });
+}
+
 function modelItems({ models }: GridState): AttentionItem[] {
   return models.flatMap(({ name, replicas }): AttentionItem[] => {
     const failed = replicas.filter(({ state }) => state === 'failed');
@@ -126,7 +143,14 @@ export function attentionItems(grid: GridState): AttentionItem[] {
   const coordinator = grid.missing.map(({ part, message }): AttentionItem => {
     return { key: `missing ${part}`, tone: 'bad', title: 'The coordinator is impaired', detail: message, href: null };
   });
-  const items = [...coordinator, ...deviceItems(grid), ...modelItems(grid), ...deploymentItems(grid), ...jobItems(grid)];
+  const items = [
+    ...coordinator,
+    ...deviceItems(grid),
+    ...modelItems(grid),
+    ...deploymentItems(grid),
+    ...waitItems(grid),
+    ...jobItems(grid),
+  ];
   return [...items.filter(({ tone }) => tone === 'bad'), ...items.filter(({ tone }) => tone === 'warn')];
 }
 

@@ -11,6 +11,7 @@
   import Confirm from '../../parts/Confirm.svelte';
   import { DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
+  import OwnerNotice from '../../parts/OwnerNotice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Sentence from '../../parts/Sentence.svelte';
@@ -82,6 +83,7 @@
 </div>
 
 <Confirm bind:this={editor} title="Edit {name}" confirm="Save the schedule" look="solid" onconfirm={() => form && save(form)}>
+  <OwnerNotice subject="This schedule belongs" owners={[polled.value?.key.name]} />
   {#if form}<ScheduleFields bind:form isEdit />{/if}
   <p class="quiet">To change its command or files, <a href="/jobs/new?schedule">replace the schedule</a>.</p>
 </Confirm>

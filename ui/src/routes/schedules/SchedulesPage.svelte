@@ -9,6 +9,7 @@
   import Confirm from '../../parts/Confirm.svelte';
   import Empty from '../../parts/Empty.svelte';
   import { DASH } from '../../parts/format.ts';
+  import OwnerNotice from '../../parts/OwnerNotice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import Column from '../../parts/table/Column.svelte';
@@ -45,5 +46,6 @@
 </div>
 
 <Confirm bind:this={confirm} title="Delete {deleting?.name}?" confirm="Delete the schedule" onconfirm={() => http.deleteSchedule(deleting?.name ?? '', deleting?.tenant).then(() => polled.refresh())}>
+  <OwnerNotice subject="This schedule belongs" owners={[deleting?.key.name]} />
   <p>It starts no more runs. The jobs of earlier runs stay.</p>
 </Confirm>

@@ -22,6 +22,7 @@
   import DataTable from '../../parts/table/DataTable.svelte';
   import CreateButton from './CreateButton.svelte';
   import KeyLimits from './KeyLimits.svelte';
+  import KeyWork from './KeyWork.svelte';
   import NewKey from './NewKey.svelte';
 
   const session = useSession();
@@ -62,7 +63,13 @@
   };
 
   let limited = $state.raw<KeySummary | null>(null);
+  let revoking = $state.raw<KeySummary | null>(null);
   let confirm: Confirm;
+
+  function askToRevoke(key: KeySummary): void {
+    revoking = key;
+    confirm.ask(`Revoke ${key.name}?`, () => session.http.revokeKey(key.id).then(polled.refresh));
+  }
 </script>
 
 <div class="toolbar">
@@ -91,7 +98,7 @@
       <Column name="Actions" kind="actions" width="140px">
         {#if state === 'valid'}
           <Button aria-label="Limits of {key.name}" onclick={() => (limited = key)}>Limits</Button>
-          {#if !isOwn}<Button aria-label="Revoke {key.name}" onclick={() => confirm.ask(`Revoke ${key.name}?`, () => session.http.revokeKey(key.id).then(polled.refresh))}>Revoke</Button>{/if}
+          {#if !isOwn}<Button aria-label="Revoke {key.name}" onclick={() => askToRevoke(key)}>Revoke</Button>{/if}
         {/if}
       </Column>
     {/snippet}
@@ -103,6 +110,7 @@
 
 <Confirm bind:this={confirm} confirm="Revoke the key">
   <p>Every request with this key will be refused. This cannot be undone.</p>
+  {#if revoking}<KeyWork key={revoking} />{/if}
 </Confirm>
 {#if limited}
   {@const key = limited}

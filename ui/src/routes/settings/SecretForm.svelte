@@ -8,6 +8,7 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import { GridProblem } from '../../live/problem.ts';
   import Form from '../../parts/Form.svelte';
+  import OwnerNotice from '../../parts/OwnerNotice.svelte';
   import SelectField from '../../parts/SelectField.svelte';
   import TextField from '../../parts/TextField.svelte';
 
@@ -42,6 +43,7 @@
 </script>
 
 <Form submit="Save the secret" onsubmit={save} oncancel={onclose}>
+  <OwnerNotice subject="This secret belongs" owners={[secret?.updatedBy]} />
   {#if secret === null}
     <TextField label="Name" name="name" placeholder="e.g. API_TOKEN" hint="Jobs find the value in the variable of this name. The keys of a bucket are named s3:BUCKET." required maxlength={200} bind:value={name} />
     {#if tenants.value && tenants.value.length > 1}

@@ -7,6 +7,7 @@
   import Confirm from '../../parts/Confirm.svelte';
   import { dateTime } from '../../parts/format.ts';
   import Modal from '../../parts/Modal.svelte';
+  import OwnerNotice from '../../parts/OwnerNotice.svelte';
   import ReadState from '../../parts/ReadState.svelte';
   import Column from '../../parts/table/Column.svelte';
   import DataTable from '../../parts/table/DataTable.svelte';
@@ -56,6 +57,7 @@
 {/if}
 
 <Confirm bind:this={confirm} title="Delete {deleting?.name}?" confirm="Delete the secret" onconfirm={remove}>
+  <OwnerNotice subject="This secret belongs" owners={[deleting?.updatedBy]} />
   <p>Jobs of the tenant {deleting?.tenant} can no longer use it. This cannot be undone.</p>
 </Confirm>
 {#if replacing}

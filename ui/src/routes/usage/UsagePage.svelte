@@ -141,7 +141,7 @@
     {#if !problem}<Skeleton label="The usage is loading" rows={3} />{/if}
   {:else if days.value.rows.length === 0}
     <Empty title="No usage, {periodText(period)}" session={{ key: sessionKey, identity }} commands={filters.length === 0 && may('POST /api/jobs') ? ['corpgrid run --no-workdir -- echo hello'] : []}>
-      This page shows the core-hours and GPU-hours of jobs and the tokens of models. A shard counts when it ends.
+      This page shows the core-hours and GPU-hours of jobs and the tokens of models.
     </Empty>
   {:else}
     <UsageSummary days={days.value} />

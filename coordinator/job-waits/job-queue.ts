@@ -1,0 +1,145 @@
+import { SLOW_ASK } from '#actors/ask-deadlines.ts';
+import { remediesText } from '#actors/job/explain/explain-pending.ts';
+import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
+import { roughDuration } from '#contract/api/interruptions.ts';
+import { isSamePerson, ownerOf } from '#contract/api/person.ts';
+import { shardCount } from '#contract/jobs/job-spec.ts';
+import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { reservationOf } from '#contract/jobs/requirements.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
+import type { JobWait, Obstacle } from '#contract/jobs/why-pending.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import type { JobRow } from '#store/rows.ts';
+import type { Store } from '#store/store.ts';
+
+const MAX_NAMED = 3;
+const MAX_HOLDERS = 20;
+const MAX_PRIORITY = 100;
+const CACHE_MS = 10_000;
+/** A job that still waits after this time is promised no start. */
+const PROMISED_MS = 60_000;
+
+const OBSTACLES: Readonly<Record<Obstacle, string>> = {
+  share: 'with this job’s next shard, its owner would have more than a fair share of the machines',
+  priority: 'running jobs of its tenant have a higher priority',
+  progress:
+    'long shards would lose their progress if they gave up their memory or GPU; ask for less, or ask their owner to save checkpoints',
+  effects: 'shards with a network or secrets are interrupted only if their owner gave `--retries`',
+  pool: 'the machines’ pool forbids it; an admin allows it with `corpgrid pools set POOL --make-room on`',
+  agentVersion: 'the agents are too old to suspend shards for it; an admin can upgrade them',
+};
+
+interface KnownJob extends Pick<JobRow, 'id' | 'tenant' | 'submittedBy'> {
+  readonly name: string;
+  readonly priority: number;
+  readonly shards: number;
+  readonly cores: number;
+  readonly limitSeconds: number;
+}
+
+/** Describes a job's place in the queue for the people of its tenant. */
+export class JobQueue {
+  readonly #store: Store;
+  readonly #placement: GridPlacement;
+  readonly #clock: Clock;
+  #cache = { jobs: new Map<string, KnownJob>(), until: 0 };
+
+  constructor(store: Store, placement: GridPlacement, clock: Clock) {
+    this.#store = store;
+    this.#placement = placement;
+    this.#clock = clock;
+  }
+
+  /** Undefined unless other jobs run on the suitable devices. */
+  async describe(id: string, waitedMs: number): Promise<Pick<JobWait, 'text' | 'ahead' | 'queue'> | undefined> {
+    const blocks = await this.#placement.blocks({ job: id, shard: null, barred: new Map(), machineClass: null }, SLOW_ASK);
+    const { holders: held = new Map<string, number>(), ahead = [], obstacles } = blocks ?? {};
+    const shardsOf = (job: string): number => held.get(job) ?? 0;
+    const holding = [...held.keys()].filter((other) => other !== id).sort((a, b) => shardsOf(b) - shardsOf(a));
+    const holders = await this.#read(holding.slice(0, MAX_HOLDERS));
+    const [job] = await this.#read([id]);
+    if (job === undefined || holders.length === 0) return undefined;
+    const isVisible = (other: KnownJob): boolean => other.tenant === job.tenant && !isPrivateJob(other.id);
+    const visible = holders.filter(isVisible);
+    const sumOf = (jobs: readonly KnownJob[]): number => jobs.reduce((sum, other) => sum + shardsOf(other.id), 0);
+    const largest = 2 * sumOf(visible) >= sumOf(holders) ? visible[0] : undefined;
+    const hidden = holders.some(({ tenant }) => tenant !== job.tenant) ? 'the jobs of another tenant' : 'transcriptions';
+    const withShards = (other: KnownJob): string =>
+      `${titleOf(other)} with ${shardsOf(other.id)} of ${Math.max(other.shards, shardsOf(other.id))} shards running`;
+
+    function listOf(jobs: readonly KnownJob[], total: number, textOf = titleOf): string {
+      const named = jobs.filter(isVisible).slice(0, MAX_NAMED).map(textOf);
+      const rest = total - named.length;
+      const areForeign = jobs.filter(({ tenant }) => tenant !== job?.tenant).length === rest;
+      const others =
+        rest === 1
+          ? `1 ${areForeign ? 'job of another tenant' : 'other job'}`
+          : `${rest} ${areForeign ? 'jobs of other tenants' : 'other jobs'}`;
+      return [...named, ...(rest > 0 ? [others] : [])].join(', ');
+    }
+
+    const own = sumOf(visible.filter((other) => isSamePerson(ownerOf(other), ownerOf(job))));
+    const people = new Set(holders.map((other) => JSON.stringify(ownerOf(other)))).size;
+    const advice = priorityAdvice(job, visible, shardsOf);
+    const isPromised = obstacles?.length === 0 && waitedMs < PROMISED_MS;
+    const queue = {
+      place: ahead.length + 1,
+      ...(ahead.length > 0 && { ahead: listOf(await this.#read(ahead.slice(0, MAX_NAMED)), ahead.length) }),
+      holders: listOf(holders, holding.length, withShards),
+      isBehindOwn: own > 0 && own >= Math.floor(sumOf(holders) / people),
+      start: isPromised ? promisedStart(ahead.length) : unknownStart(visible.length === holding.length ? visible : []),
+      obstacles: (obstacles ?? []).map((reason) => ({
+        reason,
+        text: OBSTACLES[reason] + (reason === 'share' || reason === 'priority' ? advice : ''),
+      })),
+    };
+    const text = `behind ${largest === undefined ? hidden : titleOf(largest)}, in place ${queue.place} of the queue${remediesText(blocks)}`;
+    return { text, ...(largest && { ahead: { id: largest.id, name: largest.name } }), queue };
+  }
+
+  async #read(ids: readonly string[]): Promise<KnownJob[]> {
+    if (this.#clock.now() >= this.#cache.until) this.#cache = { jobs: new Map(), until: this.#clock.now() + CACHE_MS };
+    const { jobs } = this.#cache;
+    for (const id of ids) {
+      const row = jobs.has(id) ? null : await this.#store.findJob(id);
+      if (row === null) continue;
+      const { tenant, submittedBy, spec, priority = spec.priority } = row;
+      jobs.set(id, {
+        id,
+        tenant,
+        submittedBy,
+        priority,
+        name: spec.name,
+        shards: shardCount(spec),
+        cores: reservationOf(spec).cores,
+        limitSeconds: spec.limits.timeoutSeconds,
+      });
+    }
+    return ids.flatMap((id) => jobs.get(id) ?? []);
+  }
+}
+
+/** Clients show text between backticks as a command. */
+function titleOf({ name, submittedBy }: KnownJob): string {
+  return `${name} (${submittedBy})`.replaceAll(/[`\p{Cc}]/gu, '\ufffd');
+}
+
+function promisedStart(ahead: number): string {
+  return `within about 20 s, when running shards make room for it${ahead === 0 ? '' : ', unless the jobs ahead take that room'}`;
+}
+
+function unknownStart(holders: readonly KnownJob[]): string {
+  const limit = Math.max(0, ...holders.map(({ limitSeconds }) => limitSeconds));
+  return `not known, because it waits for running shards to end${limit === 0 ? '' : `; their time limit is ${roughDuration(limit)}`}`;
+}
+
+/** Names the lowest priority that outranks enough running cores of the job's tenant. */
+function priorityAdvice(job: KnownJob, holders: readonly KnownJob[], shardsOf: (job: string) => number): string {
+  let cores = 0;
+  for (const { id, priority, cores: each } of holders.toSorted((a, b) => a.priority - b.priority)) {
+    cores += each * shardsOf(id);
+    if (cores >= job.cores && priority >= job.priority && priority < MAX_PRIORITY)
+      return `; if it is urgent, raise its priority: \`corpgrid jobs ${shortId(job.id)} --priority ${priority + 1}\``;
+  }
+  return `; ${job.cores > 1 ? 'ask for fewer cores, or ' : ''}an admin can suspend running jobs`;
+}
