@@ -63,6 +63,7 @@ export const COMMANDS: CommandTable = {
     ['events', async () => (await import('./commands/admin/events-command.ts')).eventsCommand],
     ['secrets', async () => (await import('./commands/admin/secret-commands.ts')).secretCommands],
     ['tenants', async () => (await import('./commands/admin/tenant-commands.ts')).tenantCommands],
+    ['resources', async () => (await import('./commands/admin/resource-commands.ts')).resourceCommands],
   ],
   'Diagnostics:': [
     ['actors', async () => (await import('./commands/admin/actors-command.ts')).actorsCommand],

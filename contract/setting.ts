@@ -3,7 +3,7 @@ import { z } from 'zod';
 /** A setting of a tenant, pool or machine. Its validation, flag, form field and reference entry follow from this declaration. */
 export interface Setting {
   /** Chooses the parser of the flag's value, and the unit of the form field. */
-  readonly kind: 'cores' | 'count' | 'weight' | 'mib' | 'bytes' | 'mbit' | 'cacheTime' | 'hours' | 'hosts' | 'pools' | Choice | YesNo;
+  readonly kind: Amount | 'hours' | 'hosts' | 'pools' | Choice | YesNo;
   readonly schema: z.ZodType;
   /** Such as `--cores <n>`. */
   readonly flag: string;
@@ -24,6 +24,7 @@ export interface Setting {
 }
 export type Settings = Readonly<Record<string, Setting>>;
 
+type Amount = 'cores' | 'count' | 'priority' | 'weight' | 'mib' | 'bytes' | 'mbit' | 'cacheTime';
 /** `allow` or `forbid`, and `on` or `off`. They are stored as these words. */
 type Choice = 'permission' | 'onOff';
 /** Booleans. Their flags take `on|off`, take `forbid|allow`, and have a negated form, in this order. Only true is stored. */

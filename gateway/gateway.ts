@@ -52,6 +52,7 @@ import { healthRoutes } from './rest/health-routes.ts';
 import { jobOutputRoutes } from './rest/job-output-routes.ts';
 import { jobRoutes } from './rest/job-routes.ts';
 import { JobUpdates } from './rest/job-updates.ts';
+import { limitRoutes } from './rest/limit-routes.ts';
 import { modelRoutes } from './rest/model-routes.ts';
 import { storedModelRoutes } from './rest/stored-model-routes.ts';
 import { noticeRoutes } from './rest/notice-routes.ts';
@@ -151,6 +152,7 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   signInRoutes(serve, args);
   eventRoutes(serve, args, audit);
   tenantRoutes(serve, args);
+  limitRoutes(serve, args);
   secretRoutes(serve, args);
   noticeRoutes(serve, args);
   usageRoutes(serve, args);

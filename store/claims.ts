@@ -1,7 +1,7 @@
 import type { ClassBy, MachineClasses } from '#contract/jobs/machine-class.ts';
 
 import type { AttemptKey } from './rows.ts';
-import type { RemainingQuota } from './rules/quota.ts';
+import type { QuotaLevels } from './rules/quota.ts';
 
 /** The request and the result of a claim, with which placement leases shards. */
 
@@ -74,8 +74,8 @@ export interface ClaimRequest {
   readonly copies?: readonly CopyRequest[];
   readonly at: number;
   /**
-   * Must be pure and fast, because it runs inside the transaction. `remainingQuotas` has an entry for each tenant with a quota; assignments
-   * beyond it are not leased.
+   * Must be pure and fast, because it runs inside the transaction. `quotas` has all that limit the candidates; assignments
+   * beyond them are not leased.
    */
-  readonly place: (candidates: readonly Candidate[], remainingQuotas: ReadonlyMap<string, RemainingQuota>) => readonly Assignment[];
+  readonly place: (candidates: readonly Candidate[], quotas: QuotaLevels) => readonly Assignment[];
 }

@@ -63,6 +63,7 @@ import { Buckets } from './migrations/2026-12-31-buckets.ts';
 import { Exec } from './migrations/2026-12-31-exec.ts';
 import { RetiredDevices } from './migrations/2026-12-31-retired-devices.ts';
 import { TokenIssuers } from './migrations/2027-01-01-token-issuers.ts';
+import { JobLimits } from './migrations/2027-01-01-job-limits.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -131,4 +132,5 @@ export const migrations = [
   { name: '2026-12-31-watch-records', class: WatchRecords },
   { name: '2026-12-31-machine-faults', class: MachineFaults },
   { name: '2027-01-01-token-issuers', class: TokenIssuers },
+  { name: '2027-01-01-job-limits', class: JobLimits },
 ];

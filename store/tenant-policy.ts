@@ -3,6 +3,7 @@ import type { TenantStorage } from '#contract/data/storage.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
+import type { JobLimitMethods } from './job-limits.ts';
 import type { StoredTarget } from './notices.ts';
 
 /** A tenant's quotas, and its share of a full grid. */
@@ -15,7 +16,7 @@ export function policyAfter(before: TenantPolicy, change: Partial<Record<keyof T
 }
 
 /** Tenant policies. A tenant without a stored policy has the default. */
-export interface TenantMethods extends StorageMethods {
+export interface TenantMethods extends StorageMethods, JobLimitMethods {
   setTenantPolicy(tenant: string, policy: TenantPolicy, at: number): Promise<void>;
   /** The policies of all known tenants, by name. */
   tenantPolicies(): Promise<ReadonlyMap<string, TenantPolicy>>;

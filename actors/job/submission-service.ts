@@ -22,6 +22,7 @@ import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { NOTE } from '#contract/jobs/job-notes.ts';
 import { systemName } from '#contract/jobs/requirements.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
+import { checkUses, loweredPriorityText } from './check-limits.ts';
 import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
 import { outputCount, specAgain } from './job-needs.ts';
@@ -120,6 +121,7 @@ async function counted(store: Services['store'], spec: JobSpec, tenant: string):
 /** The checks of a spec that do not depend on other jobs. It claims the spec's objects, and returns the spec with its modules checked. */
 export async function admitSpec(services: Services, spec: JobSpec, claimant: Claimant, at: number): Promise<JobSpec> {
   await checkAccess(services, claimant.tenant, spec);
+  await checkUses(services.store, spec);
   await checkBuckets(services, claimant.tenant, spec);
   await requireObjects(services, claimant, objectsOfSpec(spec), at);
   const checked = await checkModules(spec, services.objects);
@@ -140,7 +142,7 @@ export function createSubmissionService(
   async function submit(
     submission: Parameters<JobService['submit']>[0],
     by: Submitter,
-    { isByAdmin, inherited, warning }: Decided,
+    { isByAdmin, inherited, warning: decided }: Decided,
   ): Promise<JobSummary> {
     const { id } = submission;
     const tenant = tenantOf(submission.spec, by);
@@ -161,6 +163,7 @@ export function createSubmissionService(
     if (!created && (!isMadeFrom(job.spec, spec) || digestsOf(job.notify) !== digestsOf(notify))) {
       throw new GridError('CONFLICT', `id: job ${id} already exists with a different spec`, { path: 'id', fix: 'use a fresh random UUID' });
     }
+    const warning = [decided, created && loweredPriorityText(job)].filter(Boolean).join('\n') || undefined;
     if (created && warning !== undefined) await store.noteWarning(id, warning);
     if (!isFinal(job.state)) jobs.created(id);
     const provisional = inherited?.length ?? 0;

@@ -18,7 +18,9 @@ import {
   SANDBOX_GRADES,
   type GpuBackend,
   type JobKind,
+  type Resources,
   type SandboxGrade,
+  usesCountedResources,
 } from '#contract/jobs/requirements.ts';
 import { type JobScope, jobScopeOf } from '#contract/pools/job-scope.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -51,6 +53,7 @@ export interface Demand {
   /** The systems whose older agents would get the job's inputs wrong. Each becomes known with the first attempt that is leased to one. */
   needsRegularInputs?: Set<string>;
   readonly gpus: number;
+  readonly uses?: Resources['uses'];
   /** The memory needed on each GPU; null for whole GPUs. */
   readonly vramMiB: number | null;
   readonly backend: GpuBackend | null;
@@ -90,7 +93,7 @@ export interface Demand {
   readonly continuesOnFailure: boolean;
   /** The end of an attempt may let another one start. */
   readonly hasParallelLimit: boolean;
-  /** Attempts may wait on a device. Those with credentials or GPUs do not, because both are granted with the lease. */
+  /** Attempts may wait on a device. Those with credentials, GPUs or counted resources do not, because these are granted with the lease. */
   readonly mayQueue: boolean;
   /** A caller or another job waits for each result. */
   readonly isAwaited: boolean;
@@ -125,6 +128,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     inputMiB: Math.floor(own / MIB),
     needsChunks: needsChunks(spec),
     gpus: resources.gpu?.count ?? 0,
+    uses: resources.uses,
     vramMiB: resources.gpu?.vramMiB ?? null,
     backend: resources.gpu?.backend ?? (spec.environmentBuild?.cuda === undefined ? null : 'cuda'),
     minDriver: firstDriverOf(spec.environmentBuild?.cuda ?? 0),
@@ -151,7 +155,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     kernel: kernelNeedsOf(spec),
     continuesOnFailure: continuesOnFailure(spec),
     hasParallelLimit: spec.maxParallel !== undefined,
-    mayQueue: !hasEffects(spec) && resources.gpu === undefined && spec.open?.calls === undefined,
+    mayQueue: !hasEffects(spec) && resources.gpu === undefined && !usesCountedResources(spec) && spec.open?.calls === undefined,
     isAwaited: spec.open !== undefined || spec.build !== undefined,
     mayInterrupt: allowsRepetition(spec) && spec.build === undefined,
     checkpointMs: 1_000 * (spec.checkpoint?.everySeconds ?? 0),

@@ -73,7 +73,8 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
         aside.markStuck(job.job);
       }
     }
-    if (jobs.length > 0) withRoom.push(jobs);
+    // The shards that wait for a counted resource must not fill the draw of the person's other jobs.
+    withRoom.push(...Map.groupBy(jobs, (job) => JSON.stringify(fleet.jobs.get(job)?.demand.uses)).values());
     if (rivals.length > 0) forQueues.push({ jobs: rivals, limit: yielding });
     if (missed === seen && seen < lane.length) aside.isThrough = false;
   }

@@ -27,7 +27,7 @@ export class Fleet {
   readonly reputations = new AppReputations();
   readonly record = new DeviceRecord();
   readonly shares = new Shares();
-  readonly quotas = new KnownQuotas();
+  readonly quotas = new KnownQuotas(() => this.now());
   readonly failed = new FailedShards();
   readonly aside = new SetAside();
   /** For jobs with persistent workers: the machines that got an attempt, or with `followsWorker` the one that voted last. */

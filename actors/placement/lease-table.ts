@@ -178,6 +178,7 @@ export class LeaseTable {
     removeFrom(this.displaced, node, lease);
     this.#recount(lease);
     this.#shares.served(open);
+    this.#quotas.resumed(open);
   }
 
   /** The attempt keeps its resources until its agent has ended it. */

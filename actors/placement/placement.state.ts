@@ -91,12 +91,12 @@ export class PlacementState extends Fleet {
   wanting(job: string): void {
     this.aside.takeUp(job);
     this.waits.changed(job);
-    this.#tenantFreed(job);
+    this.#quotasFreed(job);
   }
 
-  #tenantFreed(job: string): void {
-    const tenant = this.jobs.get(job)?.tenant;
-    if (tenant !== undefined) this.quotas.freed(tenant);
+  #quotasFreed(job: string): void {
+    const open = this.jobs.get(job);
+    if (open !== undefined) this.quotas.freed(open);
   }
 
   /** Notes that past claims, and the one in flight, may have skipped shards for a reason unknown here. */
@@ -135,7 +135,7 @@ export class PlacementState extends Fleet {
     if (outcome !== 'accepted' && outcome !== 'none' && this.jobs.has(job)) this.failed.add(job, index, node.device, at);
     if (outcome === 'accepted' && held.vacated && held.open?.demand.hasParallelLimit !== true) this.aside.voted(job);
     else this.wanting(job);
-    this.#tenantFreed(job);
+    this.#quotasFreed(job);
     this.#retryStuckOn(node);
     return held.open;
   }
@@ -216,6 +216,8 @@ export class PlacementState extends Fleet {
     const byJob = Map.groupBy(candidates, ({ job }) => job);
     this.#readQuotas(candidates, rooms);
     for (const wait of waits.filter(({ job }) => this.jobs.has(job.job))) {
+      // No message says that another coordinator has freed a quota or raised a limit, so these probes stay frequent.
+      if (this.quotas.isOverQuota(wait.job)) wait.probes = 0;
       const beginning = this.beginning(wait.job, at);
       this.waits.probed(wait, byJob.get(wait.job.job)?.map((candidate) => this.requestOf(candidate, wait.job, at, beginning)) ?? []);
     }
@@ -269,8 +271,7 @@ export class PlacementState extends Fleet {
   }
 
   #readQuotas(candidates: readonly Candidate[], rooms: PlaceOptions['rooms']): void {
-    const tenants = new Set(candidates.flatMap(({ job }) => this.jobs.get(job)?.tenant ?? []));
-    for (const tenant of tenants) this.quotas.setRoom(tenant, rooms?.get(tenant));
+    for (const job of new Set(candidates.flatMap((candidate) => this.jobs.get(candidate.job) ?? []))) this.quotas.setRoom(job, rooms);
   }
 
   /** Jobs that fitted nowhere may fit on this node now, or into their queue there. */

@@ -1,6 +1,6 @@
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 import type { Candidate } from '#store/claims.ts';
-import type { RemainingQuota } from '#store/rules/quota.ts';
+import type { QuotaLevels } from '#store/rules/quota.ts';
 
 import { anyMachine, bestMachine } from './choose-machine.ts';
 import type { Drawn } from './draws.ts';
@@ -18,8 +18,8 @@ export interface PlaceOptions {
   readonly random: () => number;
   /** No further shard is placed after this many attempts. */
   readonly limit?: number;
-  /** The remaining quota of each tenant that has one. */
-  readonly rooms?: ReadonlyMap<string, RemainingQuota> | undefined;
+  /** The quotas that limit the candidates. */
+  readonly rooms?: QuotaLevels | undefined;
 }
 
 interface DrawnJob {
@@ -71,7 +71,7 @@ export class SlotFilling {
       const job = fleet.jobs.get(id);
       return job === undefined ? [] : { job, candidates: ofJob.reverse() };
     });
-    return new Line(fleet.shares, jobs).serve((drawn) => {
+    return new Line(fleet.shares, jobs, fleet.quotas).serve((drawn) => {
       const { job } = drawn;
       const candidate = drawn.candidates.pop();
       if (candidate === undefined) return 'done';
@@ -82,7 +82,8 @@ export class SlotFilling {
       if (drawn.nodes.length > 0) this.#placeShard(request, drawn.nodes);
       if (request.placed < candidate.wanted) this.left.push(request);
       if (request.placed > 0) return lastDrawn.has(candidate) ? 'stop' : 'again';
-      this.unplaced.add(job.job);
+      // A job that a quota holds is not set aside, because any attempt that ends may free that quota.
+      if (!fleet.quotas.isOverQuota(job)) this.unplaced.add(job.job);
       // Capacity only shrinks from here on: if a shard without barred devices found none, the other shards of its job find none either.
       if (request.bars.devices.size === 0 && request.bars.large === undefined && job.demand.classBy === null) drawn.nodes = [];
       return 'again';
@@ -116,7 +117,7 @@ export class SlotFilling {
     });
     const isNew = candidate.barred.length === 0 && candidate.again !== true;
     for (let n = 0; n < candidate.wanted; n++) {
-      if (this.#fleet.quotas.isOverQuota(job)) return;
+      if (this.#fleet.quotas.isOverQuota(job)) return this.#fleet.quotas.keepFor(job);
       const place = this.#filling === null ? null : fillingOf(candidate, n);
       const chosen = (): FleetNode | undefined => {
         const open = this.#fleet.reservations.openTo(job, nodes);

@@ -83,7 +83,7 @@ export class SpareCopies {
       const need = `${job.job} ${demand.hasOwnLimit && demand.memoryMiB} ${demand.inputMiB}`;
       if (unserved.has(need)) continue;
       let leaving: readonly ChargedLease[] = [];
-      if (quotas.isOverQuota(job)) leaving = [...left].filter(({ open }) => open.tenant === job.tenant).slice(0, 1);
+      if (quotas.isOverQuota(job)) leaving = [...left].filter(({ open }) => quotas.isHeldBy(job, open)).slice(0, 1);
       for (const [node, ofNode] of quotas.isOverQuota(job) ? [] : byNode) {
         const own = ofNode.filter((spare) => left.has(spare));
         if (own.length === 0 || shardBlock(node, bars) !== null || !this.#couldUse(node, job, at)) continue;
@@ -105,7 +105,9 @@ export class SpareCopies {
   wanted(at: number): Wanted[] {
     if (this.due.size === 0) return [];
     const { jobs, outlooks, aside, quotas, reservations } = this.#fleet;
-    const wishing = [...this.due].flatMap((job) => jobs.get(job) ?? []);
+    // A copy would take the quota with which its original can resume.
+    const resuming = reservations.awaitingQuota();
+    const wishing = [...this.due].flatMap((job) => jobs.get(job) ?? []).filter((job) => !resuming.has(job));
     this.due.clear();
     const asking = [...jobs.values()].filter((job) => !aside.has(job.job) && quotas.isWorthAsking(job));
     const isSpare = (node: FleetNode): boolean =>

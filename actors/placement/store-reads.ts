@@ -67,13 +67,12 @@ export class StoreReads {
 
   /** The weights and quotas of tenants, and which devices are builders. */
   policies(): void {
-    const { shares, quotas, jobs } = this.#placement;
+    const { shares, jobs } = this.#placement;
     this.#read('tenant policies', this.#services.store.tenantPolicies(), (policies) => {
       for (const [tenant, { weight, maxRunning, maxGpus, storageBytes }] of policies) {
         if (storageBytes === undefined) this.#storage.limited.delete(tenant);
         else this.#storage.limited.add(tenant);
         shares.setPolicy(tenant, weight, maxRunning, maxGpus);
-        if (maxRunning === null && maxGpus === null) quotas.setRoom(tenant, undefined);
       }
       this.#loop.rescan();
     });

@@ -6,7 +6,7 @@ import { OR_NONE } from '#contract/agent/machine-limits.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { ChangeOf, Setting, Settings } from '#contract/setting.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
-import { badFlag, parseMiB, parseSeconds, parseWhole } from '#sdk/client/run-flags/units.ts';
+import { badFlag, parseMiB, parsePriority, parseSeconds, parseWhole } from '#sdk/client/run-flags/units.ts';
 
 import { parseNames } from './name-lists.ts';
 
@@ -45,6 +45,7 @@ const PARSERS: Readonly<Record<Setting['kind'], ((text: string, flag: string, mi
   permission: parseChoice,
   pools: (text) => parseNames(text, 'any', 'none'),
   count: parseWhole,
+  priority: parsePriority,
   bytes: (text, flag, _min, max) => parseMiB(text, flag, max / MIB) * MIB,
   cores(text, flag, min, max) {
     if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text);

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import type { JobLimits } from './job-limits.ts';
 
 import type { JobSummary } from './live.ts';
 
@@ -14,7 +15,7 @@ export const ModelPattern = z
   .regex(/^[^*\p{C}]+\*?$/u, 'the name of a model, or the beginning of names followed by *');
 
 /** An API key without its secret. Times are milliseconds since 1970. */
-export interface KeySummary {
+export interface KeySummary extends JobLimits {
   readonly id: string;
   readonly tenant: string;
   readonly name: string;

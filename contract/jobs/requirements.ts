@@ -32,6 +32,10 @@ export const SANDBOX_GRADES = ['weak', 'limited', 'strong'] as const;
 export const SandboxGrade = z.enum(SANDBOX_GRADES);
 export type SandboxGrade = z.infer<typeof SandboxGrade>;
 
+export const MAX_RESOURCE_COUNT = 1_000_000;
+const RESOURCE_NAME = 'expected a name of up to 40 letters, digits, _ and -, such as matlab';
+export const ResourceName = z.string().regex(/^[A-Za-z0-9][\w-]{0,39}$/, RESOURCE_NAME);
+
 /** The resources of one attempt, which are reserved on its device while it runs. */
 export const Resources = z.strictObject({
   /** Processor cores; fractions are allowed. */
@@ -48,8 +52,18 @@ export const Resources = z.strictObject({
     })
     .optional(),
   sandbox: SandboxGrade.optional(),
+  /** The amounts of the grid's counted resources, such as licences. Agents do not get them. */
+  uses: z
+    .record(ResourceName, z.number().int().min(1).max(MAX_RESOURCE_COUNT), {
+      error: ({ code }) => (code === 'invalid_key' ? RESOURCE_NAME : 'expected names with amounts, such as { matlab: 1 }'),
+    })
+    .optional(),
 });
 export type Resources = z.infer<typeof Resources>;
+
+export function usesCountedResources({ resources }: { readonly resources?: Resources | undefined }): boolean {
+  return Object.keys(resources?.uses ?? {}).length > 0;
+}
 
 /** What an attempt reserves. The default is one core. The memory is at least the job's memory limit, because its module may grow to that. */
 export function reservationOf(spec: { readonly resources?: Resources | undefined; readonly limits: { readonly memoryMiB: number } }): {

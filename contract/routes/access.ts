@@ -13,14 +13,16 @@ import {
 import { ACT_KINDS, type AuditActsPage } from '../api/audit-acts.ts';
 import { CLI_SECRET, type CliApproved } from '../api/cli-sign-in.ts';
 import type { PreviousOwner } from '../api/person.ts';
+import { type JobLimits, JobLimitsChange, type ResourceSummary } from '../api/job-limits.ts';
 import { SecretChange, SecretSummary } from '../api/secrets.ts';
 import { PolicyChange, TenantName, type TenantSummary } from '../api/tenant-policy.ts';
 import type { KeyLimits } from '../api/usage.ts';
 import { StoredSecretName } from '../data/bucket-secret.ts';
 import { TenantStorage } from '../data/storage.ts';
+import { MAX_RESOURCE_COUNT, ResourceName } from '../jobs/requirements.ts';
 import { Label } from '../primitives.ts';
 import { ById, OfTenant } from './parameters.ts';
-import { ADMINS, AUDITORS, json, NO_KEY, type Routes, SUBMITTERS } from './route.ts';
+import { ADMINS, AUDITORS, json, NO_KEY, type Routes, SUBMITTERS, VIEWERS } from './route.ts';
 import { PoolName } from '../pools/pool-names.ts';
 
 const NewKey = z.strictObject({
@@ -68,6 +70,8 @@ const Callback = z.strictObject({
 const HexSecret = z.string().regex(CLI_SECRET, 'expected 64 hex digits');
 const CliApproval = Callback.extend({ request: HexSecret });
 const CliSecret = Code.extend({ secret: HexSecret });
+const ByResource = z.object({ name: ResourceName });
+const ResourceCount = z.strictObject({ count: z.number().int().min(0).max(MAX_RESOURCE_COUNT) });
 const ByTenant = z.object({ name: TenantName });
 const Limit = z.number().int().min(1).nullable().default(null);
 const Limits = z.strictObject({
@@ -88,6 +92,13 @@ export const ACCESS_ROUTES = {
   'GET /api/keys/:id/limits': { id: 'getKeyLimits', summary: 'Get the rate limits of a key', roles: ADMINS, params: ById, response: json<KeyLimits>() },
   'PUT /api/keys/:id/limits': { id: 'setKeyLimits', summary: 'Replace the rate limits of a key', roles: ADMINS, params: ById, body: Limits, response: json<KeyLimits>(),
     audit: ['access', 'set/set the limits of the key {key}'] },
+  'PUT /api/keys/:id/job-limits': { id: 'setJobLimits', summary: 'Limit the priority and cores of all keys with this key’s name and tenant', roles: ADMINS, params: ById, body: JobLimitsChange,
+    response: json<JobLimits & { tenant: string; name: string; loweredJobs: number }>(), audit: ['access', 'set/set the job limits of {key}'] },
+  'GET /api/resources': { id: 'listResources', summary: 'List the counted resources and the jobs that hold them', roles: VIEWERS, response: json<ResourceSummary[]>() },
+  'PUT /api/resources/:name': { id: 'setResource', summary: 'Create a counted resource, or change its count', roles: ADMINS, params: ByResource, body: ResourceCount, response: json<ResourceSummary>(),
+    audit: ['settings', 'set/set the counted resource {target}'] },
+  'DELETE /api/resources/:name': { id: 'deleteResource', summary: 'Delete a counted resource that no open job uses', roles: ADMINS, params: ByResource, response: json<{ name: string; deleted: true }>(),
+    audit: ['settings', 'delete/deleted the counted resource {target}'] },
   'GET /api/tenants': { id: 'listTenants', summary: 'List the weights and quotas of tenants', roles: ADMINS, response: json<TenantSummary[]>() },
   'PUT /api/tenants/:name': { id: 'setTenantPolicy', summary: 'Change the weight, quotas, allowed hosts or pools of a tenant', roles: ADMINS, params: ByTenant, body: PolicyChange, response: json<TenantSummary>(),
     audit: ['settings', 'change/changed the tenant {target}'] },

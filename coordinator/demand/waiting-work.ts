@@ -122,11 +122,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
     const attempts = await placement.attemptCounts(undefined, SLOW_ASK);
     await load(attempts);
     if (jobs.size === 0) return [];
-    const [tallies, policies] = await Promise.all([store.tallyJobs([...jobs.keys()]), store.tenantPolicies()]);
-    const quotas = new Map(Array.from(policies, ([tenant, { maxRunning }]) => [tenant, maxRunning ?? Infinity]));
-    const charge = (tenant: string, count: number): void => void quotas.set(tenant, (quotas.get(tenant) ?? Infinity) - count);
-    const runningOf = (id: string): number => Math.max(0, (attempts.get(id) ?? 0) - (tallies.get(id)?.interruptions?.suspended ?? 0));
-    for (const [id, { outline }] of jobs) charge(outline.tenant, runningOf(id));
+    const [tallies, quotas] = await Promise.all([store.tallyJobs([...jobs.keys()]), store.quotasOf([...jobs.keys()])]);
     if (clock.now() - checkedAt >= lacksMachine.size * VALID_MS_PER_CHECK) [lacksMachine, checkedAt] = [new Map(), clock.now()];
     const found: Waiting[] = [];
     for (const [id, { outline, demand, kind }] of jobs) {
@@ -134,7 +130,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
       if (counts === undefined) continue;
       // A shard stays `leased` when it loses its attempt.
       const open = counts.pending + Math.max(0, counts.leased + counts.voting - held);
-      const count = Math.min(open, (outline.maxParallel ?? Infinity) - held, quotas.get(outline.tenant) ?? Infinity);
+      const count = Math.min(open, (outline.maxParallel ?? Infinity) - held, quotas.allowed(id));
       if (count <= 0) continue;
       const key = counts.pending > 0 ? kind : id;
       if (!lacksMachine.has(key)) {
@@ -142,7 +138,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
         lacksMachine.set(key, why.hold === 'none' && why.eligible === 0 && (counts.pending > 0 || why.shard !== null));
       }
       if (lacksMachine.get(key) === false) continue;
-      charge(outline.tenant, count);
+      quotas.take(id, count);
       found.push(waitingShards(id, demand, count));
     }
     return found;

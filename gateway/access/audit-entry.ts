@@ -1,4 +1,5 @@
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
+import { PERSON_SETTINGS } from '#contract/api/job-limits.ts';
 import { TENANT_SETTINGS } from '#contract/api/tenant-policy.ts';
 import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 import type { NewAuditEvent } from '#store/access-log.ts';
@@ -28,7 +29,7 @@ const RECORDED_FIELDS = [
   'requestsPerMinute', 'tokensPerMinute', 'monthlyTokens', 'device', 'app', 'graceSeconds', 'dryRun', 'quarantine', 'size', 'aliases',
   'contextSize', 'sequences', 'kvCache', 'keepLoaded', 'minReplicas', 'fallback', 'drafts', 'trustedOnly', 'sites', 'split', 'pools',
   'tenants', 'devices', 'cron', 'timeZone', 'missed', 'overlap', 'keep', 'currency', 'coreHour', 'gpuHour', 'millionPromptTokens',
-  'millionCompletionTokens', ...Object.keys(TENANT_SETTINGS), ...Object.keys(POOL_SETTINGS),
+  'millionCompletionTokens', 'count', ...Object.keys(PERSON_SETTINGS), ...Object.keys(TENANT_SETTINGS), ...Object.keys(POOL_SETTINGS),
 ];
 const MAX_TEXT_LENGTH = 200;
 /** A user may paste a key, token or code where its id belongs. */

@@ -38,7 +38,11 @@ export function adminRoutes(serve: Serve, args: GatewayArgs): void {
     return { ...row, key };
   });
 
-  serve('GET /api/keys', () => tenants.listKeys(undefined, ASK));
+  serve('GET /api/keys', async () => {
+    const keys = await tenants.listKeys(undefined, ASK);
+    const limitsOf = await services.store.personLimits();
+    return keys.map((key) => ({ ...key, ...limitsOf(key) }));
+  });
 
   serve('GET /api/keys/:id/work', ({ params: { id } }) => keyWork(args, id));
 

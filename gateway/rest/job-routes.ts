@@ -1,3 +1,4 @@
+import { checkPriority } from '#actors/job/check-limits.ts';
 import { whyNotReused } from '#actors/job/explain/explain-reuse.ts';
 import { pipelineOf } from '#actors/job/sources/pipeline-of.ts';
 import { LogStream } from '#contract/agent/attempt-report.ts';
@@ -54,7 +55,11 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
 
   serve('POST /api/jobs/:id/suspend', ({ params, scope }) => jobs.suspend(params.id, scope));
 
-  serve('PUT /api/jobs/:id/priority', ({ params, body, scope }) => jobs.setPriority(params.id, body.priority, scope));
+  serve('PUT /api/jobs/:id/priority', async ({ params: { id }, body: { priority }, scope, by }) => {
+    const { tenant, submittedBy: name } = await jobs.summary(id, scope);
+    await checkPriority(services.store, priority, [{ tenant, name }, by]);
+    return jobs.setPriority(id, priority, scope);
+  });
 
   serve('POST /api/jobs/:id/shards/:index/restart', async ({ params: { id, index }, scope }) => {
     await jobs.restartShard(id, index, scope);

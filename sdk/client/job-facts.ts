@@ -55,6 +55,7 @@ function limitsText(
   const perShard = [
     `${resources?.cores ?? 1} ${(resources?.cores ?? 1) === 1 ? 'core' : 'cores'}`,
     gpus !== undefined && counted(gpus, 'GPU'),
+    ...Object.entries(resources?.uses ?? {}).map(([name, amount]) => `${amount} of ${name}`),
     autoMemory ? 'automatic memory' : `${sizeText(limits.memoryMiB * MIB)} of memory`,
     limits.scratchMiB !== undefined && `${sizeText(limits.scratchMiB * MIB)} of disk`,
     limits.processes !== undefined && `${limits.processes} processes`,

@@ -27,6 +27,25 @@ export const Tenant = defineEntity({
   },
 });
 
+/** The limits on the jobs of all keys with this name; null for no limit. */
+export const PersonLimit = defineEntity({
+  name: 'PersonLimit',
+  tableName: 'person_limits',
+  properties: {
+    tenant: p.text().primary(),
+    name: p.text().primary(),
+    maxPriority: p.smallint().nullable(),
+    maxCores: p.integer().nullable(),
+  },
+});
+
+/** Something of which the attempts of all tenants together may hold `count`, such as licences. */
+export const CountedResource = defineEntity({
+  name: 'CountedResource',
+  tableName: 'counted_resources',
+  properties: { name: p.text().primary(), count: p.integer() },
+});
+
 /** An upload that counts towards its tenant's storage until something refers to it, or for two days. */
 export const UploadReservation = defineEntity({
   name: 'UploadReservation',

@@ -111,6 +111,7 @@ export const Job = defineEntity({
     tally: p.json<JobTally>().columnType('json').nullable(),
     /** Copied from the spec for claims. */
     maxParallel: p.integer().nullable(),
+    uses: p.json<Record<string, number>>().nullable(),
     /** From the spec: the job whose votes prove the shards that this one inherited. It cannot be deleted before this one. */
     retryOf: p.uuid().nullable(),
     warning: p.text().nullable(),

@@ -94,7 +94,7 @@ interface Admission extends Pick<ClaimRequest, 'devices' | 'classes'> {
 /**
  * Filters a placement's assignments down to those that a claim may lease, keeping their order. It drops shards that are not candidates,
  * barred devices, a second attempt of one device on a shard, a second machine class on a shard that is bound to one, and anything beyond a
- * shard's `wanted` or its tenant's quota. It also drops devices that were not offered, because nobody checked whether they are barred. Jobs
+ * shard's `wanted` or a quota. It also drops devices that were not offered, because nobody checked whether they are barred. Jobs
  * that accept any machine need no such check.
  */
 export function admissible(

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { fenceText } from '#contract/primitives.ts';
+import { LINK_SESSION } from '#contract/api/person.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { Candidate } from '#store/claims.ts';
 
@@ -57,6 +58,8 @@ export function storeClaimContract(open: OpenStore): void {
     describe('of a tenant with a quota', () => {
       const other = jobId(2);
 
+      const ann = { tenant: 'acme', name: 'ann' };
+
       async function limited(quota: { maxRunning?: number; maxGpus?: number }): Promise<Scene> {
         const scene = await Scene.open(open);
         await scene.store.setTenantPolicy('acme', { weight: 1, maxRunning: null, maxGpus: null, ...quota }, 1);
@@ -84,7 +87,7 @@ export function storeClaimContract(open: OpenStore): void {
         const claim = (device: string) =>
           scene.claim([device], {
             place(candidates, quotas) {
-              remaining.push(quotas.get('acme')?.attempts);
+              remaining.push(...Array.from(quotas.values(), ({ limit, used }) => limit - used));
               return greedy([device])(candidates);
             },
           });
@@ -96,6 +99,62 @@ export function storeClaimContract(open: OpenStore): void {
         await scene.move(['running'], 'cancelled');
         expect(await claim('d')).toMatchObject([{ job: other }]);
         expect(remaining).toEqual([3, 2, 0, 3]);
+      });
+
+      it.each([
+        ['maxRunning', 1],
+        ['maxCores', 1],
+        ['maxGpus', 0],
+        ['matlab', 0],
+      ])('a suspended attempt under a limit of %s lets %i more start', async (limit, more) => {
+        const scene = await limited({ ...(limit === 'maxRunning' && { maxRunning: 1 }), ...(limit === 'maxGpus' && { maxGpus: 1 }) });
+        if (limit === 'maxCores') await scene.store.changePersonLimits(ann, { maxCores: 1 });
+        await scene.store.setCountedResource('matlab', limit === 'matlab' ? 1 : 9);
+        await scene.runningJob({ shards: { count: 9 }, quorum: 1, resources: { gpu: { count: 1 }, uses: { matlab: 1 } } });
+        const first = await scene.lease('a');
+        await scene.one(scene.hold(first, true, 3_000));
+        expect(await scene.claim(['b'])).toHaveLength(more);
+        expect(await scene.one(scene.hold(first, false, 4_000))).toMatchObject({ applied: true });
+        expect(await scene.claim(['c'])).toEqual([]);
+      });
+
+      it('keeps a person within their cores and priority, and leaves the same name in another tenant alone', async () => {
+        const scene = await limited({});
+        const wanted = { shards: { count: 9 }, quorum: 1, resources: { cores: 0.1 }, priority: 9 };
+        const { spec } = await scene.runningJob(wanted);
+        await scene.store.changePersonLimits(ann, { maxCores: 1 });
+        expect(await scene.store.changePersonLimits(ann, { maxPriority: -1 })).toEqual([JOB]);
+        await scene.store.createJob({ id: other, tenant: 'acme', submittedBy: `ann${LINK_SESSION}`, spec, at: 1_000 }, scene.epoch(other));
+        await scene.move(['queued'], 'running', other);
+        await scene.runningJob(wanted, { id: jobId(3), tenant: 'ajax' });
+        const rows = await Promise.all([JOB, other, jobId(3)].map((id) => scene.store.findJob(id)));
+        expect(rows.map((row) => row?.priority)).toEqual([-1, -1, 9]);
+        const claims = await Promise.all(['a', 'b', 'c'].map((device) => scene.claim([device], { limit: 9 })));
+        expect([...claims.flat(), ...(await scene.claim(['d']))]).toHaveLength(10 + 9);
+        await scene.store.changePersonLimits(ann, { maxCores: null });
+        expect((await scene.store.personLimits())(ann)).toEqual({ maxPriority: -1 });
+        expect(await scene.claim(['e'])).toHaveLength(8);
+      });
+
+      it('keeps all tenants within a counted resource, which suspect attempts and paused jobs still hold', async () => {
+        const scene = await limited({});
+        const wanted = { shards: { count: 9 }, quorum: 1, resources: { uses: { matlab: 2 } } };
+        await scene.runningJob(wanted);
+        await scene.runningJob(wanted, { id: other, tenant: 'ajax' });
+        expect(await scene.claim(['a'])).toEqual([]);
+        await scene.store.setCountedResource('matlab', 5);
+        const leases = (await Promise.all(['a', 'b', 'c', 'd'].map((device) => scene.claim([device], { limit: 9 })))).flat();
+        expect(leases).toHaveLength(2);
+        const first = leases[0] ?? expect.unreachable();
+        await scene.one(scene.end(first, 'suspect'));
+        await scene.move(['running'], 'paused', first.job);
+        expect(await scene.claim(['e'])).toEqual([]);
+        expect((await scene.store.quotasOf([JOB])).exhausted(JOB)).toMatchObject([{ name: 'matlab', used: 4, limit: 5 }]);
+        await scene.one(scene.end(first, 'expired'));
+        await scene.store.setCountedResource('matlab', 1);
+        expect(await scene.claim(['e'])).toEqual([]);
+        await scene.store.setCountedResource('matlab', 4);
+        expect(await scene.claim(['e'])).toHaveLength(1);
       });
 
       it('counts the GPUs of its attempts, and does not limit other jobs', async () => {

@@ -78,6 +78,8 @@ export async function exported(withObjects = true) {
     { join: 'finance' },
   );
   const targets = [{ to: 'chat.test', on: 'end', digest: 'd', ciphertext: 'c' }] as const;
+  await runner.store.setCountedResource('matlab', 2);
+  await runner.store.changePersonLimits({ tenant: 'acme', name: 'ann' }, { maxCores: 1_000 });
   await runner.store.setTenantPolicy('acme', { ...DEFAULT_POLICY, notify: targets }, 1);
   const schedule = { ...SCHEDULE, reason: text };
   const steps = [{ id: SCHEDULE.id, spec: spec({ args: [text] }), targets }];

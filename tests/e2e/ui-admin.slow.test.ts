@@ -153,9 +153,13 @@ describeRealGridUi('the shell and the administration pages', (ui) => {
   });
 
   it.each([
-    ['admin', true, ['API keys', 'Enrolment tokens', 'Tenants', 'Storage', 'Pools', 'Pool limits', 'Secrets', 'Notices', 'Account']],
-    ['submitter', false, ['Storage', 'Secrets', 'Notices', 'Account']],
-    ['viewer', false, ['Storage', 'Notices', 'Account']],
+    [
+      'admin',
+      true,
+      ['API keys', 'Enrolment tokens', 'Tenants', 'Storage', 'Pools', 'Pool limits', 'Resources', 'Secrets', 'Notices', 'Account'],
+    ],
+    ['submitter', false, ['Storage', 'Resources', 'Secrets', 'Notices', 'Account']],
+    ['viewer', false, ['Storage', 'Resources', 'Notices', 'Account']],
   ])('shows the role %s only what it may use', async (role, isAdmin, tabs) => {
     const page = await ui.open('/settings?tab=keys&create', { key: (await ui.createKey({ name: role, role, tenant: role })).key });
     await pageLoaded(page);

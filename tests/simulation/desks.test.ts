@@ -79,14 +79,21 @@ describe('a suspended attempt', () => {
     expect(await reasons(office, job)).toEqual(['its machine was reclaimed by its user']);
   });
 
-  it.each([{ copies: false }, { maxParallel: 1 }, 'quota'])('moves once a restart is likely to be sooner, with %j', async (limit) => {
-    const { office, desk } = await interrupted(20 * MINUTE, limit === 'quota' ? {} : limit);
-    if (limit === 'quota') await office.store.setTenantPolicy('default', { ...DEFAULT_POLICY, maxRunning: 1 });
+  it.each([{ copies: false }, { maxParallel: 1 }])('moves once a restart is likely to be sooner, with %j', async (limit) => {
+    const { office, desk } = await interrupted(20 * MINUTE, limit);
     const server = await office.add({ isServer: true });
     await office.pass(15 * MINUTE);
     expect(states(desk, server)).toEqual(['suspended', '']);
     await office.pass(15 * MINUTE);
     expect(states(desk, server)).toEqual(['stopped', 'running']);
+  });
+
+  it('leaves its tenant’s quota, so that it gets a copy and keeps its progress', async () => {
+    const { office, desk } = await interrupted(20 * MINUTE);
+    await office.store.setTenantPolicy('default', { ...DEFAULT_POLICY, maxRunning: 1 });
+    const server = await office.add({ isServer: true });
+    await office.pass(15 * MINUTE);
+    expect(states(desk, server)).toEqual(['suspended', 'running']);
   });
 
   it('does not hold a short job all day while a less urgent one has every other machine', async () => {

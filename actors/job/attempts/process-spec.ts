@@ -9,6 +9,7 @@ import type { Body, ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { isInteractive } from '#actors/services/scheduling/job-rules.ts';
+import { usesCountedResources } from '#contract/jobs/requirements.ts';
 
 /** Adds a signed URL to an object. */
 export type Address = (object: ObjectRef) => Promise<Body>;
@@ -59,6 +60,8 @@ export async function processSpecOf(
     ...(spec.worker && {
       worker: {
         ...spec.worker,
+        // An idle worker would keep a licence that no attempt is counted for.
+        ...(usesCountedResources(spec) && { idleSeconds: 0 }),
         ...(spec.workerGroup && { group: spec.workerGroup }),
         sharedBundles: bundlesOf(spec).length,
         values: [...parametersOf(spec, index, row)],

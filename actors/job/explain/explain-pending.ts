@@ -95,7 +95,7 @@ function holdOf({
   if (maxParallel !== undefined && running >= maxParallel) {
     return { hold: 'parallel', text: `${running} shards are running, and the job allows ${maxParallel} at a time (maxParallel)` };
   }
-  if (blocks?.overQuota === true) return { hold: 'quota', text: `the tenant ${job.tenant} has reached its quota` };
+  if (blocks?.overQuota === true) return { hold: 'quota', text: 'it waits for its turn within a quota or for a counted resource' };
   return null;
 }
 

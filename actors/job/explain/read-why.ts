@@ -1,6 +1,5 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Blocks, GridPlacement } from '#actors/placement/placement.protocol.ts';
-import { storageHold } from '#actors/services/storage/admit-bytes.ts';
 import type { ShardCounts } from '#contract/api/live.ts';
 import type { DeviceReason, WhyPending } from '#contract/jobs/why-pending.ts';
 import type { PoolRules } from '#contract/pools/pool-rules.ts';
@@ -12,6 +11,7 @@ import type { Store } from '#store/store.ts';
 import { barsOf, shardAwaitingRetry } from './asked-shard.ts';
 import { explainPending } from './explain-pending.ts';
 import type { JobOutline } from './job-outline.ts';
+import { quotaHold } from './quota-hold.ts';
 
 export interface WhyQuery {
   readonly job: JobOutline;
@@ -44,8 +44,8 @@ export async function readWhy(
   const rules = await store.poolRules();
   const counts = { pending: pending + blocked, running: leased };
   const why = explainPending({ job, shard: shard ?? null, ...counts, devices, rules, blocks, at: clock.wall() });
-  const mayBeFull = why.hold === 'quota' || (why.hold === 'none' && blocks !== null && (shard ? shard.wanted : pending) > 0);
-  const text = mayBeFull ? storageHold(job.tenant, (await store.storageLevels()).get(job.tenant)) : null;
+  const mayBeLimited = why.hold === 'quota' || (why.hold === 'none' && blocks !== null && (shard ? shard.wanted : pending) > 0);
+  const text = mayBeLimited ? await quotaHold(store, id) : null;
   return { why: text === null ? why : { ...why, hold: 'quota', text }, blocks, barred, rules };
 }
 

@@ -1,4 +1,5 @@
 import { byUrgency, type OpenJob } from '../job-order.ts';
+import type { KnownQuotas } from '../known-quotas.ts';
 import { NO_USAGE, partyOf, personOf, type Shares, type Usage } from './shares.ts';
 
 /** A small shard has one core, no GPU, and at most this much memory. */
@@ -42,12 +43,14 @@ export function lanesOf<T>(shares: Shares, items: Iterable<T>, jobOf: (item: T) 
 /** Work in the order in which it is served. That order changes with every attempt that is added to the shares. */
 export class Line<T extends { readonly job: OpenJob }> {
   readonly #shares: Shares;
+  readonly #quotas: KnownQuotas | undefined;
   /** The lanes of each tenant. A lane's first item is at its end. */
   readonly #tenants: T[][][];
 
-  constructor(shares: Shares, items: Iterable<T>) {
+  constructor(shares: Shares, items: Iterable<T>, quotas?: KnownQuotas) {
     const lanes = lanesOf(shares, items, ({ job }) => job).map((lane) => lane.reverse());
     this.#shares = shares;
+    this.#quotas = quotas;
     this.#tenants = [...Map.groupBy(lanes, (lane) => lane[0]?.job.tenant).values()];
   }
 
@@ -77,6 +80,8 @@ export class Line<T extends { readonly job: OpenJob }> {
 
   /** A job for certain pools goes before one that it does not compete with, because the job behind it may compete. */
   #overtakes(job: OpenJob, other: OpenJob): boolean {
+    const order = this.#quotas?.resourceOrder(job, other) ?? 0;
+    if (order !== 0) return order < 0;
     if (this.#shares.compete(job, other)) return comesFirst(this.#shares, job, other);
     return job.demand.scope.pools !== undefined && other.demand.scope.pools === undefined;
   }

@@ -3,6 +3,7 @@ import { hasEffects } from '#contract/jobs/job-access.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { continuesOnFailure, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { shardFailureOf, startErrorOf } from '#contract/jobs/legacy/failure-texts.ts';
+import { usesCountedResources } from '#contract/jobs/requirements.ts';
 
 import { MINUTE_MS } from './estimates.ts';
 
@@ -26,7 +27,7 @@ export function isInteractive({ deployment, open }: JobSpec): boolean {
 
 /** Whether two attempts of a shard may run at once on purpose. */
 export function allowsCopies(spec: JobSpec): boolean {
-  return spec.copies !== false && !hasEffects(spec) && !isInteractive(spec) && spec.build === undefined;
+  return spec.copies !== false && !hasEffects(spec) && !usesCountedResources(spec) && !isInteractive(spec) && spec.build === undefined;
 }
 
 /** Whether a shard whose program has failed may run again without the submitter's request. */

@@ -4,6 +4,7 @@ import { isEnrolmentToken, secretHash, tokenIdOf } from '#actors/tenant/key.ts';
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { ownerName } from '#bin/terminal/owner-name.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
+import { jobLimitsText } from '#contract/api/job-limits.ts';
 import { keyState, signInOf } from '#contract/api/key-state.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
 
@@ -39,8 +40,9 @@ export function adminCommands(program: Command): void {
       const list = await clientOf(options).keys();
       if (options.json) return printJson(list);
       const shown = list.filter((k) => k.session !== true || keyState(k, Date.now()) === 'valid');
+      const hasLimits = shown.some(jobLimitsText);
       printTable(
-        ['ID', 'NAME', 'TENANT', 'ROLE', 'STATE', 'EXPIRES', 'MODELS', 'SIGN-IN'],
+        ['ID', 'NAME', 'TENANT', 'ROLE', 'STATE', 'EXPIRES', 'MODELS', 'SIGN-IN', ...(hasLimits ? ['JOB LIMITS'] : [])],
         shown.map((k) => [
           k.id,
           k.name,
@@ -50,6 +52,7 @@ export function adminCommands(program: Command): void {
           k.expiresAt === undefined ? null : `${new Date(k.expiresAt).toISOString().slice(0, 16)}Z`,
           k.models?.join(),
           signInOf(k),
+          ...(hasLimits ? [jobLimitsText(k) || null] : []),
         ]),
       );
     },

@@ -1,12 +1,14 @@
 import { type Command, Option } from 'commander';
 
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
+import { jobLimitsText, PERSON_SETTINGS } from '#contract/api/job-limits.ts';
 import { userOf } from '#contract/api/usage.ts';
 import { GridError } from '#runtime/errors.ts';
 import { findKey } from '#sdk/client/find-one.ts';
 import { parseSeconds } from '#sdk/client/run-flags/units.ts';
 
 import { withGrid } from '../jobs/job-commands.ts';
+import { changeOf, withSettings } from '../setting-options.ts';
 import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
 import type { StorageOptions } from './storage-usage.ts';
 import type { TotalsOptions } from './usage-totals.ts';
@@ -17,35 +19,48 @@ type UsageOptions = TotalsOptions &
 
 const MAX_A_MINUTE = 0x7fff_ffff;
 
-/** `keys limit` sets a key's limits on model usage. */
+/** `keys limit` sets a key's limits on model usage, and its person's limits on jobs. */
 export function limitCommand(keys: Command): void {
-  withGrid(
-    keys
-      .command('limit')
-      .argument('<id>', 'the id or name of the key')
-      .description('set the model usage limits of a key; omitted limits are unchanged'),
-  )
+  const command = keys
+    .command('limit')
+    .argument('<id>', 'the id or name of the key')
+    .description('limit the model usage of a key, and the jobs of all keys with its name and tenant; omitted limits are unchanged');
+  withSettings(withGrid(command), PERSON_SETTINGS)
     .option('--requests <n>', 'requests per minute, or none')
     .option('--tokens <n>', 'prompt and completion tokens per minute, or none')
     .option('--monthly <n>', 'tokens per calendar month (UTC), or none')
-    .action(async (given: string, options: LimitOptions) => {
-      const client = clientOf(options);
-      const id = await findKey(client, given);
-      const before = await client.keyLimits(id);
-      const limits = {
-        requestsPerMinute: limitOf(options.requests, '--requests', MAX_A_MINUTE, before.requestsPerMinute),
-        tokensPerMinute: limitOf(options.tokens, '--tokens', MAX_A_MINUTE, before.tokensPerMinute),
-        monthlyTokens: limitOf(options.monthly, '--monthly', Number.MAX_SAFE_INTEGER, before.monthlyTokens),
-      };
-      const isChange = [options.requests, options.tokens, options.monthly].some((given) => given !== undefined);
-      const now = isChange ? await client.setKeyLimits(id, limits) : before;
-      if (options.json) return printJson(now);
-      printTable(
-        ['KEY', 'REQUESTS A MINUTE', 'TOKENS A MINUTE', 'TOKENS A MONTH'],
-        [[id, now.requestsPerMinute ?? 'none', now.tokensPerMinute ?? 'none', now.monthlyTokens ?? 'none']],
-      );
-      if (isChange) print('the new limits take effect within a few seconds');
-    });
+    .action(limitKey);
+}
+
+async function limitKey(given: string, options: LimitOptions): Promise<void> {
+  const client = clientOf(options);
+  const change = changeOf(PERSON_SETTINGS, options);
+  const changesJobs = Object.keys(change).length > 0;
+  const changesModels = [options.requests, options.tokens, options.monthly].some((value) => value !== undefined);
+  const keys = await client.keys();
+  // Any key identifies its person, also a sign-in that has ended.
+  const named = changesJobs && !changesModels ? keys.filter(({ name }) => name === given) : [];
+  const id = named.findLast((key) => named.every(({ tenant }) => tenant === key.tenant))?.id ?? (await findKey(client, given));
+  const before = await client.keyLimits(id);
+  const limits = {
+    requestsPerMinute: limitOf(options.requests, '--requests', MAX_A_MINUTE, before.requestsPerMinute),
+    tokensPerMinute: limitOf(options.tokens, '--tokens', MAX_A_MINUTE, before.tokensPerMinute),
+    monthlyTokens: limitOf(options.monthly, '--monthly', Number.MAX_SAFE_INTEGER, before.monthlyTokens),
+  };
+  const changed = changesJobs ? await client.setJobLimits(id, change) : undefined;
+  const now = changesModels ? await client.setKeyLimits(id, limits) : before;
+  const person = changed ?? keys.find((key) => key.id === id);
+  if (options.json) return printJson({ ...now, maxPriority: person?.maxPriority, maxCores: person?.maxCores });
+  if (changesModels || !changesJobs) {
+    printTable(
+      ['KEY', 'REQUESTS A MINUTE', 'TOKENS A MINUTE', 'TOKENS A MONTH'],
+      [[id, now.requestsPerMinute ?? 'none', now.tokensPerMinute ?? 'none', now.monthlyTokens ?? 'none']],
+    );
+  }
+  if (person && (changesJobs || jobLimitsText(person)))
+    print(`limits on the jobs of ${person.name} in the tenant ${person.tenant}: ${jobLimitsText(person) || 'none'}`);
+  if (changed?.loweredJobs) print(`open jobs whose priority was lowered: ${changed.loweredJobs}`);
+  if (changesModels) print('the new limits take effect within a few seconds');
 }
 
 const NOT_NOW = ['storage', 'discardUploads', 'by', 'of', 'pool', 'device', 'since', 'from', 'to'];

@@ -74,7 +74,7 @@ export function jobCommands(program: Command): void {
       if (options.priority !== undefined) {
         if (id === undefined)
           throw new GridError('BAD_REQUEST', '--priority needs a job’s id or name', { path: 'ID', fix: 'corpgrid jobs ID --priority N' });
-        const priority = (await import('#sdk/client/run-flags/job-of-flags.ts')).priorityOf(options.priority);
+        const priority = (await import('#sdk/client/run-flags/units.ts')).parsePriority(options.priority);
         const job = await client.setPriority(await findJob(client, id, CONTROLLED.cancel, note), priority);
         return options.json ? printJson(job) : print(`${onOneLine(job.name)} (${job.id}) has priority ${priority}`);
       }

@@ -65,6 +65,7 @@ export function runCommand(program: Command): void {
     .option('--ok-exit <codes>', 'exit codes that count as success, such as 0,1 (default: 0)', once)
     .option('--cpus <n>', 'cores to reserve (default: 1)')
     .option('--gpus <n>', 'GPUs to reserve')
+    .option('--uses <name[=n]>', 'hold a licence or other counted resource, which `corpgrid resources` lists; repeatable', repeated)
     .option('--memory <size>', 'memory limit, such as 512M (default: 2G, and more for a shard that runs out)')
     .option('--time <duration>', 'time limit, such as 90s, 10m or 2h (default: 1d)')
     .option('--processes <n>', 'limit of processes and threads')

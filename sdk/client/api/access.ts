@@ -1,3 +1,4 @@
+import type { JobLimitsChange } from '#contract/api/job-limits.ts';
 import type { PolicyChange } from '#contract/api/tenant-policy.ts';
 import type { KeyLimits } from '#contract/api/usage.ts';
 
@@ -15,6 +16,10 @@ export function accessRoutes({ call }: RouteCalls) {
     revokeKey: (id: string) => call('POST /api/keys/:id/revoke', { params: { id } }),
     keyLimits: (id: string) => call('GET /api/keys/:id/limits', { params: { id } }),
     setKeyLimits: (id: string, limits: KeyLimits) => call('PUT /api/keys/:id/limits', { params: { id }, body: limits }),
+    setJobLimits: (id: string, body: JobLimitsChange) => call('PUT /api/keys/:id/job-limits', { params: { id }, body }),
+    resources: () => call('GET /api/resources'),
+    setResource: (name: string, count: number) => call('PUT /api/resources/:name', { params: { name }, body: { count } }),
+    deleteResource: (name: string) => call('DELETE /api/resources/:name', { params: { name } }),
     tokens: () => call('GET /api/tokens'),
     createToken: (body: BodyOf<'POST /api/tokens'>) => call('POST /api/tokens', { body }),
     revokeToken: (id: string) => call('POST /api/tokens/:id/revoke', { params: { id } }),

@@ -29,6 +29,7 @@ export interface JobFlags {
   readonly memory?: string;
   readonly time?: string;
   readonly gpus?: string;
+  readonly uses?: readonly string[];
   readonly processes?: string;
   readonly scratch?: string;
   readonly maxOutput?: string;

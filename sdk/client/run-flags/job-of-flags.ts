@@ -5,14 +5,14 @@ import { splitPackages } from '#contract/environments/environment-fields.ts';
 import { explainIssues } from '#contract/explain.ts';
 import { JobFile } from '#contract/jobs/job-file.ts';
 import { CheckpointSignal, VariableName } from '#contract/jobs/process-fields.ts';
-import { type System, Systems } from '#contract/jobs/requirements.ts';
+import { MAX_RESOURCE_COUNT, ResourceName, type System, Systems } from '#contract/jobs/requirements.ts';
 import { MAX_SHARDS, MIB, OBJECT_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { existsSync, path } from '#runtime/files/file-platform.ts';
 
 import { OWN_STDIN } from '../pack/pack-stdin.ts';
 import type { JobFlags } from './job-flags.ts';
-import { badFlag, parseMiB, parseSeconds, parseWhole } from './units.ts';
+import { badFlag, parseMiB, parsePriority, parseSeconds, parseWhole } from './units.ts';
 
 /** Turns the flags of `corpgrid run` into the structure of a job file, and errors about its fields into errors about flags. */
 
@@ -43,6 +43,7 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['secrets', '--secret'],
   ['resources.cores', '--cpus'],
   ['resources.gpu', '--gpus'],
+  ['resources.uses', '--uses'],
   ['limits.memoryMiB', '--memory'],
   ['limits.timeoutSeconds', '--time'],
   ['limits.processes', '--processes'],
@@ -130,6 +131,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
     resources: pruned({
       cores: given(options.cpus, coresOf),
       gpu: given(options.gpus, (text) => pruned({ count: parseWhole(text, '--gpus', 0, 64) || undefined })),
+      uses: given(options.uses, usesOf),
     }),
     constraints: pruned({
       os: given(options.os, systemsOfFlag),
@@ -147,7 +149,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
       signal: given(options.checkpointSignal, signalOf),
     }),
     quorum: given(options.quorum, (text) => parseWhole(text, '--quorum', 1, 9)),
-    priority: given(options.priority, priorityOf),
+    priority: given(options.priority, parsePriority),
     notify: notifyOf(options),
   });
   const result = JobFile.safeParse(written);
@@ -272,9 +274,16 @@ export function coresOf(text: string): number {
   throw badFlag('--cpus', `${JSON.stringify(text)} is not a number of cores`, 'give a number above 0 and up to 4096, such as 4 or 0.5');
 }
 
-export function priorityOf(text: string): number {
-  if (/^[-+]?\d+$/.test(text) && Math.abs(Number(text)) <= 100) return Number(text);
-  throw badFlag('--priority', `${JSON.stringify(text)} is not a whole number from -100 to 100`, 'give a number from -100 to 100');
+function usesOf(values: readonly string[]): Record<string, number> {
+  const uses = new Map<string, number>();
+  for (const item of values.flatMap((value) => value.split(','))) {
+    const [name = '', amount = '1'] = item.trim().split(/=(.*)/s);
+    const problem = uses.has(name) ? 'it is given twice' : ResourceName.safeParse(name).error?.issues[0]?.message;
+    if (problem !== undefined)
+      throw badFlag('--uses', `${JSON.stringify(name)}: ${problem}`, 'write it like --uses matlab or --uses matlab=2');
+    uses.set(name, parseWhole(amount, '--uses', 1, MAX_RESOURCE_COUNT));
+  }
+  return Object.fromEntries(uses);
 }
 
 function signalOf(text: string): CheckpointSignal {

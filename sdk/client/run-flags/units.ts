@@ -45,3 +45,8 @@ export function durationText(seconds: number): string {
   }
   return text || '0s';
 }
+
+export function parsePriority(text: string, flag = '--priority'): number {
+  if (/^[-+]?\d+$/.test(text) && Math.abs(Number(text)) <= 100) return Number(text);
+  throw badFlag(flag, `${JSON.stringify(text)} is not a whole number from -100 to 100`, 'give a number from -100 to 100');
+}

@@ -238,6 +238,12 @@ def test_pickle_results_demands_trusted_devices_whatever_the_job_says() -> None:
     assert options.spec({"run": [], "bundles": []}, [])["constraints"] == {"trusted": True, "owner": "any"}
 
 
+@pytest.mark.parametrize("uses", ["matlab", {"matlab": 1}])
+def test_counted_resources_reach_the_spec(uses: Any) -> None:
+    with corpgrid.Executor(uses=uses) as executor:
+        assert executor._options.spec({"run": [], "bundles": []}, [])["resources"]["uses"] == {"matlab": 1}
+
+
 def test_an_option_that_equals_its_default_is_not_dropped_for_job() -> None:
     job = {"limits": {"memoryMiB": 512}, "resources": {"cores": 4}}
 

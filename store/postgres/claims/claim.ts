@@ -7,7 +7,7 @@ import type { Candidate, ClaimRequest, Lease } from '../../claims.ts';
 import { numbers, words } from '../arrays.ts';
 import { type AskingDevices, askingDevices, barredOfAnyMachine, barredOfChosen } from './barred.ts';
 import { staleEpoch } from '../hold-epochs.ts';
-import { HAS_QUOTA, holdQuotas } from './hold-quotas.ts';
+import { countQuotas, HAS_QUOTA, type JobWithQuota } from './hold-quotas.ts';
 import { lockClaimable, type RunningJob, type ClaimableShard } from './lock-claimable.ts';
 import { holdParallelCapacity } from './parallel-capacity.ts';
 import { isJobId } from '../rows.ts';
@@ -24,7 +24,7 @@ import { lockCopied } from './lock-copied.ts';
  *    finished jobs cost nothing. Shards without rows come last.
  * 3. Lock the jobs' rows and read the barred devices, in new statements because the snapshot of step 2 is older than its locks. No device
  *    is barred from a pending shard of a job that accepts any machine, so most claims read nothing here.
- * 4. Lock and count the remaining quotas of tenants (`hold-quotas.ts`). Most claims involve none.
+ * 4. Lock and count the quotas of the jobs (`hold-quotas.ts`). Most claims involve none.
  * 5. Call `place`, and write the leases in one statement (`write-leases.ts`).
  *
  * A shard from which all given devices are barred is skipped, not locked. That scan gets expensive when one machine is far ahead of all
@@ -59,10 +59,10 @@ export async function claim(db: Database, fenceNumbers: FenceNumbers, asked: Cla
     const runnable = (await readCandidates(tx, claimable, { jobs, asking })).filter(({ barred }) => anyMayRun(devices, barred));
     const candidates = withinParallelCapacity(runnable, capacities);
     const takeAny = new Set([...jobs.values()].filter(takesAny).map(({ id }) => id));
-    const limited = [...jobs.values()].flatMap(({ tenant, has_quota: hasQuota }) => (hasQuota ? tenant : []));
-    const quotas = await holdQuotas(tx, [...new Set(limited)]);
+    const limited = [...jobs.values()].filter((job) => job.has_quota);
+    const quotas = await countQuotas(tx, limited, 'lock');
     const claiming = { ...request, fences: await fences };
-    const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.remaining));
+    const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.levels));
     return leases.length === 0 ? [] : writeLeases(tx, claimable, leases, claiming);
   });
 }
@@ -86,13 +86,11 @@ async function holdWork(tx: Tx, { epochs, draws }: Pick<ClaimRequest, 'epochs' |
   );
 }
 
-interface HeldJob {
-  id: string;
+interface HeldJob extends JobWithQuota {
   partition: number;
   priority: number;
   app: string | null;
   class_by: ClassBy | null;
-  tenant: string;
   has_quota: boolean;
 }
 
@@ -142,7 +140,7 @@ const NOBODY: readonly string[] = [];
 /** Locks and returns the jobs that are still running, so that none stops before the leases are written. */
 async function holdJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlyMap<string, HeldJob>> {
   const { rows } = await sql<HeldJob>`
-    select id, partition, priority, app, class_by, tenant, ${HAS_QUOTA} as has_quota
+    select id, partition, priority, app, class_by, tenant, uses, ${HAS_QUOTA} as has_quota
     from jobs where id = any(${words(ids)}::uuid[]) and state = 'running' order by id for share
   `.execute(tx);
   return new Map(rows.map((job) => [job.id, job]));

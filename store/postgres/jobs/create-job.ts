@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
 import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
+import { personName } from '#contract/api/person.ts';
 import { classByOf, maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 
 import { inheritedRecords } from '../../attempt-reports.ts';
@@ -25,11 +26,12 @@ export async function createJob(db: Database, job: NewJob, epoch: number): Promi
     await holdEpochs(tx, [[partition, epoch]]);
     const { rows } = await sql<JobRecord>`
       insert into jobs as j (id, partition, tenant, submitted_by, spec, priority, app, class_by, state, epoch, submitted_at, max_parallel, retry_of,
-        submitted_key, command_hash, deployment, notify)
-      values (${job.id}, ${partition}, ${job.tenant}, ${job.submittedBy}, ${JSON.stringify(job.spec)}::json, ${job.spec.priority},
+        submitted_key, command_hash, deployment, notify, uses)
+      values (${job.id}, ${partition}, ${job.tenant}, ${job.submittedBy}, ${JSON.stringify(job.spec)}::json,
+        least(${job.spec.priority}, (select max_priority from person_limits where tenant = ${job.tenant} and name = ${personName(job.submittedBy)})),
         ${maxErrorOf(job.spec) === null ? null : programOf(job.spec).sha256}, ${classByOf(job.spec)}, 'queued', ${epoch}, ${job.at},
         ${job.spec.maxParallel ?? null}, ${job.spec.retryOf ?? null}, ${job.submittedKey ?? null}, ${commandHashOf(job.spec)},
-        ${job.spec.deployment ?? null}, ${targetsJson(job.notify)})
+        ${job.spec.deployment ?? null}, ${targetsJson(job.notify)}, nullif(${JSON.stringify(job.spec.resources?.uses ?? {})}::jsonb, '{}'))
       on conflict (id) do nothing
       returning ${JOB_COLUMNS}
     `.execute(tx);

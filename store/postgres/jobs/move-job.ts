@@ -25,7 +25,7 @@ export interface JobMove {
 }
 
 export async function setPriority(db: Database, id: string, epoch: number, priority: number): Promise<void> {
-  await inEpoch(db, id, epoch, (tx) => sql`update jobs set priority = ${priority} where id = ${id}`.execute(tx));
+  await updateInEpoch(db, { id, epoch }, sql`update jobs set priority = ${priority} where id = ${id}`);
 }
 
 /**
@@ -55,7 +55,7 @@ export async function moveJob(db: Database, move: JobMove): Promise<boolean> {
 }
 
 /** Like `inEpoch`, but in one statement instead of four. `update` ends with its condition. */
-async function updateInEpoch(db: Database, { id, epoch }: JobMove, update: RawBuilder<unknown>): Promise<boolean> {
+async function updateInEpoch(db: Database, { id, epoch }: Pick<JobMove, 'id' | 'epoch'>, update: RawBuilder<unknown>): Promise<boolean> {
   const partition = partitionOf(id);
   const { rows } = await sql<{ epoch: number; moved: boolean }>`
     with owner as materialized (select epoch from partitions where id = ${partition}::int for share),

@@ -36,7 +36,7 @@ export const OPEN_TO = {
   inference:
     /^\w+ \/(v1\/|api\/(whoami|cli|cli\/files\/:name|sign-out|receipts\/:id|version|tags|ps|show|pull|chat|generate|embed|embeddings)$)/,
   viewer:
-    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/spec$)|deployments|schedules|erasures|notices$|environments|builders|log|receipts|cluster|coordinators|devices|pools|history|trust|models(\/:name\/(settings|fit))?$|usage|storage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|show|pull)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
+    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/spec$)|deployments|schedules|erasures|notices$|environments|builders|log|receipts|cluster|coordinators|devices|pools|resources|history|trust|models(\/:name\/(settings|fit))?$|usage|storage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|show|pull)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
   // Its key is for another pool than the rows use.
   autoscaler: /^GET \/api\/(whoami|cli)|^POST \/api\/sign-out$/,
   auditor: /^GET \/(metrics$|api\/(whoami|cli|usage|storage|events|devices\/:id\/history$))|^POST \/api\/sign-out$/,
@@ -210,6 +210,10 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/keys/:id/work': { access: 'admin', of: the.apiKey },
   'POST /api/keys/:id/revoke': { access: 'admin', of: the.apiKey },
   'GET /api/keys/:id/limits': { access: 'admin', of: the.apiKey },
+  'PUT /api/keys/:id/job-limits': { access: 'admin', of: the.apiKey, body: { maxPriority: 100, maxCores: 1_000 } },
+  'GET /api/resources': { access: 'anyKey' },
+  'PUT /api/resources/:name': { access: 'admin', of: () => 'matlab', body: { count: 1 } },
+  'DELETE /api/resources/:name': { access: 'admin', of: () => 'unknown', status: 404 },
   'PUT /api/keys/:id/limits': { access: 'admin', of: the.apiKey, body: { requestsPerMinute: 1, tokensPerMinute: 1, monthlyTokens: 1 } },
   'GET /api/sign-in': { access: 'public' },
   'POST /api/sign-in': { access: 'public', body: the.signInRequest },

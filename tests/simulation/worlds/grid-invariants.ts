@@ -41,7 +41,11 @@ export class GridPromises {
   readonly #right: Truth['right'];
   readonly #quota: Truth['quota'];
   /** Attempts that were leased at the last commit. */
-  #running = 0;
+  #leased = 0;
+  #commits = 0;
+  /** The numbers of commits, by fence and by coordinator. */
+  readonly #lastSuspended = new Map<number, number>();
+  readonly #lastClaim = new Map<string, number>();
 
   constructor(violations: Violations, database: MemoryDatabase, { lies, right, quota }: Truth) {
     this.#quota = quota;
@@ -71,18 +75,27 @@ export class GridPromises {
     if (epochs.size > 0) for (const job of tables.jobs.values()) if (epochs.has(job.row.partition)) this.#checkJob(job);
   }
 
-  /** A resumed job may exceed the quota with what it already holds, but nothing may be added. */
+  /**
+   * Attempts that resume may exceed the quota, but no claim may add to that. A resumption takes no lock, so one that has followed the
+   * coordinator's previous claim may also have followed the count of this one.
+   */
   #checkQuota(owner: string, method: string): void {
     if (this.#quota === null) return;
-    const before = this.#running;
-    this.#running = 0;
-    for (const { row, shards } of this.#database.tables.jobs.values()) {
-      if (row.state !== 'running' && row.state !== 'paused') continue;
-      for (const { id } of shards)
-        for (const { state } of this.#database.tables.attemptsOfShard.get(id) ?? []) if (state === 'leased') this.#running += 1;
-    }
-    if (method === 'claim' && this.#running > Math.max(before, this.#quota))
-      this.#violations.add(`after the leases of ${owner}, ${this.#running} attempts run; the quota of the tenant is ${this.#quota}`);
+    const { jobs, attemptsOfShard } = this.#database.tables;
+    const leased = [...jobs.values()]
+      .flatMap(({ row, shards }) => (row.state === 'running' || row.state === 'paused' ? shards : []))
+      .flatMap(({ id }) => attemptsOfShard.get(id) ?? [])
+      .filter(({ state }) => state === 'leased');
+    const hasGrown = leased.length > this.#leased;
+    this.#leased = leased.length;
+    this.#commits += 1;
+    for (const { fence, suspendedAt } of leased) if (suspendedAt !== undefined) this.#lastSuspended.set(fence.seq, this.#commits);
+    if (method !== 'claim') return;
+    const previous = this.#lastClaim.get(owner) ?? 0;
+    this.#lastClaim.set(owner, this.#commits);
+    const running = leased.filter(({ fence }) => (this.#lastSuspended.get(fence.seq) ?? -1) < previous).length;
+    if (hasGrown && running > this.#quota)
+      this.#violations.add(`after the leases of ${owner}, ${running} attempts run; the quota of the tenant is ${this.#quota}`);
   }
 
   #taken(owner: string, partition: number, epoch: number): void {

@@ -7,7 +7,7 @@ import { type AppendedShard, type AppendMethods, OUTCOME_PAGE_BYTES, type ShardO
 import { partitionOf } from '#store/rules/partition.ts';
 import type { ShardUnderChange } from '#store/rules/shard-rules.ts';
 import { takesAnyMachine } from '#store/rules/claim-rules.ts';
-import { hasQuota } from './claim.ts';
+import { hasQuota } from './job-limits.ts';
 import { FINAL } from './jobs.ts';
 import { addAttempt, attemptsOfShard, holdEpochs, type MemoryJob, type Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
@@ -41,8 +41,8 @@ export function appendMethods(connection: Connection, tables: Tables): AppendMet
           await tx.lock('job', [id], 'share');
           const job = tables.jobs.get(id);
           if (job?.row.state !== 'running' || job.shards.length !== index || job.started !== index) return null;
-          const { spec, tenant } = job.row;
-          if (!takesShards(spec) || quorumOf(spec) !== 1 || !takesAnyMachine(spec) || hasQuota(tables, tenant)) return null;
+          const { spec } = job.row;
+          if (!takesShards(spec) || quorumOf(spec) !== 1 || !takesAnyMachine(spec) || hasQuota(tables, job.row)) return null;
           const leased = { state: 'leased', wanted: 0, failures: 0, output: null, coreOnly: false } as const;
           const shard: ShardUnderChange = { id: (tables.shardIds += 1), job: id, index, ...leased };
           const lease = { fence: { epoch, seq: (tables.fences += 1) }, job: id, shardId: shard.id, index, device };

@@ -1,6 +1,7 @@
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { classByOf, maxErrorOf } from '#contract/jobs/spec/trust.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
+import { usesCountedResources } from '#contract/jobs/requirements.ts';
 import { fenceText } from '#contract/primitives.ts';
 
 import {
@@ -12,17 +13,16 @@ import {
   takesAnyMachine,
   withinParallelCapacity,
 } from '#store/rules/claim-rules.ts';
-import { NO_QUOTAS, Quotas } from '#store/rules/quota.ts';
+import { NO_QUOTAS, type Quotas } from '#store/rules/quota.ts';
 import { OPEN_SHARD_STATES, type ShardUnderChange } from '#store/rules/shard-rules.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Candidate, ClaimRequest, CopyRequest, Draw, Lease } from '#store/claims.ts';
 import { programOf } from '#store/program.ts';
-import { DEFAULT_POLICY, isFull, type TenantPolicy } from '#store/tenant-policy.ts';
 import { bySubmission } from './jobs.ts';
 import { queuedJobs } from '#store/rules/usage-rules.ts';
 import { groupOf } from '#store/rules/attempt-rules.ts';
 import { addAttempt, attemptsOfShard, checkEpoch, hasRow, type MemoryJob, type Tables } from './tables.ts';
-import { storageLevelOf } from './tenant-storage.ts';
+import { countQuotas, hasQuota } from './job-limits.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
 /** Mirrors `postgres/claim.ts` statement by statement: lock partitions, lock candidates (skip locked), read them again, write. */
@@ -51,7 +51,7 @@ export async function claim(connection: Connection, tables: Tables, request: Cla
     const candidates = withinParallelCapacity(runnable.map(asCopy), capacities);
     const takeAny = new Set(candidates.flatMap(({ job }) => (takesAny(tables, job) ? job : [])));
     const quotas = await holdQuotas(tx, tables, new Set(locked.map(({ job }) => job)));
-    const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.remaining));
+    const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.levels));
     return leases.length === 0 ? [] : write(tx, tables, leases, { epochs: partitions, at });
   });
 }
@@ -77,33 +77,17 @@ async function holdParallelCapacity(
   return capacities;
 }
 
-/** Locks the quotas of these jobs' tenants, and then counts their attempts in a newer snapshot. */
+/** Locks the quotas of these jobs, and then counts their attempts in a newer snapshot. */
 async function holdQuotas(tx: Transaction, tables: Tables, ids: ReadonlySet<string>): Promise<Quotas> {
   const held = [...ids].flatMap((id) => tables.jobs.get(id)?.row ?? []).filter(({ state }) => state === 'running');
-  const limited = new Set(held.map(({ tenant }) => tenant).filter((tenant) => hasQuota(tables, tenant)));
+  const jobs = held.filter((row) => hasQuota(tables, row));
+  const limited = new Set(jobs.map(({ tenant }) => tenant));
   if (limited.size === 0) return NO_QUOTAS;
   await tx.statement();
   await tx.lock('tenant', [...limited].sort(), 'no key update');
-  const quotas = new Map<string, TenantPolicy>([...limited].map((tenant) => [tenant, policyOf(tables, tenant)]));
+  if (jobs.some(({ spec }) => usesCountedResources(spec))) await tx.lock('resource', ['all'], 'no key update');
   await tx.statement();
-  const jobs = [...tables.jobs.values()].flatMap(({ row: { id, tenant, state, spec }, shards }) => {
-    const quota = quotas.get(tenant);
-    if (quota === undefined || (state !== 'running' && state !== 'paused')) return [];
-    const leased = shards.flatMap((shard) => attemptsOfShard(tables, shard)).filter((attempt) => attempt.state === 'leased').length;
-    return [{ id, tenant, leased, gpus: quota.maxGpus === null ? 0 : (spec.resources?.gpu?.count ?? 0) }];
-  });
-  return new Quotas(quotas, jobs);
-}
-
-/** A tenant whose storage is full may run no attempt. */
-function policyOf(tables: Tables, tenant: string): TenantPolicy {
-  const [policy, level] = [tables.tenantPolicies.get(tenant) ?? DEFAULT_POLICY, storageLevelOf(tables, tenant)];
-  return level !== undefined && isFull(level) ? { ...policy, maxRunning: 0 } : policy;
-}
-
-export function hasQuota(tables: Tables, tenant: string): boolean {
-  const { maxRunning, maxGpus } = policyOf(tables, tenant);
-  return maxRunning !== null || maxGpus !== null;
+  return countQuotas(tables, jobs);
 }
 
 function takesAny(tables: Tables, job: string): boolean {

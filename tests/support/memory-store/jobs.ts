@@ -372,7 +372,7 @@ function newJob(tx: Transaction, tables: Tables, given: NewJob): MemoryJob {
     ...(submittedKey !== undefined && { submittedKey }),
     ...(given.notify !== undefined && given.notify.length > 0 && { notify: given.notify }),
     spec: structuredClone(spec),
-    priority: given.spec.priority,
+    priority: Math.min(spec.priority, tables.personLimits.get(tenant)?.get(personName(submittedBy))?.maxPriority ?? Infinity),
     state: 'queued',
     reason: null,
     submittedAt: at,

@@ -4,6 +4,7 @@ import type { KeyLimits } from '#contract/api/usage.ts';
 import type { Prices } from '#contract/api/usage-totals.ts';
 import type { DataScope } from '#contract/agent/erasure-link.ts';
 import type { AuditEvent } from '#contract/api/access.ts';
+import type { JobLimits } from '#contract/api/job-limits.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { FormerKey } from '#contract/receipts/former-keys.ts';
@@ -185,6 +186,9 @@ export interface Tables {
   readonly tenantSecrets: Map<string, SecretRow>;
   readonly bucketReads: Map<string, BucketRead>;
   readonly bucketWrites: Map<string, BucketWrite>;
+  /** By tenant, and then by name. */
+  readonly personLimits: Map<string, ReadonlyMap<string, JobLimits>>;
+  readonly countedResources: Map<string, number>;
   readonly tenantPolicies: Map<string, TenantPolicy>;
   readonly measurements: Map<string, { readonly storedBytes: number; readonly measureAt: number }>;
   /** By tenant, hash and size. */
@@ -264,6 +268,8 @@ export function emptyTables(): Tables {
     tenantSecrets: new Map(),
     bucketReads: new Map(),
     bucketWrites: new Map(),
+    personLimits: new Map(),
+    countedResources: new Map(),
     tenantPolicies: new Map(),
     measurements: new Map(),
     uploadReservations: new Map(),

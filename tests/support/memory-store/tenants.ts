@@ -1,4 +1,5 @@
 import { DEFAULT_POLICY, type TenantMethods } from '#store/tenant-policy.ts';
+import { jobLimitMethods } from './job-limits.ts';
 import type { Tables } from './tables.ts';
 import { storageMethods } from './tenant-storage.ts';
 import type { Connection } from './transaction.ts';
@@ -6,6 +7,7 @@ import type { Connection } from './transaction.ts';
 export function tenantMethods(connection: Connection, tables: Tables): TenantMethods {
   return {
     ...storageMethods(connection, tables),
+    ...jobLimitMethods(connection, tables),
     setTenantPolicy: (tenant, policy) =>
       connection.transaction('setTenantPolicy', async (tx) => {
         await tx.statement();

@@ -57,6 +57,15 @@ it('counts only the shards that another machine in the pool could start', async 
   expect(await of(null)).toBe(121);
 });
 
+it('wants no machine for shards that a person’s cores or a counted resource hold back', async () => {
+  const { office, of } = await scene();
+  await office.store.changePersonLimits({ tenant: 'default', name: 'ann' }, { maxCores: 7 });
+  await office.store.setCountedResource('matlab', 10);
+  await office.submit(100, HOUR, { resources: { cores: 2 } }, 'default', 'ann');
+  for (const tenant of ['default', 'physics']) await office.submit(100, HOUR, { resources: { uses: { matlab: 1 } } }, tenant, 'bob');
+  expect(await of(null)).toBe(3 + 10);
+});
+
 it('wants as many machines as the work needs, and counts queued ones against the bound across a restart', async () => {
   const { office, scale, why } = await scene();
   const job = await office.submit(44, HOUR);

@@ -60,6 +60,7 @@ export const PAGES: readonly Page[] = [
       { label: 'Show notices and their signing secret', href: '/settings?tab=notices', needs: 'GET /api/notices' },
       { label: 'Allow hosts for the jobs of a tenant', href: '/settings?tab=tenants', needs: 'PUT /api/tenants/:name' },
       { label: 'Show the storage of tenants', href: '/settings?tab=storage', needs: 'GET /api/storage' },
+      { label: 'Show licences and other counted resources', href: '/settings?tab=resources', needs: 'GET /api/resources' },
       { label: 'Edit the quotas of tenants', href: '/settings?tab=tenants', needs: 'PUT /api/tenants/:name' },
     ] },
 ];

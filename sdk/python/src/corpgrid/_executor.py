@@ -26,7 +26,7 @@ from ._dask import is_dask_batch, submit_batch
 from ._dispatcher import Dispatcher
 from ._errors import AuthenticationError, TooLargeError, UnpicklableError
 from ._futures import Future, Slot
-from ._options import MAX_RESULT_MIB, Options, Paths, check_control, mebibytes, output_patterns, paths_of, reservations, systems_of
+from ._options import MAX_RESULT_MIB, Options, Paths, check_control, mebibytes, output_patterns, paths_of, reservations, systems_of, uses_of
 from ._pickling import Packed, pickle_whole
 from ._worker.messages import Control
 
@@ -47,6 +47,7 @@ class Executor(concurrent.futures.Executor):
         pip, conda: further packages for the workers, or other versions.
         cpus, memory, gpus: what each worker reserves; by default 1, "2G" and 0. `memory` is also its limit: text such as "8G", or MiB.
             Without it, the reservation follows the measured use, and calls that run out are repeated with more.
+        uses: the counted resources that each worker holds, such as "matlab" or {"matlab": 2}. An idle worker then ends.
         files: files, folders and patterns to send. Calls open them by the same relative paths, or beside `__file__`.
         outputs: files, folders and patterns below the working directory. What a call writes there arrives before its result.
         env: environment variables of the workers. Those of this process are not sent.
@@ -76,6 +77,7 @@ class Executor(concurrent.futures.Executor):
         cpus: float | None = None,
         memory: str | int | None = None,
         gpus: int = 0,
+        uses: str | Mapping[str, int] | None = None,
         pool: str | Iterable[str] | None = None,
         initializer: Callable[..., object] | None = None,
         initargs: Iterable[Any] = (),
@@ -106,6 +108,7 @@ class Executor(concurrent.futures.Executor):
             conda=_reusable(conda),
             **reservations(cpus, memory, job or {}),
             gpus=gpus,
+            uses=uses_of(uses),
             systems=systems_of((job or {}).get("constraints", {}).get("os") if os is None else os),
             power=power,
             copies=copies,

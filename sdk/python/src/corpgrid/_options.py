@@ -56,6 +56,13 @@ def systems_of(given: str | Iterable[str] | None) -> tuple[str, ...]:
     return tuple(dict.fromkeys(system for name in names for system in _SYSTEMS[name.strip()].split()))
 
 
+def uses_of(given: str | Mapping[str, int] | None) -> dict[str, int] | None:
+    """The coordinator checks the names and amounts."""
+    if not isinstance(given, str | Mapping | None):
+        raise TypeError(f'uses must be a name such as "matlab", or amounts such as {{"matlab": 2}}; it is {given!r}')
+    return {given: 1} if isinstance(given, str) else dict(given or {}) or None
+
+
 def check_control(retries: int, time_limit: float | None) -> None:
     if type(retries) is not int or retries < 0:
         raise ValueError("retries must be a whole number, and not negative")
@@ -71,6 +78,7 @@ class Options:
     cpus: float = 1
     memory_mib: int | None = None
     gpus: int = 0
+    uses: Mapping[str, int] | None = None
     systems: tuple[str, ...] = ()
     power: str | None = None
     pools: tuple[str, ...] = ()
@@ -135,7 +143,7 @@ class Options:
                 "outputMiB": self.result_mib + BATCH_BYTES // 2**20 + 1,
                 "timeoutSeconds": self.time_limit and math.ceil(self.time_limit),
             },
-            "resources": {"cores": self.cpus, "gpu": {"count": self.gpus} if self.gpus else None},
+            "resources": {"cores": self.cpus, "gpu": {"count": self.gpus} if self.gpus else None, "uses": self.uses},
             "constraints": {
                 "os": list(self.systems) or None,
                 "power": self.power,

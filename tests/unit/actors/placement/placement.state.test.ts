@@ -335,7 +335,7 @@ describe('a placement round', () => {
     state.openJob(job('j'));
     const shards = [candidate('j'), candidate('j'), candidate('j')];
     const place = (attempts: number) => {
-      const placed = state.place(shards, { ...NOW, rooms: new Map([['default', { attempts, gpus: Number.POSITIVE_INFINITY }]]) });
+      const placed = state.place(shards, { ...NOW, rooms: new Map([['running default', { limit: 2, used: 2 - attempts }]]) });
       const leases = leasesOf(shards, placed);
       state.settle(leases);
       return leases;

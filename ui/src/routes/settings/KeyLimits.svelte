@@ -1,6 +1,8 @@
 <script lang="ts">
   import { onMount } from 'svelte';
 
+  import type { KeySummary } from '#contract/api/access.ts';
+  import { PERSON_SETTINGS } from '#contract/api/job-limits.ts';
   import type { KeyLimits } from '#contract/api/usage.ts';
 
   import { useSession } from '../../app/context.ts';
@@ -10,23 +12,35 @@
   import NumberField from '../../parts/NumberField.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
+  import SettingFields from './SettingFields.svelte';
 
-  /** The limits on one key's requests to models. */
-  const { id, onclose }: { id: string; onclose: () => void } = $props();
+  /** The limits on one key's requests to models, and on the jobs of its person. */
+  const { key, onsaved, onclose }: { key: KeySummary; onsaved: () => void; onclose: () => void } = $props();
   const { http } = useSession();
 
   const loading = new Action();
   let limits = $state<KeyLimits | null>(null);
-  onMount(() => void loading.run(async () => (limits = await http.keyLimits(id))));
+  onMount(() => void loading.run(async () => (limits = await http.keyLimits(key.id))));
+  let fields = $state<SettingFields<typeof PERSON_SETTINGS>>();
+
+  async function save(edited: KeyLimits): Promise<void> {
+    const changed = Object.entries(fields?.change() ?? {}).filter(([name, value]) => value !== (Reflect.get(key, name) ?? null));
+    if (changed.length > 0) await http.setJobLimits(key.id, Object.fromEntries(changed));
+    await http.setKeyLimits(key.id, edited);
+    onsaved();
+    onclose();
+  }
 </script>
 
 {#if limits}
   {@const edited = limits}
-  <Form submit="Save" onsubmit={() => http.setKeyLimits(id, edited).then(onclose)} oncancel={onclose}>
+  <Form submit="Save" onsubmit={() => save(edited)} oncancel={onclose}>
     <p class="quiet">These limits apply to requests to models.</p>
     <NumberField label="Requests per minute" name="requestsPerMinute" placeholder="no limit" min={1} bind:value={limits.requestsPerMinute} />
     <NumberField label="Tokens per minute" name="tokensPerMinute" placeholder="no limit" min={1} bind:value={limits.tokensPerMinute} />
     <NumberField label="Tokens per month" name="monthlyTokens" placeholder="no limit" min={1} bind:value={limits.monthlyTokens} />
+    <p class="quiet">These apply to the jobs of all keys and sign-ins named {key.name} in the tenant {key.tenant}.</p>
+    <SettingFields bind:this={fields} settings={PERSON_SETTINGS} values={key} />
   </Form>
 {:else}
   {#if loading.problem}<Problem problem={loading.problem} />{:else}<Skeleton label="The limits are loading" rows={3} />{/if}

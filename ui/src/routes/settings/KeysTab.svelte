@@ -1,5 +1,6 @@
 <script lang="ts">
   import type { KeySummary } from '#contract/api/access.ts';
+  import { jobLimitsText } from '#contract/api/job-limits.ts';
   import { keyState, signInOf } from '#contract/api/key-state.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
@@ -95,6 +96,7 @@
       <Column name="State" width="96px"><Cell kind={GLYPHS[state]} />{state}</Column>
       <Column name="Expires">{key.expiresAt === undefined ? 'never' : dateTime(key.expiresAt)}</Column>
       <Column name="Models" title={key.models?.join(', ')}>{key.models?.join(', ') ?? (key.role === 'autoscaler' ? 'none' : 'all')}</Column>
+      {#if keys.some(jobLimitsText)}<Column name="Job limits" class="wrap">{jobLimitsText(key) || 'none'}</Column>{/if}
       <Column name="Actions" kind="actions" width="140px">
         {#if state === 'valid'}
           <Button aria-label="Limits of {key.name}" onclick={() => (limited = key)}>Limits</Button>
@@ -115,6 +117,6 @@
 {#if limited}
   {@const key = limited}
   <Modal title="Limits of {key.name}" onclose={() => (limited = null)}>
-    {#snippet children(close)}<KeyLimits id={key.id} onclose={close} />{/snippet}
+    {#snippet children(close)}<KeyLimits {key} onsaved={() => polled.refresh()} onclose={close} />{/snippet}
   </Modal>
 {/if}

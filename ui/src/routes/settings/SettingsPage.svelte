@@ -8,6 +8,7 @@
   import NoticesTab from './NoticesTab.svelte';
   import PoolLimitsTab from './PoolLimitsTab.svelte';
   import PoolsTab from './PoolsTab.svelte';
+  import ResourcesTab from './ResourcesTab.svelte';
   import SecretsTab from './SecretsTab.svelte';
   import StorageTab from './StorageTab.svelte';
   import TenantsTab from './TenantsTab.svelte';
@@ -23,6 +24,7 @@
     { value: 'storage', text: 'Storage', needs: 'GET /api/storage', View: StorageTab },
     { value: 'pools', text: 'Pools', needs: 'POST /api/pools', View: PoolsTab },
     { value: 'limits', text: 'Pool limits', needs: 'PUT /api/pools/:name', View: PoolLimitsTab },
+    { value: 'resources', text: 'Resources', needs: 'GET /api/resources', View: ResourcesTab },
     { value: 'secrets', text: 'Secrets', needs: 'GET /api/secrets', View: SecretsTab },
     { value: 'notices', text: 'Notices', needs: 'GET /api/notices', View: NoticesTab },
     ACCOUNT,

@@ -71,7 +71,7 @@
   </div>
   <div class="code"><TextField label="Variables" name="--env" rows={2} placeholder="e.g. LEVEL=debug" hint="One NAME=value per line. Put passwords and tokens into secrets." bind:value={form.env} /></div>
 </Fold>
-<Fold title="Limits" hint="cores, memory, GPUs, time, retries, systems, pools, power" open={hasAny('cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'copies', 'watch', 'os', 'pool', 'power')}>
+<Fold title="Limits" hint="cores, memory, GPUs, time, retries, systems, pools, power" open={hasAny('cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'uses', 'copies', 'watch', 'os', 'pool', 'power')}>
   <div class="row narrow">
     <TextField label="Cores per shard" name="--cpus" placeholder="default: 1" bind:value={form.cpus} />
     <TextField label="Memory per shard" name="--memory" placeholder="default: as needed" bind:value={form.memory} />
@@ -80,6 +80,7 @@
     <TextField label="Retries" name="--retries" placeholder="default: 0" bind:value={form.retries} />
     <TextField label="Quorum" name="--quorum" placeholder="default: 1" hint="2 compares two devices." bind:value={form.quorum} />
     <TextField label="Shards at once" name="--max-parallel" placeholder="default: no limit" bind:value={form.maxParallel} />
+    <TextField label="Counted resources" name="--uses" placeholder="e.g. matlab=2" hint="Such as licences." bind:value={form.uses} />
     <TextField label="Systems" name="--os" placeholder="default: linux" hint="Or windows, macos, any." bind:value={form.os} />
     <TextField label="Device pools" name="--pool" placeholder="default: any" bind:value={form.pool} />
     <TextField label="Power" name="--power" placeholder="default: mains" hint="Or any, for battery too." bind:value={form.power} />

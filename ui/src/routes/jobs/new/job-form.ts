@@ -28,6 +28,7 @@ export interface JobForm {
   retries: string;
   quorum: string;
   maxParallel: string;
+  uses: string;
   power: string;
   copies: string;
   watch: string;
@@ -65,6 +66,7 @@ export function emptyForm(): JobForm {
     env: '',
     ...environment,
     ...resources,
+    uses: '',
     copies: '',
     watch: '',
     allowHost: '',
@@ -80,7 +82,7 @@ export interface CommandRequest {
   readonly flags: JobFlags;
 }
 
-const LISTS = ['conda', 'pip', 'npm', 'os', 'pool', 'allowHost', 'secret', 'mount'] as const;
+const LISTS = ['conda', 'pip', 'npm', 'os', 'pool', 'uses', 'allowHost', 'secret', 'mount'] as const;
 const SINGLE_VALUES = [
   'image',
   'cpus',

@@ -1,0 +1,57 @@
+import type { ResourceSummary } from '#contract/api/job-limits.ts';
+import { GridError } from '#runtime/errors.ts';
+import { countedAttempts, type LimitedJob } from '#store/rules/quota.ts';
+
+import type { GatewayArgs } from '../context.ts';
+import type { Serve } from '../http/router.ts';
+
+const amountOf = ({ uses = {} }: LimitedJob, name: string): number => (Object.hasOwn(uses, name) ? (uses[name] ?? 0) : 0);
+
+/** The limits of people, and counted resources. */
+export function limitRoutes(serve: Serve, { services, placement, jobs }: GatewayArgs): void {
+  serve('PUT /api/keys/:id/job-limits', async ({ params: { id }, body }) => {
+    const key = await services.store.findApiKey(id);
+    if (key === null)
+      throw new GridError('NOT_FOUND', `there is no key ${id}`, { path: 'id', fix: '`corpgrid keys list` shows their ids' });
+    const lowered = await services.store.changePersonLimits(key, body);
+    // This only informs the jobs' actors. A job may have ended meanwhile, and placement also reads priorities from the store.
+    for (const job of lowered) await jobs.setPriority(job, body.maxPriority ?? 0, null).catch(() => {});
+    placement.policiesChanged();
+    const limitsOf = await services.store.personLimits();
+    return { tenant: key.tenant, name: key.name, ...limitsOf(key), loweredJobs: lowered.length };
+  });
+
+  async function summaryOf(name: string, count: number, users: readonly LimitedJob[], scope: string | null): Promise<ResourceSummary> {
+    const usedBy = (job: LimitedJob): number => amountOf(job, name) * countedAttempts(job, 'resource');
+    const shown = users.filter((job) => usedBy(job) > 0 && job.tenant === (scope ?? job.tenant));
+    const ids = shown.map(({ id }) => id);
+    const names = await services.store.jobNames(ids, scope);
+    const holders = shown.map((job) => {
+      return { job: job.id, name: names.get(job.id) ?? '', tenant: job.tenant, submittedBy: job.person, used: usedBy(job) };
+    });
+    return { name, count, used: users.reduce((sum, job) => sum + usedBy(job), 0), holders };
+  }
+
+  serve('GET /api/resources', async ({ scope }) => {
+    const users = await services.store.resourceUsers();
+    return Promise.all(Array.from(await services.store.countedResources(), ([name, count]) => summaryOf(name, count, users, scope)));
+  });
+
+  serve('PUT /api/resources/:name', async ({ params: { name }, body: { count } }) => {
+    await services.store.setCountedResource(name, count);
+    placement.policiesChanged();
+    return summaryOf(name, count, await services.store.resourceUsers(), null);
+  });
+
+  serve('DELETE /api/resources/:name', async ({ params: { name } }) => {
+    if (!(await services.store.countedResources()).has(name))
+      throw new GridError('NOT_FOUND', `there is no counted resource ${name}`, { fix: '`corpgrid resources` lists them' });
+    const user = (await services.store.resourceUsers()).find((job) => amountOf(job, name) > 0);
+    if (user !== undefined) {
+      const fix = `wait until it has ended, or cancel it with \`corpgrid cancel ${user.id}\``;
+      throw new GridError('CONFLICT', `job ${user.id} of ${user.person} uses ${name}`, { fix });
+    }
+    await services.store.setCountedResource(name, null);
+    return { name, deleted: true as const };
+  });
+}

@@ -1,0 +1,45 @@
+import { sql } from 'kysely';
+
+import type { JobLimits } from '#contract/api/job-limits.ts';
+import { type Person, personName } from '#contract/api/person.ts';
+
+import type { JobLimitMethods } from '../job-limits.ts';
+import { countQuotas, HAS_QUOTA, type JobWithQuota, PERSON, readLimitedJobs, readResources } from './claims/hold-quotas.ts';
+import { type Database, inTransaction } from './transaction.ts';
+
+export function jobLimitMethods(db: Database): JobLimitMethods {
+  return {
+    async personLimits() {
+      const { rows } = await sql<Person & { limits: JobLimits }>`
+        select tenant, name, json_strip_nulls(json_build_object('maxPriority', max_priority, 'maxCores', max_cores)) as limits from person_limits
+      `.execute(db);
+      return ({ tenant, name }) => rows.find((row) => row.tenant === tenant && row.name === personName(name))?.limits ?? {};
+    },
+    changePersonLimits: ({ tenant, name }, { maxPriority, maxCores }) =>
+      inTransaction(db, async (tx) => {
+        tx.send(sql`
+          insert into person_limits as p (tenant, name, max_priority, max_cores) values (${tenant}, ${personName(name)}, ${maxPriority ?? null}, ${maxCores ?? null})
+          on conflict (tenant, name) do update set
+            max_priority = ${maxPriority === undefined ? sql`p.max_priority` : maxPriority},
+            max_cores = ${maxCores === undefined ? sql`p.max_cores` : maxCores}
+        `);
+        if (typeof maxPriority !== 'number') return [];
+        const { rows } = await sql<{ id: string }>`
+          update jobs set priority = ${maxPriority}
+          where tenant = ${tenant} and ${PERSON} = ${personName(name)} and priority > ${maxPriority} and state in ('queued', 'running', 'paused')
+          returning id
+        `.execute(tx);
+        return rows.map(({ id }) => id);
+      }),
+    countedResources: () => readResources(db),
+    async setCountedResource(name, count) {
+      const upsert = sql`insert into counted_resources values (${name}, ${count}) on conflict (name) do update set count = excluded.count`;
+      await (count === null ? sql`delete from counted_resources where name = ${name}` : upsert).execute(db);
+    },
+    resourceUsers: () => readLimitedJobs(db, [], []),
+    async quotasOf(jobs) {
+      const limited = sql<JobWithQuota>`select id, tenant, uses from jobs where id = any(${[...jobs]}::uuid[]) and ${HAS_QUOTA}`;
+      return countQuotas(db, (await limited.execute(db)).rows, 'read');
+    },
+  };
+}
