@@ -3,7 +3,7 @@ import type { TenantStorage } from '#contract/data/storage.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
-import type { JobLimitMethods } from './job-limits.ts';
+import type { JobLimitMethods } from './rules/job-limits.ts';
 import type { StoredTarget } from './notices.ts';
 
 /** A tenant's quotas, and its share of a full grid. */

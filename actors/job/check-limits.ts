@@ -2,7 +2,7 @@ import type { Person } from '#contract/api/person.ts';
 import { NOTE } from '#contract/jobs/job-notes.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { JobLimitMethods } from '#store/job-limits.ts';
+import type { JobLimitMethods } from '#store/rules/job-limits.ts';
 import type { JobRow } from '#store/rows.ts';
 
 /** @throws GridError BAD_SPEC if a counted resource does not exist, or is too small for one shard */

@@ -3,7 +3,7 @@ import { sql } from 'kysely';
 import type { JobLimits } from '#contract/api/job-limits.ts';
 import { type Person, personName } from '#contract/api/person.ts';
 
-import type { JobLimitMethods } from '../job-limits.ts';
+import type { JobLimitMethods } from '../rules/job-limits.ts';
 import { countQuotas, HAS_QUOTA, type JobWithQuota, PERSON, readLimitedJobs, readResources } from './claims/hold-quotas.ts';
 import { type Database, inTransaction } from './transaction.ts';
 

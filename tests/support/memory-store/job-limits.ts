@@ -1,7 +1,7 @@
 import { personName } from '#contract/api/person.ts';
 import { usesCountedResources } from '#contract/jobs/requirements.ts';
 import { settingsAfter } from '#contract/setting.ts';
-import type { JobLimitMethods } from '#store/job-limits.ts';
+import type { JobLimitMethods } from '#store/rules/job-limits.ts';
 import type { JobRow } from '#store/rows.ts';
 import { type LimitedJob, Quotas, type TenantLimits } from '#store/rules/quota.ts';
 import { DEFAULT_POLICY, isFull } from '#store/tenant-policy.ts';

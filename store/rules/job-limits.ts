@@ -1,7 +1,7 @@
 import type { JobLimits, JobLimitsChange } from '#contract/api/job-limits.ts';
 import type { Person } from '#contract/api/person.ts';
 
-import type { LimitedJob, Quotas } from './rules/quota.ts';
+import type { LimitedJob, Quotas } from './quota.ts';
 
 /** The limits of people, and the counted resources. `createJob` lowers a priority to its person's limit, and claims enforce the rest. */
 export interface JobLimitMethods {
