@@ -20,6 +20,7 @@ import { ModelsProtocol, type ModelsRef } from '#actors/model-pool/model-pool.pr
 import { modelsRouterActor } from '#actors/model-pool/models-router.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import { gridPlacement } from '#actors/placement/grid-placement.ts';
+import type { PlacementState } from '#actors/placement/placement.state.ts';
 import { placementActor } from '#actors/placement/placement.actor.ts';
 import { type GridPlacement, PlacementProtocol, type PlacementRef } from '#actors/placement/placement.protocol.ts';
 import { quorumActor } from '#actors/quorum/quorum.actor.ts';
@@ -73,12 +74,14 @@ export interface GridArgs {
   readonly peers?: GridPeers;
   /** Undefined: usage that waits for the database is kept in memory only. */
   readonly usageJournal?: UsageJournal;
+  /** For the simulation's invariants. */
+  readonly onPlacement?: (placement: PlacementState) => void;
 }
 
 /** Starts the actors and connects them. This is the only place that wires actor definitions together. */
 export function spawnGrid(
   system: System,
-  { services, audience, randomBytes, peers, usageJournal, revive = () => null }: GridArgs,
+  { services, audience, randomBytes, peers, usageJournal, onPlacement, revive = () => null }: GridArgs,
 ): GridRefs {
   // Placement, jobs and devices refer to each other, so each is reached through a thunk.
   let allJobs: JobRoutes;
@@ -96,11 +99,17 @@ export function spawnGrid(
     args: { services, pool: modelPoolActor, allModels: () => allModels },
   });
   const others = (): ReadonlyMap<string, PlacementRef> => peers?.others('placement', PlacementProtocol) ?? new Map();
+  let placementStarts = 0;
+  function onStart(state: PlacementState): void {
+    onPlacement?.(state);
+    // After a crash, placement knows no jobs.
+    if (++placementStarts > 1) jobs.reload();
+  }
   const placement = system.spawn({
     id: 'placement',
     actor: placementActor,
     restart: 'permanent',
-    args: { services, jobs: () => allJobs, others },
+    args: { services, onStart, jobs: () => allJobs, others },
   });
   const wide = peers && spawnRelays(system, peers, { feed, placement });
   const jobs = system.spawn({

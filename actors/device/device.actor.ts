@@ -48,6 +48,7 @@ export const deviceActor = defineActor({
 const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   ...generationHandlers,
   stageCapacity: ({ inference }, query) => inference.stages.handlers().stageCapacity(query),
+  awaitStage: ({ inference }, { model, bytes }) => inference.stages.awaitShards(model, bytes),
   reserveStage: ({ inference }, order) => inference.stages.handlers().reserveStage(order),
   loadStage: ({ inference }, order) => inference.stages.handlers().loadStage(order),
   routeStage: ({ inference }, order) => inference.stages.handlers().routeStage(order),
@@ -60,7 +61,7 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   reclaim: ({ attempts }, fences) => attempts.reclaim(fences),
   displace: ({ attempts }, order) => attempts.displace(order),
   claimsChanged: ({ inference }) => inference.models.memory.shardsChanged(),
-  freeForJob: ({ inference }, share) => inference.models.freeForJob(share),
+  freeForJob: ({ inference }, claim) => inference.models.memory.freeForJob(claim),
   jobEnded: ({ attempts }, job) => attempts.jobEnded(job),
   onRecord({ context, args, attempts }, leased) {
     for (const stray of attempts.strays(leased)) void takeBack(args.services, stray, context.clock.wall());

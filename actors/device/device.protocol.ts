@@ -1,6 +1,6 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
-import type { MemoryShare } from '#actors/placement/fleet-node.ts';
+import type { Claim } from '#actors/services/scheduling/machine-ledger.ts';
 import type { DisplaceOrder, FromAgent, ModelDelivery, AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { EraseOrder } from '#contract/agent/erasure-link.ts';
 import type { CallMessage } from '#contract/agent/lease-link.ts';
@@ -63,7 +63,7 @@ export const DeviceProtocol = protocol('device', {
   /** From placement: the claims of shards in the session's ledger may have changed. */
   claimsChanged: tell(),
   /** From placement: a waiting shard needs this memory, which models hold. */
-  freeForJob: tell<MemoryShare>(),
+  freeForJob: tell<Claim>(),
   /** The job has ended, so no commands will arrive for its pending leases. */
   jobEnded: tell<string>(),
   /** From the periodic scan: this device's stored leases that were also present at the previous scan. */
@@ -106,6 +106,8 @@ export const DeviceProtocol = protocol('device', {
   unloadModel: tell<{ model: string; pool?: ModelPoolRef | undefined }>(),
   /** `table`: the hash of the model's range table, if it has one. */
   stageCapacity: ask<{ model: string; table: string | undefined; claimant?: Urgency['claimant'] }, StageCapacity>(),
+  /** A request needs a stage of this size here, and shards hold the memory of its plan. Repeated for as long as the request waits. */
+  awaitStage: tell<{ model: string; bytes: number }>(),
   /** Reserves memory for a stage, or claims an equal orphan. Nothing is loaded yet. Refused with CONFLICT. */
   reserveStage: ask<
     { spec: StageSpec; pool: ModelPoolRef; pipeline: string; bytes: number; devicePools?: readonly string[]; waits?: boolean | undefined },

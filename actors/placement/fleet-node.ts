@@ -31,12 +31,6 @@ import { DISPLACEMENTS, featuresOfLevel, REGULAR_INPUTS, SHARED_MEMORY_LIMIT } f
 
 import { rankOf, type Demand } from './demand.ts';
 
-/** An amount of a machine's main memory, and of the memory of each of its GPUs. */
-export interface MemoryShare {
-  readonly memoryMiB: number;
-  readonly vramMiB: readonly number[];
-}
-
 export type { Claim };
 
 /** What model-room.ts knows and decides about a machine. */

@@ -17,16 +17,25 @@ import { PlacementState } from './placement.state.ts';
 import type { WaitTimes } from './sharing/waits.ts';
 import { type ReadServices, StoreReads } from './store-reads.ts';
 
+type PlacementArgs = ClaimArgs & {
+  readonly services: ReadServices;
+  readonly waitTimes?: WaitTimes | undefined;
+  readonly onStart?: (placement: PlacementState) => void;
+};
+
 /** Applies the reports of devices and jobs to the state of placement, and starts a claim when one may find work. */
 export const placementActor = defineActor({
   protocol: PlacementProtocol,
   mailbox: { capacity: 65_536 },
-  start(context, args: ClaimArgs & { readonly services: ReadServices; readonly waitTimes?: WaitTimes | undefined }) {
+  start(context, args: PlacementArgs) {
     const { clock } = context;
     const placement = new PlacementState(() => clock.now(), args.waitTimes);
     const sessions = new DeviceSessions(placement.nodes);
     const loop = new ClaimLoop(context, args, placement, sessions);
     const reads = new StoreReads(context, args.services, placement, loop);
+    args.onStart?.(placement);
+    // Nothing would remove this incarnation's claims from the ledgers. The agents start new sessions, and keep their attempts.
+    context.onStop(() => placement.nodes.forEach(({ device }) => sessions.refOf(device)?.closed('placement has stopped')));
 
     return {
       session({ sessionEpoch, ref, held, source, ...node }) {

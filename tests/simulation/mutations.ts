@@ -42,6 +42,14 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: '',
   },
   {
+    name: 'an assignment that did not become a lease keeps its memory',
+    world: 'grid',
+    seed: 11,
+    file: 'actors/placement/lease-table.ts',
+    find: '    if (claim === null) return;\n    refund(node, claim);',
+    replace: '    if (claim === null) return;\n    resize(node, claim, { ...claim, cores: 0 });',
+  },
+  {
     name: 'votes are acknowledged before they are durable',
     world: 'grid',
     seed: 2,

@@ -142,8 +142,6 @@ export class SimulatedAgent {
     this.#lives += 1;
     const process = virtualProcess(host, this.id, this.#world.drift?.());
     const system = createSystem({ name: `${this.id}.${this.#lives}`, host: process.host });
-    /** The folders of running attempts: emptied at each start. */
-    const files = new Map<string, Uint8Array>();
     const session = system.spawn({
       id: 'session',
       actor: sessionActor,
@@ -155,21 +153,8 @@ export class SimulatedAgent {
         readLoad: () => ({ load: 0, memoryFreeBytes: this.memoryFreeBytes ?? own.memoryBytes ?? CAPABILITIES.memoryBytes }),
         key: this.key,
         gridUrl: () => 'http://grid',
-        epochs: this.#openEpochs(process),
-        journal: this.#openJournal(process, files),
-        runner: { run: () => Promise.reject(new Error('the simulated attempt runs nothing')) },
-        cacheFolder: '',
-        bundles: new BundleCache({ folder: '', maxBytes: 0, now: () => 0 }),
-        environments: new EnvironmentCache({ folder: '', maxBytes: 0, now: () => 0 }),
-        workFolder: '',
-        upload: async (file, put) => this.#world.attempt.upload(this.disk.outputs.get(file) ?? new Uint8Array(), put),
         log: silent,
-        attempt: simulatedAttempt({
-          ...this.#world.attempt,
-          files,
-          programs: this.programs,
-          onObeyed: (command) => this.#world.onObeyed(this, command),
-        }),
+        ...this.attemptArgs(process),
         models: noModels,
         modelArgs: {
           host: process.host,
@@ -209,6 +194,28 @@ export class SimulatedAgent {
       },
     });
     this.#life = { process, system, session };
+  }
+
+  /** What a session in this process needs to run the machine's programs. */
+  attemptArgs(process: VirtualProcess) {
+    /** The folders of running attempts: emptied at each start. */
+    const files = new Map<string, Uint8Array>();
+    return {
+      epochs: this.#openEpochs(process),
+      journal: this.#openJournal(process, files),
+      runner: { run: () => Promise.reject(new Error('the simulated attempt runs nothing')) },
+      cacheFolder: '',
+      bundles: new BundleCache({ folder: '', maxBytes: 0, now: () => 0 }),
+      environments: new EnvironmentCache({ folder: '', maxBytes: 0, now: () => 0 }),
+      workFolder: '',
+      upload: async (file, put) => this.#world.attempt.upload(this.disk.outputs.get(file) ?? new Uint8Array(), put),
+      attempt: simulatedAttempt({
+        ...this.#world.attempt,
+        files,
+        programs: this.programs,
+        onObeyed: (command) => this.#world.onObeyed(this, command),
+      }),
+    } satisfies Partial<SessionArgs>;
   }
 
   /** Delivers a command that was delayed for a long time. */

@@ -4,6 +4,7 @@ import { IDLE_LEASE_MS } from '#actors/device/device.state.ts';
 import { holdSession } from '#actors/device/held-session.ts';
 import { createJobService } from '#actors/job/job-service.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
+import type { PlacementState } from '#actors/placement/placement.state.ts';
 import type { Services } from '#actors/services.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
@@ -74,6 +75,7 @@ export class SimulatedCoordinator {
   readonly #leases: MemoryConnection;
   system: System | null = null;
   refs: GridRefs | null = null;
+  placement: PlacementState | undefined;
   jobService: JobService | null = null;
   deployments: DeploymentService | null = null;
   cluster: Cluster | null = null;
@@ -133,6 +135,7 @@ export class SimulatedCoordinator {
       services,
       audience: { job: () => {}, jobChanged: () => {}, jobsGone: () => {}, device: () => {} },
       randomBytes: random,
+      onPlacement: (placement) => void (this.placement = placement),
       peers: { ...joined, owned: cluster.owned, publish: (name, ref, protocol) => cluster.actors.publish(name, ref, protocol) },
     });
     this.refs = refs;

@@ -23,8 +23,12 @@ import { laneOfReport } from '#contract/agent/agent-lanes.ts';
 import { AGENT_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
 import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import { RESOURCE_SAMPLES } from '#contract/agent/attempt-report.ts';
+import { PROTOCOL_LEVEL } from '#contract/agent/protocol-level.ts';
 import { type CachedSlice, STAGES } from '#contract/agent/stage-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import { createSystem } from '#runtime/actor/system.ts';
 import type { GridError } from '#runtime/errors.ts';
@@ -32,10 +36,13 @@ import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import { createLinkClient } from '#runtime/link/client.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { type VirtualHost, virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { ledgerViolations } from '#tests/simulation/worlds/ledger-invariant.ts';
 import { createMemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 
 import { inventHeader } from './gguf/invented-header.ts';
 import { memoryObjects } from './memory-objects.ts';
+import { SimulatedAgent } from './simulated-agent.ts';
+import type { SimulatedProgram } from './simulated-attempt.ts';
 import { SimulatedCoordinator } from './simulated-coordinator.ts';
 import { simulatedEngine } from './simulated-engine.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
@@ -61,6 +68,8 @@ export interface MachineOptions {
   readonly at?: string;
   /** Its agent knows nothing of stages. */
   readonly isOld?: boolean;
+  /** For commands, each of which takes ten minutes. Default: 0. */
+  readonly slots?: number;
   readonly offersWhole?: boolean;
   /** Further whole models, which take 1.5 GiB each. */
   readonly offers?: readonly string[];
@@ -105,6 +114,7 @@ export class Machine {
   /** The factor by which its whole models are slowed. */
   slowdown = 1;
   at: string;
+  programs: readonly SimulatedProgram[] = [];
   readonly #world: SplitWorld;
   readonly #key: KeyPair;
   readonly #options: MachineOptions;
@@ -125,7 +135,7 @@ export class Machine {
 
   start(): void {
     const { network, key: gridKey, random, crashes } = this.#world;
-    const { gib = 2.2, site, isOld = false, offersWhole = false, offers = [] } = this.#options;
+    const { gib = 2.2, site, isOld = false, offersWhole = false, offers = [], slots = 0 } = this.#options;
     const process = virtualProcess(this.#world.host, this.name);
     const { host } = process;
     const file = { sha256: 'c'.repeat(64), size: 1 };
@@ -138,6 +148,10 @@ export class Machine {
       kinds: ['inference'], gpus: [], models: whole.map(({ file, ...one }) => ({ ...one, ...file })), ...(site && { site }),
       features: ['generation-2', 'drain', 'receipts', 'load-plans', ...(isOld ? [] : [STAGES])],
     }; // prettier-ignore
+    if (slots > 0) {
+      const features = [...(capabilities.features ?? []), PROCESS_TREE, RESOURCE_SAMPLES, 'gives-way'];
+      Object.assign(capabilities, { slots, features, kinds: ['inference', 'process'], sandbox: 'strong', level: PROTOCOL_LEVEL });
+    }
     const slices = (): CachedSlice[] => this.downloads.filter((one) => one !== 'whole');
     const files: Partial<ModelFiles> = {
       used: async () => {},
@@ -156,11 +170,12 @@ export class Machine {
       this.stages.push(stage);
       return stage;
     };
-    // It runs no jobs, so the arguments for attempts are missing.
+    // Without slots, the arguments for attempts are missing.
     const args = {
       capabilities, key: this.#key, log: silent, models: modelsActor, vitals: { ...UNKNOWN_VITALS, power: 'mains' },
       watchVitals: () => () => {}, readLoad: () => ({ load: 0, memoryFreeBytes: 0 }), onRefused() {}, onState() {},
       epochs: { all: () => ({}) }, journal: { pending: () => [], tidy: async () => {} },
+      ...(slots > 0 && this.#attemptArgs(process)),
       modelArgs: {
         host, offered: whole.map((one) => ({ ...one, engine: simulatedEngine(host, { memoryBytes: one.file.size, slowdown: () => this.slowdown }) })),
         gpus: { gpus: [], uses: [], deviceFor: () => PROCESSOR }, files: () => files, gridUrl: () => 'http://grid',
@@ -183,6 +198,23 @@ export class Machine {
     } as unknown as SessionArgs; // prettier-ignore
     const system = createSystem({ name: this.name, host, onCrash: ({ error }) => crashes.push(error) });
     this.#running = { process, session: system.spawn({ id: 'session', actor: sessionActor, restart: 'permanent', args }) };
+  }
+
+  #attemptArgs(process: VirtualProcess): Partial<SessionArgs> {
+    const { host, network, random, key } = this.#world;
+    const attempt = { compute: () => Uint8Array.of(1), durationMs: () => 600_000, upload: async () => {} };
+    const events = { onObeyed() {}, onSettled() {}, onEnd() {} };
+    const agent = new SimulatedAgent(this.id, this.#key, {
+      host,
+      network,
+      random,
+      attempt,
+      serverKey: key.publicKey,
+      address: () => this.at,
+      ...events,
+    });
+    this.programs = agent.programs;
+    return { ...agent.attemptArgs(process), gridUrl: () => 'http://grid' };
   }
 
   kill(): void {
@@ -223,7 +255,7 @@ export class SplitWorld {
     this.#auditShare = auditShare;
   }
 
-  /** Runs a test. No actor may crash in it. */
+  /** Runs a test. No actor may crash in it, and the ledgers must add up. */
   static async run(test: (world: SplitWorld) => Promise<void>, { seed = 1, auditShare = 0 } = {}): Promise<void> {
     const world = new SplitWorld(seed, auditShare);
     const { sha256: rangeTable } = world.#objects.keep(Uint8Array.of(1));
@@ -239,10 +271,18 @@ export class SplitWorld {
     const { host, network, key, random } = this;
     const coordinator = new SimulatedCoordinator(`${address}-${++this.#starts}`, address, {
       host, network, key, random, database: this.#database, databaseClock: host.clock, objects: this.#objects, presence: null,
-      paceOf: () => () => undefined, onCrash: (_, { error }) => this.crashes.push(error), onEnd() {},
+      paceOf: (one) => () => void this.crashes.push(...ledgerViolations(one.placement)),
+      onCrash: (_, { error }) => this.crashes.push(error), onEnd() {},
     }); // prettier-ignore
     this.#coordinators.set(address, coordinator);
     await this.wait(coordinator.boot());
+  }
+
+  /** Sends a malformed message to placement. */
+  async crashPlacement(): Promise<void> {
+    this.#refs('one').placement.open(null as never);
+    await this.host.settle();
+    expect(this.crashes.splice(0)).toEqual([expect.any(TypeError)]);
   }
 
   killCoordinator(address: string): void {
@@ -297,6 +337,15 @@ export class SplitWorld {
   async configure(change: Parameters<typeof configureModel>[2], settleMs = 50, name = MODEL): Promise<void> {
     await this.wait(configureModel({ store: this.store, models: this.#refs('one').allModels }, name, change));
     await this.host.advance(settleMs);
+  }
+
+  /** Submits a command with default limits, and returns the job's id. */
+  async submit(count: number, fields: object = {}): Promise<string> {
+    const id = `00000000-0000-4000-8000-${String(this.tables.jobs.size).padStart(12, '0')}`;
+    const spec = JobSpec.parse({ version: 1, name: 'sleep', run: ['sleep', '600'], shards: { count }, ...fields });
+    const jobs = this.#coordinators.get('one')?.jobService ?? expect.unreachable();
+    await this.wait(jobs.submit({ id, spec }, { tenant: 'default', name: 'ann', role: 'submitter' }));
+    return id;
   }
 
   /** An admin's change of the device pools. */

@@ -1,5 +1,4 @@
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
-import type { MemoryShare } from '#actors/placement/fleet-node.ts';
 import type { Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
@@ -195,10 +194,6 @@ export class DeviceModels {
   #startReloads(): void {
     for (const [model, { order, since }] of this.#reloads)
       if (!this.memory.isBusy(model) || this.#now() - since >= RELOAD_WAIT_MS) this.#start(order);
-  }
-
-  freeForJob({ memoryMiB, vramMiB }: MemoryShare): void {
-    this.memory.freeForJob(this.#memories.map(({ gpu }) => (gpu === null ? memoryMiB : (vramMiB[gpu] ?? 0)) * MIB));
   }
 
   beat(memoryFreeBytes: number, { gpuUsedBytes }: Vitals): void {

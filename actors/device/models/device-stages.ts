@@ -102,6 +102,8 @@ export interface DeviceStagesArgs {
 }
 
 const REVIEW_MS = 5_000;
+/** A pool repeats `awaitStage` about every second. */
+const AWAITED_MS = 5_000;
 const ORPHAN_MS = 30 * 60_000;
 /** A machine that its user needs keeps an orphan only for a failover that is already in progress. */
 const AVOIDED_ORPHAN_MS = 20_000;
@@ -265,6 +267,11 @@ export class DeviceStages {
     });
   }
 
+  awaitShards(model: string, bytes: number): void {
+    const fits = (free: readonly number[]): boolean => this.#backends(free).some(({ freeBytes }) => freeBytes >= bytes);
+    this.#memory.awaitShards(stageKeyOf(model), fits, AWAITED_MS);
+  }
+
   #capacity(model: string, table: string | undefined, claimant: Claimant | undefined): StageCapacity {
     const stage = this.#stages.get(model);
     const backends = this.#backends(this.#memory.reclaimable([model, stageKeyOf(model)], claimant));
@@ -277,6 +284,7 @@ export class DeviceStages {
         turn: this.#backends(this.#memory.roomLater(claimant)),
         other: this.#backends(this.#memory.roomLater(claimant, 'anything')),
       },
+      withoutShards: this.#backends(this.#memory.roomLater(claimant, 'jobs')),
       holders: this.#memory.holders(claimant),
       wholeBytes: Math.max(gpuBytes, mainBytes, offloadBytes),
       isTaken: stage !== undefined && stage.owner !== null,

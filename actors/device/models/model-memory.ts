@@ -190,8 +190,9 @@ export class ModelMemory {
     this.#changed();
   }
 
-  /** Evicts the models that keep a shard from these bytes, as far as they give way to jobs. */
-  freeForJob(needs: Debit): void {
+  /** Evicts the models that keep a shard from this claim, as far as they give way to jobs. */
+  freeForJob(claim: Claim): void {
+    const needs = this.#pools.map(({ gpu }) => partOf(claim, gpu) * MIB);
     const most = this.#room(this.#ledger.models.filter(({ model }) => model?.givesWayToJobs));
     this.#recentJobs = { debit: needs.map((bytes, at) => bytes + (this.#jobs[at] ?? 0)), at: this.#now() };
     this.#changed();

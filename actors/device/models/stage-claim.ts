@@ -27,6 +27,8 @@ export interface StageCapacity {
   readonly backends: readonly Backend[];
   /** The same after the turns of the loaded models, and if the grid ran nothing else there. */
   readonly later: Readonly<Record<Hold, readonly Backend[]>>;
+  /** The same after those turns, and without shards. A coordinator of version 0.2.0 or older omits it. */
+  readonly withoutShards?: readonly Backend[];
   readonly holders: Holders;
   /** The largest whole replica that it could load. */
   readonly wholeBytes: number;

@@ -1,4 +1,4 @@
-import { type Claimant, type Hold, holdersText } from '#actors/services/scheduling/memory-rule.ts';
+import { type Claimant, holdersText } from '#actors/services/scheduling/memory-rule.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { isSameStage } from '#contract/agent/stage-link.ts';
@@ -261,20 +261,27 @@ export class Splits {
     const { minBytes } = this.#args.hosts;
     this.#refusal = '';
     if (pool.need.count === null && hosts.some((host) => host.wholeBytes >= minBytes && !host.draining && pool.allows(host))) return null;
-    const groupsAfter = (hold?: Hold) =>
-      bySamePools(hosts.map((host) => (hold && host.backends.length > 0 ? { ...host, backends: host.later[hold] } : host)))
+    const groupsWith = (backendsOf: (host: StageHost) => StageHost['backends']) =>
+      bySamePools(hosts.map((host) => (host.backends.length > 0 ? { ...host, backends: backendsOf(host) } : host)))
         .map((group) => pool.machinesOf(group).filter(({ device }) => !exclude.includes(device)))
         .sort((a, b) => b.length - a.length);
     // A stage keeps its memory while the others wait. So only requests wait in the ledgers, and only for turns, which end soon.
-    const [groups, waits] = [groupsAfter(), claimant === 'request'];
-    for (const machines of waits ? [...groups, ...groupsAfter('turn')] : groups) {
+    const waits = claimant === 'request';
+    const groups = groupsWith(({ backends }) => backends);
+    for (const machines of waits ? [...groups, ...groupsWith(({ later }) => later.turn)] : groups) {
       const plan = planNew(pool.need, machines);
       if (plan !== null) return { ...plan, waits };
     }
     const apart = groups.length > 1 ? `; ${SAME_POOLS}` : '';
     if (hosts.length > 1 || pool.need.count !== null) this.#refusal = whyNoPlan(pool.need, groups[0] ?? []) + apart;
-    if (claimant === undefined || groupsAfter('other').every((machines) => planNew(pool.need, machines) === null)) return null;
+    if (claimant === undefined || groupsWith(({ later }) => later.other).every((machines) => planNew(pool.need, machines) === null))
+      return null;
     this.#refusal += holdersText(hosts.flatMap(({ holders }) => holders));
+    // Placement makes room on the machines of one plan, and a later attempt finds that memory.
+    const emptied = waits ? groupsWith(({ withoutShards = [] }) => withoutShards) : [];
+    const [awaited] = emptied.flatMap((machines) => planNew(pool.need, machines) ?? []);
+    for (const { device, memoryBytes: bytes } of awaited?.stages ?? [])
+      hosts.find((host) => host.device === device)?.ref.awaitStage({ model: pool.model.name, bytes });
     return 'held';
   }
 

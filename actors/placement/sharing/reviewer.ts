@@ -2,10 +2,10 @@ import type { Timer } from '#runtime/actor/actor.ts';
 
 import type { DeviceSessions } from '../device-sessions.ts';
 import { charge, type FleetNode, withoutModels } from '../fleet-node.ts';
-import { isBlockedByModels } from '../hard-filters.ts';
 import type { OpenJob } from '../job-order.ts';
 import type { PlacementContext, PlacementRef, SharesReport } from '../placement.protocol.ts';
 import type { PlacementState } from '../placement.state.ts';
+import { fits } from './reservations.ts';
 import { Review } from './review.ts';
 import type { Wait } from './waits.ts';
 
@@ -147,11 +147,10 @@ export class Reviewer {
   #evictModels(): void {
     const { reservations, held } = this.#placement;
     for (const node of new Set([...reservations.granted.keys(), ...reservations.collecting.keys(), ...held.displaced.keys()])) {
-      const lender = reservations.lendersOn(node).find(({ demand }) => isBlockedByModels(node, demand));
-      if (lender === undefined) continue;
-      const { memoryMiB, gpus } = charge(withoutModels(node), lender.demand);
-      const vramMiB = node.gpus.map((_, at) => gpus.find(({ index }) => index === at)?.memoryMiB ?? 0);
-      this.#sessions.refOf(node.device)?.freeForJob({ memoryMiB, vramMiB });
+      if (node.ledger.models.length === 0) continue;
+      const view = withoutModels(node);
+      const lender = reservations.lendersOn(node).find((one) => !fits(node, one) && fits(view, one));
+      if (lender !== undefined) this.#sessions.refOf(node.device)?.freeForJob(charge(view, lender.demand));
     }
   }
 

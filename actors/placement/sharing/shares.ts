@@ -52,7 +52,7 @@ export function personOf({ tenant, person }: Pick<OpenJob, 'tenant' | 'person'>)
   return `${tenant}\n${person}`;
 }
 
-function jobParty(id: string): string {
+export function jobParty(id: string): string {
   return `\n${id}`;
 }
 

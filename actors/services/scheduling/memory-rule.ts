@@ -2,7 +2,7 @@ import { gib } from '#contract/gib.ts';
 
 /**
  * Who gets a machine's memory. A model's pool applies the rule, the device's ledger evicts by its result, and placement
- * counts on the models that give way to jobs.
+ * counts on the models that give way to jobs. Running shards give way only to requests.
  */
 
 /** The work that needs memory. `batch` stands for all low-priority requests. */

@@ -6,8 +6,10 @@ import { RECLAIMED } from '#store/history.ts';
 import type { MemoryDatabase } from '#tests/support/memory-store/memory-store.ts';
 import type { MemoryJob } from '#tests/support/memory-store/tables.ts';
 import type { Operation } from '#tests/support/memory-store/transaction.ts';
+import type { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 import { OPEN_SHARD_STATES } from '#store/rules/shard-rules.ts';
 
+import { ledgerViolations } from './ledger-invariant.ts';
 import type { Violations } from './world.ts';
 
 /** Facts that only the scenario knows. */
@@ -22,7 +24,7 @@ interface Truth {
 
 /**
  * The invariants of a grid, checked from outside at every database commit, every command that an agent obeys and every process exit. The
- * checker compares with its own observations, and never queries the code under test.
+ * checker compares with its own observations, and reads only accounts from the code under test.
  */
 export class GridPromises {
   readonly #violations: Violations;
@@ -193,6 +195,10 @@ export class GridPromises {
     const { sent, handled, deadLettered, queued } = system.accounting();
     if (sent !== handled + deadLettered + queued)
       this.#violations.add(`${system.name}: sent ${sent}, handled ${handled}, dead letters ${deadLettered}, queued ${queued}`);
+  }
+
+  ledgersAddUp({ name, placement }: SimulatedCoordinator): void {
+    for (const text of ledgerViolations(placement)) this.#violations.add(`${name}: ${text}`);
   }
 
   /** A transaction that locks several rows must lock them in id order. */

@@ -17,6 +17,7 @@ export function paceFor(coordinator: SimulatedCoordinator, grid: () => Grid): Pa
       if (what.epochs.size > 0) trace.note(`${coordinator.name} ${what.method}`);
       for (const one of coordinators.values()) if (reliesOnLease(one, grid())) promises.leased(one.name, calendar.host.clock.wall());
       promises.deadlocked();
+      promises.ledgersAddUp(coordinator);
       if (coordinator.system !== null) promises.balanced(coordinator.system);
       // Between the commit and its notification.
       if (what.epochs.size > 0 || what.method === 'takeOver') strike?.(coordinator, what.method);
