@@ -374,6 +374,16 @@ describePages('the pages', (pages) => {
     expect(download.suggestedFilename()).toBe('picture.png');
   });
 
+  it('suspend a job, and say what became of its shards', async () => {
+    const job = running();
+    await serve({ jobs: [job] });
+    const page = await go(`/jobs/${job.summary.id}`);
+    await page.getByRole('button', { name: 'Suspend' }).click();
+    await page.getByRole('dialog', { name: 'render-atlas is paused' }).getByText('2 shards are suspended.').waitFor();
+    await page.getByRole('button', { name: 'OK', exact: true }).click();
+    await page.getByRole('button', { name: 'Resume' }).waitFor();
+  });
+
   it('pause, resume and cancel a job, and say when the grid refuses', async () => {
     const job = running();
     await serve({ jobs: [job] });

@@ -18,7 +18,7 @@ import { endWithoutLeak, untilPresent } from './grid-under-test.ts';
 /** Two people share real agents whose slots and memory are full. */
 
 const WAIT_MS = 120_000;
-const POLL = { timeout: WAIT_MS, interval: 250 };
+const POLL = { timeout: WAIT_MS, interval: 2_000 };
 /** It computes until SIGUSR2, and prints when it started, its number of steps and their result. */
 const compute = (name: string): string =>
   `$SIG{USR2} = sub { $end = 1 }; $0 = "${name}"; $x = 1; until ($end) { $x = $x * 48271 % 2147483647; $n++ } print "$^T $n $x"`;
@@ -71,11 +71,13 @@ async function finish({ id, name, count, startedBy }: Awaited<ReturnType<typeof 
 
 describe.runIf(process.platform === 'linux')('a full grid', { timeout: 600_000 }, () => {
   beforeAll(async () => {
-    grid = await startGrid();
-    agent = await grid.startAgent('server', { slots: 2, environment: { CORPGRID_LIMIT_MEMORY: '5G' } });
+    grid = await startGrid({ logLevel: 'info' });
+    agent = await grid.startAgent('server', { slots: 2 });
     await untilPresent(grid, [agent.device]);
     await grid.client.put(`/api/builders/${agent.device}`, {});
     for (const name of ['ana', 'ben'] as const) keys[name] = (await grid.client.createKey({ name, role: 'submitter' })).key;
+    await as('ana', 'agent', 'set', '--memory', '5G', '--state', path.join(grid.folder, 'server'));
+    await waitUntil('the limit applies', async () => JSON.stringify(await grid.client.devices()).includes('"memoryMiB":5120'));
   });
   afterAll(() => endWithoutLeak(grid));
 
@@ -130,7 +132,7 @@ describe.runIf(process.platform === 'linux')('a full grid', { timeout: 600_000 }
     agent = await grid.startAgent('old', { slots: 2, program: installRelease('1eaf9045') });
     const old = await start('ana', 'old', 2);
     const waiting = await submit('ben', 'waiting', 'print 1');
-    await expect.poll(() => as('ben', 'jobs', 'waiting', '--why'), POLL).toMatch(/agent/);
+    await expect.poll(() => as('ben', 'jobs', 'waiting', '--why'), POLL).toContain('too old to suspend');
     expect(await as('ana', 'pause', '--now', 'old')).toContain('0 shards are suspended; 2 continue, because agents of version 0.2.0');
     await as('ana', 'resume', 'old');
     await finish(old);

@@ -147,13 +147,14 @@ export async function startFakeGrid({
       return void response.writeHead(201, { 'content-type': 'application/json' }).end(JSON.stringify(again.summary));
     }
     if (request.method === 'POST') {
-      const state = { pause: 'paused', resume: 'running', cancel: 'cancelled' }[what];
+      const state = { pause: 'paused', suspend: 'paused', resume: 'running', cancel: 'cancelled' }[what];
       if (state !== 'paused' && state !== 'running' && state !== 'cancelled')
         return refuse(404, { code: 'NOT_FOUND', message: 'There is no such action.' });
       if (job.summary.state === 'done') return refuse(409, { code: 'CONFLICT', message: 'The job is done already.' });
       job.summary = { ...job.summary, state };
       tell(job, []);
-      return void response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(job.summary));
+      const suspension = what === 'suspend' ? { suspended: 2, continuing: 0, text: '2 shards are suspended' } : undefined;
+      return void response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify({ ...job.summary, suspension }));
     }
     // Its jobs have no logs, events or inputs.
     const empty = new Map<string, unknown>([

@@ -18,11 +18,11 @@ async function running(command: AttemptSpec) {
   await scene.events.onMessage(command);
   return {
     ...scene,
-    async displace(suspended: number[], released: number[] = []) {
+    displace: async (suspended: number[], released: number[] = []) => {
       await scene.events.onMessage({ type: 'displace', suspended: suspended.map(fence), released: released.map(fence) });
       await scene.pass(100);
     },
-    async sense(vitals: Partial<Vitals>) {
+    sense: async (vitals: Partial<Vitals>) => {
       scene.machine.vitals = { ...UNKNOWN_VITALS, ...vitals };
       await scene.pass(1_000);
     },
