@@ -266,7 +266,7 @@ export class ClaimLoop {
       const assignments = copies ? placement.placeCopies(candidates, copies, options) : placement.place(candidates, options);
       for (const { device } of assignments) charged.add(device);
       // Sent before the commit, because a model may ask for the memory meanwhile.
-      sessions.tellPromised(charged);
+      sessions.claimsChanged(charged);
       return assignments;
     });
     this.#apply('started');
@@ -278,7 +278,7 @@ export class ClaimLoop {
       if (result.ok && others().size > 0) placement.noteSkippedShards();
       if (result.ok) placement.settle(result.value, copies ? [] : draws, seen);
       else placement.settle([]);
-      sessions.tellPromised(charged);
+      sessions.claimsChanged(charged);
       this.#deliver(result.ok ? result.value : [], scopes);
       delivered?.(result.ok ? result.value : []);
       // PostgreSQL may be restarting. The rescan tries again.

@@ -44,7 +44,7 @@ export class DeviceSessions {
   }
 
   /** Notifies the machines with models or GPUs, where a load or the estimate of other programs' use may depend on the claims of shards. */
-  tellPromised(devices: Iterable<string>): void {
+  claimsChanged(devices: Iterable<string>): void {
     for (const device of devices) {
       const node = this.#nodes.get(device);
       if (node !== undefined && (node.gpus.length > 0 || node.kinds.includes('inference'))) this.refOf(device)?.claimsChanged();

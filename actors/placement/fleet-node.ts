@@ -113,6 +113,7 @@ export interface FleetNode {
   /** The load average per core. */
   load: number;
   freeSlots: number;
+  hasDisplaced: boolean;
   readonly ledger: MachineLedger;
 }
 
@@ -195,6 +196,7 @@ export function fleetNode({
     tooHot: true,
     load: 0,
     freeSlots: 0,
+    hasDisplaced: false,
     ledger,
   };
   readVitals(node, vitals);
@@ -211,9 +213,15 @@ export function freeCores(node: FleetNode): number {
   return Math.min(node.cores, node.ceilings.cores) - node.ledger.cores;
 }
 
-/** The memory that an attempt reserves on this machine. */
-export function reservedOn({ sharesMemory }: FleetNode, { measured, memoryMiB }: Demand): number {
-  return sharesMemory === true && measured !== undefined ? measured.reservedMiB : memoryMiB;
+/** The part of an automatic reservation with which an attempt may start beside displaced ones. */
+const LEAST_RESERVED = 0.75;
+
+/** The memory that an attempt reserves on this machine. Displaced attempts keep a little, which must not cost another suspension. */
+export function reservedOn(node: FleetNode, { measured, memoryMiB }: Demand): number {
+  if (node.sharesMemory !== true || measured === undefined) return memoryMiB;
+  const { reservedMiB, peaksMiB } = measured;
+  if (!node.hasDisplaced || peaksMiB.length > 0) return reservedMiB;
+  return Math.min(reservedMiB, Math.max(freeMemoryMiB(node), Math.ceil(LEAST_RESERVED * reservedMiB)));
 }
 
 export function freeMemoryMiB({ ledger, memoryMiB, ceilings }: FleetNode): number {

@@ -51,8 +51,8 @@ export class Fleet {
     this.now = now;
     this.outlooks = new Outlooks(now);
     this.held = new LeaseTable(this);
-    this.reservations = new Reservations(this.shares, this.held, this.jobs);
     this.waits = new Waits(now, times);
+    this.reservations = new Reservations(this);
   }
 
   /** The slots that may be filled now, counted up to `limit`. As backpressure, each unrecorded vote beyond MAX_VACATED blocks one slot. */

@@ -94,6 +94,7 @@ export class LeaseTable {
   /** Charges an attempt that is not a lease yet. `confirm` or `unassign` must follow. */
   assign({ candidate: { shardId }, job, bars }: ShardRequest, node: FleetNode): Provisional {
     const demand = bars.large ?? job.demand;
+    const memory = memoryOn(node, demand);
     const claim = charge(node, demand);
     node.freeSlots -= 1;
     this.#quotas.take(job);
@@ -102,7 +103,7 @@ export class LeaseTable {
       node,
       job,
       claim,
-      memory: memoryOn(node, demand),
+      memory,
       stake: this.#shares.add(job, node, usageOf(demand, claim.memoryMiB)),
     };
   }
@@ -175,7 +176,7 @@ export class LeaseTable {
     lease.displaced = undefined;
     lease.claim = resize(node, claim, { cores: open.demand.cores, memoryMiB: displaced.memoryMiB });
     node.freeSlots -= 1;
-    removeFrom(this.displaced, node, lease);
+    this.#endDisplacement(lease);
     this.#recount(lease);
     this.#shares.served(open);
     this.#quotas.resumed(open);
@@ -304,7 +305,13 @@ export class LeaseTable {
     if (lease.displaced === undefined || !isCharged(lease)) return;
     lease.claim = resize(lease.node, lease.claim, { cores: 0, memoryMiB: keptMiB(lease) });
     addTo(this.displaced, lease.node, lease);
+    lease.node.hasDisplaced = true;
     this.#recount(lease);
+  }
+
+  #endDisplacement(lease: ChargedLease): void {
+    removeFrom(this.displaced, lease.node, lease);
+    lease.node.hasDisplaced = this.displaced.has(lease.node);
   }
 
   #refund(lease: LeaseEntry, hasResult: boolean): void {
@@ -320,7 +327,7 @@ export class LeaseTable {
       return this.#recount(heir);
     }
     if (lease.displaced === undefined) node.freeSlots += 1;
-    else if (isCharged(lease)) removeFrom(this.displaced, node, lease);
+    else if (isCharged(lease)) this.#endDisplacement(lease);
     if (claim !== null) refund(node, claim);
     for (const { displaced } of this.displaced.get(node) ?? [])
       if (displaced?.lingersFor === lease.open && !this.#shares.isRunning(lease.job)) displaced.until = this.#now() + this.#times.linger;

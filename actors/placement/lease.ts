@@ -111,5 +111,7 @@ export function freedBy(suspended: readonly ChargedLease[], released: readonly C
 /** The machine as it would be after these suspensions and releases. */
 export function viewWithout(node: FleetNode, suspended: readonly ChargedLease[], released: readonly ChargedLease[] = []): FleetNode {
   const running = [...suspended, ...released].filter(({ displaced }) => displaced === undefined);
-  return without(node, freedBy(suspended, released), running.length);
+  const view = without(node, freedBy(suspended, released), running.length);
+  view.hasDisplaced ||= suspended.length > 0;
+  return view;
 }

@@ -1,19 +1,16 @@
-import { HEADROOM, RECENT_PEAKS, reservationFor } from '#actors/services/scheduling/memory.ts';
+import { RECENT_PEAKS, reservationFor } from '#actors/services/scheduling/memory.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { isMeteredOut, isWantedBack } from '#contract/agent/vitals.ts';
 import { personName } from '#contract/api/person.ts';
 
 import { type ClaimArgs, ClaimLoop } from './claim-loop.ts';
-import { type Demand, demandOf } from './demand.ts';
+import { demandOf } from './demand.ts';
 import { DeviceSessions } from './device-sessions.ts';
-import { explainBlocks } from './explain-blocks.ts';
-import { type FleetNode, fleetNode, readVitals } from './fleet-node.ts';
-import { hasRoomAlone, memoryOffers, reputationBlock } from './hard-filters.ts';
+import { fleetNode, readVitals } from './fleet-node.ts';
 import type { OpenJob } from './job-order.ts';
-import { usageByJob } from './job-usage.ts';
-import { nodeLedger } from './node-ledger.ts';
 import { type OpenedJob, PlacementProtocol } from './placement.protocol.ts';
 import { PlacementState } from './placement.state.ts';
+import { questions } from './questions.ts';
 import type { WaitTimes } from './sharing/waits.ts';
 import { type ReadServices, StoreReads } from './store-reads.ts';
 
@@ -42,7 +39,7 @@ export const placementActor = defineActor({
         if (!sessions.open({ device: node.device, sessionEpoch }, ref)) return;
         placement.addNode(fleetNode(node), held);
         if (source !== undefined) placement.record.sources.set(node.device, source);
-        sessions.tellPromised([node.device]);
+        sessions.claimsChanged([node.device]);
         loop.capacityAdded();
       },
       withdraw(session) {
@@ -60,7 +57,7 @@ export const placementActor = defineActor({
       vacated({ fences, ...session }) {
         if (sessions.nodeOf(session) === undefined) return;
         placement.vacate(fences);
-        sessions.tellPromised([session.device]);
+        sessions.claimsChanged([session.device]);
         loop.claim();
       },
       freed({ fences, outcome, ...session }) {
@@ -70,7 +67,7 @@ export const placementActor = defineActor({
           const open = placement.release(fence, end);
           if (open !== null) placement.reputations.ended(session.device, open, end);
         }
-        sessions.tellPromised([session.device]);
+        sessions.claimsChanged([session.device]);
         loop.claim();
       },
       refused({ job, index, need }) {
@@ -86,7 +83,6 @@ export const placementActor = defineActor({
         const peaksMiB = [...demand.measured.peaksMiB, ...added].slice(-Math.max(RECENT_PEAKS, added.length));
         demand.measured = { peaksMiB, reservedMiB: reservationFor(peaksMiB) };
       },
-      memoryOffers: ({ spec, tenant }) => memoryOffers(placement.nodes.values(), demandOf(spec, tenant), HEADROOM),
       condition({ vitals, ...beat }) {
         const node = sessions.nodeOf(beat);
         if (node === undefined) return;
@@ -112,7 +108,7 @@ export const placementActor = defineActor({
         reads.prepare(job, () => {
           const isLowered = job.priority < (placement.jobs.get(row.id) ?? job).priority;
           loop.reviewer.paused.delete(row.id);
-          sessions.tellPromised(placement.openJob(job));
+          sessions.claimsChanged(placement.openJob(job));
           // Jobs that were set aside may now outrank its queues.
           if (isLowered) loop.rescan();
           loop.scheduleRescan();
@@ -136,7 +132,6 @@ export const placementActor = defineActor({
         loop.reviewer.soon();
       },
       shares: () => loop.reviewer.report(),
-      jobUsage: () => usageByJob(placement.held.all()),
       outlook(outlook) {
         const { job, wishes, spares, tooSlow } = outlook;
         if (!placement.jobs.has(job) && spares.length === 0) return;
@@ -172,23 +167,11 @@ export const placementActor = defineActor({
       appendLeased: (append) => context.answerLater<boolean>((reply) => loop.appendLeased(append, (isDone) => reply.resolve(isDone))),
       turnEnded: loop.proceed,
       policiesChanged: () => reads.policies(),
-      pauses: (device) => placement.reputations.pauses(device, placement.jobs, clock.wall()),
       pardoned({ device, app }) {
         placement.reputations.pardon(device, app, placement.jobs.values());
         loop.rescan();
       },
-      ledgers: (device) => [...placement.nodes.values()].filter((node) => device === undefined || node.device === device).map(nodeLedger),
-      completeLedgers: () => [...placement.nodes.values()].map(nodeLedger),
-      attemptCounts() {
-        const held = placement.held.countByJob();
-        return new Map(Array.from(placement.jobs.keys(), (job) => [job, held.get(job) ?? 0]));
-      },
-      ableDevices: ({ spec, tenant }) => ableNodes(placement, demandOf(spec, tenant), clock.wall()).length,
-      suitableDevices({ spec, tenant }) {
-        const demand = demandOf(spec, tenant);
-        return ableNodes(placement, demand, clock.wall()).flatMap((node) => (hasRoomAlone(node, demand) ? node.device : []));
-      },
-      blocks: (question) => explainBlocks(placement, question, clock.wall()),
+      ...questions(placement, () => clock.wall()),
     };
   },
 });
@@ -196,8 +179,4 @@ export const placementActor = defineActor({
 function openJobOf({ id, tenant, submittedBy, spec, submittedAt, priority = spec.priority }: OpenedJob): OpenJob {
   const deadlineAt = spec.deadlineSeconds === undefined ? null : submittedAt + spec.deadlineSeconds * 1_000;
   return { job: id, tenant, person: personName(submittedBy), priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
-}
-
-function ableNodes({ nodes }: PlacementState, demand: Demand, at: number): FleetNode[] {
-  return [...nodes.values()].filter((node) => reputationBlock(node, demand, undefined, at) === null);
 }

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { DEFAULT_POLICY } from '#store/tenant-policy.ts';
 import { GPU, HOST, HOUR, MINUTE, SECOND, team } from '#tests/support/team-grid.ts';
 
@@ -51,6 +52,25 @@ describe('people of one tenant', () => {
     expect(jobs.map(grid.running)).toEqual([2, 2]);
     await grid.pass(5 * MINUTE);
     expect([jobs.map(grid.running), await grid.ends(jobs[0]), grid.suspensions()]).toEqual([[4, 0], { leased: 4 }, 2]);
+  });
+
+  it('share a machine whose memory is reserved by default limits', async () => {
+    const grid = await team({ slots: 8 });
+    const command = JobSpec.parse({ version: 1, name: 'default', run: ['true'], shards: { count: 9 } });
+    const jobs = [await grid.run('ann', 9, 9 * HOUR, command)];
+    await grid.pass(10 * MINUTE);
+    jobs.push(await grid.run('bob', 9, 9 * HOUR, command));
+    await grid.pass(MINUTE);
+    expect([jobs.map(grid.running), grid.suspensions()]).toEqual([[4, 4], 4]);
+  });
+
+  it('share their tenant’s quota of GPUs', async () => {
+    const grid = await team({ slots: 8, gpus: 4 });
+    await grid.store.setTenantPolicy('default', { ...DEFAULT_POLICY, maxGpus: 2 }, 0);
+    grid.refs.placement.policiesChanged();
+    const jobs = [await grid.run('ann', 9, HOUR, GPU), await grid.run('bob', 9, HOUR, GPU)];
+    await grid.pass(MINUTE);
+    expect(jobs.map(grid.running)).toEqual([1, 1]);
   });
 
   it('get one loan from a job that fills the grid with one attempt', async () => {
@@ -139,6 +159,18 @@ describe('a reservation', () => {
     expect([whole, small].map(grid.running)).toEqual([1, 0]);
     await grid.pass(HOUR + MINUTE);
     expect([grid.running(small), await grid.ends(small), grid.suspensions()]).toEqual([8, { leased: 8 }, 7]);
+  });
+
+  it.each([
+    [59, 0],
+    [61, 1],
+  ])('of GPUs that an attempt of %i minutes blocks gives %i to someone who returns', async (minutes, given) => {
+    const grid = await team({ slots: 8, gpus: 4 });
+    await grid.run('ann', 1, 9 * HOUR, GPU);
+    await grid.run('bob', 1, HOUR, { resources: { gpu: { count: 4 } } });
+    await grid.pass(minutes * MINUTE);
+    const jobs = [await grid.run('cy', 3, HOUR, GPU), await grid.run('cy', 1, HOUR, GPU)];
+    expect(jobs.map(grid.running)).toEqual([given, 0]);
   });
 
   it('for a GPU leaves the cores to others', async () => {

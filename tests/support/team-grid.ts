@@ -32,11 +32,22 @@ export async function team(...servers: Server[]) {
     const capabilities = {
       slots,
       cores: slots,
+      kinds: ['wasm', 'process'],
+      features: ['machine-limits', 'process-tree', 'attempt-reports', 'failure-codes', 'gpu-grants'],
       gpus: Array.from({ length: gpus }, () => ({ name: 'card', backend: 'cuda', memoryBytes: 2 ** 34 })),
       access: { hosts: [HOST], folders: [], encryptionKey: office.key.publicKey },
       ...(level !== undefined && { level }),
     };
-    agents.push(await office.add({ isServer: true, trusted: true, capabilities, pools: pool && ['own'] }));
+    agents.push(
+      await office.add({
+        isServer: true,
+        trusted: true,
+        capabilities,
+        memoryMiB: () => 48,
+        allocatesWithinMs: SECOND,
+        pools: pool && ['own'],
+      }),
+    );
   }
   const programs = () => agents.flatMap((agent) => agent.programs);
   return {

@@ -5,14 +5,27 @@ import { awaitedLoad, fitsGpu, type FleetNode, freeCores, freeMemoryMiB, reserve
 import { roomBlock } from '../hard-filters.ts';
 import type { OpenJob } from '../job-order.ts';
 import type { LeaseTable } from '../lease-table.ts';
-import { type Borrowing, type ChargedLease, viewWithout } from '../lease.ts';
+import { type Borrowing, type ChargedLease, ranMsOf, viewWithout } from '../lease.ts';
 import { precedence } from './line.ts';
 import { type Lender, mayBorrow, mustGiveBack } from './rights.ts';
 import type { Shares } from './shares.ts';
+import type { Waits } from './waits.ts';
+
+/** An attempt that has run for this long is likely to block a reservation for hours. */
+const LONG_MS = 3_600_000;
+
+interface ReservationsArgs {
+  readonly shares: Shares;
+  readonly held: LeaseTable;
+  readonly waits: Waits;
+  readonly now: () => number;
+}
 
 export interface Reservation extends Lender {
   /** Present if it is for one shard with its own memory limit. */
   readonly index?: number | undefined;
+  /** Its job would still have fewer GPUs than some holder. */
+  readonly isBelowShare?: boolean;
   /** When it is examined again. Monotonic, ms. */
   until: number;
 }
@@ -28,12 +41,14 @@ export class Reservations {
   readonly granted = new Map<FleetNode, Reservation>();
   readonly #shares: Shares;
   readonly #leases: LeaseTable;
-  readonly #jobs: ReadonlyMap<string, OpenJob>;
+  readonly #waits: Waits;
+  readonly #now: () => number;
 
-  constructor(shares: Shares, leases: LeaseTable, jobs: ReadonlyMap<string, OpenJob>) {
+  constructor({ shares, held, waits, now }: ReservationsArgs) {
     this.#shares = shares;
-    this.#leases = leases;
-    this.#jobs = jobs;
+    this.#leases = held;
+    this.#waits = waits;
+    this.#now = now;
   }
 
   /** Returns whether any has ended. */
@@ -66,7 +81,7 @@ export class Reservations {
   displacedOn(node: FleetNode): Lender[] {
     return [...(this.#leases.displaced.get(node) ?? [])].flatMap((lease) => {
       const { open, claim, displaced } = lease;
-      if (displaced === undefined || lease.isLeaving === true || !this.#jobs.has(open.job)) return [];
+      if (displaced === undefined || lease.isLeaving === true || this.#waits.of(open.job) === undefined) return [];
       const memoryMiB = displaced.memoryMiB - claim.memoryMiB;
       return { job: open, lease, since: displaced.since, demand: { ...open.demand, memoryMiB, measured: undefined, gpus: 0 } };
     });
@@ -121,10 +136,22 @@ export class Reservations {
 
   /** Work holds nothing while it lacks quota, or memory that no running attempt will free. */
   #holdsAgainst(node: FleetNode, lender: Lender, job: OpenJob): boolean {
-    if (lendsTo(lender, job) || precedence(this.#shares, lender.job, job) > 0) return false;
+    if (lendsTo(lender, job) || this.#passes(node, lender, job)) return false;
     if (lender.lease?.displaced?.cause === 'quota' && !this.#shares.allows(lender.job.tenant)) return false;
     if (!this.#leases.displaced.has(node) || lender.job === job || fits(node, lender)) return true;
     return fits(viewWithout(withoutModels(node), [], this.#runningOn(node)), lender);
+  }
+
+  /** Whether the job comes before the lender. GPUs cannot be borrowed, so a reservation of several has its own rules (decision 0096). */
+  #passes(node: FleetNode, lender: Lender, job: OpenJob): boolean {
+    const precedes = precedence(this.#shares, lender.job, job) > 0;
+    const differsInPriority = job.tenant === lender.job.tenant && job.priority !== lender.job.priority;
+    if (lender.demand.gpus < 2 || job.demand.gpus === 0 || differsInPriority) return precedes;
+    if (precedes && (this.collecting.get(node)?.isBelowShare !== true || this.#shares.against(job, lender.job) === 0)) return true;
+    const wait = this.#waits.of(job.job);
+    if (job.demand.gpus > 1 || wait?.followsPause !== true || wait.hasLeased || this.#shares.isRunning(job.job)) return false;
+    const recent = this.#runningOn(node).filter((lease) => ranMsOf(lease, this.#now()) < LONG_MS);
+    return !fits(viewWithout(node, [], recent), lender);
   }
 
   #lends(node: FleetNode, lender: Lender, job: OpenJob): boolean {

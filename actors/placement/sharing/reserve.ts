@@ -7,7 +7,8 @@ import { hasRoomAlone, isBlockedByModels, roomBlock } from '../hard-filters.ts';
 import { type ChargedLease, ranMsOf, viewWithout } from '../lease.ts';
 import { precedence } from './line.ts';
 import type { Reservation } from './reservations.ts';
-import { personOf } from './shares.ts';
+import { mayTake } from './rights.ts';
+import { NO_USAGE, personOf } from './shares.ts';
 
 /** A reservation stays on its machine for this long, and then for as long again as the job has waited. */
 const FIRST_HOLD_MS = 60_000;
@@ -45,7 +46,9 @@ export function reserve(fleet: Fleet, { job, demand, since, index }: Omit<Reserv
   if (best === undefined) return;
   const collectedSince = best.node === current && held?.job === job ? held.since : now;
   for (const [node, other] of collecting) if (node === current || other.job === job) collecting.delete(node);
-  collecting.set(best.node, { job, demand, index, since: collectedSince, until: now + Math.max(FIRST_HOLD_MS, now - since) });
+  const hasMore = ({ open: holder }: ChargedLease): boolean => holder.demand.gpus > 0 && mayTake(fleet.shares, job, holder, NO_USAGE);
+  const isBelowShare = demand.gpus > 1 && able.some((node) => fleet.held.on(node).some(hasMore));
+  collecting.set(best.node, { job, demand, index, isBelowShare, since: collectedSince, until: now + Math.max(FIRST_HOLD_MS, now - since) });
 }
 
 /** The sum of the times that the attempts in the way are expected to need. An attempt that has run for long is likely to continue. */

@@ -106,7 +106,7 @@ export class Reviewer {
 
   sendOrders(node: FleetNode): void {
     this.#sessions.refOf(node.device)?.displace(this.#placement.held.ordersFor(node));
-    this.#sessions.tellPromised([node.device]);
+    this.#sessions.claimsChanged([node.device]);
   }
 
   report(): SharesReport {

@@ -1,5 +1,8 @@
 import type { OpenJob } from '../job-order.ts';
 import type { ShardRequest } from '../shard-request.ts';
+import { personOf } from './shares.ts';
+
+const PAUSE_MS = 600_000;
 
 /** The times of sharing, in ms. */
 export const WAIT_MS = {
@@ -35,6 +38,8 @@ export interface Wait {
   /** The probes since the job last changed. Their intervals grow. */
   probes: number;
   hasLeased: boolean;
+  /** Its person had submitted nothing for a while, so it is probably no part of a series. */
+  readonly followsPause: boolean;
   /** How often room was made in vain since its last lease. */
   unused: number;
 }
@@ -42,6 +47,8 @@ export interface Wait {
 /** Only the store knows whether a job has a shard to place, and a full grid makes no claims. A probe is a claim that leases nothing. */
 export class Waits {
   readonly #ofJobs = new Map<string, Wait>();
+  /** By person. Wall clock, ms. */
+  readonly #submittedAt = new Map<string, number>();
   readonly #now: () => number;
   readonly #times: WaitTimes;
 
@@ -59,7 +66,19 @@ export class Waits {
   }
 
   open(job: OpenJob): void {
-    const wait = this.of(job.job) ?? { job, shape: '', since: null, probeAt: Infinity, probes: 0, hasLeased: false, unused: 0 };
+    const before = this.#submittedAt.get(personOf(job)) ?? -Infinity;
+    const followsPause = job.submittedAt - before >= PAUSE_MS;
+    this.#submittedAt.set(personOf(job), Math.max(before, job.submittedAt));
+    const wait = this.of(job.job) ?? {
+      job,
+      shape: '',
+      since: null,
+      probeAt: Infinity,
+      probes: 0,
+      hasLeased: false,
+      followsPause,
+      unused: 0,
+    };
     wait.shape = shapeOf(job);
     this.#ofJobs.set(job.job, wait);
   }
