@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { type Benchmark, rounded, type Target } from './benchmark.ts';
 import { htcondor, reference, twoMinutes } from './office/models.ts';
 import { night, NIGHT_HOURS } from './office/night.ts';
-import { DAY, generatedWeek, HOUR, parseTrace, type Presence } from './office/presence.ts';
+import { DAY, generatedWeek, HOUR, parseTrace, type Presence, weekOfShifts } from './office/presence.ts';
 import { PERIOD_MINUTES, replay } from './office/replay.ts';
 import { type Desk, freeMinutes, type Run, type Scheduler, withLosses } from './office/scenario.ts';
 
@@ -51,6 +51,12 @@ function scenariosOf(week: readonly Presence[], submissions: readonly number[]):
   ];
 }
 
+/** A short break attracts a shard that cannot finish there. These jobs are compared only with the other policies. */
+function jobsInShifts(desks: number, submissions: readonly number[]): Scenario[] {
+  const jobs = scenariosOf(weekOfShifts(desks, SEED), submissions).filter(({ name }) => name.startsWith('job_'));
+  return jobs.map(({ name, runs }) => ({ name: `shifts_${name}`, runs }));
+}
+
 /** In hours, or for an endless queue in percent of the free time. */
 async function meanOf(scheduler: Scheduler, runs: readonly Run[]): Promise<number> {
   let sum = 0;
@@ -74,7 +80,8 @@ export const office: Benchmark = {
       targets[name] = { atMost };
     }
     const submissions = SUBMISSIONS.filter((_, n) => !quick || n % 5 === 0);
-    for (const { name, runs, useful, overReference, overFastAlone, overAwake } of share(scenariosOf(week, submissions))) {
+    const shifts = trace === undefined ? jobsInShifts(week.length, submissions) : [];
+    for (const { name, runs, useful, overReference, overFastAlone, overAwake } of share([...shifts, ...scenariosOf(week, submissions)])) {
       note(name);
       if (overAwake !== undefined) {
         let [awake, woken, saved] = [0, 0, 0];

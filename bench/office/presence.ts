@@ -26,6 +26,22 @@ export function generatedWeek(desks: number, seed: number): Presence[] {
   });
 }
 
+/** Each desk has an early, a day or a late shift of eight hours on weekdays, with a break of 5 to 20 minutes after every one or two hours. */
+export function weekOfShifts(desks: number, seed: number): Presence[] {
+  const random = seededRandom(seed);
+  const between = (least: number, most: number): number => Math.round(least + random() * (most - least));
+  return Array.from({ length: desks }, (_, desk) => {
+    const week = new Uint8Array(WEEK);
+    for (let day = 0; day < 5; day++) {
+      const start = day * DAY + (6 + 4 * (desk % 3)) * HOUR + between(-10, 10);
+      const shift = week.subarray(start, start + 8 * HOUR).fill(1);
+      for (let from = between(HOUR, 2 * HOUR); from < shift.length; from += between(HOUR, 2 * HOUR))
+        shift.fill(0, from, from + between(5, 20));
+    }
+    return week;
+  });
+}
+
 /** Reads CSV rows of `desk,from_minute,to_minute`, each a period of presence without its end. */
 export function parseTrace(bytes: Uint8Array): Presence[] {
   const encoding = bytes[0] === 0xff ? 'utf-16le' : bytes[0] === 0xfe ? 'utf-16be' : 'utf-8';
