@@ -23,6 +23,7 @@ import { gridPlacement } from '#actors/placement/grid-placement.ts';
 import type { PlacementState } from '#actors/placement/placement.state.ts';
 import { placementActor } from '#actors/placement/placement.actor.ts';
 import { type GridPlacement, PlacementProtocol, type PlacementRef } from '#actors/placement/placement.protocol.ts';
+import type { WaitTimes } from '#actors/placement/sharing/waits.ts';
 import { quorumActor } from '#actors/quorum/quorum.actor.ts';
 import { createTrustRegistry } from '#actors/quorum/trust-registry.ts';
 import type { Services } from '#actors/services.ts';
@@ -74,6 +75,8 @@ export interface GridArgs {
   readonly peers?: GridPeers;
   /** Undefined: usage that waits for the database is kept in memory only. */
   readonly usageJournal?: UsageJournal;
+  /** The simulation shortens the waits before work makes room. */
+  readonly waitTimes?: WaitTimes | undefined;
   /** For the simulation's invariants. */
   readonly onPlacement?: (placement: PlacementState) => void;
 }
@@ -81,7 +84,7 @@ export interface GridArgs {
 /** Starts the actors and connects them. This is the only place that wires actor definitions together. */
 export function spawnGrid(
   system: System,
-  { services, audience, randomBytes, peers, usageJournal, onPlacement, revive = () => null }: GridArgs,
+  { services, audience, randomBytes, peers, usageJournal, waitTimes, onPlacement, revive = () => null }: GridArgs,
 ): GridRefs {
   // Placement, jobs and devices refer to each other, so each is reached through a thunk.
   let allJobs: JobRoutes;
@@ -109,7 +112,7 @@ export function spawnGrid(
     id: 'placement',
     actor: placementActor,
     restart: 'permanent',
-    args: { services, onStart, jobs: () => allJobs, others },
+    args: { services, onStart, jobs: () => allJobs, others, waitTimes },
   });
   const wide = peers && spawnRelays(system, peers, { feed, placement });
   const jobs = system.spawn({

@@ -5,7 +5,7 @@ import { parentPort, workerData } from 'node:worker_threads';
 
 import { useQuickIdentity } from '#tests/simulation/quick-identity/use.ts';
 import { mutate, type Mutation } from '#tests/simulation/mutation.ts';
-import type { Tally, Task } from '#tests/simulation/run-seeds.ts';
+import { addEvents, type Tally, type Task } from '#tests/simulation/run-seeds.ts';
 
 /** A worker thread of `npm run simulate`. It runs the seeds that it receives, with a mutation applied to the source if it was given one. */
 
@@ -31,7 +31,7 @@ useQuickIdentity();
 const { ALL_WORLDS } = await import('#tests/simulation/worlds/worlds.ts');
 
 async function run({ worlds, from, to, keep }: Task): Promise<Tally> {
-  const tally: Tally = { plays: 0, steps: 0, virtualMs: 0, tookMs: 0, told: [] };
+  const tally: Tally = { plays: 0, steps: 0, virtualMs: 0, tookMs: 0, events: {}, told: [] };
   const began = performance.now();
   // A run creates thousands of expected refusals, so stack traces are captured only when tracing.
   Error.stackTraceLimit = keep > 0 ? 10 : 0;
@@ -39,10 +39,11 @@ async function run({ worlds, from, to, keep }: Task): Promise<Tally> {
     for (const name of worlds) {
       const world = ALL_WORLDS[name];
       if (world === undefined) throw new Error(`there is no scenario '${name}'`);
-      const { hash, steps, virtualMs, violations, recent } = await world(seed, { keep }).catch((cause: unknown) => {
+      const { hash, steps, virtualMs, events, violations, recent } = await world(seed, { keep }).catch((cause: unknown) => {
         // An exception is not a violation: a mutation that only makes a scenario throw was not caught by any invariant.
         throw new Error(`seed ${seed} of the scenario '${name}' did not run to completion`, { cause });
       });
+      addEvents(tally, events);
       tally.plays += 1;
       tally.steps += steps;
       tally.virtualMs += virtualMs;

@@ -108,7 +108,18 @@ async function run({ from, to, worlds, threads, keep, json }: Options): Promise<
   const violations = broken.flatMap((played) =>
     played.violations.map((what) => ({ world: played.world, seed: played.seed, what, replay: replayOf(played) })),
   );
-  const report = { schedules: tally.plays, violations, missed, worlds, from, to, steps: tally.steps, virtualHours, seconds };
+  const report = {
+    schedules: tally.plays,
+    violations,
+    missed,
+    worlds,
+    from,
+    to,
+    steps: tally.steps,
+    events: tally.events,
+    virtualHours,
+    seconds,
+  };
   process.stdout.write(`${JSON.stringify(json ? { ...report, told: tally.told } : report)}\n`);
   return violations.length + missed.length > 0 ? 1 : 0;
 }

@@ -20,8 +20,14 @@ export interface Tally {
   virtualMs: number;
   /** Real time, of all threads together. */
   tookMs: number;
+  /** The sums of `Outcome.events`. */
+  readonly events: Record<string, number>;
   /** The runs that violated an invariant, or all runs if their events were requested. */
   readonly told: Played[];
+}
+
+export function addEvents({ events }: Tally, more: Readonly<Record<string, number>> = {}): void {
+  for (const [name, count] of Object.entries(more)) events[name] = (events[name] ?? 0) + count;
 }
 
 export interface SeedsOptions {
@@ -54,7 +60,7 @@ const TASK = 10;
 /** Runs every seed in every scenario, on several threads. The results do not depend on which thread runs a seed. */
 export async function runSeeds(options: SeedsOptions): Promise<Tally> {
   const { worlds, from, to, keep = 0, onPlays, onTold } = options;
-  const tally: Tally = { plays: 0, steps: 0, virtualMs: 0, tookMs: 0, told: [] };
+  const tally: Tally = { plays: 0, steps: 0, virtualMs: 0, tookMs: 0, events: {}, told: [] };
   let next = from;
   let over = false;
 
@@ -70,6 +76,7 @@ export async function runSeeds(options: SeedsOptions): Promise<Tally> {
     tally.steps += part.steps;
     tally.virtualMs += part.virtualMs;
     tally.tookMs += part.tookMs;
+    addEvents(tally, part.events);
     for (const played of part.told) {
       tally.told.push(played);
       onTold?.(played);

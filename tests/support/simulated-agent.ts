@@ -132,6 +132,10 @@ export class SimulatedAgent {
     return this.#life?.process ?? null;
   }
 
+  get vitals(): Vitals {
+    return this.#vitals;
+  }
+
   get system(): System | null {
     return this.#life?.system ?? null;
   }

@@ -5,6 +5,7 @@ import { holdSession } from '#actors/device/held-session.ts';
 import { createJobService } from '#actors/job/job-service.ts';
 import type { JobService } from '#actors/job/jobs.protocol.ts';
 import type { PlacementState } from '#actors/placement/placement.state.ts';
+import type { WaitTimes } from '#actors/placement/sharing/waits.ts';
 import type { Services } from '#actors/services.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
@@ -56,6 +57,7 @@ export interface CoordinatorWorld {
   readonly drift?: () => number;
   /** Default: it hosts no deployments. */
   readonly deployments?: { readonly shardsPerJob: number | undefined } | undefined;
+  readonly waitTimes?: WaitTimes | undefined;
   /** The delays and errors that the database injects for this process. */
   readonly paceOf: (coordinator: SimulatedCoordinator) => Pace;
   readonly onCrash: (coordinator: SimulatedCoordinator, report: CrashReport) => void;
@@ -135,6 +137,7 @@ export class SimulatedCoordinator {
       services,
       audience: { job: () => {}, jobChanged: () => {}, jobsGone: () => {}, device: () => {} },
       randomBytes: random,
+      waitTimes: this.#world.waitTimes,
       onPlacement: (placement) => void (this.placement = placement),
       peers: { ...joined, owned: cluster.owned, publish: (name, ref, protocol) => cluster.actors.publish(name, ref, protocol) },
     });

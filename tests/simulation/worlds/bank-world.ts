@@ -19,7 +19,7 @@ import { createTrace } from '#tests/support/simulation-trace.ts';
 import type { VirtualProcess } from '#tests/support/virtual-process.ts';
 
 import { anyOf, type FaultPlan, type Grid, type Workload } from './grid-model.ts';
-import { endRun, raise, scheduleAllFaults } from './grid-world.ts';
+import { endRun, raise, scheduleAllFaults, step } from './grid-world.ts';
 import { type Outcome, Violations, type World, type WorldOptions } from './world.ts';
 
 const BANK = { tenant: 'default', name: 'bank' };
@@ -49,12 +49,15 @@ export async function playBank(seed: number, { keep = 0 }: WorldOptions = {}, pl
   const violations = new Violations();
   const trace = createTrace(() => host.clock.now(), keep);
   const bank = new Bank(seed, violations);
-  const { grid } = await raise(host, { seed, isOpen: false, workload: bank, plan, chance, violations, trace });
+  const { grid, jobs } = await raise(host, { seed, isOpen: false, workload: bank, plan, chance, violations, trace });
   const start = host.clock.now();
   const faultsMs = plan?.schedule(grid) ?? scheduleAllFaults(grid, seed);
   bank.begin(grid, faultsMs);
-  while (!violations.any && !(grid.healed && bank.isAtEnd) && host.clock.now() - start < faultsMs + TIMEOUT_MS) await host.advance(100);
+  const areJobsOver = (): boolean => jobs.every((job) => grid.seals.isAtEnd(job));
+  const isOver = (): boolean => grid.healed && bank.isAtEnd && grid.room.isSettled && areJobsOver();
+  while (!violations.any && !isOver() && host.clock.now() - start < faultsMs + TIMEOUT_MS) await step(grid);
   bank.end();
+  if (!violations.any && !areJobsOver()) violations.add("a colleague's job has not ended");
   await plan?.finish(grid, violations);
   return endRun(grid, violations, start);
 }

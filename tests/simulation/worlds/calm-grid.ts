@@ -10,20 +10,20 @@ import { buildModule } from '#tests/support/module-builder.ts';
 import { type AgentWorld, SimulatedAgent } from '#tests/support/simulated-agent.ts';
 import { SimulatedCoordinator } from '#tests/support/simulated-coordinator.ts';
 import { SimulatedNetwork } from '#tests/support/simulated-network.ts';
+import { SimulatedPresence } from '#tests/support/simulated-presence.ts';
 import { createTrace } from '#tests/support/simulation-trace.ts';
 
 import { GridPromises } from './grid-invariants.ts';
 import { VotePromises } from './grid-votes.ts';
 import { Violations } from './world.ts';
 
-const ADDRESS = 'grid-1';
-
-/** One coordinator and its devices, with the real actors and links, and without faults. The agents are enrolled, but not started. */
+/** Coordinators and their devices, with the real actors and links, and without faults. The agents are enrolled, but not started. */
 export async function calmGrid(
   seed: number,
   devices: number,
   durationMs: (command: AttemptSpec, device: number, random: () => number) => number,
   worldOf: (device: number) => Pick<AgentWorld, 'capabilities' | 'replyTimes'> = () => ({}),
+  coordinatorCount = 1,
 ) {
   const host = virtualHost(seed, { isolated: true });
   const random = (length: number): Uint8Array => Uint8Array.from({ length }, () => Math.floor(host.random() * 256));
@@ -41,24 +41,29 @@ export async function calmGrid(
     right: (job, index) => sha256Hex(outputOf(job, index)),
   });
   const votes = new VotePromises(violations, database, () => host.clock.now());
-  const coordinator = new SimulatedCoordinator(ADDRESS, ADDRESS, {
-    host,
-    network,
-    database,
-    databaseClock: host.clock,
-    objects,
-    presence: null,
-    key,
-    random,
-    paceOf: () => (moment, what) => {
-      if (moment !== 'answer') return undefined;
-      promises.committed(ADDRESS, what);
-      promises.leased(ADDRESS, host.clock.wall());
-      return undefined;
-    },
-    onCrash: (_one, { path, error }) => violations.add(`${path} crashed: ${String(error)}`),
-    onEnd: (system) => promises.balanced(system),
-  });
+  const presence = coordinatorCount === 1 ? null : new SimulatedPresence(host.clock);
+  const addressOf = (n: number): string => `grid-${1 + (n % coordinatorCount)}`;
+  const coordinatorAt = (address: string) =>
+    new SimulatedCoordinator(address, address, {
+      host,
+      network,
+      database,
+      databaseClock: host.clock,
+      objects,
+      presence,
+      key,
+      random,
+      paceOf: () => (moment, what) => {
+        if (moment !== 'answer') return undefined;
+        promises.committed(address, what);
+        promises.leased(address, host.clock.wall());
+        return undefined;
+      },
+      onCrash: (_one, { path, error }) => violations.add(`${path} crashed: ${String(error)}`),
+      onEnd: (system) => promises.balanced(system),
+    });
+  const coordinator = coordinatorAt(addressOf(0));
+  const coordinators = Array.from({ length: coordinatorCount }, (_, n) => (n === 0 ? coordinator : coordinatorAt(addressOf(n))));
   const starts: { device: string; job: string; shard: number; at: number }[] = [];
   const agents = Array.from({ length: devices }, (_, n) => {
     const id = `dev-${String(n).padStart(10, '0')}`;
@@ -67,7 +72,7 @@ export async function calmGrid(
       network,
       random,
       serverKey: key.publicKey,
-      address: () => ADDRESS,
+      address: () => addressOf(n),
       ...worldOf(n),
       attempt: {
         // A worker returns the beginning of its input.
@@ -92,11 +97,12 @@ export async function calmGrid(
     await store.createEnrolmentToken({ hash: id, name: id, uses: 1, expiresAt: Infinity, createdAt: 0 });
     await store.enrol(id, { id, name: id, publicKey: own.publicKey }, 1);
   }
-  void coordinator.boot().catch((error: unknown) => violations.add(`the coordinator does not start: ${String(error)}`));
+  for (const one of coordinators)
+    void one.boot().catch((error: unknown) => violations.add(`the coordinator does not start: ${String(error)}`));
   let jobs = 0;
 
   /** Returns the job's id. */
-  function submit(count: number, changes: Partial<JobSpec> = {}, tenant = 'default'): string {
+  function submit(count: number, changes: Partial<JobSpec> = {}, tenant = 'default', person = 'client'): string {
     const id = `00000000-0000-4000-8000-${String(jobs++).padStart(12, '0')}`;
     const limits = { memoryMiB: 1, timeoutSeconds: 30, outputMiB: 1 };
     const usual = {
@@ -116,7 +122,7 @@ export async function calmGrid(
         void coordinator.jobService
           ?.submit(
             { id, spec: { ...usual, args: [...usual.args], shards: { count }, ...changes } },
-            { tenant, name: 'client', role: 'submitter' },
+            { tenant, name: person, role: 'submitter' },
           )
           .catch((error: unknown) => violations.add(`a job was refused: ${String(error)}`)),
     );
@@ -130,7 +136,7 @@ export async function calmGrid(
     for (const { id, disk } of agents)
       if (disk.votes.size > 0) violations.add(`${id} still waits for the acknowledgement of ${disk.votes.size} votes`);
     for (const agent of agents) agent.crash(true);
-    coordinator.crash(true);
+    for (const one of coordinators) one.crash(true);
     await host.settle();
   }
 

@@ -10,6 +10,7 @@ import type { VirtualProcess } from '#tests/support/virtual-process.ts';
 
 import type { GridPromises } from './grid-invariants.ts';
 import type { PlannedJob } from './grid-plan.ts';
+import type { RoomPromises } from './grid-room.ts';
 import type { SealPromises } from './grid-seals.ts';
 import type { VotePromises } from './grid-votes.ts';
 import type { Violations } from './world.ts';
@@ -48,6 +49,7 @@ export interface Grid {
   readonly promises: GridPromises;
   readonly seals: SealPromises;
   readonly votes: VotePromises;
+  readonly room: RoomPromises;
   readonly workload?: Workload | undefined;
   readonly weather: Weather;
   readonly trace: Trace;

@@ -12,6 +12,12 @@ export interface PlannedJob {
   readonly at: number;
   /** When its owner cancels it, in ms from the start; null: never. */
   readonly cancelAt: number | null;
+  /** Default: the scenario's own client. */
+  readonly person?: string;
+  /** The mean time of a shard. Default: that of the scenario. */
+  readonly shardMs?: number;
+  /** When its owner suspends it with `pause --now`. */
+  readonly paused?: { readonly at: number; readonly forMs: number } | undefined;
 }
 
 /** One or two jobs of a few shards; some with a merge, some whose outputs must be uploaded. */

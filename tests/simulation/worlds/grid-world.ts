@@ -33,11 +33,13 @@ import {
   scheduleCalendar,
   scheduleRepeats,
 } from './grid-chain.ts';
+import { colleaguesJobs, pauseAndResume, SHORT_WAITS } from './grid-crowd.ts';
 import { scheduleFaults } from './grid-faults.ts';
 import { GridPromises } from './grid-invariants.ts';
 import { anyOf, type FaultPlan, type Grid, type Weather, type Workload } from './grid-model.ts';
 import { paceFor } from './grid-pace.ts';
 import { compute, planJobs, rightOutput, type PlannedJob } from './grid-plan.ts';
+import { RoomPromises, SLOTS } from './grid-room.ts';
 import { SealPromises } from './grid-seals.ts';
 import { VotePromises } from './grid-votes.ts';
 import { asOpenJob, OpenJobClient } from './open-job-client.ts';
@@ -65,18 +67,19 @@ export async function playJobs(seed: number, isOpen: boolean, { keep = 0 }: Worl
   const violations = new Violations();
   const trace = createTrace(() => host.clock.now(), keep);
   const { grid, jobs } = await raise(host, { seed, isOpen, plan, chance, violations, trace });
-  const clients = isOpen ? jobs.map((job) => new OpenJobClient(grid, job, violations)) : [];
+  const clients = jobs.filter(({ spec }) => spec.open !== undefined).map((job) => new OpenJobClient(grid, job, violations));
   const faultsMs = plan?.schedule(grid) ?? scheduleAllFaults(grid, seed);
 
   const start = host.clock.now();
   const jobOf = (id: string) => grid.database.tables.jobs.get(id);
   const isOver = (): boolean =>
     grid.healed &&
+    grid.room.isSettled &&
     jobs.every((job) => grid.seals.isAtEnd(job)) &&
     clients.every(({ hasEnded }) => hasEnded) &&
     grid.agents.every(({ disk }) => disk.votes.size === 0);
   const untilOver = async (): Promise<void> => {
-    while (!violations.any && !isOver() && host.clock.now() - start < faultsMs + TIMEOUT_MS) await host.advance(STEP_MS);
+    while (!violations.any && !isOver() && host.clock.now() - start < faultsMs + TIMEOUT_MS) await step(grid);
   };
   const comeToEnd = async (): Promise<void> => {
     await untilOver();
@@ -108,6 +111,11 @@ export async function playJobs(seed: number, isOpen: boolean, { keep = 0 }: Worl
   return endRun(grid, violations, start);
 }
 
+export async function step({ host, room, agents }: Grid): Promise<void> {
+  await host.advance(STEP_MS);
+  room.check(agents, host.clock.now());
+}
+
 /** Returns the time for which faults occur. */
 export function scheduleAllFaults(grid: Grid, seed: number): number {
   const faultsMs = 2_000 + grid.chance() * 8_000;
@@ -123,6 +131,7 @@ export function scheduleAllFaults(grid: Grid, seed: number): number {
 export async function endRun(grid: Grid, violations: Violations, start: number): Promise<Outcome> {
   const { host, trace } = grid;
   grid.promises.end();
+  const events = grid.room.end();
   grid.over = true;
   for (const agent of grid.agents) agent.crash(true);
   for (const coordinator of grid.coordinators.values()) coordinator.crash(true);
@@ -133,6 +142,7 @@ export async function endRun(grid: Grid, violations: Violations, start: number):
     hash: trace.hash,
     steps: trace.length + grid.network.delivered,
     virtualMs: host.clock.now() - start,
+    events,
     violations: violations.list,
     recent: trace.recent,
   };
@@ -180,9 +190,12 @@ export async function raise(
   /** In some runs one machine returns wrong results. Every shard then needs two equal votes. */
   const lies = chance() < 0.2 && plan?.jobs === undefined;
   const machines = lies ? 4 : 2 + Math.floor(chance() * 3);
-  const planned = planJobs(seed, chance, { module: objects.keep(MODULE), maxQuorum: 2, minQuorum: lies ? 2 : 1 });
+  const module = objects.keep(MODULE);
+  const planned = planJobs(seed, chance, { module, maxQuorum: 2, minQuorum: lies ? 2 : 1 });
   const work = queueing(seed, planned);
-  const jobs = workload ? [] : isOpen ? work.jobs.map(asOpenJob) : (plan?.jobs?.(work.jobs) ?? believing(seed, chained(seed, work.jobs)));
+  const own = workload ? [] : isOpen ? work.jobs.map(asOpenJob) : (plan?.jobs?.(work.jobs) ?? believing(seed, chained(seed, work.jobs)));
+  const crowd = colleaguesJobs(seed, { slots: machines * SLOTS, quorum: lies ? 2 : 1, module: isOpen || workload ? undefined : module });
+  const jobs = [...crowd, ...own];
   const { epochs } = database.tables;
   const partitions = partitionsFor(seed, jobs, epochs.keys());
   for (const partition of epochs.keys()) if (!partitions.has(partition) && partition !== workload?.partition) epochs.delete(partition);
@@ -191,6 +204,7 @@ export async function raise(
   const promises = new GridPromises(violations, database, { lies, right, quota });
   const seals = new SealPromises(violations, database, { jobs, right });
   const votes = new VotePromises(violations, database, () => host.clock.now());
+  const room = new RoomPromises(violations, database, trace);
   const weather: Weather = { failures: 0, down: false, statementMs: 2, diskFull: false, unreachableFrom: null };
   const onEnd = (system: System): void => promises.balanced(system);
   const presence = new SimulatedPresence(host.clock);
@@ -233,11 +247,16 @@ export async function raise(
       attempt: {
         compute(command: AttemptSpec) {
           if (lies && index === 0) return new TextEncoder().encode(`a lie ${host.random()}`);
+          if (crowd.some(({ id }) => id === command.job)) return compute(jobs, command);
           return workload && agent.process
             ? workload.compute(command, agent.process)
             : (plan?.failure?.(grid, index, command) ?? compute(jobs, command));
         },
-        durationMs: () => (workload ? 1 + host.random() ** 2 * 300 : work.durationMs(host.random())),
+        durationMs({ job }) {
+          const shardMs = crowd.find(({ id }) => id === job)?.shardMs;
+          if (shardMs !== undefined) return shardMs * (0.75 + host.random() / 2);
+          return workload ? 1 + host.random() ** 2 * 300 : work.durationMs(host.random());
+        },
         async upload(bytes, put) {
           await pause(host, 1 + host.random() * 20);
           if (weather.diskFull) throw new Error('507 insufficient storage');
@@ -253,6 +272,7 @@ export async function raise(
         hearLate(agent, command);
       },
       onSettled,
+      onMessage: (agent, message) => room.received(agent, message),
       onRecalled(agent, vote) {
         trace.note(`${agent.id} sends ${fenceText(vote.fence)} again`);
         votes.sentAgain(agent.id, vote);
@@ -269,6 +289,7 @@ export async function raise(
     promises,
     seals,
     votes,
+    room,
     workload,
     weather,
     trace,
@@ -305,6 +326,7 @@ export async function raise(
         random,
         drift,
         deployments: workload,
+        waitTimes: crowd.length > 0 ? SHORT_WAITS : undefined,
         paceOf: (one) => paceFor(one, () => grid),
         onCrash: (one, { path, error }) => trace.note(`${one.name}: ${path} crashed: ${String(error)}`),
         onEnd,
@@ -338,6 +360,7 @@ export async function raise(
   for (const agent of grid.agents) host.scheduler.after(chance() * 300, () => agent.start());
   for (const job of jobs) host.scheduler.after(job.at, () => void submitUntilThere(grid, job));
   for (const job of jobs) if (job.cancelAt !== null) host.scheduler.after(job.cancelAt, () => !grid.over && cancel(grid, job));
+  for (const job of crowd) void pauseAndResume(grid, job);
   return { grid, jobs };
 }
 
@@ -349,7 +372,7 @@ function cancel(grid: Grid, { id }: PlannedJob): void {
 }
 
 /** A client that resubmits its job, with the same id, for as long as the grid does not have it. */
-async function submitUntilThere(grid: Grid, { id, spec }: PlannedJob): Promise<void> {
+async function submitUntilThere(grid: Grid, { id, spec, person = 'client' }: PlannedJob): Promise<void> {
   while (!grid.over) {
     const coordinator = anyOf(grid);
     if (!grid.database.tables.jobs.has(id)) {
@@ -360,7 +383,7 @@ async function submitUntilThere(grid: Grid, { id, spec }: PlannedJob): Promise<v
           void coordinator.jobService
             ?.submit(
               { id, spec: spec.open === undefined ? spec : { ...spec, shards: { appended: true } } },
-              { tenant: 'default', name: 'client', role: 'submitter' },
+              { tenant: 'default', name: person, role: 'submitter' },
             )
             .catch(() => undefined),
       );

@@ -5,6 +5,8 @@ export interface Outcome {
   /** Event counts, which show how much the run covered. */
   readonly steps: number;
   readonly virtualMs: number;
+  /** How often some events occurred that a scenario is meant to cover. */
+  readonly events?: Readonly<Record<string, number>>;
   /** The invariants that were violated. */
   readonly violations: readonly string[];
   /** The last events before the end, if requested. */
