@@ -1,6 +1,7 @@
 import { storedModelNeeds } from '#actors/model-pool/model-need.ts';
 import type { Services } from '#actors/services.ts';
 import { currentLevels, type StorageServices } from '#actors/services/storage/admit-bytes.ts';
+import { isFinal } from '#contract/jobs/job-states.ts';
 import { MEASURED_MS } from '#store/tenant-policy.ts';
 
 import type { ClaimLoop } from './claim-loop.ts';
@@ -143,9 +144,24 @@ export class StoreReads {
     this.#read('open jobs', store.openJobs([...epochs.keys()]), (open) => {
       const running = new Set(open.filter(({ state }) => state === 'running').map(({ id }) => id));
       for (const id of before) if (!running.has(id)) this.#placement.closeJob(id);
+      this.#releaseOrphans(new Set(open.map(({ id }) => id)));
       const missed = open.filter(({ id, priority }) => running.has(id) && jobs.get(id)?.priority !== priority);
       this.#read('a running job', openEach(missed.map(({ id }) => id)), () => undefined);
     });
+  }
+
+  /** The stop at a job's end can be lost, and a displaced attempt would then keep its memory and GPUs without ever ending. */
+  #releaseOrphans(open: ReadonlySet<string>): void {
+    const { held } = this.#placement;
+    const orphans = [...held.displaced.values()].flatMap((leases) => [...leases]).filter(({ job }) => !open.has(job));
+    for (const id of new Set(orphans.map(({ job }) => job))) {
+      this.#read('the job of a displaced attempt', this.#services.store.findJob(id), (job) => {
+        if (job !== null && !isFinal(job.state)) return;
+        const leases = held.ofJob(id).filter(({ displaced }) => displaced !== undefined);
+        for (const lease of leases) held.release(lease);
+        for (const node of new Set(leases.map((lease) => lease.node))) this.#loop.reviewer.sendOrders(node);
+      });
+    }
   }
 
   #read<T>(what: string, reading: Promise<T>, then: (value: T) => void): void {
