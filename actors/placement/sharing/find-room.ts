@@ -50,7 +50,10 @@ export class RoomFinder {
   find(waiter: Lender, nodes: readonly FleetNode[], means: readonly Means[]): RoomPlan | undefined {
     const { collecting } = this.#fleet.reservations;
     const own = waiter.lease?.node ?? nodes.find((node) => collecting.get(node)?.job === waiter.job);
-    const recall = own && this.#planFor(waiter, own, 'recall');
+    const isLent =
+      own !== undefined &&
+      (waiter.lease?.displaced?.cause === 'loan' || this.#machine(own).leases.some(({ borrowed }) => borrowed?.length));
+    const recall = isLent ? this.#planFor(waiter, own, 'recall') : undefined;
     if (recall !== undefined) return recall;
     for (const by of means) {
       const tried = new Set<FleetNode>();
@@ -113,9 +116,11 @@ export class RoomFinder {
       if (by === 'release') return releasable.length > 0 && fits(emptiest, waiter) ? releasable : [];
       return fits(allSuspended, waiter) ? leases : [];
     };
+    const holders = (): Holders => [...Map.groupBy(nodes.flatMap(leasesOn).sort(newestFirst), ({ open }) => open)];
+    if (nodes.length === 1) return holders();
     const known = this.#holders.get(nodes) ?? {};
     this.#holders.set(nodes, known);
-    return (known[by] ??= [...Map.groupBy(nodes.flatMap(leasesOn).sort(newestFirst), ({ open }) => open)]);
+    return (known[by] ??= holders());
   }
 
   /** False if the room would go to another job, or to a displaced attempt of the same tenant. */

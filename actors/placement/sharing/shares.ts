@@ -12,7 +12,12 @@ export interface Usage {
   gpus: number;
 }
 
-export const NO_USAGE: Readonly<Usage> = { slots: 0, cores: 0, memoryMiB: 0, gpus: 0 };
+export const NO_USAGE: Readonly<Usage> = noUsage();
+
+/** A literal is much faster than a copy of NO_USAGE, and a review compares thousands of shares. */
+function noUsage(): Usage {
+  return { slots: 0, cores: 0, memoryMiB: 0, gpus: 0 };
+}
 
 export function addUsage(sum: Usage, usage: Usage = NO_USAGE, times: 1 | -1 = 1): Usage {
   sum.slots += times * usage.slots;
@@ -48,8 +53,15 @@ export interface Stake {
   readonly usage: Usage;
 }
 
-export function personOf({ tenant, person }: Pick<OpenJob, 'tenant' | 'person'>): string {
-  return `${tenant}\n${person}`;
+/** A new string would be hashed again in every lookup. */
+const PERSONS = new WeakMap<object, string>();
+
+export function personOf(job: Pick<OpenJob, 'tenant' | 'person'>): string {
+  const known = PERSONS.get(job);
+  if (known !== undefined) return known;
+  const person = `${job.tenant}\n${job.person}`;
+  PERSONS.set(job, person);
+  return person;
 }
 
 export function jobParty(id: string): string {
@@ -154,8 +166,8 @@ export class Shares {
   against(job: OpenJob, rival: OpenJob, change: Usage = NO_USAGE, times: 1 | -1 = 1): number {
     const party = partyOf(job, rival);
     const ofRival = this.#groupsFor(rival);
-    const used = addUsage({ ...NO_USAGE }, change, times);
-    const total = { ...NO_USAGE };
+    const used = addUsage(noUsage(), change, times);
+    const total = noUsage();
     for (const group of this.#groupsFor(job)) {
       if (!ofRival.has(group)) continue;
       addUsage(used, group.used.get(party));
