@@ -82,6 +82,7 @@ export function planJob(view: JobView): Plan {
   const groups = [...Map.groupBy(view.attempts, ({ group }) => group).values()].flatMap((own) => groupFrom(own, durations) ?? []);
   const room = view.maxParallel - view.attempts.length;
   const surplus = new Set(groups.flatMap((group) => surplusOf(group, view, room > 0)));
+  for (const member of duplicatesOf(groups, view)) surplus.add(member);
   const spares = groups.flatMap(({ members }) => members.filter((one) => !surplus.has(one)).slice(1));
   spares.sort((a, b) => a.progressMs - b.progressMs);
   // Adopted attempts may exceed `maxParallel`, and waiting shards have the first claim on it.
@@ -139,6 +140,18 @@ function surplusOf({ leader, members }: Group, view: JobView, hasRoom: boolean):
   const hopeless = members.slice(1).filter(({ leftMs, progressMs }) => leftMs > latestMs && progressMs <= leader.progressMs);
   const needsPlace = members.every(isSuspended) && (members.length >= MAX_GROUP || !hasRoom);
   return hopeless.length === 0 && needsPlace ? members.slice(-1) : hopeless;
+}
+
+/** Several members of a group run once their users have left. Those that trail give their machines to shards that have found none. */
+function duplicatesOf(groups: readonly Group[], { isVerified, mayCopy }: JobView): readonly Member[] {
+  const hasWaited = ({ suspension }: Member): boolean => (suspension?.waitedMs ?? 0) >= MOVE_AFTER_MS;
+  const stalled = groups.filter(({ leader, members }) => members.every(hasWaited) && mayCopy(leader.index));
+  if (isVerified || stalled.length === 0) return [];
+  const trailing = groups.flatMap(({ members }) => {
+    const [first, ...others] = members.filter((one) => !isSuspended(one));
+    return others.filter(({ finishMs, progressMs }) => first !== undefined && finishMs >= first.finishMs && progressMs <= first.progressMs);
+  });
+  return trailing.sort((a, b) => a.progressMs - b.progressMs).slice(0, stalled.length);
 }
 
 function wishOf({ members, workMs }: Group, view: JobView, hasRoom: boolean): Wish | undefined {
