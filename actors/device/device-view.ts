@@ -106,7 +106,9 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
   const c = row.capabilities;
   const { owner, power, worksOnBattery, celsius, paused, outsideHours, limits } = session.vitals;
   const bar = modelBarOf(session.vitals);
-  const suspended = Math.min(session.running, session.vitals.suspended?.length ?? 0);
+  // Displaced attempts hold no slot, so they are not part of `running`.
+  const inSlots = (session.vitals.suspended?.length ?? 0) - (session.vitals.displaced?.length ?? 0);
+  const suspended = Math.min(session.running, Math.max(0, inSlots));
   return {
     id: row.id,
     name: row.name,

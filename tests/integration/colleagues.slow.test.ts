@@ -101,4 +101,7 @@ it('shows who fills the grid, to another tenant only as a sum, and names that ca
   await expect.poll(() => app.call('echo', 'x', 'ping', null, { timeoutMs: 500 }).catch(String), patiently).toMatch(cause);
   await expect(cy.client.post('/api/deployments/app/echo/x/ping', { timeoutMs: 100 })).rejects.toThrow(cause);
   expect((await grid.corpgrid('deployments', 'delete', 'app', '--tenant', 'finance')).stderr).toContain('belonged to cy');
+  await ann.cli('pause', '--now', 'sweep');
+  await expect.poll(() => ann.sdk.usage.now(), patiently).toMatchObject({ tenants: [{ cores: 0, suspended: 2 }] });
+  await expect.poll(() => grid.client.devices(), patiently).toMatchObject([{ running: 0 }]);
 });
