@@ -30,7 +30,7 @@ import { inference } from './inference.ts';
 import { kernels } from './kernels.ts';
 import { leases } from './leases.ts';
 import { link } from './link.ts';
-import { longChat } from './long-chat.ts';
+import { longChat } from './inference/long-chat.ts';
 import { machine } from './machine.ts';
 import { memoryLedger } from './memory-ledger.ts';
 import { modelPool } from './model-pool/model-pool.ts';

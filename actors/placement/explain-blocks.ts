@@ -44,6 +44,7 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
     wait.found === undefined || placement.quotas.isBeyondSuspension(wait.job) ? [] : wait.job,
   );
   const ahead = waiting.filter((other) => placement.shares.compete(other, job) && comesFirst(placement.shares, other, job));
+  ahead.sort((a, b) => (comesFirst(placement.shares, a, b) ? -1 : 1));
   const models = busyNodes.flatMap((node) => modelsInTheWay(node, large ?? job.demand));
   const holders = placement.held.countByJob(busy);
   for (const node of busyNodes)

@@ -1,4 +1,7 @@
-import type { Demand } from './demand.ts';
+import { personName } from '#contract/api/person.ts';
+import type { JobRow } from '#store/rows.ts';
+
+import { type Demand, demandOf } from './demand.ts';
 
 /** A job that may have shards to place. */
 export interface OpenJob {
@@ -11,6 +14,13 @@ export interface OpenJob {
   /** Wall-clock time in milliseconds; null for no deadline. */
   readonly deadlineAt: number | null;
   readonly demand: Demand;
+}
+
+export type OpenedJob = Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec' | 'submittedAt' | 'priority'>;
+
+export function openJobOf({ id, tenant, submittedBy, spec, submittedAt, priority = spec.priority }: OpenedJob): OpenJob {
+  const deadlineAt = spec.deadlineSeconds === undefined ? null : submittedAt + spec.deadlineSeconds * 1_000;
+  return { job: id, tenant, person: personName(submittedBy), priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
 }
 
 /** The order of one person's jobs: by priority, then by the nearer deadline, then by the earlier submission. */

@@ -127,7 +127,8 @@ export class KnownQuotas {
   }
 
   #needsOf(job: OpenJob): readonly QuotaNeed[] {
-    if (!this.#needs.has(job)) this.#needs.set(job, quotaNeeds({ ...job.demand, tenant: job.tenant, person: job.person }));
+    if (!this.#needs.has(job))
+      this.#needs.set(job, quotaNeeds({ ...job.demand, ...(job.demand.isBuild && { cores: 0 }), tenant: job.tenant, person: job.person }));
     return this.#needs.get(job) ?? [];
   }
 }

@@ -1,14 +1,12 @@
 import { RECENT_PEAKS, reservationFor } from '#actors/services/scheduling/memory.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { isMeteredOut, isWantedBack } from '#contract/agent/vitals.ts';
-import { personName } from '#contract/api/person.ts';
 
 import { type ClaimArgs, ClaimLoop } from './claim-loop.ts';
-import { demandOf } from './demand.ts';
 import { DeviceSessions } from './device-sessions.ts';
 import { fleetNode, readVitals } from './fleet-node.ts';
-import type { OpenJob } from './job-order.ts';
-import { type OpenedJob, PlacementProtocol } from './placement.protocol.ts';
+import { openJobOf } from './job-order.ts';
+import { PlacementProtocol } from './placement.protocol.ts';
 import { PlacementState } from './placement.state.ts';
 import { questions } from './questions.ts';
 import type { WaitTimes } from './sharing/waits.ts';
@@ -38,6 +36,7 @@ export const placementActor = defineActor({
       session({ sessionEpoch, ref, held, source, ...node }) {
         if (!sessions.open({ device: node.device, sessionEpoch }, ref)) return;
         placement.addNode(fleetNode(node), held);
+        reads.adopted(held.map(({ job }) => job));
         if (source !== undefined) placement.record.sources.set(node.device, source);
         sessions.claimsChanged([node.device]);
         loop.capacityAdded();
@@ -116,13 +115,15 @@ export const placementActor = defineActor({
         });
       },
       closed(job) {
+        reads.preparing.delete(job);
         placement.closeJob(job);
         loop.reclaim();
         loop.reviewer.soon();
       },
       suspendJob(row) {
+        reads.preparing.delete(row.id);
         placement.closeJob(row.id);
-        placement.held.opened(placement.held.ofJob(row.id)[0]?.open ?? openJobOf(row));
+        placement.chargeClosed(openJobOf(row));
         const counts = loop.reviewer.suspendJob(row.id);
         loop.claim();
         return counts;
@@ -175,8 +176,3 @@ export const placementActor = defineActor({
     };
   },
 });
-
-function openJobOf({ id, tenant, submittedBy, spec, submittedAt, priority = spec.priority }: OpenedJob): OpenJob {
-  const deadlineAt = spec.deadlineSeconds === undefined ? null : submittedAt + spec.deadlineSeconds * 1_000;
-  return { job: id, tenant, person: personName(submittedBy), priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
-}

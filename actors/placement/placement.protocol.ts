@@ -15,6 +15,7 @@ import type { JobRow } from '#store/rows.ts';
 import type { Outlook } from '#actors/services/scheduling/wishes.ts';
 
 import type { Attempt } from './lease.ts';
+import type { OpenedJob } from './job-order.ts';
 import type { Pause } from './host-backoff.ts';
 import type { MachineGroup } from './sharing/shares.ts';
 
@@ -75,7 +76,7 @@ export interface Blocks {
   readonly obstacles?: readonly Obstacle[] | undefined;
 }
 
-/** The attempts of a job. `cores` and `gpus` are those of the `running` ones. */
+/** The attempts of a job. The `displaced` ones keep their `gpus`, but no `cores`. */
 export interface JobUsage {
   readonly tenant: string;
   readonly person: string;
@@ -92,8 +93,6 @@ export interface SharesReport {
   /** The jobs for which it is making room. */
   readonly granted: readonly string[];
 }
-
-export type OpenedJob = Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec' | 'submittedAt' | 'priority'>;
 
 /**
  * Matches pending shards to free slots. Devices report their capacity in advance, so placement sends no query to an actor while a

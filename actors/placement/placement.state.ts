@@ -74,6 +74,11 @@ export class PlacementState extends Fleet {
     return this.held.opened(job);
   }
 
+  /** Charges the attempts that sessions have brought of a job that is paused or has ended. */
+  chargeClosed(job: OpenJob): void {
+    this.held.opened(this.held.ofJob(job.job)[0]?.open ?? job);
+  }
+
   /** The job gets no new attempts; its running ones keep their resources. */
   closeJob(job: string): void {
     this.outlooks.closed(job);

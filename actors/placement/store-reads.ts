@@ -5,7 +5,7 @@ import { isFinal } from '#contract/jobs/job-states.ts';
 import { MEASURED_MS } from '#store/tenant-policy.ts';
 
 import type { ClaimLoop } from './claim-loop.ts';
-import type { OpenJob } from './job-order.ts';
+import { type OpenJob, openJobOf } from './job-order.ts';
 import type { PlacementContext } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
 
@@ -35,10 +35,13 @@ function needsRecord({ demand }: OpenJob): boolean {
  * actors, here or on other coordinators, only reduce the delay.
  */
 export class StoreReads {
+  /** The jobs whose `prepare` is under way. One that is closed meanwhile must not open. */
+  readonly preparing = new Map<string, OpenJob>();
   readonly #context: PlacementContext;
   readonly #services: ReadServices;
   readonly #placement: PlacementState;
   readonly #loop: ClaimLoop;
+  readonly #adopted = new Set<string>();
   /** The tenants with a storage quota, and whether they are being measured. */
   readonly #storage = { limited: new Set<string>(), measuring: new Set<string>() };
 
@@ -60,10 +63,26 @@ export class StoreReads {
   }
 
   /** Reads what the job's placement depends on. If that fails, `then` is not called, and the job is opened after the next scan. */
-  prepare(job: OpenJob, then: () => void): void {
+  prepare(job: OpenJob, open: () => void): void {
+    this.preparing.set(job.job, job);
+    const then = (): void => {
+      if (this.preparing.get(job.job) === job && this.preparing.delete(job.job)) open();
+    };
     const next = job.demand.callsModels === true ? (): void => this.#models(then) : then;
     if (needsRecord(job)) this.#devices(next);
     else next();
+  }
+
+  /** A session has brought attempts of these jobs. A paused job does not open, but its attempts hold memory and GPUs. */
+  adopted(ids: readonly string[]): void {
+    for (const id of ids) {
+      if (this.#placement.jobs.has(id) || this.#adopted.has(id)) continue;
+      this.#adopted.add(id);
+      this.#context.pipe(this.#services.store.findJob(id), (job) => {
+        this.#adopted.delete(id);
+        if (job.ok && job.value !== null) this.#placement.chargeClosed(openJobOf(job.value));
+      });
+    }
   }
 
   /** The weights and quotas of tenants, and which devices are builders. */
@@ -144,6 +163,7 @@ export class StoreReads {
     this.#read('open jobs', store.openJobs([...epochs.keys()]), (open) => {
       const running = new Set(open.filter(({ state }) => state === 'running').map(({ id }) => id));
       for (const id of before) if (!running.has(id)) this.#placement.closeJob(id);
+      this.adopted(this.#placement.held.all().flatMap((lease) => (lease.open === null ? lease.job : [])));
       this.#releaseOrphans(new Set(open.map(({ id }) => id)));
       const missed = open.filter(({ id, priority }) => running.has(id) && jobs.get(id)?.priority !== priority);
       this.#read('a running job', openEach(missed.map(({ id }) => id)), () => undefined);

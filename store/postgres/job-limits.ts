@@ -25,8 +25,11 @@ export function jobLimitMethods(db: Database): JobLimitMethods {
         `);
         if (typeof maxPriority !== 'number') return [];
         const { rows } = await sql<{ id: string }>`
-          update jobs set priority = ${maxPriority}
-          where tenant = ${tenant} and ${PERSON} = ${personName(name)} and priority > ${maxPriority} and state in ('queued', 'running', 'paused')
+          update jobs set priority = ${maxPriority} where id in (
+            select id from jobs
+            where tenant = ${tenant} and ${PERSON} = ${personName(name)} and priority > ${maxPriority} and state in ('queued', 'running', 'paused')
+            order by id for no key update
+          )
           returning id
         `.execute(tx);
         return rows.map(({ id }) => id);

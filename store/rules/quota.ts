@@ -31,6 +31,7 @@ export type QuotaLevels = ReadonlyMap<string, QuotaLevel>;
 interface QuotaUser extends Pick<Resources, 'uses'> {
   readonly tenant: string;
   readonly person: string;
+  /** 0 for a build, because colleagues may wait for the same one. */
   readonly cores: number;
   readonly gpus: number;
 }
@@ -61,7 +62,7 @@ export function quotaNeeds({ tenant, person, cores, gpus, uses = {} }: QuotaUser
   return [
     need('storage', tenant, 1),
     ...Object.entries(uses).map(([name, amount]) => need('resource', name, amount)),
-    need('cores', person, cores, keyOf('cores', tenant, personName(person))),
+    ...(cores > 0 ? [need('cores', person, cores, keyOf('cores', tenant, personName(person)))] : []),
     ...(gpus > 0 ? [need('gpus', tenant, gpus)] : []),
     need('running', tenant, 1),
   ];

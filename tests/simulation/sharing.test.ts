@@ -120,6 +120,20 @@ describe('an attempt whose GPU is needed', () => {
     expect(await grid.ends(long)).toEqual({ voted: 2, released: 1 });
   });
 
+  it('keeps it while its job is paused, also in a new session', async () => {
+    const grid = await team({ slots: 8, gpus: 1 });
+    const long = await grid.run('ann', 1, 2 * HOUR, GPU);
+    await grid.pass(10 * MINUTE);
+    await Promise.all([grid.jobService.suspend(long, null), grid.pass(MINUTE)]);
+    // A malformed message crashes placement, which ends all sessions.
+    grid.refs.placement.open(null);
+    await expect(grid.pass(SECOND)).rejects.toThrow(TypeError);
+    await grid.pass(MINUTE);
+    const waiting = await grid.run('bob', 1, HOUR, GPU);
+    await grid.pass(MINUTE);
+    expect([grid.running(waiting), await grid.ends(long), await grid.obstacles(waiting)]).toEqual([0, { leased: 1 }, ['progress']]);
+  });
+
   it('otherwise keeps its progress until it has a checkpoint', async () => {
     const grid = await team({ slots: 8, gpus: 2 });
     const long = await grid.run('ann', 2, 2 * HOUR, GPU);

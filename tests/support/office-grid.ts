@@ -133,7 +133,7 @@ export async function officeGrid(seed: number, periodMs?: number) {
   /** @throws what an actor of the coordinator has crashed with */
   async function pass(ms: number): Promise<void> {
     await host.advance(ms);
-    if (crashes.length > 0) throw crashes[0];
+    if (crashes.length > 0) throw crashes.shift();
   }
 
   /** Waits for the job's end, and returns its time since the submission. */

@@ -100,7 +100,8 @@ export class DeviceAttempts {
     const atAgent = new Set(hello.held.map(fenceText));
     for (const { job, index, fence, leasedAt } of leased) {
       const key = fenceText(fence);
-      const ranMs = hello.ranMs?.[fence.seq] ?? Math.max(0, wall() - leasedAt);
+      // The agent states only a lower bound, and a long attempt must not be released as young.
+      const ranMs = Math.max(hello.ranMs?.[fence.seq] ?? 0, wall() - leasedAt);
       // A false claim gains the agent nothing, because it could as well have omitted the attempt.
       const wasDisplaced = hello.vitals.displaced?.includes(fence.seq) === true;
       if (atAgent.has(key))

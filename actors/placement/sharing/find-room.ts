@@ -78,7 +78,7 @@ export class RoomFinder {
     if (this.find(waiter, nodes, ['suspend', 'release', 'loan']) !== undefined) return [];
     const obstacleOf = (lease: ChargedLease): Obstacle => {
       const { node, open } = lease;
-      if (!this.#mayGive(waiter, 'suspend', lease, []))
+      if (!this.#mayGive(waiter, 'release', lease, []))
         return open.tenant === job.tenant && open.priority > job.priority ? 'priority' : 'share';
       const keepsProgress = !this.#mayRelease(lease) && !fits(this.#machine(node).emptiest, waiter);
       return interruptionBar(node, open.demand) ?? (keepsProgress ? 'progress' : 'share');

@@ -60,7 +60,7 @@ export async function readLimitedJobs(tx: Queryable, tenants: readonly string[],
     select j.id, j.tenant, ${PERSON} as person, coalesce(j.uses, '{}') as uses,
       coalesce(l.running, 0) as running, coalesce(l.suspended, 0) as suspended,
       (select count(*) from shard_attempts a where j.uses is not null and a.job_id = j.id and a.state = 'suspect' and a.reason is not null) as suspect,
-      case when p.max_cores is null then 1 else coalesce((j.spec #>> '{resources,cores}')::float8, 1) end as cores,
+      case when p.max_cores is null then 1 when j.spec -> 'build' is not null then 0 else coalesce((j.spec #>> '{resources,cores}')::float8, 1) end as cores,
       case when t.max_gpus is null then 0 else coalesce((j.spec #>> '{resources,gpu,count}')::int, 0) end as gpus
     from jobs j left join leased l on l.job_id = j.id left join tenants t on t.name = j.tenant
       left join person_limits p on p.tenant = j.tenant and p.name = ${PERSON}

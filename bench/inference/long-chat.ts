@@ -5,10 +5,10 @@ import path from 'node:path';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
 import { chatTemplates } from '#tests/support/llama-source.ts';
 
-import { type Benchmark, type Findings, median, rounded } from './benchmark.ts';
-import { MODEL } from './inference/completions-client.ts';
-import { llamaServer, ourGrid, type Served } from './inference/contenders.ts';
-import { writeRandomModel } from './inference/random-model.ts';
+import { type Benchmark, type Findings, median, rounded } from '../benchmark.ts';
+import { MODEL } from './completions-client.ts';
+import { llamaServer, ourGrid, type Served } from './contenders.ts';
+import { writeRandomModel } from './random-model.ts';
 
 /** A coding agent's conversation: a long system prompt with tools, then short turns that extend it. */
 
