@@ -138,7 +138,9 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     await page.getByRole('row', { name: /training \w{8} unplaceable no device has 4 GPUs/ }).waitFor();
     await page.getByRole('row', { name: /cmd\(\) \w{8} waiting behind long render/ }).waitFor();
     const { stdout } = await grid.corpgrid('jobs');
-    expect(stdout).toMatch(/training +unplaceable .* no device has 4 GPUs\n.*waiting .* behind long render\n.*long render +running/);
+    expect(stdout).toMatch(
+      /training +unplaceable .* no device has 4 GPUs\n.*waiting .* behind long render \(first admin\), in place 1 of the queue\n.*long render +running/,
+    );
     await checkView(page, 'jobs');
 
     await page.getByRole('link', { name: /^Waiting/ }).click();
@@ -148,7 +150,7 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     expect(rows.map((row) => row.split(',').slice(1, 4).join())).toEqual([
       'name,status,reason',
       'training,unplaceable,no device has 4 GPUs',
-      "'=cmd(),waiting,behind long render",
+      `'=cmd(),waiting,"behind long render (first admin)`,
     ]);
 
     await page.getByRole('link', { name: 'training' }).click();
@@ -157,6 +159,12 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     await checkView(page, 'unplaceable');
     await page.goto(`${lanUrlOf(grid.url)}/jobs/${ahead}`);
     await page.getByText(/40 % of the work/).waitFor();
+    await page.getByRole('link', { name: 'Overview' }).click();
+    const person = page.getByRole('row', { name: /^first admin default long render 2 0 2 running/ });
+    await person.waitFor();
+    await checkView(page, 'current-usage');
+    await person.getByRole('link', { name: 'first admin' }).click();
+    await page.getByRole('link', { name: 'Waiting 2' }).waitFor();
   });
 
   it('show a sweep as one sortable table, and export it', async () => {
