@@ -16,6 +16,9 @@ export function sumOfAmounts(all: readonly Amounts[]): Amounts {
  */
 export const DIMENSIONS = ['key', 'pool', 'device'] as const;
 
+/** A lease into a device's queue does not tell when its attempt starts. One of this age counts as running. */
+export const QUEUED_MS = 60_000;
+
 export interface TotalsQuery {
   readonly dimension: (typeof DIMENSIONS)[number];
   /** Absent: all. */
@@ -25,7 +28,7 @@ export interface TotalsQuery {
   readonly from: number;
   readonly to: number;
   readonly groupBy: readonly ('tenant' | 'name' | 'day')[];
-  /** The present time. With it, the run time so far of leased attempts counts for its day, unless they were leased into a queue. */
+  /** The present time. With it, the run time so far of leased attempts counts for its day. */
   readonly runningAt?: number;
 }
 

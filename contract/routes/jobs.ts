@@ -36,7 +36,7 @@ const Listing = z.object({
     .regex(/^[^\0]{1,200}$/u, 'expected the name of a key')
     .optional()
     .describe('only the jobs that keys of this name submitted'),
-  mine: z.stringbool().optional().describe('only the jobs of the caller’s name and tenant'),
+  mine: z.stringbool().optional().describe('only the jobs of the caller’s name'),
 });
 const History = z.object({
   shard: z.coerce.number().int().min(0).max(MAX_SHARDS).optional(),

@@ -42,7 +42,10 @@ export class JobQueue {
   readonly #store: Store;
   readonly #placement: GridPlacement;
   readonly #clock: Clock;
-  #cache = { jobs: new Map<string, KnownJob>(), until: 0 };
+  #cache: { jobs: Map<string, KnownJob>; limitsOf?: Awaited<ReturnType<Store['personLimits']>>; until: number } = {
+    jobs: new Map(),
+    until: 0,
+  };
 
   constructor(store: Store, placement: GridPlacement, clock: Clock) {
     this.#store = store;
@@ -65,7 +68,9 @@ export class JobQueue {
     const largest = 2 * sumOf(visible) >= sumOf(holders) ? visible[0] : undefined;
     const hidden = holders.some(({ tenant }) => tenant !== job.tenant) ? 'the jobs of another tenant' : 'transcriptions';
     const withShards = (other: KnownJob): string =>
-      `${titleOf(other)} with ${shardsOf(other.id)} of ${Math.max(other.shards, shardsOf(other.id))} shards running`;
+      shardsOf(other.id) === 0
+        ? `${titleOf(other)}, whose suspended shards keep their memory and GPUs`
+        : `${titleOf(other)} with ${shardsOf(other.id)} of ${Math.max(other.shards, shardsOf(other.id))} shards running`;
 
     function listOf(jobs: readonly KnownJob[], total: number, textOf = titleOf): string {
       const named = jobs.filter(isVisible).slice(0, MAX_NAMED).map(textOf);
@@ -80,7 +85,8 @@ export class JobQueue {
 
     const own = sumOf(visible.filter((other) => isSamePerson(ownerOf(other), ownerOf(job))));
     const people = new Set(holders.map((other) => JSON.stringify(ownerOf(other)))).size;
-    const advice = priorityAdvice(job, visible, shardsOf);
+    const limitsOf = (this.#cache.limitsOf ??= await this.#store.personLimits());
+    const advice = priorityAdvice(job, visible, shardsOf, limitsOf(ownerOf(job)).maxPriority);
     const isPromised = obstacles?.length === 0 && waitedMs < PROMISED_MS;
     const queue = {
       place: ahead.length + 1,
@@ -134,11 +140,11 @@ function unknownStart(holders: readonly KnownJob[]): string {
 }
 
 /** Names the lowest priority that outranks enough running cores of the job's tenant. */
-function priorityAdvice(job: KnownJob, holders: readonly KnownJob[], shardsOf: (job: string) => number): string {
+function priorityAdvice(job: KnownJob, holders: readonly KnownJob[], shardsOf: (job: string) => number, limit = MAX_PRIORITY): string {
   let cores = 0;
   for (const { id, priority, cores: each } of holders.toSorted((a, b) => a.priority - b.priority)) {
     cores += each * shardsOf(id);
-    if (cores >= job.cores && priority >= job.priority && priority < MAX_PRIORITY)
+    if (cores >= job.cores && priority >= job.priority && priority < limit)
       return `; if it is urgent, raise its priority: \`corpgrid jobs ${shortId(job.id)} --priority ${priority + 1}\``;
   }
   return `; ${job.cores > 1 ? 'ask for fewer cores, or ' : ''}an admin can suspend running jobs`;

@@ -35,7 +35,7 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
 
   serve('POST /api/jobs', ({ body: submission, by }) => jobs.submit(submission, by));
   serve('GET /api/jobs', ({ query: { limit, mine, ...only }, by, scope }) =>
-    mine === true ? jobs.list(by.tenant, limit, { ...only, by: by.name }) : jobs.list(scope, limit, only),
+    jobs.list(scope, limit, { ...only, ...(mine && { by: by.name }) }),
   );
 
   serve('GET /api/jobs/:id/updates', ({ params, query, scope, reply }) => {

@@ -51,7 +51,7 @@ export async function findJobs(client: GridClient, { limit, device, by, mine }: 
   // Version 0.2.0 ignores both filters.
   return jobs
     .filter((job) => by === undefined || ownerOf(job).name === personName(by))
-    .filter((job) => caller === undefined || isSamePerson(caller, ownerOf(job)));
+    .filter((job) => caller === undefined || hasSubmitted(caller, job));
 }
 
 const matching =
@@ -97,8 +97,10 @@ export async function findJob(client: GridClient, given: string, meaning?: Meani
     return given;
   }
   const [caller, all] = await Promise.all([client.whoami(), searchedJobs(client, given)]);
-  const isOwn = (job: JobSummary): boolean => job.name === given && isSamePerson(caller, ownerOf(job));
-  const jobs = all.some(isOwn) ? all.filter((job) => isOwn(job) || job.id.startsWith(given)) : all;
+  const named = all.filter((job) => job.name === given && hasSubmitted(caller, job));
+  const atHome = named.filter(({ tenant }) => tenant === caller.tenant);
+  const own = new Set(atHome.length > 0 ? atHome : named);
+  const jobs = own.size > 0 ? all.filter((job) => own.has(job) || job.id.startsWith(given)) : all;
   const id = chooseJob(given, jobs, meaning) ?? findOne(given, jobs, { what: 'job', list: 'corpgrid jobs', about: aboutJob });
   const [latest, ...older] = jobs.filter(matching(given));
   const chosen = older.find((job) => job.id === id);
@@ -108,6 +110,11 @@ export async function findJob(client: GridClient, given: string, meaning?: Meani
     );
   noteOwner(caller, chosen ?? latest, onNote);
   return id;
+}
+
+/** Only admins see other tenants, and they also submit for them. */
+function hasSubmitted(caller: Person, job: JobSummary): boolean {
+  return ownerOf(job).name === personName(caller.name);
 }
 
 function noteOwner(caller: Person, job: JobSummary | undefined, onNote: OnNote | undefined): void {

@@ -4,7 +4,7 @@ import { DAY_MS, dayStart, type Prices } from '#contract/api/usage-totals.ts';
 import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
 
 import { storableText } from '../rules/storable-text.ts';
-import { AMOUNTS, type DeviceWorkRow, type TotalsQuery, type TotalsRow, type UsageTotalsMethods } from '../usage-totals.ts';
+import { AMOUNTS, type DeviceWorkRow, QUEUED_MS, type TotalsQuery, type TotalsRow, type UsageTotalsMethods } from '../usage-totals.ts';
 import { ADVISORY_LOCKS } from './advisory-locks.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
@@ -126,12 +126,13 @@ async function usageTotals(
 /** Rows like those of the totals, with the amounts in the order of `AMOUNTS`. */
 function runningWork(dimension: TotalsQuery['dimension'], at: number): RawBuilder<unknown> {
   const time = sql`job_id, device, greatest(0, coalesce(suspended_at, ${at}::bigint) - leased_at - coalesce(suspended_ms, 0)) as ms`;
+  const hasStarted = sql`(not queued or leased_at <= ${at - QUEUED_MS}::bigint)`;
   const name = { key: sql`j.submitted_by`, device: sql`r.device`, pool: POOL_NAMES }[dimension];
   return sql`
     with running as (
       select job_id, device, sum(ms)::float8 / 1000 as seconds from (
-        select ${time} from shard_attempts where state = 'leased' and not queued
-        union all select ${time} from (${chunkedAttempts(sql`d.state = 'leased' and not c.queued`)}) chunked
+        select ${time} from shard_attempts where state = 'leased' and ${hasStarted}
+        union all select ${time} from (${chunkedAttempts(sql`d.state = 'leased' and ${hasStarted}`)}) chunked
       ) a where job_id not between ${PRIVATE_JOB_IDS[0]}::uuid and ${PRIVATE_JOB_IDS[1]}::uuid group by job_id, device
     ),
     owners as materialized (${OWNERS} where id in (select job_id from running))

@@ -15,7 +15,14 @@ import {
   stopOf,
   type TimeEntry,
 } from '#store/rules/usage-rules.ts';
-import { type DeviceWorkRow, sumOfAmounts, type TotalsQuery, type TotalsRow, type UsageTotalsMethods } from '#store/usage-totals.ts';
+import {
+  type DeviceWorkRow,
+  QUEUED_MS,
+  sumOfAmounts,
+  type TotalsQuery,
+  type TotalsRow,
+  type UsageTotalsMethods,
+} from '#store/usage-totals.ts';
 import type { UsageRow } from '#store/usage.ts';
 import { suspendedUntil } from '#store/rules/attempt-rules.ts';
 import type { MemoryUsage, Tables } from './tables.ts';
@@ -63,7 +70,7 @@ function addTime(tx: Transaction, tables: Tables, entry: TimeEntry): void {
 
 function runningUsage(tables: Tables, at: number): MemoryUsage[] {
   return [...tables.attempts.values()]
-    .filter((row) => row.state === 'leased' && countedAttempt(tables, row).queued !== true)
+    .filter((row) => row.state === 'leased' && (countedAttempt(tables, row).queued !== true || row.leasedAt <= at - QUEUED_MS))
     .flatMap(({ job, device, leasedAt, suspendedAt = at, suspendedMs = 0 }) =>
       usageOfTime(tables, { job, device, at, shards: 0, usedMs: Math.max(0, suspendedAt - leasedAt - suspendedMs), lostMs: 0 }),
     )

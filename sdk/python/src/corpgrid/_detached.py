@@ -62,10 +62,10 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
     if (found := _find(connection, name)) is not None:
         earlier, stored, is_own = found
         state = earlier["state"]
-        is_usable = earlier["open"]["closed"] and state != "cancelled" and (state != "failed" or earlier["votes"] > 0)
+        is_usable = is_own and earlier["open"]["closed"] and state != "cancelled" and (state != "failed" or earlier["votes"] > 0)
         if is_usable and stored["env"][_MARK] == mark:
             return
-        if is_usable and is_own:
+        if is_usable:
             fix = f"Get their results with Executor().collect({name!r}). To run these calls, choose another name, or first use "
             fix += f"`corpgrid {'delete' if state in ('done', 'failed') else 'cancel'} {earlier['id']}`."
             raise ConflictError("CONFLICT", f"Other calls are already detached as {name!r}.", path="detach", fix=fix)

@@ -64,6 +64,14 @@ describe('a name that several jobs share', () => {
       expect(await findJob({ whoami, jobs: list } as GridClient, 'render', meaning, expect.unreachable)).toBe('a');
   });
 
+  it('means a job that an admin submitted for another tenant, unless they have one in their own', async () => {
+    const all = [{ ...run('c', 'done'), submittedBy: 'bob' }, run('b', 'done', 'physics')];
+    const client = { whoami, jobs: async () => all } as unknown as GridClient;
+    expect(await findJob(client, 'render', newest)).toBe('b');
+    all.push(run('a', 'done'));
+    expect(await findJob(client, 'render', newest)).toBe('a');
+  });
+
   it('never means an older job without saying so', async () => {
     const client = { whoami, jobs: async () => runs } as unknown as GridClient;
     const lines: string[] = [];

@@ -8,7 +8,7 @@
   import FigureBand from '../../parts/FigureBand.svelte';
   import { bytes, count, counted, duration } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
-  import OwnerNotice from '../../parts/OwnerNotice.svelte';
+  import OwnerNotice from '../job/OwnerNotice.svelte';
   import ReadState from '../../parts/ReadState.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import Tabs from '../../parts/Tabs.svelte';

@@ -14,7 +14,7 @@
   import Confirm from '../../parts/Confirm.svelte';
   import Dialog from '../../parts/Dialog.svelte';
   import NumberField from '../../parts/NumberField.svelte';
-  import OwnerNotice from '../../parts/OwnerNotice.svelte';
+  import OwnerNotice from './OwnerNotice.svelte';
   import { saveFile } from '../../parts/save-file.ts';
   import { cancelText } from './cancel-text.ts';
   import RetryDialog from './RetryDialog.svelte';

@@ -15,7 +15,7 @@
   import Cell from '../../parts/Cell.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import { bytes, count, duration } from '../../parts/format.ts';
-  import OwnerNotice from '../../parts/OwnerNotice.svelte';
+  import OwnerNotice from './OwnerNotice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import ProofNotice from './ProofNotice.svelte';

@@ -8,7 +8,7 @@
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import { counted } from '../../parts/format.ts';
-  import OwnerNotice from '../../parts/OwnerNotice.svelte';
+  import OwnerNotice from '../job/OwnerNotice.svelte';
   import { cancelText } from '../job/cancel-text.ts';
   import { newestFirst } from './job-filter.ts';
 

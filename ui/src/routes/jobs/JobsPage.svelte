@@ -34,7 +34,7 @@
 
   /** Every job of the tenant, with one row for each pipeline. Builds have a filter of their own. */
   const query = useQuery({ state: param.oneOf(JOB_FILTERS, 'all'), find: param.text(), device: param.text(), mine: param.flag(), by: param.text(), tenant: param.text(), sort: param.oneOf(JOB_SORTS, 'submitted'), reverse: param.flag() });
-  const { state: filter, find, device, mine, by, sort, reverse } = $derived(query.current);
+  const { state: filter, find, device, mine, by, tenant, sort, reverse } = $derived(query.current);
   const session = useSession();
   const list = reactive(session.jobs.view);
   const now = useNow();
@@ -46,7 +46,6 @@
   const MAX_FILTERED = 1_000;
   const identity = reactive(session.identity);
   const person = $derived(personName(mine ? (identity.current?.name ?? '') : by));
-  const tenant = $derived(mine ? identity.current?.tenant : query.current.tenant);
   const people = $derived([...new Set([by, ...list.current.rows.map((job) => ownerOf(job).name)])].filter(Boolean).sort());
   const isFiltered = $derived(device !== '' || person !== '');
   const filtered = usePolled(

@@ -5,7 +5,7 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import CheckField from '../../parts/CheckField.svelte';
   import NumberField from '../../parts/NumberField.svelte';
-  import OwnerNotice from '../../parts/OwnerNotice.svelte';
+  import OwnerNotice from '../job/OwnerNotice.svelte';
   import SelectField from '../../parts/SelectField.svelte';
   import TextField from '../../parts/TextField.svelte';
   import type { ScheduleRequest } from '../../worker/submit.worker.ts';

@@ -11,7 +11,7 @@
   import Confirm from '../../parts/Confirm.svelte';
   import { DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
-  import OwnerNotice from '../../parts/OwnerNotice.svelte';
+  import OwnerNotice from '../job/OwnerNotice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Sentence from '../../parts/Sentence.svelte';

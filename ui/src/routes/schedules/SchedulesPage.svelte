@@ -9,7 +9,7 @@
   import Confirm from '../../parts/Confirm.svelte';
   import Empty from '../../parts/Empty.svelte';
   import { DASH } from '../../parts/format.ts';
-  import OwnerNotice from '../../parts/OwnerNotice.svelte';
+  import OwnerNotice from '../job/OwnerNotice.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import Column from '../../parts/table/Column.svelte';

@@ -8,7 +8,7 @@
   import { usePolled } from '../../app/polled.svelte.ts';
   import { GridProblem } from '../../live/problem.ts';
   import Form from '../../parts/Form.svelte';
-  import OwnerNotice from '../../parts/OwnerNotice.svelte';
+  import OwnerNotice from '../job/OwnerNotice.svelte';
   import SelectField from '../../parts/SelectField.svelte';
   import TextField from '../../parts/TextField.svelte';
 

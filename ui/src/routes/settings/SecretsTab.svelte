@@ -7,7 +7,7 @@
   import Confirm from '../../parts/Confirm.svelte';
   import { dateTime } from '../../parts/format.ts';
   import Modal from '../../parts/Modal.svelte';
-  import OwnerNotice from '../../parts/OwnerNotice.svelte';
+  import OwnerNotice from '../job/OwnerNotice.svelte';
   import ReadState from '../../parts/ReadState.svelte';
   import Column from '../../parts/table/Column.svelte';
   import DataTable from '../../parts/table/DataTable.svelte';

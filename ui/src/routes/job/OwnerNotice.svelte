@@ -1,9 +1,9 @@
 <script lang="ts">
   import { personName } from '#contract/api/person.ts';
 
-  import { useSession } from '../app/context.ts';
-  import { reactive } from '../live/reactive.svelte.ts';
-  import Notice from './Notice.svelte';
+  import { useSession } from '../../app/context.ts';
+  import { reactive } from '../../live/reactive.svelte.ts';
+  import Notice from '../../parts/Notice.svelte';
 
   /** Warns before an action on something of a colleague. `subject` ends with its verb, as in "This job belongs". */
   const { subject, owners }: { subject: string; owners: readonly (string | undefined)[] } = $props();
