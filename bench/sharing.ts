@@ -13,7 +13,7 @@ import { teamWeek, twoPeople } from './sharing/week.ts';
 import { fits, HOUR, MINUTE, weightOf, type Workload } from './sharing/workload.ts';
 
 const SEED = 1;
-const QUICK = { days: 2, traceJobs: 1_000 };
+const QUICK = { days: 1, traceJobs: 1_000 };
 
 interface Report {
   readonly figures: Record<string, number>;

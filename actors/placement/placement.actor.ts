@@ -1,4 +1,3 @@
-import { RECENT_PEAKS, reservationFor } from '#actors/services/scheduling/memory.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { isMeteredOut, isWantedBack } from '#contract/agent/vitals.ts';
 
@@ -76,12 +75,7 @@ export const placementActor = defineActor({
         else if ('chunks' in need) demand.needsChunks = true;
         else (demand.needsRegularInputs ??= new Set()).add(need.regularInputsOn);
       },
-      measured({ job, peaksMiB: added }) {
-        const demand = placement.jobs.get(job)?.demand;
-        if (demand?.measured === undefined) return;
-        const peaksMiB = [...demand.measured.peaksMiB, ...added].slice(-Math.max(RECENT_PEAKS, added.length));
-        demand.measured = { peaksMiB, reservedMiB: reservationFor(peaksMiB) };
-      },
+      measured: ({ job, peaksMiB }) => placement.measured(job, peaksMiB),
       condition({ vitals, ...beat }) {
         const node = sessions.nodeOf(beat);
         if (node === undefined) return;

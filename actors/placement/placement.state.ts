@@ -1,3 +1,4 @@
+import { RECENT_PEAKS, reservationFor } from '#actors/services/scheduling/memory.ts';
 import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Fence } from '#contract/primitives.ts';
 import type { Assignment, Candidate, Draw, Lease } from '#store/claims.ts';
@@ -90,6 +91,14 @@ export class PlacementState extends Fleet {
     this.failed.closed(job);
     this.waits.close(job);
     if (this.reservations.dropWhere((reservation) => reservation.job === known)) this.aside.retryStuck();
+  }
+
+  /** Adapts the memory that the job reserves to these peaks of its attempts. */
+  measured(job: string, addedMiB: readonly number[]): void {
+    const demand = this.jobs.get(job)?.demand;
+    if (demand?.measured === undefined) return;
+    const peaksMiB = [...demand.measured.peaksMiB, ...addedMiB].slice(-Math.max(RECENT_PEAKS, addedMiB.length));
+    demand.measured = { peaksMiB, reservedMiB: reservationFor(peaksMiB) };
   }
 
   /** One of the job's shards may need an attempt. */

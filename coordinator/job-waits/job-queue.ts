@@ -83,7 +83,8 @@ export class JobQueue {
       return [...named, ...(rest > 0 ? [others] : [])].join(', ');
     }
 
-    const own = sumOf(visible.filter((other) => isSamePerson(ownerOf(other), ownerOf(job))));
+    const own = visible.filter((other) => isSamePerson(ownerOf(other), ownerOf(job)));
+    const ownCores = own.reduce((sum, other) => sum + other.cores * shardsOf(other.id), 0);
     const people = new Set(holders.map((other) => JSON.stringify(ownerOf(other)))).size;
     const limitsOf = (this.#cache.limitsOf ??= await this.#store.personLimits());
     const advice = priorityAdvice(job, visible, shardsOf, limitsOf(ownerOf(job)).maxPriority);
@@ -92,8 +93,8 @@ export class JobQueue {
       place: ahead.length + 1,
       ...(ahead.length > 0 && { ahead: listOf(await this.#read(ahead.slice(0, MAX_NAMED)), ahead.length) }),
       holders: listOf(holders, holding.length, withShards),
-      isBehindOwn: own > 0 && own >= Math.floor(sumOf(holders) / people),
-      start: isPromised ? promisedStart(ahead.length) : unknownStart(visible.length === holding.length ? visible : []),
+      isBehindOwn: sumOf(own) > 0 && (people === 1 || (ownCores >= job.cores && sumOf(own) >= Math.floor(sumOf(holders) / people))),
+      start: isPromised ? promisedStart(ahead.length) : unknownStart(visible, visible.length === holding.length),
       obstacles: (obstacles ?? []).map((reason) => ({
         reason,
         text: OBSTACLES[reason] + (reason === 'share' || reason === 'priority' ? advice : ''),
@@ -134,9 +135,10 @@ function promisedStart(ahead: number): string {
   return `within about 20 s, when running shards make room for it${ahead === 0 ? '' : ', unless the jobs ahead take that room'}`;
 }
 
-function unknownStart(holders: readonly KnownJob[]): string {
+function unknownStart(holders: readonly KnownJob[], areAll: boolean): string {
+  const whose = areAll ? 'their time limit' : 'the time limit of those in its tenant';
   const limit = Math.max(0, ...holders.map(({ limitSeconds }) => limitSeconds));
-  return `not known, because it waits for running shards to end${limit === 0 ? '' : `; their time limit is ${roughDuration(limit)}`}`;
+  return `not known, because it waits for running shards to end${limit === 0 ? '' : `; ${whose} is ${roughDuration(limit)}`}`;
 }
 
 /** Names the lowest priority that outranks enough running cores of the job's tenant. */

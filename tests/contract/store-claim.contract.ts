@@ -137,16 +137,16 @@ export function storeClaimContract(open: OpenStore): void {
       });
 
       it('leases the build of a person who has no cores left, because colleagues may wait for it', async () => {
-      const scene = await limited({});
-      const { spec } = await scene.runningJob({ shards: { count: 1 }, quorum: 1 });
-      await scene.store.changePersonLimits(ann, { maxCores: 0 });
-      const build = { id: other, tenant: 'acme', submittedBy: 'ann', spec: { ...spec, build: {} }, at: 1_000 };
-      await scene.store.createJob(build, scene.epoch(other));
-      await scene.move(['queued'], 'running', other);
-      expect(await scene.claim(['a'])).toMatchObject([{ job: other }]);
-    });
+        const scene = await limited({});
+        const { spec } = await scene.runningJob({ shards: { count: 1 }, quorum: 1 });
+        await scene.store.changePersonLimits(ann, { maxCores: 0 });
+        const build = { id: other, tenant: 'acme', submittedBy: 'ann', spec: { ...spec, build: {} }, at: 1_000 };
+        await scene.store.createJob(build, scene.epoch(other));
+        await scene.move(['queued'], 'running', other);
+        expect(await scene.claim(['a'])).toMatchObject([{ job: other }]);
+      });
 
-    it('keeps all tenants within a counted resource, which suspect attempts and paused jobs still hold', async () => {
+      it('keeps all tenants within a counted resource, which suspect attempts and paused jobs still hold', async () => {
         const scene = await limited({});
         const wanted = { shards: { count: 9 }, quorum: 1, resources: { uses: { matlab: 2 } } };
         await scene.runningJob(wanted);

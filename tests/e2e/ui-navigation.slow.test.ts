@@ -94,7 +94,7 @@ describePages('navigation', (pages) => {
   });
 
   it('keeps the keyboard focus while a job changes its state', async () => {
-    const job = running();
+    const job = running('ann');
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);
     const focused = () => page.evaluate<string>('document.activeElement.innerText');

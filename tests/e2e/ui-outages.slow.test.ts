@@ -87,7 +87,7 @@ describePages('the pages during an outage', (pages) => {
   });
 
   it('clear an unreachable error after reconnecting', async () => {
-    const job = running();
+    const job = running('ann');
     await serve({ jobs: [job], models });
     const [ofJob, ofModel] = [await go(`/jobs/${job.summary.id}`), await go('/playground')];
     await ofJob.getByRole('button', { name: 'Pause' }).waitFor();

@@ -374,18 +374,20 @@ describePages('the pages', (pages) => {
     expect(download.suggestedFilename()).toBe('picture.png');
   });
 
-  it('suspend a job, and say what became of its shards', async () => {
-    const job = running();
+  it('suspend a colleague’s job after a question, and say what became of its shards', async () => {
+    const job = running('bob');
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);
     await page.getByRole('button', { name: 'Suspend' }).click();
+    await page.getByRole('dialog', { name: 'Suspend render-atlas?' }).getByText('This job belongs to bob').waitFor();
+    await page.getByRole('button', { name: 'Interrupt the job' }).click();
     await page.getByRole('dialog', { name: 'render-atlas is paused' }).getByText('2 shards are suspended.').waitFor();
     await page.getByRole('button', { name: 'OK', exact: true }).click();
     await page.getByRole('button', { name: 'Resume' }).waitFor();
   });
 
   it('pause, resume and cancel a job, and say when the grid refuses', async () => {
-    const job = running();
+    const job = running('ann');
     await serve({ jobs: [job] });
     const page = await go(`/jobs/${job.summary.id}`);
     await page.getByRole('button', { name: 'Pause' }).click();

@@ -19,8 +19,9 @@ export const devices = Array.from({ length: 12 }, (_, n) =>
 
 const mixed = (index: number): ShardState =>
   index < 400 ? 'provisional' : index < 414 ? 'voting' : index === 455 ? 'failed' : index < 490 ? 'leased' : 'pending';
-export const running = (): InventedJob =>
+export const running = (submittedBy?: string): InventedJob =>
   inventJob({
+    submittedBy,
     name: 'render-atlas',
     shards: 640,
     devices,

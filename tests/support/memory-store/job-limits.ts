@@ -37,7 +37,17 @@ function limitedJobs(tables: Tables, tenants: readonly string[]): LimitedJob[] {
     const leased = attempts.filter(({ state }) => state === 'leased');
     const suspended = leased.filter(({ suspendedAt }) => suspendedAt !== undefined).length;
     const suspect = attempts.filter(({ state }) => state === 'suspect').length;
-    return { id, tenant, person, cores: spec.build === undefined ? cores : 0, gpus: gpu?.count ?? 0, uses, running: leased.length - suspended, suspended, suspect };
+    return {
+      id,
+      tenant,
+      person,
+      cores: spec.build === undefined ? cores : 0,
+      gpus: gpu?.count ?? 0,
+      uses,
+      running: leased.length - suspended,
+      suspended,
+      suspect,
+    };
   });
 }
 

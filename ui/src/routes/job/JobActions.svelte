@@ -2,6 +2,7 @@
   import { tick } from 'svelte';
 
   import type { JobSummary } from '#contract/api/live.ts';
+  import { personName } from '#contract/api/person.ts';
   import type { RetryChanges } from '#contract/api/retry.ts';
   import { fileNameOf } from '#contract/jobs/results-layout.ts';
 
@@ -9,6 +10,7 @@
   import { erasureHref, jobHref } from '../../app/links.ts';
   import { isStopped } from '../../charts/cell-kinds.ts';
   import { acceptedOf } from '../../charts/job-segments.ts';
+  import { reactive } from '../../live/reactive.svelte.ts';
   import type { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
@@ -22,6 +24,7 @@
   /** The actions that the job's state and the user's role allow. The parent shows the error of `action`. */
   const { summary, action, isCommand }: { summary: JobSummary; action: Action; isCommand: boolean | null } = $props();
   const { http } = useSession();
+  const identity = reactive(useSession().identity);
   const router = useRouter();
   const may = useMay();
   let cancelDialog: Dialog;
@@ -29,6 +32,7 @@
   let eraseDialog: Dialog;
   let suspendedDialog: Dialog;
   let suspendedText = $state('');
+  let ownerDialog: Confirm;
   let priorityDialog: Confirm;
   const storedPriority = $derived(summary.priority ?? 0);
   let priority = $derived<number | null>(storedPriority);
@@ -53,6 +57,18 @@
   async function retry(failed: boolean, changes: RetryChanges = {}): Promise<void> {
     const { id } = await http.retry(summary.id, undefined, failed, changes);
     router.go(jobHref(id));
+  }
+
+  /** Asks first if the job is a colleague's. */
+  function interrupt(verb: 'Pause' | 'Suspend', act: () => Promise<unknown>): void {
+    const run = (): void => void action.run(act);
+    if (personName(summary.submittedBy) === personName(identity.current?.name ?? '')) run();
+    else ownerDialog.ask(`${verb} ${summary.name}?`, run);
+  }
+
+  function pauseOrResume(): void {
+    if (toggle === 'pause') interrupt('Pause', () => http.control(summary.id, 'pause'));
+    else void action.run(() => http.control(summary.id, 'resume'));
   }
 
   async function suspend(): Promise<void> {
@@ -80,10 +96,10 @@
 
 <div class="flow" bind:this={buttons}>
   {#if isOpen && may(`POST /api/jobs/:id/${toggle}`)}
-    <Button busy={action.busy} onclick={() => action.run(() => http.control(summary.id, toggle))}>{toggle === 'resume' ? 'Resume' : 'Pause'}</Button>
+    <Button busy={action.busy} onclick={pauseOrResume}>{toggle === 'resume' ? 'Resume' : 'Pause'}</Button>
   {/if}
   {#if isOpen && summary.counts.leased + summary.counts.voting > 0 && may('POST /api/jobs/:id/suspend')}
-    <Button busy={action.busy} title="Pauses the job, and also suspends its running shards." onclick={() => action.run(suspend)}>Suspend</Button>
+    <Button busy={action.busy} title="Pauses the job, and also suspends its running shards." onclick={() => interrupt('Suspend', suspend)}>Suspend</Button>
   {/if}
   {#if isOpen && may('PUT /api/jobs/:id/priority')}<Button onclick={() => priorityDialog.open()}>Priority</Button>{/if}
   {#if isOpen && may('POST /api/jobs/:id/cancel')}<Button onclick={() => cancelDialog.open()}>Cancel</Button>{/if}
@@ -112,10 +128,14 @@
   <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
   <NumberField label="Priority" name="priority" hint="From -100 to 100. It goes before its tenant’s jobs of a lower priority, whose running shards make room within about 20 s if they can be interrupted. Other tenants are not affected." required min={-100} max={100} step={1} bind:value={priority} />
 </Confirm>
+<Confirm bind:this={ownerDialog} confirm="Interrupt the job" cancel="Keep it running" look="solid">
+  <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
+  <p>It stays paused until someone chooses Resume.</p>
+</Confirm>
 <Dialog bind:this={suspendedDialog} title="{summary.name} is paused">
   {#snippet children(close)}
-    <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
     <p>{suspendedText}.</p>
+    <p>Choose Resume to continue the job.</p>
     <div class="end flow"><Button onclick={close}>OK</Button></div>
   {/snippet}
 </Dialog>

@@ -23,7 +23,7 @@
 </script>
 
 {#if rows.length > 0}
-  <Section title="Who uses the grid" hint={mayLimit ? 'To make room at once, open a running job and choose Suspend, which loses no work.' : ''}>
+  <Section title="Who uses the grid" hint={mayLimit ? 'To make room at once, open a running job and choose Suspend.' : ''}>
     {#if polled.problem}<Problem problem={polled.problem} title="These figures could not be updated." again />{/if}
     <DataTable {rows}>
       {#snippet columns({ tenant, person, cores, gpus, running, suspended, waitingJobs, longestWaitSeconds })}
@@ -38,7 +38,7 @@
         <Column name="Longest wait" hint="Without unplaceable jobs, and those behind their owner’s other jobs." kind="number">{longestWaitSeconds ? duration(longestWaitSeconds * 1_000) : '–'}</Column>
         {#if mayLimit}
           <Column name="Actions" kind="actions" width="170px">
-            {#if person === undefined}<a href="/settings?tab=tenants">Weight and quotas</a>{:else}<a href="/settings?{new URLSearchParams({ tab: 'keys', find: `${person} ${tenant}` })}">Limit cores or priority</a>{/if}
+            {#if person === undefined}<a href="/settings?tab=tenants">Weight and quotas</a>{:else}<a href="/settings?{new URLSearchParams({ tab: 'keys', find: `${person} ${tenant}`, limit: person, tenant })}">Limit cores or priority</a>{/if}
           </Column>
         {/if}
       {/snippet}

@@ -35,12 +35,12 @@
 {#if limits}
   {@const edited = limits}
   <Form submit="Save" onsubmit={() => save(edited)} oncancel={onclose}>
-    <p class="quiet">These limits apply to requests to models.</p>
+    <p class="quiet"><b>Jobs</b> of all keys and sign-ins named {key.name} in the tenant {key.tenant}</p>
+    <SettingFields bind:this={fields} settings={PERSON_SETTINGS} values={key} />
+    <p class="quiet"><b>Requests to models</b> with this key</p>
     <NumberField label="Requests per minute" name="requestsPerMinute" placeholder="no limit" min={1} bind:value={limits.requestsPerMinute} />
     <NumberField label="Tokens per minute" name="tokensPerMinute" placeholder="no limit" min={1} bind:value={limits.tokensPerMinute} />
     <NumberField label="Tokens per month" name="monthlyTokens" placeholder="no limit" min={1} bind:value={limits.monthlyTokens} />
-    <p class="quiet">These apply to the jobs of all keys and sign-ins named {key.name} in the tenant {key.tenant}.</p>
-    <SettingFields bind:this={fields} settings={PERSON_SETTINGS} values={key} />
   </Form>
 {:else}
   {#if loading.problem}<Problem problem={loading.problem} />{:else}<Skeleton label="The limits are loading" rows={3} />{/if}

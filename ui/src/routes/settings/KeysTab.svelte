@@ -1,6 +1,7 @@
 <script lang="ts">
   import type { KeySummary } from '#contract/api/access.ts';
   import { jobLimitsText } from '#contract/api/job-limits.ts';
+  import { isSamePerson } from '#contract/api/person.ts';
   import { keyState, signInOf } from '#contract/api/key-state.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
@@ -38,7 +39,7 @@
     { value: 'all', text: 'All' },
   ] as const;
 
-  const query = useQuery({ state: param.oneOf(['valid', 'all'], 'valid'), find: param.text() });
+  const query = useQuery({ state: param.oneOf(['valid', 'all'], 'valid'), find: param.text(), limit: param.text(), tenant: param.text() });
   const polled = usePolled(session.http.keys, () => [], POLL_MS);
   const stateOf = (key: KeySummary) => keyState(key, now.current);
 
@@ -64,6 +65,14 @@
   };
 
   let limited = $state.raw<KeySummary | null>(null);
+  // The overview links to the limits of a person.
+  $effect(() => {
+    const { limit: name, tenant } = query.current;
+    const key = lists.valid.find((one) => isSamePerson(one, { name, tenant }));
+    if (key === undefined) return;
+    limited = key;
+    query.set({ limit: '', tenant: '' });
+  });
   let revoking = $state.raw<KeySummary | null>(null);
   let confirm: Confirm;
 
