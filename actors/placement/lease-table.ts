@@ -75,7 +75,7 @@ export class LeaseTable {
     return [...(this.#ofJobs.get(job) ?? [])].filter(isCharged);
   }
 
-  /** Counts the machine's attempts anew, after a change of its vitals or its pools. */
+  /** Counts the machine's attempts again, after a change of its vitals or its pools. */
   recount(node: FleetNode): void {
     for (const lease of this.#allOn(node)) this.#recount(lease);
   }

@@ -28,16 +28,16 @@ async function person(name: string, tenant: string, role: 'admin' | 'submitter' 
 it('cancels no colleague’s job of the same name, and names the owner of one that it uses', async () => {
   const ann = await person('ann', 'names');
   const bob = await person('bob', 'names');
-  const hers = await ann.submit('train');
-  const his = await bob.submit('train');
+  const ofAnn = await ann.submit('train');
+  const ofBob = await bob.submit('train');
   expect((await ann.cli('cancel', 'train')).stderr).toBe('');
   await ann.cli('cancel', 'train');
-  expect(await ann.sdk.jobs.list({ mine: true, limit: 1 })).toMatchObject([{ id: hers, state: 'cancelled' }]);
-  expect(await ann.sdk.jobs.list({ by: 'bob' })).toMatchObject([{ id: his, state: 'running' }]);
-  await ann.client.deleteJob(hers);
-  expect(await ann.sdk.jobs.get('train')).toMatchObject({ id: his, warnings: [expect.stringContaining('belongs to bob')] });
+  expect(await ann.sdk.jobs.list({ mine: true, limit: 1 })).toMatchObject([{ id: ofAnn, state: 'cancelled' }]);
+  expect(await ann.sdk.jobs.list({ by: 'bob' })).toMatchObject([{ id: ofBob, state: 'running' }]);
+  await ann.client.deleteJob(ofAnn);
+  expect(await ann.sdk.jobs.get('train')).toMatchObject({ id: ofBob, warnings: [expect.stringContaining('belongs to bob')] });
   expect((await ann.cli('cancel', 'train')).stderr).toContain('belongs to bob');
-  expect((await ann.cli('delete', his)).stderr).toContain('belongs to bob');
+  expect((await ann.cli('delete', ofBob)).stderr).toContain('belongs to bob');
 });
 
 async function scheduleLine(): Promise<string[]> {
@@ -91,17 +91,17 @@ it('shows who fills the grid, to another tenant only as a sum, and names that ca
   await (await person('di', 'finance')).cli(...deploy);
   expect((await cy.cli(...deploy)).stderr).toContain('belonged to di');
   await ann.submit('sweep', '--array', '1-5');
-  const patiently = { timeout: 60_000, interval: 500 };
-  await expect.poll(() => cy.sdk.usage.now(), patiently).toEqual({ tenants: [], others: { running: 2, cores: 2, gpus: 0 } });
+  const longPoll = { timeout: 60_000, interval: 500 };
+  await expect.poll(() => cy.sdk.usage.now(), longPoll).toEqual({ tenants: [], others: { running: 2, cores: 2, gpus: 0 } });
   expect(JSON.stringify(await cy.sdk.usage.now({ tenant: 'physics' }))).not.toMatch(/ann|physics/);
   expect((await grid.corpgrid('usage', '--now')).stdout).toMatch(/^ann +physics +2 +0 +2 /m);
   expect((await ann.sdk.usage.totals()).total.coreHours).toBeGreaterThan(0);
   const cause = /machines are full: behind the jobs of another tenant.*--make-room on/;
   const app = cy.sdk.deployments.get('app');
-  await expect.poll(() => app.call('echo', 'x', 'ping', null, { timeoutMs: 500 }).catch(String), patiently).toMatch(cause);
+  await expect.poll(() => app.call('echo', 'x', 'ping', null, { timeoutMs: 500 }).catch(String), longPoll).toMatch(cause);
   await expect(cy.client.post('/api/deployments/app/echo/x/ping', { timeoutMs: 100 })).rejects.toThrow(cause);
   expect((await grid.corpgrid('deployments', 'delete', 'app', '--tenant', 'finance')).stderr).toContain('belonged to cy');
   await ann.cli('pause', '--now', 'sweep');
-  await expect.poll(() => ann.sdk.usage.now(), patiently).toMatchObject({ tenants: [{ cores: 0, suspended: 2 }] });
-  await expect.poll(() => grid.client.devices(), patiently).toMatchObject([{ running: 0 }]);
+  await expect.poll(() => ann.sdk.usage.now(), longPoll).toMatchObject({ tenants: [{ cores: 0, suspended: 2 }] });
+  await expect.poll(() => grid.client.devices(), longPoll).toMatchObject([{ running: 0 }]);
 });

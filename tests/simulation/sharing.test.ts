@@ -7,10 +7,10 @@ import { GPU, HOST, HOUR, MINUTE, SECOND, team } from '#tests/support/team-grid.
 describe('people of one tenant', () => {
   it('share the slots that become free, whatever their deadlines', async () => {
     const grid = await team({ slots: 4 });
-    const hers = await grid.run('ann', 2_000, 3 * SECOND, { deadlineSeconds: 86_400 });
-    const his = await grid.run('bob', 2_000, 3 * SECOND);
+    const ofAnn = await grid.run('ann', 2_000, 3 * SECOND, { deadlineSeconds: 86_400 });
+    const ofBob = await grid.run('bob', 2_000, 3 * SECOND);
     await grid.pass(10 * SECOND);
-    expect([grid.running(hers), grid.running(his), grid.suspensions()]).toEqual([2, 2, 0]);
+    expect([grid.running(ofAnn), grid.running(ofBob), grid.suspensions()]).toEqual([2, 2, 0]);
   });
 
   it('start a job within a minute behind long shards, which lose no work', async () => {
