@@ -89,9 +89,10 @@ def test_a_result_that_translated_paths_may_change_warns(tmp_path: Path) -> None
 
 
 def test_pickles_are_not_collected_from_a_job_for_all_devices() -> None:
-    job = {"id": "1", "name": "n", "tenant": "t", "open": {}}
+    job = {"id": "1", "name": "n", "tenant": "t", "submittedBy": "ann", "open": {}}
+    caller = {"tenant": "t", "name": "ann"}
     connection = Mock()
-    connection.request.side_effect = [{"tenant": "t"}, [job], {"command": ["pickle"], "env": {"DETACHED_CALLS": "1 1 1 x"}}]
+    connection.request.side_effect = [caller, [job], {"command": ["pickle"], "env": {"DETACHED_CALLS": "1 1 1 x"}}]
     with pytest.raises(corpgrid.ConflictError, match="not limited to trusted devices"):
         Collection(connection, Options(pickle_results=True), "n", Mock())
 
