@@ -380,7 +380,7 @@ describePages('the pages', (pages) => {
     const page = await go(`/jobs/${job.summary.id}`);
     await page.getByRole('button', { name: 'Suspend' }).click();
     await page.getByRole('dialog', { name: 'Suspend render-atlas?' }).getByText('This job belongs to bob').waitFor();
-    await page.getByRole('button', { name: 'Interrupt the job' }).click();
+    await page.getByRole('button', { name: 'Suspend the job' }).click();
     await page.getByRole('dialog', { name: 'render-atlas is paused' }).getByText('2 shards are suspended.').waitFor();
     await page.getByRole('button', { name: 'OK', exact: true }).click();
     await page.getByRole('button', { name: 'Resume' }).waitFor();

@@ -1,3 +1,5 @@
+import { YOUNG_MS } from '#actors/services/scheduling/estimates.ts';
+
 import type { OpenJob } from '../job-order.ts';
 import type { ShardRequest } from '../shard-request.ts';
 import { personOf } from './shares.ts';
@@ -20,8 +22,7 @@ export const WAIT_MS = {
   linger: 10_000,
   /** How long a holder may stay below its share for someone's first shard. */
   loan: 120_000,
-  /** An attempt with less unsaved work than this may be released. */
-  young: 300_000,
+  young: YOUNG_MS,
 };
 export type WaitTimes = typeof WAIT_MS;
 

@@ -9,6 +9,8 @@ export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
 /** How long a user who has returned may well stay. */
 export const WORKING_DAY_MS = 8 * HOUR_MS;
+/** An attempt with less unsaved work than this may lose it to make room. */
+export const YOUNG_MS = 5 * MINUTE_MS;
 /** A desk's user adds this share to the time of long work. */
 const PRESENCE = 0.3;
 

@@ -1,7 +1,7 @@
 import type { Fence } from '#contract/primitives.ts';
 
 import { type Durations, durationsOf, OVERDUE, type Samples } from './durations.ts';
-import { expectedMs, WORKING_DAY_MS, MINUTE_MS, type Suspension, waitMs } from './estimates.ts';
+import { expectedMs, WORKING_DAY_MS, MINUTE_MS, type Suspension, waitMs, YOUNG_MS } from './estimates.ts';
 import type { Wish } from './wishes.ts';
 
 /**
@@ -182,7 +182,7 @@ function wishOf({ members, workMs }: Group, view: JobView, hasRoom: boolean): Wi
     workMs: lossMs + leader.leftMs,
     lossMs,
     beforeMs: waits + expectedMs({ slowness: 1, hasUser: leader.hasUser }, leader.leftMs),
-    mayQueue: view.waiting === 0 && waits >= REQUEUE_AFTER * lossMs,
+    mayQueue: view.waiting === 0 && waits >= REQUEUE_AFTER * lossMs && (suspension.isDisplaced !== true || lossMs < YOUNG_MS),
   };
   return { ...wish, move };
 }

@@ -33,6 +33,7 @@
   let suspendedDialog: Dialog;
   let suspendedText = $state('');
   let ownerDialog: Confirm;
+  let askedVerb = $state('Pause');
   let priorityDialog: Confirm;
   const storedPriority = $derived(summary.priority ?? 0);
   let priority = $derived<number | null>(storedPriority);
@@ -62,6 +63,7 @@
   /** Asks first if the job is a colleague's. */
   function interrupt(verb: 'Pause' | 'Suspend', act: () => Promise<unknown>): void {
     const run = (): void => void action.run(act);
+    askedVerb = verb;
     if (personName(summary.submittedBy) === personName(identity.current?.name ?? '')) run();
     else ownerDialog.ask(`${verb} ${summary.name}?`, run);
   }
@@ -128,9 +130,9 @@
   <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
   <NumberField label="Priority" name="priority" hint="From -100 to 100. It goes before its tenant’s jobs of a lower priority, whose running shards make room within about 20 s if they can be interrupted. Other tenants are not affected." required min={-100} max={100} step={1} bind:value={priority} />
 </Confirm>
-<Confirm bind:this={ownerDialog} confirm="Interrupt the job" cancel="Keep it running" look="solid">
+<Confirm bind:this={ownerDialog} confirm="{askedVerb} the job" cancel="Keep it running" look="solid">
   <OwnerNotice subject="This job belongs" owners={[summary.submittedBy]} />
-  <p>It stays paused until someone chooses Resume.</p>
+  <p>{askedVerb === 'Pause' ? 'Its running shards continue, and no others start.' : 'Its running shards free their cores, and later continue where they stopped.'} The job stays paused until someone chooses Resume.</p>
 </Confirm>
 <Dialog bind:this={suspendedDialog} title="{summary.name} is paused">
   {#snippet children(close)}
