@@ -12,12 +12,14 @@ export const brokenWorld: World = (seed, options) => playJobs(seed, false, optio
 
 function brokenMachine(seed: number): FaultPlan {
   const changes = { shards: { count: 6 + (seed % 7) }, quorum: 1, maxFailures: 1, onFailure: 'continue' } as const;
+  let calmAt: number | undefined;
   return {
     coordinators: 1 + (seed % 3),
     // Without them, an agent cannot report a full disk as the fault of its machine.
     features: ['attempt-reports', 'failure-codes'],
     jobs: (planned) => planned.map((job) => ({ ...job, large: false, spec: { ...job.spec, ...changes } })),
-    failure: (grid, machine, { job }) => (machine === 0 ? failOnceWitnessed(grid, job) : undefined),
+    failure: (grid, machine, { job }) =>
+      machine === 0 ? failOnceWitnessed(grid, job, (calmAt ??= grid.host.clock.now() + CALM_MS)) : undefined,
     schedule: (grid) => scheduleAllFaults(grid, seed),
     async finish({ database: { tables }, agents }, violations) {
       for (const { job, index, state, device, doubt } of tables.attempts.values()) {
@@ -32,9 +34,8 @@ function brokenMachine(seed: number): FaultPlan {
 }
 
 /** Before another machine has a result, the faults may leave the broken one alone in the grid, and its failures rightly count. */
-async function failOnceWitnessed(grid: Grid, job: string): Promise<never> {
+async function failOnceWitnessed(grid: Grid, job: string, until: number): Promise<never> {
   const hasResult = (): boolean => grid.database.tables.jobs.get(job)?.votes.some(({ refusal }) => refusal === null) === true;
-  const until = grid.host.clock.now() + CALM_MS;
   while (!grid.over && !hasResult() && grid.host.clock.now() < until) await pause(grid.host, 100);
   throw new Error('the machine is broken');
 }

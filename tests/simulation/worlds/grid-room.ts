@@ -49,9 +49,16 @@ export class RoomPromises {
       if (running > SLOTS) this.#violations.add(`${id} runs ${running} attempts in ${SLOTS} slots`);
       for (const program of programs) {
         if (this.#orders.get(program) === 'suspended' || this.#displaced.has(program))
-          this.#follow(program, now, running > 0 || vitals.owner === 'present');
+          this.#follow(program, now, running > 0 || vitals.owner === 'present' || this.#isFull(programs));
       }
     }
+  }
+
+  /** The broken machine holds back the failures of its finished programs, and their attempts keep the slots. */
+  #isFull(programs: readonly SimulatedProgram[]): boolean {
+    const isLeased = ({ command }: SimulatedProgram): boolean =>
+      this.#database.tables.attempts.get(fenceText(command.fence))?.state === 'leased';
+    return programs.filter((program) => program.state === 'finished' && isLeased(program)).length >= SLOTS;
   }
 
   #follow(program: SimulatedProgram, now: number, hasReason: boolean): void {
