@@ -43,7 +43,10 @@ export class AttemptQueue<T extends Queued> {
     const { job, fence, slots } = attempt.command;
     const ofJob = this.#jobs.get(job) ?? { waiting: new Set(), running: new Set(), newest: undefined };
     this.#jobs.set(job, ofJob);
-    if (slots === undefined) return void ofJob.running.add(attempt);
+    const { fence: newest, slots: granted = Infinity } = ofJob.newest?.command ?? {};
+    // Queued commands that overtook this one may have taken its slot.
+    const isOvertaken = fence.seq < (newest?.seq ?? 0) && ofJob.running.size >= granted;
+    if (slots === undefined && !isOvertaken) return void ofJob.running.add(attempt);
     ofJob.waiting.add(attempt);
     if (fence.seq >= (ofJob.newest?.command.fence.seq ?? 0)) ofJob.newest = attempt;
   }

@@ -222,8 +222,8 @@ export class SessionAttempts {
     const held = { command, lease: this.#leaseFor(command) };
     this.#held.set(fenceText(command.fence), held);
     this.#queue.add(held);
-    if (command.slots === undefined) this.#start(held);
-    else this.#advance(command.job);
+    if (this.#queue.isWaiting(held)) this.#advance(command.job);
+    else this.#start(held);
     this.#parts.heartbeat.hurry();
   }
 

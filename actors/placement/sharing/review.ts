@@ -8,7 +8,8 @@ import { type Means, RoomFinder, type RoomPlan } from './find-room.ts';
 import { Line } from './line.ts';
 import { fits, type Reservation } from './reservations.ts';
 import { couldServe, reserve } from './reserve.ts';
-import type { Lender } from './rights.ts';
+import { type Lender, mayTake } from './rights.ts';
+import { usageOf } from './shares.ts';
 import type { Wait } from './waits.ts';
 
 /** The most jobs of one shape that a review serves. The others follow in the next. */
@@ -155,13 +156,22 @@ export class Review {
       // Three parties that compete for different machines could take room in a circle, so each further time takes longer.
       const isDue = displaced.cause === 'loan' ? isLoanOver : this.#isPast(since + times.room * (4 ** (lease.grants ?? 0) - 1));
       const plan = isDue ? this.#find(waiter, [node]) : undefined;
-      if (plan === undefined || !this.#mayApply(plan, job)) return;
-      this.#apply(plan, job);
+      if (plan === undefined ? !(isDue && this.#mayExceedQuota(node, waiter)) : !this.#mayApply(plan, job)) return;
+      if (plan !== undefined) this.#apply(plan, job);
       lease.grants = (lease.grants ?? 0) + 1;
     }
     lease.borrowed = needsRoom ? [] : reservations.borrowedBy(node, job);
     held.resume(lease);
     this.#touch(node);
+  }
+
+  /** The attempt has a right to a colleague's place in the quota, but the colleague runs on other machines. */
+  #mayExceedQuota(node: FleetNode, waiter: Lender): boolean {
+    const { jobs, shares, times } = this.#fleet;
+    const { job, since } = waiter;
+    if (!fits(node, waiter) || !this.#isPast(since + times.room)) return false;
+    const colleagues = [...jobs.values()].filter((other) => other.tenant === job.tenant && shares.isRunning(other.job));
+    return colleagues.some((other) => mayTake(shares, job, other, usageOf(other.demand)));
   }
 
   #find(waiter: Lender, able: readonly FleetNode[]): RoomPlan | undefined {
