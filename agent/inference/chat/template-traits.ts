@@ -1,4 +1,7 @@
+import type { EffortLevel } from '#contract/inference/reasoning-effort.ts';
+
 import { CALL_FORMATS, type CallFormat } from './call-formats.ts';
+import { effortLevelsOf } from './effort-levels.ts';
 import type { Render } from './jinja.ts';
 import { REASONING_FORMATS, type ReasoningFormat } from './reasoning-formats.ts';
 
@@ -15,6 +18,8 @@ export interface TemplateTraits {
   readonly showsLaterSystem: boolean;
   /** `enable_thinking: false` changes the prompt. */
   readonly hasThinkingSwitch: boolean;
+  /** In ascending order. Empty if the template has no levels. */
+  readonly efforts: readonly EffortLevel[];
   /** How the template wants an assistant's message. */
   readonly shape: MessageShape;
   /** What it writes after an assistant's answer. */
@@ -113,6 +118,7 @@ export function traitsOf(source: string, render: Render): TemplateTraits {
     showsSystem: attempt([message('system', 'probeSystem'), user]).includes('probeSystem'),
     showsLaterSystem: attempt(later).includes('probeLater'),
     hasThinkingSwitch: attempt([user]) !== attempt([user], { enable_thinking: false, thinking: false }),
+    efforts: effortLevelsOf((variables) => attempt([user], variables)),
     shape,
     turnStart: attempt([user]).slice(attempt([user], { add_generation_prompt: false }).length),
     turnEnd: answer.split('probeAnswer')[1] ?? '',
