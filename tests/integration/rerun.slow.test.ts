@@ -109,7 +109,7 @@ describe('the declared files of a failed shard', () => {
       'shard-000001.failed/2.log': 'row 2\n',
     });
     exited(0, await corpgrid('verify', 'results'));
-    const { url } = await grid.client.archiveLink(idOf(run));
+    const { url } = await grid.client.archiveLink(idOf(run), 'tar.gz');
     const archive = (await fetch(new URL(url, grid.url))).body?.pipeThrough(new DecompressionStream('gzip'));
     expect(await new Response(archive).text()).toContain('sh-results/shard-000001.failed/2.log');
 

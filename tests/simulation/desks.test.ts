@@ -90,7 +90,7 @@ describe('a suspended attempt', () => {
 
   it('leaves its tenant’s quota, so that it gets a copy and keeps its progress', async () => {
     const { office, desk } = await interrupted(20 * MINUTE);
-    await office.store.setTenantPolicy('default', { ...DEFAULT_POLICY, maxRunning: 1 });
+    await office.store.setTenantPolicy('default', { ...DEFAULT_POLICY, maxRunning: 1 }, 0);
     const server = await office.add({ isServer: true });
     await office.pass(15 * MINUTE);
     expect(states(desk, server)).toEqual(['suspended', 'running']);

@@ -9,7 +9,7 @@ describe('the command table', () => {
   it('lists the commands that each module adds', async () => {
     for (const [names, load] of Object.values(COMMANDS).flat()) {
       const program = new Command();
-      (await load())(program);
+      (await load(COMMANDS))(program);
       expect(names.split(' ')).toEqual(expect.arrayContaining(namesOf(program)));
     }
   });

@@ -48,7 +48,7 @@ async function scene() {
 
 it('counts only the shards that another machine in the pool could start', async () => {
   const { office, of } = await scene();
-  await office.store.setTenantPolicy('physics', { ...DEFAULT_POLICY, maxRunning: 5 });
+  await office.store.setTenantPolicy('physics', { ...DEFAULT_POLICY, maxRunning: 5 }, 0);
   await office.submit(100, HOUR);
   await office.submit(100, HOUR, { maxParallel: 20 });
   for (const tenant of ['physics', 'physics', 'sales']) await office.submit(1_000, HOUR, {}, tenant);
@@ -97,7 +97,7 @@ it('counts no job that waits for storage, however many kinds of job there are', 
   const { office, of } = await scene();
   for (let cores = 1; cores <= 30; cores++) await office.submit(1, HOUR, { resources: { cores } });
   expect(await of(null)).toBe(30);
-  await office.store.setTenantPolicy('default', { ...DEFAULT_POLICY, storageBytes: 0 });
+  await office.store.setTenantPolicy('default', { ...DEFAULT_POLICY, storageBytes: 0 }, 0);
   expect(await of(null)).toBe(0);
 });
 

@@ -8,7 +8,7 @@ import { inventHeader } from '#tests/support/gguf/invented-header.ts';
 
 describe('the speed of a model', () => {
   it('leaves the wait for the first token out of the tokens per second', () => {
-    const speed = new AttemptSpeed();
+    const speed = new AttemptSpeed(0);
     expect(speed.sample).toBeUndefined();
     speed.output(5_000, 2, 1_000);
     expect(speed.sample).toEqual({ firstTokenMs: 4_000, tokensPerSecond: null });

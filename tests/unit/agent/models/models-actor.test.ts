@@ -154,7 +154,7 @@ it('a reclaimed machine unloads its models, ends its completions, and downloads 
   const request = { prompt: 'x', sampling: { maxTokens: 9, temperature: 0, topP: 1, seed: 1, stop: [] } };
   models.generate({ generation: randomUUID(), model: 'own', request, note: undefined, receipt: undefined });
   models.load(given);
-  models.unloadAll();
+  models.unloadAll('its user has paused it');
   await waitUntil('it is unloaded, and the other model is not loaded', () => logged.includes('model not fetched') && reported.length === 5);
   expect(reported).toEqual(['loading', 'ready', 'unloaded', 'answer cancelled', 'unloaded']);
 });

@@ -44,7 +44,7 @@ it('hands back only the attempts that have not started', async () => {
 
 it('holds its queue while the socket is lost, and drops it for a new session', async () => {
   const { session, events, began, hello, pass } = await withQueue(4);
-  events.onSuspended();
+  events.onSuspended('silent');
   session.failed({ ...run(1), reason: 'it trapped' });
   await pass(50);
   expect([began, hello().held]).toEqual([[1], []]);

@@ -4,7 +4,7 @@ import { burstGate } from '#gateway/sockets/burst-gate.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 it('passes a single caller at once, and the callers of a burst together at the end of each interval', async () => {
-  const host = virtualHost();
+  const host = virtualHost(1);
   const gate = burstGate(host, 50);
   const start = host.clock.now();
   const passed: number[] = [];

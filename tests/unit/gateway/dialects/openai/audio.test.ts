@@ -101,7 +101,7 @@ describe('a transcription', () => {
       for (;;) yield chunk;
     }
     const read = async () => {
-      for await (const { length } of checkedRecording(new Uint8Array(), endless())) passed += length;
+      for await (const { length } of checkedRecording(new Uint8Array(), endless(), () => {})) passed += length;
     };
     await expect(read()).rejects.toMatchObject({ code: 'TOO_LARGE' });
     expect(passed).toBe(MAX_RECORDING_BYTES);
