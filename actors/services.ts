@@ -40,4 +40,8 @@ export interface Services<Methods extends keyof Store = keyof Store> {
   readonly unstoredOutputs?: Map<string, { readonly bytes: number; readonly at: number }>;
   /** The epoch of each partition whose owner is known, on this coordinator or another. Writes are fenced by it. */
   readonly epochs: ReadonlyMap<number, number>;
+  /** Called when a device will refuse a command, because it has seen this higher epoch. */
+  readonly onHigherEpoch?: (device: string, partition: number, epoch: number) => void;
+  /** The time by which to judge the age of stored data before deleting it (`ClockWatch`). Default: the wall clock. */
+  readonly retentionTime?: () => number;
 }

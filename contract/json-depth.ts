@@ -6,3 +6,18 @@ export function isTooDeep(value: unknown, levels = MAX_JSON_DEPTH): boolean {
   if (levels === 0) return true;
   return (Array.isArray(value) ? value : Object.values(value)).some((member) => isTooDeep(member, levels - 1));
 }
+
+/** The same for JSON text. Listing the members of a very wide object takes twice as long as parsing it, and this takes almost no time. */
+export function isTextTooDeep(text: string): boolean {
+  let depth = 0;
+  let isInString = false;
+  for (let at = 0; at < text.length && depth <= MAX_JSON_DEPTH; at++) {
+    const character = text[at];
+    if (character === '\\') at += 1;
+    else if (character === '"') isInString = !isInString;
+    else if (isInString) continue;
+    else if (character === '{' || character === '[') depth += 1;
+    else if (character === '}' || character === ']') depth -= 1;
+  }
+  return depth > MAX_JSON_DEPTH;
+}

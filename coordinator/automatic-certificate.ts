@@ -15,7 +15,8 @@ import { pinOf } from '#runtime/net/pin.ts';
 const DAY_MS = 86_400_000;
 /** Apple's systems refuse server certificates that are valid for more than 825 days. */
 const VALID_MS = 800 * DAY_MS;
-const RENEW_BEFORE_MS = 365 * DAY_MS;
+/** Clients that trust a copy of the certificate need the new one, so a running coordinator renews it later than one that starts. */
+const RENEW_BEFORE_MS = { starting: 365 * DAY_MS, running: 60 * DAY_MS };
 const P256_ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
 const ECDSA = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 
@@ -26,20 +27,35 @@ export interface CertificateOptions {
   /** Host names and addresses beyond those of this machine. */
   readonly hosts: readonly string[];
   readonly now: number;
+  /** The certificate that the running coordinator serves. It is replaced only because of its dates. */
+  readonly served?: string | undefined;
 }
 
 /**
  * A self-signed certificate whose key is derived from the grid key, so that all coordinators of a grid, and a restored export, have one pin.
  * The stored certificate is reused while it fits, because browsers remember an exception per certificate.
  */
-export async function automaticCertificate({ seed, folder, hosts, now }: CertificateOptions): Promise<ServerTls & { certFile: string }> {
+export async function automaticCertificate({
+  seed,
+  folder,
+  hosts,
+  now,
+  served,
+}: CertificateOptions): Promise<ServerTls & { certFile: string }> {
   const privateKey = deriveKey(seed);
   const names = [...new Set([...ownNames(), ...hosts.map((host) => host.replace(/^\[|\]$/g, ''))])].filter(isCertifiable);
   const certFile = path.join(folder, 'cert.pem');
-  let cert = await readFile(certFile, 'utf8').catch(() => '');
-  if (!fits(cert, privateKey, names, now)) {
-    cert = await issue(privateKey, names, now);
+  const previousFile = path.join(folder, 'previous.pem');
+  const read = (file: string): Promise<string> => readFile(file, 'utf8').catch(() => '');
+  const until = now + RENEW_BEFORE_MS[served === undefined ? 'starting' : 'running'];
+  const isUsable = (pem: string): boolean => fits(pem, privateKey, served === undefined ? names : [], now, until);
+  let cert = served ?? (await read(certFile));
+  if (!isUsable(cert)) {
+    // After a wrong clock, the certificate that clients already trust returns.
+    const previous = await read(previousFile);
     await mkdir(folder, { recursive: true });
+    if (cert !== '') await writeFile(previousFile, cert);
+    cert = isUsable(previous) ? previous : await issue(privateKey, names, now);
     await writeFile(certFile, cert);
   }
   const key = privateKey.export({ format: 'pem', type: 'pkcs8' }).toString();
@@ -68,11 +84,12 @@ function isCertifiable(name: string): boolean {
   return isIP(name) === 0 ? /^[\w.-]+$/.test(name) : name !== '0.0.0.0' && name !== '::';
 }
 
-function fits(pem: string, key: KeyObject, names: readonly string[], now: number): boolean {
+function fits(pem: string, key: KeyObject, names: readonly string[], now: number, until: number): boolean {
   try {
     const stored = new X509Certificate(pem);
     const covers = (name: string): boolean => (isIP(name) === 0 ? stored.checkHost(name) : stored.checkIP(name)) !== undefined;
-    return stored.checkPrivateKey(key) && stored.validToDate.getTime() > now + RENEW_BEFORE_MS && names.every(covers);
+    const isValid = stored.validFromDate.getTime() <= now && stored.validToDate.getTime() > until;
+    return isValid && stored.checkPrivateKey(key) && stored.verify(stored.publicKey) && names.every(covers);
   } catch {
     return false;
   }

@@ -10,6 +10,7 @@ import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { schedulesActor } from '#actors/schedule/schedules.actor.ts';
 import { createGateway } from '#gateway/gateway.ts';
 
+import { certificateActor } from './certificate.actor.ts';
 import { watchUnstoredOutputs } from './data-disk.ts';
 import { wakerActor } from './demand/waker.actor.ts';
 import { deploymentRoutes } from './deployment-host.ts';
@@ -24,7 +25,7 @@ import { explainingRefusals } from './demand/explain-refusals.ts';
 import { PoolDemand } from './demand/pool-demand.ts';
 
 /** Creates the gateway, the services behind its routes, and the actor that submits as they do. It does not listen yet. */
-export async function openGateway(startup: Startup, { database, serveObject, tls }: Storage, actors: Actors) {
+export async function openGateway(startup: Startup, { database, serveObject, tls, renewCertificate }: Storage, actors: Actors) {
   const { dataFolder, host, log, shutdown } = startup;
   const { services, cluster, grid, jobs: stored, diskFull, forGateway } = actors;
   const { store } = services;
@@ -91,8 +92,11 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
   shutdown.add('database watch', database.onBack(reload));
   waits.start();
   const isServing = (): boolean => cluster.standby === null && cluster.epochs.size > 0;
-  forGateway.actors.spawn({ id: 'schedules', actor: schedulesActor, restart: 'permanent', args: { store, jobs, log, isServing } });
+  const scheduling = { store, jobs, log, isServing, retentionTime: services.retentionTime };
+  forGateway.actors.spawn({ id: 'schedules', actor: schedulesActor, restart: 'permanent', args: scheduling });
   const waking = { store, log, devices: grid.allDevices, waiting: demand.waiting, isLeader: () => isServing() && cluster.owned.has(0) };
   forGateway.actors.spawn({ id: 'waker', actor: wakerActor, restart: 'permanent', args: waking });
+  if (renewCertificate !== undefined)
+    forGateway.actors.spawn({ id: 'certificate', actor: certificateActor, restart: 'permanent', args: { renewCertificate, gateway, log } });
   return { gateway, audience: waits.observing(gateway.audience) };
 }

@@ -15,7 +15,7 @@ import { openObjects } from './open-objects.ts';
 import { openPresence } from './open-presence.ts';
 import { DATABASE_TRIES, createRetrying } from './outage-retry.ts';
 import type { Startup } from './startup.ts';
-import { openTls } from './tls.ts';
+import { openTls, renewTls } from './tls.ts';
 
 const LEDGER_BATCH = 500;
 const LEDGER_DELAY_MS = 10;
@@ -37,6 +37,7 @@ export async function openStorage(startup: Startup) {
   let seed: Uint8Array = new Uint8Array();
   const key = await shareKey(path.join(dataFolder, 'keys'), 'grid', async (offered) => (seed = await store.gridKeySeed(offered)));
   const tls = await openTls(startup, seed, host.clock.wall());
+  const renewCertificate = tls && ((): Promise<boolean> => renewTls(startup, seed, host.clock.wall(), tls));
   // A separate connection pool, so that a lease renewal never waits behind other queries.
   const leases = await openOrm({ ...connection, entities: [], migrations: [], poolSize: 2, timeoutMs: CLUSTER_TIMEOUT_MS });
   shutdown.add('lease connections', () => leases.close());
@@ -60,5 +61,5 @@ export async function openStorage(startup: Startup) {
   shutdown.add('database retries', () => over.abort());
   const retrying = createRetrying({ host, log, over: over.signal });
   const services = { store, ledger, objects, presence, key, log, retrying };
-  return { services, database, tls, membership: membership.store, serveObject: serve };
+  return { services, database, tls, renewCertificate, membership: membership.store, serveObject: serve };
 }

@@ -16,6 +16,7 @@ import { modelDownloadActor } from '#actors/model-download/model-download.actor.
 import { noticeActor } from '#actors/notice/notice.actor.ts';
 import { sendNotice } from '#actors/notice/send-notice.ts';
 import { auditCoin } from '#actors/quorum/audit-coin.ts';
+import { ClockWatch } from '#actors/retention/clock-watch.ts';
 import { retentionActor } from '#actors/retention/retention.actor.ts';
 import type { Services } from '#actors/services.ts';
 import { statusOf } from '#contract/api/device-status.ts';
@@ -35,6 +36,7 @@ import { openNodePresence } from './open-presence.ts';
 import { openSecrets } from './open-secrets.ts';
 import type { Storage } from './open-storage.ts';
 import { createRecentCrashes } from './recent-crashes.ts';
+import { followReportedEpochs } from './reported-epochs.ts';
 import type { Startup } from './startup.ts';
 import { pinPeer } from './tls.ts';
 
@@ -77,6 +79,7 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
   const { cluster } = joined;
   const hasPeers = async (): Promise<boolean> => (await membership.nodes()).some(({ id }) => id !== coordinatorId);
   const secrets = await openSecrets({ dataFolder, given: startup.secretsKey, store: storage.services.store, hasPeers, log });
+  const clockWatch = new ClockWatch(storage.services, host.clock);
   const services: Services = {
     ...storage.services,
     secrets,
@@ -84,6 +87,8 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
     smtp: startup.smtp,
     localAgent: startup.localAgent,
     epochs: cluster.epochs,
+    onHigherEpoch: followReportedEpochs(cluster, log),
+    retentionTime: clockWatch.retentionTime,
     unstoredOutputs: new Map(),
   };
 
@@ -108,7 +113,7 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
   const diskFull = watchDataDisk({ dataFolder, hasDatabase: storage.database.kind === 'embedded', hasObjects: startup.s3 === null });
   const guarded = guardJobService(jobs, { host, epochs: cluster.epochs, diskFull });
   const deployments: DeploymentsRef = spawnDeployments(system, { services, jobs: guarded, owned: cluster.owned });
-  const { history, ...background } = spawnBackground(startup, system, services, grid);
+  const { history, ...background } = spawnBackground(startup, system, services, grid, clockWatch);
   const generations = spawnGenerations(startup, system, services, grid);
   const sender = { services, network: machineNetwork, gridUrl: () => startup.publicUrl ?? gateway()?.address() ?? '' };
   const notices = { store: services.store, log, send: sendNotice.bind(null, sender) };
@@ -148,7 +153,8 @@ function startSystem({ log, shutdown, onFailed }: Startup, slices: SlicedHost) {
 }
 
 /** The actors that download models, delete old data and record history. */
-function spawnBackground(startup: Startup, system: System, services: Services, { allModels, allFeed, allPlacement, devices }: GridRefs) {
+function spawnBackground(startup: Startup, system: System, services: Services, grid: GridRefs, clockWatch: ClockWatch) {
+  const { allModels, allFeed, allPlacement, devices } = grid;
   const { coordinatorId, dataFolder, host, log } = startup;
   const modelDownloads = system.spawn({
     // A released name: `corpgrid actors` addresses the actor by it.
@@ -172,13 +178,13 @@ function spawnBackground(startup: Startup, system: System, services: Services, {
     id: 'keeper',
     actor: retentionActor,
     restart: 'permanent',
-    args: { services, holder: coordinatorId, keepMs: startup.keepMs, keepEventsMs: startup.keepEventsMs, feed: allFeed },
+    args: { services, clockWatch, holder: coordinatorId, keepMs: startup.keepMs, keepEventsMs: startup.keepEventsMs, feed: allFeed },
   });
   const history = system.spawn({
     id: 'history',
     actor: historyActor,
     restart: 'permanent',
-    args: { store: services.store, log, placement: allPlacement, devices, stagger: Math.random() },
+    args: { store: services.store, log, placement: allPlacement, devices, stagger: Math.random(), retentionTime: clockWatch.retentionTime },
   });
   return { modelDownloads, retention, history };
 }

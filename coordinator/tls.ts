@@ -25,14 +25,27 @@ interface TlsSettings {
   readonly log: Log;
 }
 
-/** Undefined: plain HTTP. `seed` is the secret of the grid key. */
-export async function openTls(settings: TlsSettings, seed: Uint8Array, now: number): Promise<OpenedTls | undefined> {
+/** Undefined: plain HTTP. `seed` is the secret of the grid key, and `served` the certificate of a coordinator that runs. */
+export async function openTls(settings: TlsSettings, seed: Uint8Array, now: number, served?: string): Promise<OpenedTls | undefined> {
   const { tls, dataFolder, listen, advertise, publicUrl, log } = settings;
   if (tls === undefined) return undefined;
   if (tls !== 'auto') return readTlsFiles(tls, log, now);
   const { automaticCertificate } = await import('./automatic-certificate.ts');
   const hosts = [listen, ...[advertise, publicUrl].flatMap((url) => URL.parse(url ?? '')?.hostname ?? [])];
-  return automaticCertificate({ seed, folder: path.join(dataFolder, 'tls'), hosts, now });
+  return automaticCertificate({ seed, folder: path.join(dataFolder, 'tls'), hosts, now, served });
+}
+
+/** Renews an automatic certificate, or reads renewed files. It changes `tls` in place, and returns whether it did. */
+export async function renewTls(settings: TlsSettings, seed: Uint8Array, now: number, tls: OpenedTls): Promise<boolean> {
+  const next = await openTls(settings, seed, now, tls.cert);
+  if (next === undefined || next.cert === tls.cert) return false;
+  if (next.pin !== tls.pin && (tls.isSelfSigned || next.isSelfSigned))
+    throw new GridError('BAD_CONFIGURATION', `${next.certFile} has another key`, {
+      fix: `give agents and clients its pin ${next.pin}, and then restart the coordinator`,
+    });
+  Object.assign(tls, next);
+  settings.log.warn({ certFile: tls.certFile }, 'the TLS certificate was renewed; clients that trust a copy of it need the new one');
+  return true;
 }
 
 /** Another coordinator must have this one's TLS key. Given certificates may differ, if an authority vouches for them. */

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { maxHeaderSize } from 'node:http';
 import type { Socket } from 'node:net';
+import { Server as TlsServer } from 'node:tls';
 import path from 'node:path';
 
 import fastifyStatic from '@fastify/static';
@@ -73,6 +74,8 @@ export interface Gateway {
   readonly audience: Audience;
   readonly revive: Revive;
   listen(host: string, port: number): Promise<number>;
+  /** New connections get the certificate that `GatewayArgs.tls` has now. */
+  reloadTls(): void;
   /** Stops accepting, ends every connection, and resolves when none is left. */
   close(): Promise<void>;
 }
@@ -191,6 +194,9 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
       const address = app.server.address();
       port = typeof address === 'object' && address !== null ? address.port : wanted;
       return port;
+    },
+    reloadTls() {
+      if (tls !== undefined && app.server instanceof TlsServer) app.server.setSecureContext({ cert: tls.cert, key: tls.key });
     },
     async close() {
       await agents.close();

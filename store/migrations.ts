@@ -63,6 +63,7 @@ import { Buckets } from './migrations/2026-12-31-buckets.ts';
 import { Exec } from './migrations/2026-12-31-exec.ts';
 import { RetiredDevices } from './migrations/2026-12-31-retired-devices.ts';
 import { TokenIssuers } from './migrations/2027-01-01-token-issuers.ts';
+import { ClockAndFailover } from './migrations/2027-01-01-clock-and-failover.ts';
 import { JobLimits } from './migrations/2027-01-01-job-limits.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
@@ -133,4 +134,5 @@ export const migrations = [
   { name: '2026-12-31-machine-faults', class: MachineFaults },
   { name: '2027-01-01-token-issuers', class: TokenIssuers },
   { name: '2027-01-01-job-limits', class: JobLimits },
+  { name: '2027-01-01-clock-and-failover', class: ClockAndFailover },
 ];

@@ -54,8 +54,6 @@ export interface ObjectMethods {
   dropOwnObject(sha256: string, remove: () => Promise<unknown>): Promise<boolean>;
   /** Deletes the checkpoints of finished and deleted jobs, and returns their number. A dry run only counts them. */
   pruneCheckpoints(dryRun: boolean): Promise<number>;
-  /** The difference between `at` and the database's clock, in milliseconds. */
-  clockSkew(at: number): Promise<number>;
   /**
    * Leases the sweep to `holder` until `until`, if it is due (or requested `early`) and nobody else holds it. The current holder can call
    * this again to extend its lease.

@@ -29,6 +29,7 @@ import type { ObjectOwnerMethods } from './object-owners.ts';
 import type { OpenWorkMethods } from './open-work.ts';
 import type { PoolMethods } from './pools.ts';
 import type { RetentionMethods } from './retention.ts';
+import type { ClockMethods } from './clock/clock-record.ts';
 import type { ScheduleMethods } from './schedules/schedules.ts';
 import type { ReuseMethods } from './reused-shards.ts';
 import type {
@@ -100,6 +101,7 @@ export interface Store
     ReuseMethods,
     SecretMethods,
     ScheduleMethods,
+    ClockMethods,
     BucketMethods,
     TrustQueries,
     UsageMethods,

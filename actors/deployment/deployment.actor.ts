@@ -188,7 +188,8 @@ class Deployment {
   #upkeep(): void {
     const { args, changes, context, wake } = this.#parts;
     const prune = async (): Promise<void> => {
-      while ((await args.services.store.pruneCalls(args.id, context.clock.wall() - KEY_MS, PRUNED_AT_ONCE)) === PRUNED_AT_ONCE);
+      const before = (args.services.retentionTime?.() ?? context.clock.wall()) - KEY_MS;
+      while ((await args.services.store.pruneCalls(args.id, before, PRUNED_AT_ONCE)) === PRUNED_AT_ONCE);
     };
     context.pipe(prune(), (result) => {
       if (!result.ok) args.services.log.warn({ deployment: args.id, error: result.error }, 'old idempotency keys could not be deleted');

@@ -57,6 +57,7 @@ export function createParts(context: Context<typeof DeviceProtocol>, args: Devic
     gate: () => status.gate,
     vitals: () => condition.vitals,
     isConnected: () => !condition.isDisconnected,
+    onHigherEpoch: (partition, epoch) => args.services.onHigherEpoch?.(device, partition, epoch),
     wall: () => context.clock.wall(),
     jobs: args.jobs,
     placement: args.placement,

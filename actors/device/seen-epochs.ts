@@ -5,8 +5,11 @@ import type { AgentHello } from '#contract/agent/agent-link.ts';
  */
 export class SeenEpochs {
   readonly #highest: Map<number, number>;
+  readonly #onHigher: (partition: number, epoch: number) => void;
 
-  constructor(reported: AgentHello['epochs']) {
+  /** `onHigher` gets the agent's epoch whenever a command has a lower one. */
+  constructor(reported: AgentHello['epochs'], onHigher: (partition: number, epoch: number) => void = () => {}) {
+    this.#onHigher = onHigher;
     this.#highest = new Map(Object.entries(reported).map(([partition, epoch]) => [Number(partition), epoch]));
   }
 
@@ -16,8 +19,9 @@ export class SeenEpochs {
 
   /** Records the epoch of a command. Returns false if a higher one was seen before. */
   admit(partition: number, epoch: number): boolean {
-    if (epoch < (this.#highest.get(partition) ?? -1)) return false;
-    this.#highest.set(partition, epoch);
-    return true;
+    const highest = this.#highest.get(partition) ?? -1;
+    if (epoch < highest) this.#onHigher(partition, highest);
+    else this.#highest.set(partition, epoch);
+    return epoch >= highest;
   }
 }

@@ -1,4 +1,5 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
+import { jumpMeter } from '#actors/retention/clock-watch.ts';
 import type { Services } from '#actors/services.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import { RETIRE_AFTER_MS } from '#contract/agent/temporary-token.ts';
@@ -26,8 +27,9 @@ export interface SessionRecords {
 
 export function sessionRecords(context: Context<typeof DevicesProtocol>, services: Services<RecordMethods>, feed: FeedRef): SessionRecords {
   const heartbeats = new Map<string, number>();
-  /** Silence says nothing about a device while its heartbeats cannot be stored. Monotonic, ms. */
+  /** Silence says nothing about a device while its heartbeats cannot be stored, or if the clock has jumped. Monotonic, ms. */
   let storingSince = context.clock.now();
+  const jumped = jumpMeter(context.clock);
 
   function publish(device: string): void {
     context.pipe(services.store.findDevice(device), (result) => {
@@ -52,6 +54,7 @@ export function sessionRecords(context: Context<typeof DevicesProtocol>, service
   return {
     retire: (device) => retire(Number.MAX_SAFE_INTEGER, device),
     retireSilent() {
+      if (jumped() > IDLE_LEASE_MS) storingSince = context.clock.now();
       if (context.clock.now() - storingSince >= RETIRE_AFTER_MS) retire(Math.floor(context.clock.wall()) - RETIRE_AFTER_MS);
     },
     publish,

@@ -1,6 +1,7 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
+import type { Services } from '#actors/services.ts';
 import type { DeviceLedger } from '#contract/api/cluster-report.ts';
 import { DEVICE_STATUSES, statusOf, withoutSleep } from '#contract/api/device-status.ts';
 import { HISTORY_SPANS, SAMPLE_MS } from '#contract/api/history.ts';
@@ -13,7 +14,7 @@ import type { UsageTotalsMethods } from '#store/usage-totals.ts';
 import { AVAILABILITY_MS, codeOf } from './availability.ts';
 import { HistoryProtocol } from './history.protocol.ts';
 
-export interface HistoryArgs {
+export interface HistoryArgs extends Pick<Services, 'retentionTime'> {
   readonly store: GridHistoryMethods & Pick<UsageTotalsMethods, 'sumUsage'>;
   readonly log: Pick<Log, 'warn'>;
   /** Of all coordinators. */
@@ -47,7 +48,7 @@ function gridFigures(ledgers: readonly DeviceLedger[]): GridFigures {
 export const historyActor = defineActor({
   protocol: HistoryProtocol,
   mailbox: { capacity: 65_536 },
-  start(context, { store, log, placement, devices, stagger }: HistoryArgs) {
+  start(context, { store, log, placement, devices, stagger, retentionTime }: HistoryArgs) {
     const delayMs = SETTLE_MS + Math.floor(stagger * MAX_STAGGER_MS);
     /** The highest index in DEVICE_STATUSES that each device has had in the current minute. */
     let seen = new Map<string, number>();
@@ -92,8 +93,9 @@ export const historyActor = defineActor({
         if (summary !== null) codes.set(device, codeOf(Math.max(DEVICE_STATUSES.indexOf(statusOf(summary)), earlier.get(device) ?? 0)));
       });
       await store.recordAvailability(minute, codes);
-      await store.pruneAvailability(minute - AVAILABILITY_MS - HOUR_MS);
-      for (const { stepMs, points } of Object.values(HISTORY_SPANS)) await store.pruneHistory(stepMs, minute - stepMs * points);
+      const agedAt = Math.min(minute, retentionTime?.() ?? minute);
+      await store.pruneAvailability(agedAt - AVAILABILITY_MS - HOUR_MS);
+      for (const { stepMs, points } of Object.values(HISTORY_SPANS)) await store.pruneHistory(stepMs, agedAt - stepMs * points);
     });
 
     return {

@@ -1,11 +1,15 @@
+import type { Services } from '#actors/services.ts';
 import { wasEntered } from '#contract/exec/entered.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { isPlainCount, quorumOf } from '#contract/jobs/spec/trust.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
 import type { InheritedShard, JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { inheritedIndexes } from './evidence/proving-votes.ts';
 import { type EvidenceSource, readEvidence } from './evidence/read-evidence.ts';
+
+const CONCURRENT_LOOKUPS = 16;
 
 export async function revokedDevices(store: Pick<Store, 'listDevices'>): Promise<ReadonlySet<string>> {
   return new Set((await store.listDevices()).flatMap(({ id, state }) => (state === 'revoked' ? id : [])));
@@ -39,4 +43,29 @@ export async function* inheritableResults(source: EvidenceSource, job: JobRow): 
       return isPlainCount(job.spec) && agreeing >= quorumOf(job.spec) ? { index, output, votes: cast } : [];
     });
   }
+}
+
+/** Keeps the outputs from the sweep, and returns the hashes of those that the store has lost or cut short. */
+export async function missingOutputs(
+  { store, objects }: Pick<Services<'recordObjects'>, 'store' | 'objects'>,
+  votes: readonly VoteRow[],
+  at: number,
+): Promise<ReadonlySet<string>> {
+  const stored = [...new Map(votes.filter(({ bytes }) => bytes === null).map(({ output }) => [output.sha256, output])).values()];
+  if (stored.length > 0) await store.recordObjects(stored, at);
+  const found = await mapBounded(stored, CONCURRENT_LOOKUPS, ({ sha256 }) => objects.head(sha256));
+  return new Set(stored.flatMap(({ sha256, size }, n) => (found[n]?.size === size ? [] : sha256)));
+}
+
+/** Whether the store has lost the accepted output of any shard, including the merge shard. */
+export async function hasLostOutputs(services: Services, job: JobRow, at: number): Promise<boolean> {
+  for await (const { shards, votes } of readEvidence(services, job, { from: 0, to: mapShardCount(job.spec) + 1 })) {
+    const missing = await missingOutputs(
+      services,
+      votes.filter(({ refusal }) => refusal === null),
+      at,
+    );
+    if (shards.some(({ output }) => output !== null && missing.has(output.sha256))) return true;
+  }
+  return false;
 }

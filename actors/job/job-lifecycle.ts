@@ -1,5 +1,7 @@
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
+import { isReplacedBuild } from '#actors/services/environments/resolve-environment.ts';
 import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
+import { REPLACED_BUILD } from '#contract/api/environments.ts';
 import type { JobSummary, SuspendedJob } from '#contract/api/live.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -14,6 +16,7 @@ import { CONTROLS, type Control, isFinal } from './job.state.ts';
 import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 
 const BUILDER_CHECK_MS = 5_000;
+const REPLACEMENT_CHECK_MS = 30_000;
 
 /** Moves a job through the states of job.state.ts, and tells placement and the job's children what follows from each. */
 export class JobLifecycle {
@@ -70,6 +73,7 @@ export class JobLifecycle {
     this.startIfReady();
     this.#watchDeadline();
     if (job.row.spec.environment !== undefined) this.#watchBuilder();
+    if (job.row.spec.build !== undefined) this.#watchReplacement();
     if (job.row.spec.kind === 'process' && job.row.spec.regularInputs !== true && job.state !== 'queued') this.#warnOfLinkedInputs();
     this.advance();
     // An earlier incarnation may have ended the job without publishing that, and this one stops at once.
@@ -153,6 +157,15 @@ export class JobLifecycle {
         // If the database is unavailable, the next check asks again.
         if (result.ok && result.value !== null) this.end('failed', result.value);
         this.#watchBuilder();
+      }),
+    );
+  }
+
+  #watchReplacement(): void {
+    const { context, job, args } = this.#parts;
+    context.every(REPLACEMENT_CHECK_MS, () =>
+      context.pipe(isReplacedBuild(args.services.store, job.row), (result) => {
+        if (result.ok && result.value) this.end('cancelled', REPLACED_BUILD);
       }),
     );
   }

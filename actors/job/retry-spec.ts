@@ -12,7 +12,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { InheritedShard, JobRow } from '#store/rows.ts';
 
 import { earlierRunOf } from './earlier-runs.ts';
-import { inheritableResults } from './inheritance.ts';
+import { inheritableResults, missingOutputs } from './inheritance.ts';
 import { inputKeys } from './reuse.ts';
 import { ownVariables } from './same-spec.ts';
 
@@ -89,7 +89,7 @@ function tableOf({ shards }: JobSpec): EarlierRun['table'] {
 }
 
 /** Adds the results of `job` that stand under `spec`, and records each job that computed some of them with other files or limits. */
-export async function withInheritance(services: Services, job: JobRow, spec: JobSpec): Promise<Inheritance> {
+export async function withInheritance(services: Services, job: JobRow, spec: JobSpec, at: number): Promise<Inheritance> {
   const before = job.spec;
   // Results are inherited only together with the environment that computed them.
   const idsOf = (of: JobSpec): string[] => environmentsOf(of).map(({ id }) => id);
@@ -102,7 +102,13 @@ export async function withInheritance(services: Services, job: JobRow, spec: Job
   const inherited: InheritedShard[] = [];
   const computedBy = new Set<string>();
   for await (const results of inheritableResults(services, job)) {
+    const missing = await missingOutputs(
+      services,
+      results.flatMap(({ votes }) => votes),
+      at,
+    );
     for (const { votes, ...shard } of results) {
+      if (missing.has(shard.output.sha256)) continue;
       if (hasOtherRows && (await keyBefore(shard.index)) !== (await keyNow(shard.index))) continue;
       inherited.push(shard);
       for (const vote of votes) computedBy.add(vote.job);

@@ -7,13 +7,12 @@ import { MAX_CACHED_SHARDS } from '#contract/jobs/process-fields.ts';
 import { parametersOf, seesPosition } from '#contract/jobs/shard-command.ts';
 import { pathOf } from '#contract/receipts/vote-batch.ts';
 import { sha256, sha256Hex } from '#runtime/identity/digest.ts';
-import { mapBounded } from '#runtime/map-bounded.ts';
-import { commandHashOf, type ReusedShard, type ReusedVote, storedOutputsOf } from '#store/reused-shards.ts';
+import { commandHashOf, type ReusedShard, type ReusedVote } from '#store/reused-shards.ts';
 import type { JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 import { earlierRunOf } from './earlier-runs.ts';
-import { inheritableResults, type ProvenResult } from './inheritance.ts';
+import { inheritableResults, missingOutputs, type ProvenResult } from './inheritance.ts';
 import type { EvidenceSource } from './evidence/read-evidence.ts';
 import { inputDigest } from './attempts/attempt-spec.ts';
 import { TableRows } from './attempts/table-rows.ts';
@@ -23,7 +22,6 @@ import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 
 /** A job with `cache` holds the results that it reused, so a series of runs never needs more than its latest job. */
 export const MAX_EARLIER_JOBS = 20;
-const CONCURRENT_LOOKUPS = 16;
 
 interface ReuseSource {
   readonly store: EvidenceSource['store'] & Pick<Store, 'finishedJobsOf' | 'recordObjects'>;
@@ -123,15 +121,6 @@ export function inputKeys(spec: JobSpec, objects: Services['objects']): (index: 
     const input = [row?.text, row?.data?.sha256, inputOf(spec, index)?.sha256];
     return sha256Hex(Buffer.from(JSON.stringify(['array' in shards, [...parametersOf(spec, index, row)], file, input])));
   };
-}
-
-/** Keeps the outputs from the sweep, and returns the hashes of those that the store has lost. */
-async function missingOutputs({ store, objects }: ReuseSource, votes: readonly VoteRow[], at: number): Promise<ReadonlySet<string>> {
-  const stored = votes.flatMap(({ bytes, output }) => (bytes === null ? output : []));
-  if (stored.length > 0) await store.recordObjects(stored, at);
-  const hashes = storedOutputsOf(votes);
-  const found = await mapBounded(hashes, CONCURRENT_LOOKUPS, (hash) => objects.head(hash));
-  return new Set(hashes.filter((_, n) => found[n] === null));
 }
 
 function copyOf({ batch, ...vote }: VoteRow, earlier: JobSpec, index: number): ReusedVote {

@@ -25,6 +25,7 @@ import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { checkUses, loweredPriorityText } from './check-limits.ts';
 import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
+import { hasLostOutputs } from './inheritance.ts';
 import { outputCount, specAgain } from './job-needs.ts';
 import { checkPools, withPoolsOf } from './job-pools.ts';
 import { jobSummary } from './views/job-view.ts';
@@ -186,7 +187,7 @@ export function createSubmissionService(
       const row = await requireJob(store, job, by.role === 'admin' ? null : by.tenant);
       const { state, tenant } = row;
       checkRepeatable(row);
-      if (state !== 'failed' && state !== 'cancelled') {
+      if (!isFinal(state) || (state === 'done' && !(await hasLostOutputs(services, row, clock.wall())))) {
         throw new GridError('CONFLICT', `job ${job} is ${state}: only failed or cancelled jobs can be retried`, {
           fix: isFinal(state) ? 'submit its file again for another run' : 'wait until it has finished, or cancel it',
         });
@@ -199,7 +200,8 @@ export function createSubmissionService(
         await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(usable), clock.wall());
       const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
       const isSuspect = failedOnly && (await mayHaveLinkedInputs(services.objects, row.spec));
-      const { spec, inherited } = failedOnly && !isSuspect ? await withInheritance(services, row, changed) : { spec: changed };
+      const { spec, inherited } =
+        failedOnly && !isSuspect ? await withInheritance(services, row, changed, clock.wall()) : { spec: changed };
       return submit({ id, spec, targets: row.notify }, by, {
         isByAdmin: by.role === 'admin' && row.spec.byAdmin === true,
         inherited,

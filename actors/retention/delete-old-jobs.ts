@@ -10,6 +10,8 @@ export interface DeletionOptions {
   readonly store: Pick<Store, 'deleteJobs' | 'finishedJobs' | 'clearDeleted' | 'pruneInferenceRecords' | 'pruneEnvironments'>;
   /** Wall clock, ms. */
   readonly at: number;
+  /** The time by which ages are judged, which is earlier after a jump of the clock. Default: `at`. */
+  readonly agedAt?: number;
   /** The retention period of finished work. Absent: for ever. */
   readonly keepMs?: number | undefined;
   /** Is notified of deleted jobs. */
@@ -27,12 +29,12 @@ interface DeletedCounts extends InferenceRecords {
 const NOTHING: DeletedCounts = { jobs: 0, environments: 0, answers: 0, usage: 0, batches: 0 };
 
 /** Deletes what finished before the retention period, and the remains of jobs that were deleted since the last sweep. */
-export async function deleteOldJobs({ store, at, keepMs, deleted, shouldContinue }: DeletionOptions): Promise<DeletedCounts> {
-  const jobs = keepMs === undefined ? 0 : await deleteFinishedBefore({ store, at, deleted, shouldContinue }, at - keepMs);
+export async function deleteOldJobs({ store, at, agedAt = at, keepMs, deleted, shouldContinue }: DeletionOptions): Promise<DeletedCounts> {
+  const jobs = keepMs === undefined ? 0 : await deleteFinishedBefore({ store, at, deleted, shouldContinue }, agedAt - keepMs);
   while (await shouldContinue()) if (!(await store.clearDeleted(SHARDS))) break;
   if (keepMs === undefined || !(await shouldContinue())) return { ...NOTHING, jobs };
-  const environments = await store.pruneEnvironments(at - keepMs, false);
-  return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), false)) };
+  const environments = await store.pruneEnvironments(agedAt - keepMs, false);
+  return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(agedAt, keepMs), false)) };
 }
 
 async function deleteFinishedBefore({ store, at, deleted, shouldContinue }: DeletionOptions, finishedBefore: number): Promise<number> {
@@ -47,10 +49,15 @@ async function deleteFinishedBefore({ store, at, deleted, shouldContinue }: Dele
 }
 
 /** What `deleteOldJobs` would delete now. */
-export async function previewOldJobs({ store, at, keepMs }: Omit<DeletionOptions, 'shouldContinue' | 'deleted'>): Promise<DeletedCounts> {
+export async function previewOldJobs({
+  store,
+  at,
+  agedAt = at,
+  keepMs,
+}: Omit<DeletionOptions, 'shouldContinue' | 'deleted'>): Promise<DeletedCounts> {
   if (keepMs === undefined) return NOTHING;
-  const [jobs, environments] = [await store.finishedJobs(at - keepMs), await store.pruneEnvironments(at - keepMs, true)];
-  return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(at, keepMs), true)) };
+  const [jobs, environments] = [await store.finishedJobs(agedAt - keepMs), await store.pruneEnvironments(agedAt - keepMs, true)];
+  return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(agedAt, keepMs), true)) };
 }
 
 /** The start of the retention period. Budgets and reports need the whole current month; a batch may have run for a day after it started. */

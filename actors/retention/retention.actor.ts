@@ -5,12 +5,12 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-import { MAX_SKEW_MS, RetentionProtocol } from './retention.protocol.ts';
+import type { ClockWatch } from './clock-watch.ts';
+import { RetentionProtocol } from './retention.protocol.ts';
 import { previewSweep, sweep, type Sweeping } from './sweep.ts';
 
 type StoreMethods =
   | keyof Sweeping['store']
-  | 'clockSkew'
   | 'takeSweep'
   | 'endSweep'
   | 'pruneAuditEvents'
@@ -22,6 +22,8 @@ type StoreMethods =
 
 export interface RetentionArgs {
   readonly services: Pick<Services<StoreMethods>, 'store' | 'objects'> & { readonly log: Pick<Log, 'info' | 'warn'> };
+  /** This actor keeps it up to date. */
+  readonly clockWatch: ClockWatch;
   /** This coordinator's id, for the row that records who sweeps. */
   readonly holder: string;
   /** The retention period of finished work. Absent: for ever. */
@@ -34,6 +36,7 @@ export interface RetentionArgs {
 
 /** The interval for checking whether a sweep is due. The time is in the database. */
 export const CHECK_INTERVAL_MS = 60_000;
+const CLOCK_SAMPLE_MS = 5_000;
 export const EVERY_MS = 6 * 3_600_000;
 /** The delay after a failed sweep. */
 const AGAIN_MS = 600_000;
@@ -49,15 +52,15 @@ const MAX_AUDIT_EVENTS = 10_000_000;
  */
 export const retentionActor = defineActor({
   protocol: RetentionProtocol,
-  start(context, { services, holder, keepMs, keepEventsMs = KEEP_EVENTS_MS, feed }: RetentionArgs) {
+  start(context, { services, clockWatch, holder, keepMs, keepEventsMs = KEEP_EVENTS_MS, feed }: RetentionArgs) {
     const { store, objects, log } = services;
     let busy = false;
 
     async function run(early: boolean): Promise<SweepReport | null> {
+      await clockWatch.check();
       if (busy) return null;
       busy = true;
       try {
-        await checkClock();
         const hold = (): Promise<boolean> => {
           const at = context.clock.wall();
           return store.takeSweep(holder, { at, until: at + HOLD_MS, early });
@@ -68,36 +71,30 @@ export const retentionActor = defineActor({
       }
     }
 
-    /** @throws GridError CONFLICT */
-    async function checkClock(): Promise<void> {
-      const skew = await store.clockSkew(context.clock.wall());
-      if (skew <= MAX_SKEW_MS) return;
-      throw new GridError(
-        'CONFLICT',
-        `this machine's clock is ${Math.round(skew / 3_600_000)} hours from the database's: the retention sweep is skipped`,
-        {
-          fix: 'synchronise the clocks of both machines',
-        },
-      );
+    async function preview(): Promise<SweepReport> {
+      await clockWatch.check().catch(() => {});
+      return previewSweep({ store, at: context.clock.wall(), agedAt: clockWatch.retentionTime(), keepMs });
     }
 
     async function held(shouldContinue: () => Promise<boolean>): Promise<SweepReport> {
       let next = AGAIN_MS;
+      const agedAt = clockWatch.retentionTime();
       try {
         const report = await sweep({
           store,
           objects,
           at: context.clock.wall(),
+          agedAt,
           keepMs,
           deleted: (jobs) => void feed?.gone(jobs),
           shouldContinue,
         });
-        await store.pruneAuditEvents(context.clock.wall() - keepEventsMs, MAX_AUDIT_EVENTS);
-        await store.pruneTemporaryTokens(context.clock.wall() - keepEventsMs);
-        await store.pruneErasures(context.clock.wall() - keepEventsMs);
-        await store.pruneDeviceWork(context.clock.wall() - keepEventsMs);
-        await store.pruneNotices(context.clock.wall() - KEEP_NOTICES_MS);
-        await store.pruneSignIns(context.clock.wall());
+        await store.pruneAuditEvents(agedAt - keepEventsMs, MAX_AUDIT_EVENTS);
+        await store.pruneTemporaryTokens(agedAt - keepEventsMs);
+        await store.pruneErasures(agedAt - keepEventsMs);
+        await store.pruneDeviceWork(agedAt - keepEventsMs);
+        await store.pruneNotices(agedAt - KEEP_NOTICES_MS);
+        await store.pruneSignIns(agedAt);
         next = EVERY_MS;
         log.info({ ...report }, 'deleted expired and unused data');
         return report;
@@ -106,6 +103,9 @@ export const retentionActor = defineActor({
       }
     }
 
+    // The next check reports a failure.
+    context.pipe(clockWatch.check(), () => {});
+    context.every(CLOCK_SAMPLE_MS, () => clockWatch.sample());
     context.every(CHECK_INTERVAL_MS, () => {
       context.pipe(run(false), (result) => {
         // The database or the object store is unavailable. The sweep stays due.
@@ -116,10 +116,10 @@ export const retentionActor = defineActor({
     return {
       sweep({ dryRun }) {
         return context.answerLater<SweepReport>((reply) => {
-          const work = dryRun ? previewSweep({ store, at: context.clock.wall(), keepMs }) : run(true);
+          const work = dryRun ? preview() : run(true);
           context.pipe<SweepReport | null>(work, (result) => {
             if (!result.ok) reply.reject(result.error);
-            else if (result.value !== null) reply.resolve(result.value);
+            else if (result.value !== null) reply.resolve({ ...result.value, ...clockWatch.hold });
             else reply.reject(new GridError('CONFLICT', 'a retention sweep is already running', { fix: 'try again when it has ended' }));
           });
         });

@@ -23,9 +23,9 @@ export interface Sweeping extends DeletionOptions {
 }
 
 /** Deletes expired records and then unused objects: first from the database, then from the store. The next sweep finds whatever is left. */
-export async function sweep({ store, objects, at, keepMs, deleted, shouldContinue }: Sweeping): Promise<SweepReport> {
-  const before = at - UNWANTED_MS;
-  const records = await deleteOldJobs({ store, at, keepMs, deleted, shouldContinue });
+export async function sweep({ store, objects, at, agedAt = at, keepMs, deleted, shouldContinue }: Sweeping): Promise<SweepReport> {
+  const before = agedAt - UNWANTED_MS;
+  const records = await deleteOldJobs({ store, at, agedAt, keepMs, deleted, shouldContinue });
   const adopted = await adopt(store, objects, at);
   const checkpoints = await store.pruneCheckpoints(false);
   const gone = await sweepUnwanted({ store, objects, before, shouldContinue });
@@ -53,9 +53,14 @@ async function sweepUnwanted(
 }
 
 /** What a sweep would delete now, without the objects that only expired jobs refer to. */
-export async function previewSweep({ store, at, keepMs }: Omit<Sweeping, 'objects' | 'shouldContinue' | 'deleted'>): Promise<SweepReport> {
-  const records = await previewOldJobs({ store, at, keepMs });
-  const [unwanted, checkpoints] = [await store.unwantedObjects(at - UNWANTED_MS), await store.pruneCheckpoints(true)];
+export async function previewSweep({
+  store,
+  at,
+  agedAt = at,
+  keepMs,
+}: Omit<Sweeping, 'objects' | 'shouldContinue' | 'deleted'>): Promise<SweepReport> {
+  const records = await previewOldJobs({ store, at, agedAt, keepMs });
+  const [unwanted, checkpoints] = [await store.unwantedObjects(agedAt - UNWANTED_MS), await store.pruneCheckpoints(true)];
   return { dryRun: true, ...records, ...unwanted, checkpoints, uploads: 0, adopted: 0 };
 }
 

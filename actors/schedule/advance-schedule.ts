@@ -1,3 +1,4 @@
+import { MAX_SKEW_MS } from '#actors/retention/retention.protocol.ts';
 import { isFinal } from '#contract/jobs/job-states.ts';
 import { keyState } from '#contract/api/key-state.ts';
 import { dueText } from '#contract/schedules/schedules.ts';
@@ -14,7 +15,8 @@ import { type Advancing, jobIdOf, trimRuns } from './schedule-runs.ts';
  *   active ──due, and waits for the last run──▶ waiting
  *   active, waiting ──due──▶ starting ──its jobs exist, or one was refused──▶ active
  *   active ──run on request──▶ starting, with the same `nextAt`
- *   any ──its key has ended──▶ stopped
+ *   any ──its key has ended──▶ stopped ──the clock has gone back, and its key is valid──▶ active
+ *   active, waiting ──the clock has gone back──▶ active, with an earlier `nextAt`
  *
  * A paused schedule is never due, and resuming moves `nextAt` past the present.
  * Each transition is one conditional write, so only one coordinator makes it. A new `reason` is sent as a notice.
@@ -32,6 +34,9 @@ export async function advanceSchedule(parts: Advancing, row: ScheduleRow): Promi
     return state === 'stopped' ? null : save(parts, row, { state: 'stopped', reason });
   }
   if (state === 'starting' && lastRun !== null) return startRun(parts, row, lastRun.dueAt, key);
+  const recovery = afterClockJump(row, now);
+  if (recovery !== null) return save(parts, row, { ...recovery, state: 'active', reason: null });
+  if (state === 'stopped') return null;
   if (dueAt > now || row.isPaused === true) {
     if (row.needsTrim !== true || (await isRunning(parts, row)) || (await trimRuns(parts, row))) return null;
     return save(parts, row, { needsTrim: false });
@@ -47,6 +52,22 @@ export async function advanceSchedule(parts: Advancing, row: ScheduleRow): Promi
   if (row.overlap === 'wait') return state === 'waiting' ? null : save(parts, row, { state: 'waiting' });
   const reason = `runs are skipped while that of ${dueText(lastRun?.dueAt ?? 0, timeZone)} is still going`;
   return save(parts, row, { state: 'active', nextAt, reason });
+}
+
+/** What a schedule with a valid key needs after a wrong clock; null if nothing. */
+function afterClockJump(row: ScheduleRow, now: number): Partial<ScheduleRow> | null {
+  const { nextAt, lastRun, rewound } = row;
+  if (nextAt > now + MAX_SKEW_MS && nextAt > nextDue(row, now + MAX_SKEW_MS)) {
+    return {
+      nextAt: nextDue(row, now),
+      lastRun: lastRun && { ...lastRun, dueAt: Math.min(lastRun.dueAt, now) },
+      rewound: { times: (rewound?.times ?? 0) + 1, from: nextAt },
+    };
+  }
+  // It was the step back that was wrong, so the times in between have had their runs.
+  if (rewound !== undefined && nextAt < Math.min(rewound.from, now - MAX_SKEW_MS) && nextDue(row, now) >= rewound.from)
+    return { nextAt: rewound.from };
+  return row.state === 'stopped' && row.key.expiresAt !== null && row.key.expiresAt > now + MAX_SKEW_MS ? {} : null;
 }
 
 /** Makes the transition that a user requests. Returns null if the schedule has changed meanwhile. @throws GridError CONFLICT */

@@ -1,4 +1,5 @@
 import type { JobService } from '#actors/job/jobs.protocol.ts';
+import { MAX_SKEW_MS } from '#actors/retention/retention.protocol.ts';
 import { buildJobId } from '#actors/services/environments/build-job.ts';
 import { MAX_JOBS } from '#contract/jobs/job-file.ts';
 import { isFinal } from '#contract/jobs/job-states.ts';
@@ -10,16 +11,23 @@ import type { Store } from '#store/store.ts';
 
 /** Finds the runs of a schedule among its tenant's jobs, and deletes those beyond `keep`. */
 
-/** `jobs` must have the admission checks of a client's submission. */
-export type Advancing = Readonly<{ store: Store; jobs: Pick<JobService, 'submit' | 'control' | 'remove'>; now: number }>;
+export interface Advancing {
+  readonly store: Store;
+  /** It must have the admission checks of a client's submission. */
+  readonly jobs: Pick<JobService, 'submit' | 'control' | 'remove'>;
+  readonly now: number;
+  /** As in `Services`. Runs that a jump of the clock has started do not replace earlier ones. */
+  readonly retentionTime?: (() => number) | undefined;
+}
 
 const PAGE = 200;
 /** The runs that one trim deletes at most, so that it does not delay other schedules. */
 const TRIM_BATCH = 50;
 const STEPS = Array.from({ length: MAX_JOBS }, (_, n) => n);
 
-export function jobIdOf({ id }: ScheduleRow, dueAt: number, step: number): string {
-  return buildJobId(`${id} ${dueAt} ${step}`);
+/** A due time whose run started early, by a wrong clock, gets other jobs when it really comes. */
+export function jobIdOf({ id, rewound }: ScheduleRow, dueAt: number, step: number, rewinds = rewound?.times ?? 0): string {
+  return buildJobId(`${id} ${dueAt} ${step}${rewinds === 0 ? '' : ` ${rewinds}`}`);
 }
 
 /** Newest first. The ids exclude the jobs of a deleted schedule that had the same name. */
@@ -27,12 +35,16 @@ export async function latestRuns(
   { store, now }: Advancing,
   row: ScheduleRow,
   count: number,
+  until = now,
 ): Promise<[dueAt: number, jobs: ListedJob[]][]> {
   const runs = new Map<number, ListedJob[]>();
-  for (let before: ListedJob | undefined; runs.size <= count;) {
+  const rewinds = Array.from({ length: 1 + (row.rewound?.times ?? 0) }, (_, n) => n);
+  // Runs from a clock that was ahead would stay the newest.
+  let before: Pick<ListedJob, 'id' | 'submittedAt'> | undefined = { id: jobIdOf(row, 0, 0), submittedAt: until + MAX_SKEW_MS };
+  while (runs.size <= count) {
     const page = await store.listJobs({ tenant: row.tenant, schedule: row.name, limit: PAGE, before }, now);
     const dueOf = (job: ListedJob): number => job.outline.schedule?.dueAt ?? 0;
-    const own = page.filter((job) => STEPS.some((n) => jobIdOf(row, dueOf(job), n) === job.id));
+    const own = page.filter((job) => STEPS.some((n) => rewinds.some((times) => jobIdOf(row, dueOf(job), n, times) === job.id)));
     for (const job of own) runs.set(dueOf(job), [...(runs.get(dueOf(job)) ?? []), job]);
     if (own.length < PAGE) break;
     before = page.at(-1);
@@ -43,7 +55,7 @@ export async function latestRuns(
 /** The last successful run always stays, and so does a job that another one needs. Returns whether another trim may find more. */
 export async function trimRuns(parts: Advancing, row: ScheduleRow): Promise<boolean> {
   if (row.keep === undefined) return false;
-  const runs = (await latestRuns(parts, row, row.keep + TRIM_BATCH)).map(([, jobs]) => jobs);
+  const runs = (await latestRuns(parts, row, row.keep + TRIM_BATCH, parts.retentionTime?.())).map(([, jobs]) => jobs);
   const ended = runs.filter((jobs) => jobs.every(({ state }) => isFinal(state)));
   const successful = ended.find((jobs) => jobs.every(({ state, reason }) => state === 'done' || reason === SKIPPED));
   let deleted = 0;

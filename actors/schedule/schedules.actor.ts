@@ -1,3 +1,4 @@
+import { jumpMeter } from '#actors/retention/clock-watch.ts';
 import { MAX_SKEW_MS } from '#actors/retention/retention.protocol.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { protocol } from '#runtime/actor/protocol.ts';
@@ -14,20 +15,29 @@ type SchedulesArgs = Omit<Advancing, 'now'> & Readonly<{ log: Pick<Log, 'warn'>;
 /** Polls for the schedules that are due. Every coordinator has one, and all their state is in the store. */
 export const schedulesActor = defineActor({
   protocol: protocol('schedules', {}),
-  start(context, { store, jobs, log, isServing, pollMs = 5_000 }: SchedulesArgs) {
+  start(context, { store, jobs, log, isServing, retentionTime, pollMs = 5_000 }: SchedulesArgs) {
     const { clock } = context;
-    const warn = (error: unknown): void => log.warn({ error }, 'a due schedule is tried again at the next poll');
+    const jumped = jumpMeter(clock);
+    /** A schedule that a wrong clock has delayed or stopped is not due, so all are checked at the start and when the clock goes back. */
+    let checksAll = true;
+
+    function warn(error: unknown): void {
+      log.warn({ error }, 'a due schedule is tried again at the next poll');
+    }
 
     /** A schedule that catches up must not hold up the next poll, so it makes few transitions. */
     async function advance(row: ScheduleRow | null): Promise<void> {
-      for (let n = 0; row !== null && n < 20; n++) row = await advanceSchedule({ store, jobs, now: clock.wall() }, row);
+      for (let n = 0; row !== null && n < 20; n++) row = await advanceSchedule({ store, jobs, retentionTime, now: clock.wall() }, row);
     }
 
     async function poll(): Promise<void> {
-      const due = isServing() ? await store.listSchedules({ dueAt: clock.wall() }) : [];
+      if (jumped() < -MAX_SKEW_MS) checksAll = true;
+      if (!isServing()) return;
+      const due = await store.listSchedules(checksAll ? {} : { dueAt: clock.wall() });
       // A clock that is far ahead would move every schedule past its due times.
       if (due.length > 0 && (await store.clockSkew(clock.wall())) > MAX_SKEW_MS) throw new Error("the clock differs from the database's");
-      await mapBounded(due, 4, (row) => advance(row).catch(warn));
+      const advanced = await mapBounded(due, 4, (row) => advance(row).then(() => true, warn));
+      if (advanced.every(Boolean)) checksAll = false;
     }
 
     // At whole multiples of the interval, and thus at the start of each minute.

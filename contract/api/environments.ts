@@ -43,3 +43,6 @@ export const JobEnvironment = z.strictObject({ name: z.string(), id: Sha256.opti
 
 export const Builder = z.strictObject({ id: DeviceId, name: z.string(), state: z.string(), arch: z.string().nullable() });
 export type Builder = z.infer<typeof Builder>;
+
+/** Why a build is cancelled if it has not started when another takes its place. Those who wait for it ask for the environment again. */
+export const REPLACED_BUILD = 'another build of the same environment has replaced it';

@@ -139,3 +139,8 @@ export function collisionTest(all: Iterable<string>, keyOf: (name: string) => st
     return isReserved(name) || (files.get(key) ?? 0) > 1 || folders.has(key) || parentsOf(key).some((parent) => files.has(parent));
   };
 }
+
+/** What to do about an output that the grid's store has lost. */
+export function lostOutputFix(job: string): string {
+  return `\`corpgrid retry ${job} --failed\` computes what is lost again; an admin can check the store with \`corpgrid objects verify\``;
+}

@@ -1,6 +1,6 @@
 import type { FastifyInstance } from 'fastify';
 
-import { isTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
+import { isTextTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -30,7 +30,7 @@ function parseAsJson(app: FastifyInstance, contentType: string): void {
     if (body === '') return done(null, undefined);
     // A route that accepts large files does not accept JSON of that size.
     if (body.length > MAX_JSON_BYTES) return done(new GridError('TOO_LARGE', tooLargeMessage(MAX_JSON_BYTES)));
-    return parse(request, body, (error, value: unknown) => (error === null && isTooDeep(value) ? done(tooDeep()) : done(error, value)));
+    return parse(request, body, (error, value: unknown) => (error === null && isTextTooDeep(body) ? done(tooDeep()) : done(error, value)));
   });
 }
 

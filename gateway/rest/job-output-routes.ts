@@ -5,6 +5,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { DamagedObject } from '#runtime/objects/verified-reads.ts';
 import { jsonArray } from '#runtime/json-array.ts';
 import { parseRange } from '#runtime/objects/byte-range.ts';
 
@@ -79,6 +80,10 @@ export function jobOutputRoutes(serve: Serve, { jobs, services }: GatewayArgs): 
     const range = wantedPart(reply.request, ref);
     const opened = await objects.open(ref.sha256, range);
     if (opened === null) throw new GridError('OBJECT_MISSING', `object ${ref.sha256} is missing from the store`);
+    if (opened.size !== ref.size) {
+      opened.stream.destroy();
+      throw new DamagedObject(ref.sha256);
+    }
     if (range !== undefined) void reply.code(206).header('content-range', `bytes ${range.first}-${range.last}/${ref.size}`);
     const length = range === undefined ? opened.size : range.last - range.first + 1;
     return reply.headers({ 'accept-ranges': 'bytes', 'content-length': length }).send(opened.stream satisfies Readable);

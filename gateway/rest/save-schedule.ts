@@ -46,7 +46,7 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   if (old !== undefined && old.isDated !== true)
     warnings.push(`unlike the schedule that it replaced, it fills in {date}, and its commands have the time zone ${timeZone}`);
   const replaced = colleague === undefined ? [] : [`the replaced schedule ${name} belonged to ${colleague}`];
-  const derived = { cron, timeZone, warnings, isPaused, isDated: true, needsTrim: order.keep !== undefined };
+  const derived = { cron, timeZone, warnings, isPaused, isDated: true, needsTrim: order.keep !== undefined, rewound: old?.rewound };
   const row = { ...settings, ...derived, id, revision: revision + 1, overlap, key, targets, state, nextAt, reason: null, lastRun };
   if (old?.state !== 'starting' && (await store.saveSchedule(row, { steps }))) return { ...row, warnings: [...warnings, ...replaced] };
   throw busy(name);

@@ -32,7 +32,17 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
   const parts = (): Advancing => ({ store, jobs, now: clock.wall() });
 
   async function summaryOf(row: ScheduleRow): Promise<ScheduleSummary> {
-    const { id: _id, revision: _revision, isDated: _dated, needsTrim: _trim, isPaused, targets, lastRun, ...shown } = row;
+    const {
+      id: _id,
+      revision: _revision,
+      isDated: _dated,
+      needsTrim: _trim,
+      rewound: _rewound,
+      isPaused,
+      targets,
+      lastRun,
+      ...shown
+    } = row;
     const last = await store.listJobs({ tenant: row.tenant, ids: lastRun?.jobs ?? [], limit: 1_000 }, clock.wall());
     const state = isPaused === true && row.state === 'active' ? 'paused' : row.state;
     const warnings = [...cronWarnings(row.cron), ...(row.warnings ?? [])];

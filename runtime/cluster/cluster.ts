@@ -22,6 +22,8 @@ export interface Cluster {
   start(): Promise<void>;
   /** The epoch of every partition whose owner is known. Any node may make claims and other writes under an owner's epoch. */
   readonly epochs: ReadonlyMap<number, number>;
+  /** Has the partition's owner claim it again above `epoch`, unless the database has that epoch by then. */
+  raiseEpoch(partition: number, epoch: number): void;
   /** The epochs of the partitions that are active here. */
   readonly owned: ReadonlyMap<number, number>;
   /** Sends to an entity on any node. 'accepted' may also mean that the message is waiting for its partition's owner. */
@@ -83,6 +85,10 @@ export function createCluster(options: ClusterOptions): Cluster {
   return {
     id: node.id,
     epochs: view.epochs,
+    raiseEpoch(partition, epoch) {
+      view.sawEpoch(partition, epoch);
+      view.poll();
+    },
     owned: ownership.active,
     actors,
     async start() {

@@ -58,6 +58,9 @@ export const Sweep = defineEntity({
     dueAt: p.bigint('number'),
     holder: p.text().nullable(),
     heldUntil: p.bigint('number'),
+    /** These two are the `ClockRecord`. */
+    checkedAt: p.bigint('number').default(0),
+    jumps: p.json().default('[]'),
   },
   checks: [{ name: 'sweeps_id_check', expression: 'id = 1' }],
 });

@@ -142,10 +142,6 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
       ).execute(db);
       return rows.length;
     },
-    async clockSkew(at) {
-      const { rows } = await sql<{ ms: number }>`select (extract(epoch from clock_timestamp()) * 1000)::float8 as ms`.execute(db);
-      return Math.abs(at - (rows[0]?.ms ?? at));
-    },
     async takeSweep(holder, { at, until, early }) {
       const { rows } = await sql`
         update sweeps set holder = ${holder}, held_until = ${until}

@@ -9,6 +9,7 @@ import { activateJob } from './jobs/activate-job.ts';
 import { apiKeyMethods } from './api-keys.ts';
 import { checkpointMethods } from './jobs/checkpoints.ts';
 import { claim } from './claims/claim.ts';
+import { clockMethods } from './clock-record.ts';
 import { FenceNumbers } from './claims/fence-numbers.ts';
 import { clusterSecret } from './cluster-secret.ts';
 import { countInterruptions, grownShards } from './jobs/interruptions.ts';
@@ -76,6 +77,7 @@ export function createPostgresStore(orm: MikroORM): Store {
     ...accessLogMethods(db),
     ...deploymentMethods(db),
     ...scheduleMethods(db),
+    ...clockMethods(db),
     ...environmentMethods(db),
 
     createEnrolmentToken: (token) => tokens.createEnrolmentToken(orm, token),

@@ -17,6 +17,8 @@ export interface ScheduleRow extends Omit<ScheduleSummary, 'notify' | 'lastRun' 
   readonly isDated?: boolean;
   /** It may have more runs than `keep` once the last one has ended. */
   readonly needsTrim?: boolean;
+  /** How often the clock has gone back behind its runs, and its `nextAt` before the last time. */
+  readonly rewound?: Readonly<{ times: number; from: number }> | undefined;
   readonly warnings?: readonly string[];
   readonly targets: readonly StoredTarget[];
   readonly lastRun: { readonly dueAt: number; readonly jobs: readonly string[] } | null;

@@ -34,6 +34,7 @@ async function sceneOf(stage: Stage) {
   const shown = async () => (await store.listSchedules({}))[0];
 
   return {
+    host,
     grid,
     store,
     world,
@@ -74,6 +75,32 @@ function play(scene: (parts: Awaited<ReturnType<typeof sceneOf>>) => Promise<voi
 }
 
 describe('a schedule', () => {
+  it.each([30, 500])('runs on time after the clock was %i days ahead, with a key that expires in 180', (days) =>
+    play(async ({ host, create, addKey, until, runs, shown, start }) => {
+      await addKey('bob', { expiresAt: start + 180 * 1_440 * MINUTE });
+      await create({}, undefined, 'bob');
+      host.skewWall(days * 1_440 * MINUTE);
+      await host.advance(20_000);
+      const early = await runs();
+      expect([early, (await shown())?.state]).toEqual(days === 30 ? [['10 failed'], 'active'] : [[], 'stopped']);
+      host.skewWall(-days * 1_440 * MINUTE);
+      await until(21);
+      expect(await runs()).toEqual([...early, '10 failed', '20 failed']);
+      expect(await shown()).toMatchObject({ state: 'active', reason: null });
+    }),
+  );
+
+  it('does not catch up on the days by which the clock was behind', () =>
+    play(async ({ host, create, until, runs }) => {
+      await create({ missed: 'all' });
+      await until(11);
+      host.skewWall(-30 * 1_440 * MINUTE);
+      await host.advance(20_000);
+      host.skewWall(30 * 1_440 * MINUTE);
+      await until(21);
+      expect(await runs()).toEqual(['10 failed', '20 failed']);
+    }));
+
   it.each([
     ['once', ['10 failed']],
     ['skip', []],

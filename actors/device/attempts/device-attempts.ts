@@ -40,6 +40,7 @@ export interface DeviceAttemptsOptions extends ReportingSession, CommandBatcherO
   readonly voter: Omit<IncomingVote, 'message' | 'again' | 'from' | 'trusted'>;
   readonly gate: () => DeviceGate;
   readonly isConnected: () => boolean;
+  readonly onHigherEpoch?: (partition: number, epoch: number) => void;
   /** Called after attempts were started or released, with the number that the device held before. */
   readonly onChange: (heldBefore: number) => void;
 }
@@ -72,7 +73,7 @@ export class DeviceAttempts {
     this.#options = options;
     this.#held = new HeldAttempts(hello.held);
     this.heldReports = createHeldReports(options, this.#held);
-    this.#epochs = new SeenEpochs(hello.epochs);
+    this.#epochs = new SeenEpochs(hello.epochs, options.onHigherEpoch);
     this.#batcher = createCommandBatcher({ features, send, after });
     this.#reports = features.has(ATTEMPT_REPORTS) ? new ReportRelay(device, jobs) : null;
     this.#votes = createVoteRelay({

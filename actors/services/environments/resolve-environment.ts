@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 
 import type { Services } from '#actors/services.ts';
+import { REPLACED_BUILD } from '#contract/api/environments.ts';
 import type { BuiltEnvironment, EnvironmentPlatform } from '#contract/environments/built-environment.ts';
 import { cudaOfLock } from '#contract/environments/cuda-version.ts';
 import { type BuildOrder, environmentName, type EnvironmentRequest } from '#contract/environments/environment-request.ts';
@@ -25,7 +26,7 @@ import { storedLock } from './check-environment.ts';
  * The row of the environment names the one build job, so coordinators need no lock. A coordinator that finds that job missing
  * creates it, which is idempotent. A waiting job records its build in its spec, so that it fails with that build while a later job starts
  * a new one. A job does not wait behind the stricter constraints or the lower priority of the job that asked first: if that build is not
- * running, it starts another one. The earlier build remains for the jobs that wait for it, and they take the first result. A build
+ * running, it starts another one. The earlier build is cancelled unless it starts soon, and its jobs wait for the new one. A build
  * that was planned for other builders is replaced in the same way.
  *
  * A job for several platforms takes these steps for each, and starts when all builds have ended.
@@ -38,6 +39,7 @@ export type EnvironmentStoreMethods =
   | 'findEnvironment'
   | 'findJob'
   | 'listDevices'
+  | 'listEnvironments'
   | 'poolRules';
 
 /** The job that asks for an environment. */
@@ -68,6 +70,12 @@ const MAX_CLAIMS = 3;
 
 export function lacksEnvironment({ environment, builtEnvironment }: JobSpec): boolean {
   return environment !== undefined && builtEnvironment === undefined;
+}
+
+/** Whether a build still waits for a builder although no environment names it any more. */
+export async function isReplacedBuild(store: Resolver['services']['store'], { id, tenant }: JobRow): Promise<boolean> {
+  if ((await store.shardsOf(id, 0))[0]?.state !== 'pending') return false;
+  return !(await store.listEnvironments(tenant)).some(({ build }) => build === id);
 }
 
 export async function resolveEnvironment(resolver: Resolver, job: Asker): Promise<Resolution> {
@@ -136,6 +144,7 @@ async function resolveForm(
   const awaited = spec.environmentBuild;
   const build = awaited === undefined ? null : await services.store.findJob(awaited.job);
   if (awaited === undefined || build === null) return claimAfter();
+  if (build.reason === REPLACED_BUILD) return claimAfter(build.spec);
   const result = await settleBuild(services, awaited.environment, build, at);
   if (result.type === 'ready') return ready(resolver, spec, awaited, result);
   if (result.type === 'failed') return { type: 'broken', spec, reason: `its environment could not be built: ${result.reason}` };

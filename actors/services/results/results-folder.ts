@@ -172,7 +172,10 @@ export class ResultsFolder {
       return yield bytes;
     }
     const opened = await this.#places.objects.open(output.sha256);
-    if (opened === null) throw new GridError('OBJECT_MISSING', `the output of shard ${shard} is missing from the store`);
+    if (opened === null)
+      throw new GridError('OBJECT_MISSING', `the output of shard ${shard} is missing from the store`, {
+        fix: `\`corpgrid results\` saves the others in a folder, and ${layout.lostOutputFix(this.#job.id)}`,
+      });
     yield* opened.stream;
   }
 

@@ -49,4 +49,7 @@ function printSwept({ dryRun, objects, bytes, checkpoints, uploads, adopted, ...
     print(`${would} as expired: ${jobs} jobs, ${answers} completions, ${usage} usage records and ${batches} batches`);
   print(`${would} ${objects} objects (${(bytes / MIB).toFixed(1)} MiB) and ${checkpoints} checkpoints of finished jobs`);
   if (!dryRun) print(`aborted ${uploads} stale uploads; registered ${adopted} untracked objects`);
+  if (old.heldMs === undefined) return;
+  const hours = Math.round(old.heldMs / 3_600_000);
+  print(`the clock jumped, or the grid was off, for ${hours} h; that counts towards the age of data after 24 h of running time`);
 }

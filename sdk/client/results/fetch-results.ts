@@ -83,8 +83,8 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     pages: shardReportsOf(client, job, signal),
     open: outputOpener(client, job.id, signal, () => followJob(client, job.id, {}, signal)),
     openFailed: resumingOpener((shard, ended, range) => client.failedFiles(job.id, shard, ended, range), { signal }),
-    record(outputs, missing) {
-      if (hasReceipts) return { name: 'receipts', write: writeReceipts };
+    record(outputs, missing, hasLost) {
+      if (hasReceipts && !hasLost) return { name: 'receipts', write: writeReceipts };
       return { name: 'partial', write: (file) => writeFile(file, partialRecord(job, outputs, missing)) };
     },
   };

@@ -6,6 +6,7 @@ import { shardLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import {
   failedName,
   KEPT_RECORD,
+  lostOutputFix,
   RECORDS,
   type SavedFile,
   shardElement,
@@ -42,6 +43,7 @@ export interface ResultSource {
   readonly record?: (
     stdouts: readonly string[],
     missing: readonly number[],
+    hasLost: boolean,
   ) => { name: 'receipts' | 'partial'; write(file: string): Promise<void> };
 }
 
@@ -77,6 +79,8 @@ export interface SavedResults {
 
 interface Staged {
   readonly entry: ShardEntry;
+  /** It was accepted, but the grid has lost its output. */
+  readonly isLost: boolean;
   readonly stdout?: { readonly name: string; readonly staged: string };
   readonly files?: (Omit<SavedFile, 'savedAs'> & { readonly staged: string; readonly name: string; savedAs?: string })[];
   readonly failedFiles?: readonly (SavedFile & { readonly staged: string })[];
@@ -86,7 +90,7 @@ interface Staged {
  * Writes a job's results into a folder, in place of those that an earlier call wrote there. Everything is downloaded and verified before
  * the folder changes. No input of the job and no file of the user's is replaced or deleted, and no link in the folder is followed.
  *
- * @throws GridError BAD_REQUEST if the folder cannot be written; what the source throws
+ * @throws GridError BAD_REQUEST if the folder cannot be written; OBJECT_MISSING, after saving the others, if outputs are lost; what the source throws
  */
 export async function saveResults(folder: string, source: ResultSource, options: SaveOptions = {}): Promise<SavedResults> {
   try {
@@ -99,8 +103,12 @@ export async function saveResults(folder: string, source: ResultSource, options:
       const hasFiles = shards.some(({ stdout, files = [] }) => stdout !== undefined || files.length > 0);
       // After the download, during which the user may edit a file.
       const earlier = await readEarlierResults(folder, { job: source.job, users: usersOf(source), hasFiles });
+      const lost = shards.filter(({ isLost }) => isLost);
+      if (lost.length > 0 && earlier.files.size > 0)
+        throw lostError(source.job, lost, `${folder} may hold the only copy and is unchanged; choose an empty folder for the others`);
       const saved = await install({ folder, staging: await staging.folder(), earlier }, source, shards);
       await staging.removeLarge();
+      if (lost.length > 0) throw lostError(source.job, lost, `${folder} has the intact ones (${saved.outputs})`);
       return saved;
     } finally {
       await staging.remove();
@@ -113,6 +121,13 @@ export async function saveResults(folder: string, source: ResultSource, options:
       cause,
     });
   }
+}
+
+function lostError(job: string, lost: readonly Staged[], outcome: string): GridError {
+  const shards = listed(lost.map(({ entry }) => shardLabel(entry)));
+  return new GridError('OBJECT_MISSING', `outputs are missing or damaged in the grid's store: ${shards}. ${outcome}`, {
+    fix: lostOutputFix(job),
+  });
 }
 
 function usersOf({ job, aliases = [] }: ResultSource): string[] {
@@ -132,15 +147,21 @@ async function download(
   { onOutput, signal }: SaveOptions,
 ): Promise<Staged[]> {
   const shards: Staged[] = [];
+  const lost = new Set<ShardReport>();
   let started = 0;
   for await (const page of pages) {
-    const outputs = await staging.add(page, open, { signal, onOutput: () => onOutput?.((started += 1)) });
+    const outputs = await staging.add(page, open, {
+      signal,
+      onOutput: () => onOutput?.((started += 1)),
+      onLost: (report) => lost.add(report),
+    });
     const failed = await staging.addFailed(page, openFailed);
     for (const [n, report] of page.entries()) {
       const failedFiles = failed[n] && named(failed[n]).map((file) => ({ ...file, savedAs: failedName(report.shard, file.name) }));
       const { stdout, files } = outputs[n] ?? {};
       shards.push({
-        entry: shardEntryOf(report),
+        entry: shardEntryOf(lost.has(report) ? { ...report, output: null } : report),
+        isLost: lost.has(report),
         ...(stdout !== undefined && { stdout: { name: stdoutName(report.shard, report.shard === mergeShard), staged: stdout } }),
         ...(files && { files: named(files) }),
         ...(failedFiles && { failedFiles }),
@@ -162,6 +183,7 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
   const record = source.record?.(
     shards.flatMap(({ stdout }) => stdout?.name ?? []),
     missing,
+    shards.some(({ isLost }) => isLost),
   );
   await record?.write(path.join(staging, RECORDS[record.name]));
   await writeFile(path.join(staging, RECORDS.shards), inBlocks(jsonArrayLines(elementsOf(source.job, shards))));

@@ -31,6 +31,8 @@ export interface StagedOutput {
 export interface StageOptions {
   /** Called before each shard's output is staged. */
   readonly onOutput?: (() => void) | undefined;
+  /** With this, an output that the grid has lost is reported and left out. */
+  readonly onLost?: (report: ShardReport) => void;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -95,10 +97,14 @@ export class Staging {
   /** Downloads the outputs that are not staged yet, or were staged with other bytes. Returns the output of each report that has one. */
   async add(reports: readonly ShardReport[], open: OpenOutput, options: StageOptions = {}): Promise<(StagedOutput | undefined)[]> {
     const failures: unknown[] = [];
+    function failed(report: ShardReport, error: unknown): undefined {
+      if (options.onLost !== undefined && error instanceof GridError && error.code === 'OBJECT_MISSING') options.onLost(report);
+      else failures.push(error);
+    }
     // All downloads end before a failure is thrown, so none writes into the folder while it is being removed.
     const staged = await mapBounded(reports, PARALLEL_DOWNLOADS, async (report) =>
       isAccepted(report) && failures.length === 0
-        ? this.#stage(report, open, options).catch((error: unknown) => void failures.push(error))
+        ? this.#stage(report, open, options).catch((error: unknown) => failed(report, error))
         : undefined,
     );
     if (failures.length > 0) throw failures[0];

@@ -33,8 +33,9 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
   const retry = (changes?: RetryChanges): Promise<JobSummary> =>
     client.retry(id, order.id, order.failed, { limits, resources, out, ...changes });
   const job = await client.job(id);
-  // The grid explains why it refuses any other job.
-  if (job.state !== 'failed' && job.state !== 'cancelled') return { job: await retry(), notes: [] };
+  // The grid explains why it refuses any other job. It accepts one that is done only if an output is lost.
+  if (job.state !== 'failed' && job.state !== 'cancelled' && !(job.state === 'done' && order.update))
+    return { job: await retry(), notes: [] };
   const origin = recallOrigin(job.id);
   rememberOrigin(order.id, origin && { ...origin, packedAt: Date.now() });
   if (!order.update) return { notes: await staleFilesNotes(client, job, order), job: await retry() };

@@ -1,12 +1,13 @@
 import { sql } from 'kysely';
 
+import { SKIP_LOST_NUMBERS } from '../lost-numbers.ts';
 import type { Tx } from '../transaction.ts';
 
 /**
  * Allocates the sequence numbers of one coordinator's fences.
  *
- * A failover that loses commits also sets sequences back, while agents still hold the lost leases. A vote under a fence that was issued
- * twice would be refused, and would bar its device from the second lease's shard.
+ * A vote under a fence that was issued twice would be refused, and would bar its device from the second lease's shard. So the coordinator
+ * also skips its own numbers, in case a second failover loses the effect of `SKIP_LOST_NUMBERS`.
  */
 export class FenceNumbers {
   #highest = 0;
@@ -24,7 +25,7 @@ export class FenceNumbers {
   async next(tx: Tx, count: number): Promise<readonly number[]> {
     const { highest } = this;
     const { rows } = await sql<{ seqs: string }>`
-      select string_agg(nextval('attempt_fence')::text, ',') as seqs from generate_series(1, ${count}::int)
+      select string_agg(nextval('attempt_fence')::text, ',') as seqs from generate_series(1, ${count}::int) where ${SKIP_LOST_NUMBERS}
     `.execute(tx);
     const seqs = rows[0]?.seqs.split(',').map(Number) ?? [];
     const [first, last] = [seqs[0] ?? Infinity, seqs.at(-1) ?? 0];

@@ -17,6 +17,7 @@ import {
 import { ADVISORY_LOCKS } from '../advisory-locks.ts';
 import { numbers, words } from '../arrays.ts';
 import { isJobId } from '../rows.ts';
+import { SKIP_LOST_NUMBERS } from '../lost-numbers.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 import { mergeRecords } from './watch-records.ts';
 
@@ -98,7 +99,7 @@ function writeLogs(tx: Tx, reports: readonly NewAttemptReport[]): void {
   tx.send(sql`
     insert into attempt_logs (job_id, shard_index, attempt, device, stream, start, bytes)
     select job, index, attempt, device, stream, start, substring(${Buffer.concat(chunks.map(({ bytes }) => bytes))}::bytea from place for size)
-    from ${rows} on conflict do nothing
+    from ${rows} where ${SKIP_LOST_NUMBERS} on conflict do nothing
   `);
   if (chunks.every(({ offset, bytes }) => offset + bytes.length <= LOG_HEAD_BYTES + LOG_TAIL_BYTES)) return;
   tx.send(sql`

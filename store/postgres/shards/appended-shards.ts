@@ -8,6 +8,7 @@ import type { AppendedShard, AppendMethods, SingleAppend } from '../../appended-
 import type { Lease } from '../../claims.ts';
 import { partitionOf } from '../../rules/partition.ts';
 import { numbers } from '../arrays.ts';
+import { SKIP_LOST_NUMBERS } from '../lost-numbers.ts';
 import type { FenceNumbers } from '../claims/fence-numbers.ts';
 import { HAS_QUOTA } from '../claims/hold-quotas.ts';
 import { inEpoch, staleEpoch } from '../hold-epochs.ts';
@@ -113,7 +114,8 @@ async function appendLeased(db: Database, fences: FenceNumbers, append: SingleAp
         and spec -> 'shards' -> 'appended' is not null and not ${HAS_QUOTA}
       for share
     ), lease as materialized (
-      select * from (select id, nextval('attempt_fence') as seq from held, running) drawn where seq > ${fences.highest}::bigint
+      select * from (select id, nextval('attempt_fence') as seq from held, running where ${SKIP_LOST_NUMBERS}) drawn
+      where seq > ${fences.highest}::bigint
     ), grown as (
       update unbegun_shards set total = total + 1, begun = begun + 1 from lease where job_id = ${job}::uuid
     ), inputs as (

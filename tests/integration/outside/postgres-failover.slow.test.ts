@@ -1,6 +1,12 @@
 import { expect, it, onTestFinished } from 'vitest';
 
+import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { connectSql, type SqlClient } from '#runtime/database/sql-client.ts';
+import { entities } from '#store/entities.ts';
+import { migrations } from '#store/migrations.ts';
+import { storesOf } from '#tests/contract/store-databases.ts';
+import { JOB, Scene } from '#tests/contract/store-scene.ts';
+import { logRecord } from '#tests/support/log-record.ts';
 import { expectRight } from '#tests/faults/evidence.ts';
 import { startAgents, startTestGrid } from '#tests/faults/grid-under-test.ts';
 import { paintAlone, submitPicture, untilMidJob } from '#tests/support/fault-job.ts';
@@ -50,4 +56,33 @@ it('a job ends on the promoted standby although the former primary keeps its con
   await expectRight(grid, job, painted);
   expect(await standby.admin.query(`select state from jobs where id = '${job}'`)).toEqual([{ state: 'done' }]);
   expect(await primary.admin.query(`select state from jobs where id = '${job}'`)).not.toEqual([{ state: 'done' }]);
+});
+
+it('after lost commits, another coordinator issues no fence again, and a follower of the logs skips no line', async () => {
+  async function connect({ url }: Postgres15) {
+    const orm = await openOrm({ url, entities, migrations, log: logRecord() });
+    await migrate(orm);
+    return { ...storesOf(orm), close: () => orm.close(true) };
+  }
+  const primary = await server();
+  const scene = await Scene.open(() => connect(primary));
+  await scene.runningJob({ shards: { count: 100 } });
+  const standby = await server(primary);
+  await standby.admin.query('select pg_promote()');
+  const write = (attempt: number) => {
+    const logs = [{ stream: 'stdout' as const, offset: 0, bytes: Buffer.from('line') }];
+    return scene.store.recordAttemptReports([{ job: JOB, index: 0, attempt, device: 'a', logs }]);
+  };
+  const read = (after: number) => scene.store.readLogs(JOB, { index: null, streams: ['stdout'], after });
+  const lost = (await scene.claim(['a'], { limit: 100 })).map(({ fence }) => fence.seq);
+  for (const attempt of lost) await write(attempt);
+  const cursor = (await read(0)).at(-1)?.id ?? expect.fail();
+
+  const other = await connect(standby);
+  onTestFinished(other.close);
+  Object.assign(scene.store, other.store);
+  const [{ fence } = expect.fail()] = await scene.claim(['a'], { limit: 1 });
+  expect(fence.seq).toBeGreaterThan(Math.max(...lost));
+  await write(fence.seq);
+  expect(await read(cursor)).toMatchObject([{ attempt: fence.seq }]);
 });

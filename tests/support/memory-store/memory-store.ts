@@ -36,6 +36,7 @@ import { reputationMethods } from './reputations.ts';
 import { emptyTables, type Tables } from './tables.ts';
 import { noticeMethods } from './notices.ts';
 import { secretMethods } from './secrets.ts';
+import { clockMethods } from './clock-record.ts';
 import { scheduleMethods } from './schedules.ts';
 import { tenantMethods } from './tenants.ts';
 import { Connection, ConnectionLost, Engine, type Pace } from './transaction.ts';
@@ -98,6 +99,7 @@ export function createMemoryDatabase({ randomBytes: random = randomBytes, histor
         ...accessMethods(connection, tables, () => random(32)),
         ...accessLogMethods(connection, tables),
         ...deploymentMethods(connection, tables),
+        ...clockMethods(connection, tables),
         ...scheduleMethods(connection, tables),
         ...environmentMethods(connection, tables),
         ...erasureMethods(connection, tables),

@@ -18,7 +18,6 @@ type Objects = Pick<
   | 'recordOwnObject'
   | 'dropOwnObject'
   | 'pruneCheckpoints'
-  | 'clockSkew'
   | 'takeSweep'
   | 'endSweep'
 >;
@@ -157,7 +156,6 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
         return forgotten;
       }),
     // The memory store uses the caller's clock.
-    clockSkew: async () => 0,
     takeSweep: (holder, { at, until, early }) =>
       connection.transaction('takeSweep', async (tx) => {
         await tx.statement();

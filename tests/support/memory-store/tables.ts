@@ -21,6 +21,7 @@ import type { AnswerRow } from '#store/answers.ts';
 import type { AppendedShard } from '#store/appended-shards.ts';
 import type { LogRow, StoredAttemptReport } from '#store/attempt-reports.ts';
 import type { HistoryBucketRow } from '#store/grid-history.ts';
+import type { ClockRecord } from '#store/clock/clock-record.ts';
 import type { CheckpointRow } from '#store/objects.ts';
 import { FIRST_STAMP } from '#store/pools.ts';
 import type { ShardUnderChange } from '#store/rules/shard-rules.ts';
@@ -164,7 +165,7 @@ export interface Tables {
   readonly objectOwners: Map<string, ReadonlySet<string>>;
   /** By object, and then by owner. */
   readonly chunkLists: Map<string, ReadonlyMap<string, ChunkListRow & { readonly samples: readonly number[]; readonly at: number }>>;
-  readonly sweep: { dueAt: number; holder: string | null; heldUntil: number };
+  readonly sweep: { dueAt: number; holder: string | null; heldUntil: number; clock: ClockRecord };
   /** By job, shard and device. Null: dropped. */
   readonly checkpoints: Map<string, CheckpointRow | null>;
   readonly models: Map<string, ModelRow>;
@@ -251,7 +252,7 @@ export function emptyTables(): Tables {
     objects: new Map(),
     objectOwners: new Map(),
     chunkLists: new Map(),
-    sweep: { dueAt: 0, holder: null, heldUntil: 0 },
+    sweep: { dueAt: 0, holder: null, heldUntil: 0, clock: { checkedAt: 0, jumps: [] } },
     checkpoints: new Map(),
     models: new Map(),
     modelsFirstSeen: new Map(),

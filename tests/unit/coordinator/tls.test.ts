@@ -10,7 +10,7 @@ import { WebSocketServer } from 'ws';
 
 import { tlsOptionOf } from '#bin/commands/coordinator/tls-options.ts';
 import { automaticCertificate } from '#coordinator/automatic-certificate.ts';
-import { openTls } from '#coordinator/tls.ts';
+import { openTls, renewTls } from '#coordinator/tls.ts';
 import { isExposed } from '#runtime/listen-url.ts';
 import { openWebSocket } from '#runtime/net/open-web-socket.ts';
 import { pinOrigins } from '#runtime/net/pinned.ts';
@@ -112,4 +112,28 @@ it('reads the TLS flags before the variables, and refuses incomplete ones', () =
 it('knows which listen addresses other machines can reach', () => {
   expect(['127.0.0.1', '127.0.0.2', 'localhost', '::1'].filter(isExposed)).toEqual([]);
   expect(['0.0.0.0', '::', '192.0.2.1', 'grid.example', 'fe80::1%eth0'].every(isExposed)).toBe(true);
+});
+
+it('returns to the trusted certificate after a start with a wrong clock', async () => {
+  const folder = await temporaryFolder('tls');
+  const { cert } = await certificate({ folder });
+  expect((await certificate({ folder, now: Date.now() + 900 * DAY_MS })).cert).not.toBe(cert);
+  expect((await certificate({ folder })).cert).toBe(cert);
+});
+
+it('renews an automatic certificate in its last 60 days, and reads renewed files unless the pin would change', async () => {
+  const seed = new Uint8Array(32).fill(1);
+  const settings = { tls: 'auto', dataFolder: await temporaryFolder('tls'), listen: '127.0.0.1', log: quiet } as const;
+  const automatic = (await openTls(settings, seed, Date.now())) ?? expect.fail();
+  const files = { certFile: automatic.certFile, keyFile: path.join(settings.dataFolder, 'key.pem') };
+  await writeFile(files.keyFile, automatic.key);
+  const given = { ...automatic };
+  expect(await renewTls(settings, seed, Date.now() + 739 * DAY_MS, automatic)).toBe(false);
+  expect(await renewTls(settings, seed, Date.now() + 741 * DAY_MS, automatic)).toBe(true);
+  expect(await renewTls({ ...settings, tls: files }, seed, Date.now(), given)).toBe(true);
+  const other = await certificate({ seed: 2 });
+  await writeFile(files.certFile, other.cert);
+  await writeFile(files.keyFile, other.key);
+  await expect(renewTls({ ...settings, tls: files }, seed, Date.now(), given)).rejects.toThrow('has another key');
+  expect(given).toEqual(automatic);
 });

@@ -3,6 +3,7 @@ import { CLI } from '#bin/terminal/cli-name.ts';
 import { showJobProgress } from '#bin/terminal/job-progress.ts';
 import { note, onOneLine } from '#bin/terminal/print.ts';
 import type { ProvidedEnvironment, WantedEnvironment } from '#contract/api/environments.ts';
+import { REPLACED_BUILD } from '#contract/api/environments.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -23,7 +24,7 @@ export async function obtainEnvironment(
     if (order !== undefined) return order;
     note(`waiting for its build: ${CLI} logs ${shortId(build)} --follow`);
     const { state, reasons } = await follow(build);
-    if (state === 'done') continue;
+    if (state === 'done' || reasons.some(({ reason }) => reason === REPLACED_BUILD)) continue;
     throw new GridError('CONFLICT', `the environment could not be built: ${reasons[0]?.reason ?? `its build is ${state}`}`, {
       fix: `its build: corpgrid logs ${shortId(build)} --stdout --stderr`,
     });

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
+import { ClockWatch, JUMP_HOLD_MS } from '#actors/retention/clock-watch.ts';
 import { EVERY_MS, retentionActor, CHECK_INTERVAL_MS } from '#actors/retention/retention.actor.ts';
 import type { RetentionRef } from '#actors/retention/retention.protocol.ts';
 import { UNWANTED_MS } from '#actors/retention/sweep.ts';
@@ -10,9 +11,14 @@ import { logRecord } from '#tests/support/log-record.ts';
 import { USED } from '#tests/contract/store-scene.ts';
 import { memoryObjects } from '#tests/support/memory-objects.ts';
 
-function subject({ system }: Stage, id: string, database: MemoryDatabase, objects: Objects): RetentionRef {
+function subject({ system, host }: Stage, id: string, database: MemoryDatabase, objects: Objects): RetentionRef {
   const services = { store: database.connect().store, objects, log: logRecord() };
-  return system.spawn({ id, actor: retentionActor, restart: 'permanent', args: { services, holder: id } });
+  return system.spawn({
+    id,
+    actor: retentionActor,
+    restart: 'permanent',
+    args: { services, clockWatch: new ClockWatch(services, host.clock), holder: id },
+  });
 }
 
 const ASK = { timeoutMs: 60_000 };
@@ -75,7 +81,7 @@ describe('the retention actor', () => {
       const rows = [];
       for (const days of [60, 600]) {
         host.skewWall(days * 86_400_000);
-        await host.advance(CHECK_INTERVAL_MS);
+        await host.advance(JUMP_HOLD_MS + EVERY_MS + 10 * CHECK_INTERVAL_MS);
         rows.push((await store.deviceWork('desk', { offset: 0, limit: 9 })).length);
       }
       expect(rows).toEqual([1, 0]);
@@ -106,7 +112,12 @@ describe('the retention actor', () => {
       const ref = objects.keep(new Uint8Array([1]));
       await store.recordObjects([ref], host.clock.wall() - UNWANTED_MS - 1);
       const services = { store: { ...store, clockSkew: async () => 9_000 * 3_600_000 }, objects, log: logRecord() };
-      const one = system.spawn({ id: 'one', actor: retentionActor, restart: 'permanent', args: { services, holder: 'one' } });
+      const one = system.spawn({
+        id: 'one',
+        actor: retentionActor,
+        restart: 'permanent',
+        args: { services, clockWatch: new ClockWatch(services, host.clock), holder: 'one' },
+      });
       const asked = one.sweep({ dryRun: false }, ASK).catch((error: unknown) => error);
       await host.settle();
       expect(await asked).toMatchObject({ code: 'CONFLICT', message: expect.stringContaining('9000 hours') as string });

@@ -29,7 +29,8 @@ it('a job does not wait behind the stricter constraints or the lower priority of
     expect((await grid.store.findJob(second))?.spec).toMatchObject({ priority: 0, constraints: { owner: 'any', power: 'mains' } });
     const [, , , third = ''] = await awaitedBuilds({ priority: 5 });
     expect((await grid.store.findJob(third))?.spec).toMatchObject({ priority: 5, constraints: { owner: 'any', power: 'mains' } });
-    expect(await awaitedBuilds({ priority: 3, constraints: { owner: 'any' } })).toEqual([first, first, second, third, third]);
+    expect(await awaitedBuilds({ priority: 3, constraints: { owner: 'any' } })).toEqual([third, third, third, third, third]);
+    for (const replaced of [first ?? '', second]) expect(await grid.store.findJob(replaced)).toMatchObject({ state: 'cancelled' });
     await grid.close();
   }));
 
