@@ -59,7 +59,7 @@ export const Sweep = defineEntity({
     holder: p.text().nullable(),
     heldUntil: p.bigint('number'),
     /** These two are the `ClockRecord`. */
-    checkedAt: p.bigint('number').default(0),
+    checkedAt: p.bigint('number').defaultRaw('0'),
     jumps: p.json().default('[]'),
   },
   checks: [{ name: 'sweeps_id_check', expression: 'id = 1' }],

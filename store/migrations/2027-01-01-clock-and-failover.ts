@@ -3,7 +3,7 @@ import { Migration } from '@mikro-orm/migrations';
 /** What the database needs to notice a jump of the clock, and a loss of its last commits (decision 0098). */
 export class ClockAndFailover extends Migration {
   override up(): void {
-    this.addSql(`alter table sweeps add column checked_at bigint not null default '0', add column jumps jsonb not null default '[]'`);
+    this.addSql(`alter table sweeps add column checked_at bigint not null default 0, add column jumps jsonb not null default '[]'`);
     this.addSql('update sweeps set checked_at = (select coalesce(max(at), 0) from audit_events)');
     // PostgreSQL resets an unlogged sequence in every recovery, and thus on a promoted standby.
     this.addSql('create unlogged sequence recovery_handled');
