@@ -17,7 +17,7 @@ import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
-import { CONVERTED_IMAGES, LONG_SUSPENSIONS, PLAIN_RESULTS, WATCH_RECORDS } from '#contract/agent/protocol-level.ts';
+import { CHAT_REVISION_2, CONVERTED_IMAGES, LONG_SUSPENSIONS, PLAIN_RESULTS, WATCH_RECORDS } from '#contract/agent/protocol-level.ts';
 
 import { isTooLarge } from './split-by-size.ts';
 
@@ -112,6 +112,7 @@ export function requestFor(request: GenerationRequest, features: ReadonlySet<str
   if (request.thinking !== undefined && !features.has(REASONING)) return null;
   if (!features.has(IMAGES) && hasImages(request)) return null;
   if (!features.has(CONVERTED_IMAGES) && hasConvertedImages(request)) return null;
+  if (request.chatRevision !== undefined && !features.has(CHAT_REVISION_2)) return null;
   if (request.plainResults === true && !features.has(PLAIN_RESULTS)) return null;
   if (request.nativeTemplate === true && !features.has(NATIVE_TEMPLATES)) return null;
   if (request.continuesPrompt === true && !features.has(CONTINUED_PROMPTS)) return null;
@@ -228,8 +229,9 @@ export function lacksTokenizer(task: ModelTask, features: ReadonlySet<string>): 
   return (task.kind === 'tokenize' || task.kind === 'detokenize') && !features.has(TOKENIZER);
 }
 
-/** Whether the task needs the feature `search-tasks`, and the agent lacks it. Such an agent returns an empty vector for an empty text. */
+/** Whether the task needs a feature for search that the agent lacks. Without `search-tasks` it returns an empty vector for an empty text. */
 export function lacksSearchTasks(task: ModelTask, features: ReadonlySet<string>): boolean {
+  if ('instruction' in task) return !features.has(CHAT_REVISION_2);
   const isNeeded = task.kind === 'score-prompt' || 'truncation' in task || (task.kind === 'embedding' && task.inputs.includes(''));
   return isNeeded && !features.has(SEARCH_TASKS);
 }

@@ -154,7 +154,10 @@ export class Attempts {
       case 'unfit': {
         const older = tooOld && generation.log.tokens.length === 0 ? asOlderAgentsDo(generation.work) : null;
         if (older === null) history.unfit.add(device);
-        else generation.work = older;
+        else {
+          generation.work = older;
+          generation.args.sink.downgraded?.();
+        }
         generation.releaseAttempt('stopped');
         history.lastFailure ??= failure;
         return this.#retry(failure.reason);

@@ -2,7 +2,7 @@ import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
 import type { Services } from '#actors/services.ts';
 import { DEFAULT_SETTINGS, minReplicasOf, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
-import type { ConfigureModel } from '#contract/inference/models.ts';
+import { type ConfigureModel, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { sortedNames } from '#contract/pools/pool-rules.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -39,6 +39,11 @@ export async function configureModel(
     throw new GridError('NOT_FOUND', `there is no model ${given}`, { path: 'name', fix: '`corpgrid models` lists them' });
   const stored = storedModels.find((row) => row.name === name);
   checkLoadSettings(name, stored, change);
+  if (change.template != null && known.some(({ model }) => model.name === name && model.size === UPSTREAM_SIZE))
+    throw new GridError('BAD_REQUEST', `an upstream applies the chat template of ${name}`, {
+      path: 'template',
+      fix: 'set it on that server',
+    });
   if (change.fallback != null) checkFallback(name, change.fallback, known);
   await requirePools(store, change.pools, rows.find((row) => row.name === name)?.settings.pools);
 
@@ -63,12 +68,16 @@ function changed(before: ModelSettings, change: SettingsChange): ModelSettings {
   const minReplicas = change.minReplicas ?? minReplicasOf({ ...before, keepLoaded });
   const values = Object.entries({ ...before.sampling, ...change.sampling }).filter(([, value]) => value !== null);
   const { trustedOnly = before.trustedOnly, sites = before.sites ?? [], pools = before.pools ?? [], split = before.split } = change;
-  const { fallback = before.fallback } = change;
+  const { fallback = before.fallback, effort = before.effort } = change;
+  const { template = before.template, templateVariables = before.templateVariables } = change;
   return {
     sequences,
     kvCache,
     sampling: SamplingDefaults.parse(Object.fromEntries(values)),
     ...((change.system ?? before.system) && { system: change.system ?? before.system }),
+    ...(effort != null && { effort }),
+    ...(templateVariables != null && { templateVariables }),
+    ...(template != null && { template }),
     aliases: [...new Set(aliases)],
     keepLoaded: minReplicas > 0,
     ...(minReplicas > 1 && { minReplicas }),

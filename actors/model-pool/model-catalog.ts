@@ -236,11 +236,16 @@ export class ModelCatalog {
   }
 
   #foundOf({ ref, model, createdAt, stored: row, kind, offering }: Entry): FoundModel {
+    const settings = this.settingsOf(model.name);
+    const own = row === null ? kind : kindOf(row.header);
+    const revised = [...this.#serving.values()].filter(({ lacksChatRevision }) => lacksChatRevision !== true).length;
     const traits = {
-      kind: row === null ? kind : kindOf(row.header),
+      revisedAgents: revised < this.#serving.size ? revised : undefined,
+      kind: own === 'text' && settings?.template !== undefined ? 'chat' : own,
+      architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
     };
-    return { pool: ref, model, createdAt, settings: this.settingsOf(model.name), ...traits };
+    return { pool: ref, model, createdAt, settings, ...traits };
   }
 }
 

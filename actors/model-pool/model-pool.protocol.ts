@@ -35,6 +35,8 @@ export interface ServingDevice extends Partial<Membership> {
   readonly capacity: number;
   /** The device's engine reads images with a model's projector. */
   readonly loadsProjectors?: boolean;
+  /** Its agent has version 0.2.0 or older. */
+  readonly lacksChatRevision?: boolean;
   /** The device accepts no new work. */
   readonly draining: boolean;
   /** The device prefers no load (battery, heat or its owner): it gets a model only when no other device can. */
@@ -295,6 +297,10 @@ export interface FoundModel {
   readonly settings?: ModelSettings | undefined;
   /** Undefined if neither a stored file nor a device tells it. */
   readonly kind?: ModelKind | undefined;
+  /** While some serving agents lack `chatRevision`: how many have it. */
+  readonly revisedAgents?: number | undefined;
+  /** That of a stored file. */
+  readonly architecture?: string | undefined;
   /** Left out by coordinators of an older version. */
   readonly images?: ImageInput | undefined;
 }

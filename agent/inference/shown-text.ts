@@ -11,6 +11,8 @@ export interface ShownText {
   end(): string;
   /** Whether the next token belongs to the reasoning, to which the grammar does not apply. */
   readonly thinking: boolean;
+  /** Whether the answer has begun, so that no reasoning can follow. */
+  readonly answering: boolean;
 }
 
 export interface ShownTextOptions {
@@ -25,7 +27,7 @@ export interface ShownTextOptions {
 /** Treats all text as the answer, without reasoning. */
 export function plainText({ stop, includeStop, turnEnds }: ShownTextOptions): ShownText {
   const stops = createStopStrings([...stop, ...turnEnds], includeStop ? stop : []);
-  return { thinking: false, push: (text) => stops.push(text), end: () => stops.end() };
+  return { thinking: false, answering: true, push: (text) => stops.push(text), end: () => stops.end() };
 }
 
 /**
@@ -64,6 +66,9 @@ export function textWithReasoning(
   return {
     get thinking() {
       return hasStarted ? splitter.thinking : place === 'open';
+    },
+    get answering() {
+      return splitter.answering;
     },
     push(piece) {
       hasStarted = true;

@@ -1,7 +1,8 @@
 import type { IncomingMessage } from 'node:http';
 
+import { parseExactJson } from '#contract/inference/exact-json.ts';
 import { isTooDeep } from '#contract/json-depth.ts';
-import { isRecord, parseJson } from '#contract/json-value.ts';
+import { isRecord } from '#contract/json-value.ts';
 import { MIB } from '#contract/primitives.ts';
 import { MAX_JSON_BYTES, tooDeep } from '#gateway/http/limits.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -32,7 +33,7 @@ async function readJson(incoming: IncomingMessage): Promise<Record<string, unkno
       throw new GridError('TOO_LARGE', `The request body is larger than the limit of ${MAX_JSON_BYTES / MIB} MiB.`);
     chunks.push(chunk);
   }
-  const body = parseJson(Buffer.concat(chunks).toString());
+  const body = parseExactJson(Buffer.concat(chunks).toString());
   if (!isRecord(body)) throw new GridError('BAD_REQUEST', 'The request body is not a JSON object.');
   if (isTooDeep(body)) throw tooDeep();
   return body;

@@ -37,6 +37,9 @@ export const WATCH_RECORDS = 'watch-records';
 /** The agent suspends and releases attempts to make room for other work, on the order `displace`. */
 export const DISPLACEMENTS = 'displacements';
 
+/** The agent understands `GenerationRequest.chatRevision`, and the `instruction` of a rerank task. */
+export const CHAT_REVISION_2 = 'chat-revision-2';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -50,7 +53,7 @@ const LEVELS: readonly (readonly string[])[] = [
     PLAIN_RESULTS,
     PLACEMENT_REPORTS,
   ],
-  [WATCH_RECORDS, DISPLACEMENTS],
+  [WATCH_RECORDS, DISPLACEMENTS, CHAT_REVISION_2],
 ];
 
 export const PROTOCOL_LEVEL = LEVELS.length;

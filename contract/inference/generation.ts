@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import { Bytes } from '../primitives.ts';
 import { ChatImage, MAX_IMAGES } from './chat-image.ts';
+import { EFFORT_LEVELS } from './reasoning-effort.ts';
 import { SamplingOptions } from './sampling.ts';
 import { Count, Prompt, Text, Token, TokenList } from './token-fields.ts';
 
@@ -85,7 +86,7 @@ export const ToolUse = z.strictObject({
 export type ToolUse = z.infer<typeof ToolUse>;
 
 /** The reasoning effort, as far as the chat template can control it. `auto`: the template's default; `on`: reasoning at any effort. */
-export const Thinking = z.enum(['auto', 'none', 'on', 'low', 'medium', 'high']);
+export const Thinking = z.enum(['auto', 'none', 'on', ...EFFORT_LEVELS]);
 export type Thinking = z.infer<typeof Thinking>;
 
 /**
@@ -142,6 +143,16 @@ const requestFields = {
   plainResults: z.literal(true).optional(),
   /** More variables for the chat template, as a JSON object. Only with `nativeTemplate`. */
   templateArguments: z.string().max(MAX_TEMPLATE_ARGUMENTS).optional(),
+  /**
+   * Selects the prompts and grammars that are newer than version 0.2.0: the nearest effort that the template has, numbers with all their
+   * digits, `\u` escapes, documents and MiniMax M3's calls. Only for agents with the feature `chat-revision-2`. The next two fields and
+   * the efforts beyond `COMMON_LEVELS` need it.
+   */
+  chatRevision: z.literal(2).optional(),
+  /** After this many tokens the engine closes the reasoning, and the answer follows. */
+  reasoningBudget: Count.min(1).optional(),
+  /** Replaces the chat template in the model's file. */
+  template: Text.optional(),
   /** Runs alone in its batch: the same request gives the same bytes on the same build. */
   deterministic: z.boolean().optional(),
   /** Higher first, default 0. */

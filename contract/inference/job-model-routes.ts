@@ -9,6 +9,7 @@ export const JOB_MODEL_ROUTES: readonly string[] = [
   'POST /v1/responses/input_tokens',
   'POST /v1/embeddings',
   'POST /v1/rerank',
+  'POST /v1/score',
   'POST /v1/messages',
   'POST /v1/messages/count_tokens',
   'POST /v1/tokenize',

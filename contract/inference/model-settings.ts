@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { KV_CACHE_TYPES, type KvCacheType } from '../gguf/memory-estimate.ts';
+import type { EffortLevel } from './reasoning-effort.ts';
 import { SamplingDefaults } from './sampling-defaults.ts';
 
 export { SamplingDefaults };
@@ -48,6 +49,12 @@ export interface ModelSettings extends DeviceLimits {
   readonly sampling: SamplingDefaults;
   /** The system prompt of a conversation that does not begin with one. */
   readonly system?: string | undefined;
+  /** The reasoning effort of a request that names none. */
+  readonly effort?: 'none' | 'on' | EffortLevel | undefined;
+  /** Variables for the chat template, as the text of a JSON object. Those of a request take precedence. */
+  readonly templateVariables?: string | undefined;
+  /** Replaces the chat template in the model's file. */
+  readonly template?: string | undefined;
   /** Further names of the model in requests. */
   readonly aliases: readonly string[];
   /** Whether one replica stays loaded while the model is idle. */

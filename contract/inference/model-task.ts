@@ -41,7 +41,14 @@ export const ModelTask = z.discriminatedUnion('kind', [
   /** The tokens of the prompt that the request would get, even if they exceed the context. Only for agents with the feature `tokenizer`. */
   z.strictObject({ kind: z.literal('tokenize-prompt'), request: GenerationRequest.omit({ resume: true }) }),
   /** One score for each document, higher is better. */
-  z.strictObject({ kind: z.literal('rerank'), query: Text, documents: z.array(Text).min(1).max(2048), truncation: Truncation.optional() }),
+  z.strictObject({
+    kind: z.literal('rerank'),
+    /** Replaces the instruction in the model's template. Only for agents with the feature `chat-revision-2`. */
+    instruction: Text.optional(),
+    query: Text,
+    documents: z.array(Text).min(1).max(2048),
+    truncation: Truncation.optional(),
+  }),
   /** The likelihood of each token of a prompt, with this many alternatives. The first token has no likelihood, and is reported with 0. */
   z.strictObject({
     kind: z.literal('score-prompt'),

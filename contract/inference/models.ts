@@ -2,10 +2,13 @@ import { z } from 'zod';
 
 import type { ModelPurpose } from '../gguf/gguf-purpose.ts';
 import type { ModelEngine } from '../jobs/requirements.ts';
+import { isTooDeep } from '../json-depth.ts';
+import { isRecord, parseJson } from '../json-value.ts';
 import { PoolNames } from '../pools/pool-names.ts';
 import { DeviceId, Label, OBJECT_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 import { AdapterScale } from './adapted-model.ts';
 import { KvCache, type ModelSettings, SamplingDefaults, Sequences } from './model-settings.ts';
+import { EFFORT_LEVELS, EFFORT_VARIABLES } from './reasoning-effort.ts';
 import type { ReplicaPlacement } from './replica-placement.ts';
 import { Quantization } from './quantization.ts';
 import { MAX_STAGES, type SplitPreview, type StageReport } from './split-plan.ts';
@@ -65,6 +68,16 @@ export type JoinModel = z.infer<typeof JoinModel>;
 
 const sampling = SamplingDefaults.shape;
 
+const SettingText = z
+  .string()
+  .max(100_000)
+  .refine((text) => text.isWellFormed() && !text.includes('\0'), 'must be text');
+
+function areVariables(text: string): boolean {
+  const value = parseJson(text);
+  return isRecord(value) && !isTooDeep(value) && !Object.keys(value).some((name) => EFFORT_VARIABLES.has(name));
+}
+
 /** A change of a model's settings. What is left out stays; null restores the default. */
 export const ConfigureModel = z.strictObject({
   /** `auto`: chosen again for the devices that are connected now. */
@@ -84,11 +97,10 @@ export const ConfigureModel = z.strictObject({
     .partial()
     .optional(),
   /** The empty text removes it. */
-  system: z
-    .string()
-    .max(100_000)
-    .refine((text) => text.isWellFormed() && !text.includes('\0'), 'must be text')
-    .optional(),
+  system: SettingText.optional(),
+  effort: z.enum(['none', 'on', ...EFFORT_LEVELS]).nullish(),
+  templateVariables: SettingText.refine(areVariables, 'must be a JSON object without the variables that the effort sets').nullish(),
+  template: SettingText.min(1).nullish(),
   /** Replaces all aliases. */
   aliases: z.array(ModelName).max(32).optional(),
   keepLoaded: z.boolean().optional(),

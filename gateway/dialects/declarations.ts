@@ -12,7 +12,7 @@ import { AUDIO_FORM } from './openai/audio-form.ts';
 import { CompactBody } from './openai/responses/compaction.ts';
 import { Body as ResponseBody } from './openai/responses/schema-responses.ts';
 import { CompletionBody } from './openai/schema-others.ts';
-import { EmbeddingBody, RerankBody } from './openai/schema-search.ts';
+import { EmbeddingBody, RerankBody, ScoreBody } from './openai/schema-search.ts';
 import { Body as ChatBody } from './openai/schema.ts';
 import { DetokenizeBody, TokenizeBody } from './openai/tokenizer.ts';
 
@@ -65,6 +65,7 @@ export const DIALECT_ROUTES = {
     'GET /v1/streams/:id': { id: 'resumeStream', summary: 'Resume a stream after `Last-Event-ID` or `from`', roles: MODEL_USERS, params: ById, query: StreamQuery, response: [EVENTS] },
     'POST /v1/embeddings': { id: 'createEmbeddings', summary: 'Compute embeddings', roles: MODEL_USERS, body: EmbeddingBody, unparsed: true, audit: false },
     'POST /v1/rerank': { id: 'rerank', summary: 'Rank documents by their relevance to a query', roles: MODEL_USERS, body: RerankBody, unparsed: true, audit: false },
+    'POST /v1/score': { id: 'score', summary: 'Score pairs of texts with a reranker', roles: MODEL_USERS, body: ScoreBody, unparsed: true, audit: false },
     'POST /v1/audio/transcriptions': { id: 'createTranscription', summary: 'Transcribe a recording', roles: MODEL_USERS, ...audio, streamed: true, audit: false },
     'POST /v1/audio/translations': { id: 'createTranslation', summary: 'Translate a recording into English text', roles: MODEL_USERS, ...audio, streamed: true, audit: false },
     'POST /v1/tokenize': { id: 'tokenize', summary: 'Convert text to tokens', roles: MODEL_USERS, body: TokenizeBody, unparsed: true, audit: false },

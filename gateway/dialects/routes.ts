@@ -1,7 +1,7 @@
 import type { FastifyInstance, FastifyReply } from 'fastify';
 
 import { ASK } from '#actors/ask-deadlines.ts';
-import { acceptMislabelledJson } from '#gateway/http/limits.ts';
+import { acceptModelJson } from '#gateway/http/limits.ts';
 import { allowOrigins } from '#gateway/http/origins.ts';
 import { causeOf, serverRefusal } from '#gateway/http/requests.ts';
 import { createRouter, type Serve } from '#gateway/http/router.ts';
@@ -41,7 +41,7 @@ export function dialectRoutes(app: FastifyInstance, context: StreamingContext, t
   void app.register(async (scope) => {
     const serve = createRouter(scope, args);
     allowOrigins(scope, serve, args.allowedOrigins);
-    acceptMislabelledJson(scope);
+    acceptModelJson(scope);
     scope.addHook('onRequest', (request, reply, done) => {
       // On the raw response, because most responses bypass Fastify.
       if (wantsAnthropic(request)) reply.raw.setHeader('request-id', request.id);

@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http';
 
 /** What the model API serves below `/v1`. */
 const RESOURCES =
-  'chat/completions|completions|responses|messages|embeddings|rerank|tokenize|detokenize|apply-template|models|files|batches|streams|audio';
+  'chat/completions|completions|responses|messages|embeddings|rerank|score|tokenize|detokenize|apply-template|models|files|batches|streams|audio';
 const API_PATH = new RegExp(`^((?:/{1,2}v1){0,2})/{1,2}((?:${RESOURCES})(?:/[^?]*)?)(\\?.*)?$`, 's');
 /** The other paths of reranking: Cohere's second version, and llama-server's. */
 const RERANK_PATH = /^(?:\/v1)?\/(?:v2\/rerank|reranking)\/?(?=\?|$)/;

@@ -1,5 +1,6 @@
 import type { FastifyInstance } from 'fastify';
 
+import { CLIENT_JSON, withExactNumbers } from '#contract/inference/exact-json.ts';
 import { isTextTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -23,21 +24,27 @@ function tooLargeMessage(limit: number): string {
   return `the request body is larger than the limit of ${limit / MIB} MiB`;
 }
 
-function parseAsJson(app: FastifyInstance, contentType: string): void {
+function parseAsJson(app: FastifyInstance, contentType: string, isExact = false): void {
   const parse = app.getDefaultJsonParser('error', 'error');
   app.addContentTypeParser<string>(contentType, { parseAs: 'string' }, (request, body, done) => {
     // Some clients declare JSON and send no body.
     if (body === '') return done(null, undefined);
     // A route that accepts large files does not accept JSON of that size.
     if (body.length > MAX_JSON_BYTES) return done(new GridError('TOO_LARGE', tooLargeMessage(MAX_JSON_BYTES)));
-    return parse(request, body, (error, value: unknown) => (error === null && isTextTooDeep(body) ? done(tooDeep()) : done(error, value)));
+    return parse(request, body, (error, value: unknown) => {
+      if (error === null && isTextTooDeep(body)) return done(tooDeep());
+      done(error, isExact && error === null ? withExactNumbers(value, body, CLIENT_JSON) : value);
+    });
   });
 }
 
-/** Lets the routes of a scope accept JSON with the content type that `curl -d` or `fetch` sets by default, or with none. */
-export function acceptMislabelledJson(scope: FastifyInstance): void {
-  scope.removeContentTypeParser('text/plain');
-  parseAsJson(scope, '*');
+/**
+ * Lets the routes of a scope accept JSON with the content type that `curl -d` or `fetch` sets by default, or with none. The numbers in
+ * schemas and tool calls keep their digits.
+ */
+export function acceptModelJson(scope: FastifyInstance): void {
+  scope.removeContentTypeParser(['text/plain', 'application/json']);
+  for (const contentType of ['application/json', '*']) parseAsJson(scope, contentType, true);
 }
 
 /** Parses JSON bodies within the limits, and makes Fastify's own refusal of a large body name its limit. */

@@ -5,12 +5,13 @@ import { hasImages, imagesOf } from '#contract/inference/chat-image.ts';
 import { GridError } from '#runtime/errors.ts';
 import { FALLBACK_HEADER } from '#contract/inference/model-settings.ts';
 
+import { withChatSettings } from './chat-settings.ts';
 import type { Completion, Dialect, WholeCompletion } from './dialect.ts';
 import { EventStream } from './event-stream.ts';
 import { fallbackFor } from './fallback.ts';
 import { fitConversation } from './fit-conversation.ts';
 import { sendWhole, type Whole } from './http-reply.ts';
-import { ignoredHeader } from './ignored-header.ts';
+import { ignoredHeader, SCHEMA_HEADER } from './ignored-header.ts';
 import { withPlainImages } from './image-conversion/plain-images.ts';
 import { admitAndParse, admitToModel, type Call, findModel, type InferenceContext, NamedBody, nowInSeconds, receiptIds } from './intake.ts';
 import { type KeptStreams, MAX_CHOICES } from './kept-streams.ts';
@@ -19,7 +20,6 @@ import { mayCallTools } from './request/chat-request.ts';
 import { defaultsFor, withDefaults } from './sampling-defaults.ts';
 import { startScoredReply } from './scored-reply.ts';
 import { coalescing } from './slow-reader.ts';
-import { withSystemPrompt } from './system-prompt.ts';
 
 /** The path of a completion request in every dialect: admit, parse, generate, render, and settle the usage. */
 
@@ -31,7 +31,8 @@ interface Accepted<Parsed = Completion> {
   readonly completion: Parsed;
   /** The number of choices over all prompts. */
   readonly choices: number;
-  readonly headers: Readonly<Record<string, string>>;
+  /** They may grow until the first text. */
+  readonly headers: Record<string, string>;
   readonly formatError: (error: unknown) => ReturnType<Dialect['formatError']>;
   /** Starts the generations. The key's token reservation is settled when they end. */
   readonly start: (sink: ReplySink, resumeState?: (index: number) => string) => Reply;
@@ -94,7 +95,7 @@ async function accept<Parsed extends WholeCompletion>(
   const { completion, known, defaults, call, isFallback } = await admitAndParse(context, asked, () =>
     parseForModel(context, dialect, asked),
   );
-  const instructed = completion.requests.map((request) => withSystemPrompt(request, known));
+  const instructed = completion.requests.map((request) => withChatSettings(request, known));
   const fitting =
     completion.dropsOldTurns === true && known !== null
       ? await Promise.all(instructed.map((request) => fitConversation(context, call, known, request)))
@@ -109,7 +110,7 @@ async function accept<Parsed extends WholeCompletion>(
     sampling: withDefaults(request.sampling, defaults),
     ...(request.toolUse && mayCallTools(request) && { toolUse: { ...request.toolUse, freeArguments: true as const } }),
   }));
-  const { model, n, quorum, tier, scoring, prompt = call.body } = completion;
+  const { model, n, quorum, tier, scoring, schemaNotes = [], prompt = call.body } = completion;
   const outputTokens = requests.reduce((sum, { sampling }) => sum + sampling.maxTokens * n, 0);
   const images = fitting.flatMap(imagesOf);
   if (images.length > 0 && quorum > 1)
@@ -117,18 +118,25 @@ async function accept<Parsed extends WholeCompletion>(
   const { found, admitted } = await admitToModel(context, { ...call, body: prompt, images }, known ?? model, outputTokens);
   const choices = requests.length * n;
   const receipts = receiptIds(context, call, choices);
+  const headers = {
+    ...admitted.headers,
+    ...(scoring?.generates !== false && receipts.headers),
+    ...ignoredHeader(ignored),
+    ...ignoredHeader(schemaNotes, SCHEMA_HEADER),
+    ...(isFallback && { [FALLBACK_HEADER]: model }),
+  };
+  /** An agent of version 0.2.0 has no budget, and its grammar for calls has neither long numbers nor `\u` escapes. */
+  function downgraded(): void {
+    if (requests.some(({ reasoningBudget }) => reasoningBudget)) Object.assign(headers, ignoredHeader(['reasoning_budget', ...ignored]));
+    if (requests.some(mayCallTools)) Object.assign(headers, ignoredHeader(['narrowed=older-agent', ...schemaNotes], SCHEMA_HEADER));
+  }
   return {
     completion,
     choices,
-    headers: {
-      ...admitted.headers,
-      ...(scoring?.generates !== false && receipts.headers),
-      ...ignoredHeader(ignored),
-      ...(isFallback && { [FALLBACK_HEADER]: model }),
-    },
+    headers,
     formatError: (error) => dialect.formatError(error, call.requestId),
     start(sink, resumeState) {
-      const options = { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState };
+      const options = { by: call.by, found, answers: receipts.names, requests, n, quorum, tier, sink, resumeState, downgraded };
       const started = scoring === undefined ? startReply(args, options) : startScoredReply(args, options, scoring);
       void started.over.then(({ usage }) => admitted.settle(usage.promptTokens + usage.completionTokens));
       return started;
@@ -167,7 +175,7 @@ function startStream({ args, streams }: StreamingContext, accepted: Accepted, ca
     host: args.host,
     reply,
     framing,
-    headers: kept === undefined ? headers : { ...headers, 'x-corpgrid-stream': id },
+    headers: kept === undefined ? headers : Object.assign(headers, { 'x-corpgrid-stream': id }),
     prologue: renderers.map((renderer) => renderer.begin()),
     onLeft: () => (kept === undefined ? started.cancel() : streams.detached(id)),
     kept,

@@ -1,4 +1,6 @@
 export const IGNORED_HEADER = 'x-corpgrid-ignored';
+/** Lists `Completion.schemaNotes`. */
+export const SCHEMA_HEADER = 'x-corpgrid-schema';
 
 /** Proxies refuse a response whose headers exceed 4 KiB in total, and the receipts header may take half of that. */
 const MAX_HEADER_LENGTH = 1_000;
@@ -16,7 +18,7 @@ function encodeName(name: string): string {
  * The response header that names the request fields without effect: a comma-separated list without duplicates, in ASCII. A list that is too
  * long ends in `...`. There is no header for an empty list.
  */
-export function ignoredHeader(fields: readonly string[] = []): Record<string, string> {
+export function ignoredHeader(fields: readonly string[] = [], header = IGNORED_HEADER): Record<string, string> {
   if (fields.length === 0) return {};
   const names: string[] = [];
   let length = TRUNCATED.length;
@@ -26,5 +28,5 @@ export function ignoredHeader(fields: readonly string[] = []): Record<string, st
     names.push(length > MAX_HEADER_LENGTH ? TRUNCATED : name);
     if (length > MAX_HEADER_LENGTH) break;
   }
-  return { [IGNORED_HEADER]: names.join(', ') };
+  return { [header]: names.join(', ') };
 }

@@ -4,10 +4,10 @@ import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import { withChatSettings } from './chat-settings.ts';
 import type { HttpReply } from './dialect.ts';
 import type { Whole } from './http-reply.ts';
 import { admitAndParse, type Call, findModel, type InferenceContext, NamedBody } from './intake.ts';
-import { withSystemPrompt } from './system-prompt.ts';
 import { promptTask, startTask } from './task.ts';
 
 /** The endpoints that run a model's chat template or tokenizer, and generate nothing. */
@@ -44,7 +44,7 @@ export async function startTokenizer(context: InferenceContext, call: Call, { re
     ...work,
     task:
       task.kind === 'tokenize-prompt'
-        ? { ...task, request: withSystemPrompt(task.request, await findModel(context, call.by, work.model)) }
+        ? { ...task, request: withChatSettings(task.request, await findModel(context, call.by, work.model)) }
         : task,
     tier: 'default',
     values: (values) => void (body = render(values)),

@@ -1,6 +1,7 @@
 import type { GenerationResult, GenerationSink } from '#actors/generation/generation-sink.ts';
 import type { Failure } from '#actors/generation/generation-work.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
+import { atLevelOne } from '#actors/generation/legacy/older-work.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { DraftCounts } from '#contract/inference/drafts.ts';
@@ -60,7 +61,7 @@ export interface OpenReplyOptions {
   readonly refused: (why: Failure) => Error;
 }
 
-export interface ReplyOptions {
+export interface ReplyOptions extends Pick<GenerationSink, 'downgraded'> {
   readonly by: Principal;
   readonly found: FoundModel;
   /** The receipt id of each choice. */
@@ -162,8 +163,11 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
   const refused = (why: Failure): Error => new ModelRefused(why, found.model.contextSize);
   const reply = openReply({ choices: requests.length * n, n, sink, refused });
   requests.forEach((asked, prompt) => {
+    // A quorum that needs agents of version 0.2.0 must use a form that they can audit.
+    const older = options.quorum > 1 && options.quorum > (found.revisedAgents ?? Infinity) ? atLevelOne(asked) : null;
+    if (older !== null) options.downgraded?.();
     const request: GenerationRequest = {
-      ...asked,
+      ...(older ?? asked),
       ...computedAs(options.tier),
       ...(asked.messages && promptForm(asked.messages)),
       ...(asked.prompt !== undefined && asked.prompt.length > 0 && { continuesPrompt: true }),
@@ -189,7 +193,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
         drafts: found.settings?.drafts !== false,
         ...waitingAs(options.tier),
         ...(resumeState === undefined ? {} : { shown: resumeState(index) }),
-        sink: reply.sinkOf(index),
+        sink: { ...reply.sinkOf(index), downgraded: options.downgraded },
       });
       reply.begun(ref);
     }

@@ -35,6 +35,7 @@ export function promptTask(request: GenerationRequest): ModelTask {
 export async function startTask(context: InferenceContext, call: Call, task: Task): Promise<Whole> {
   const { found, admitted } = await admitToModel(context, call, task.model, 0);
   const { promise, resolve } = Promise.withResolvers<{ readonly promptTokens: number } | { readonly error: unknown }>();
+  const headers = { ...admitted.headers, ...ignoredHeader(task.ignored) };
   let device: string | undefined;
   const fail = (error: unknown): void => {
     admitted.settle(0);
@@ -56,6 +57,9 @@ export async function startTask(context: InferenceContext, call: Call, task: Tas
         device ??= where;
         task.started?.();
       },
+      downgraded() {
+        if ('instruction' in task.task) Object.assign(headers, ignoredHeader(['instruction', ...(task.ignored ?? [])]));
+      },
       text: () => {},
       values: (values) => task.values(values),
       ended({ finish, promptTokens }) {
@@ -67,7 +71,7 @@ export async function startTask(context: InferenceContext, call: Call, task: Tas
     },
   });
   return {
-    headers: { ...admitted.headers, ...ignoredHeader(task.ignored) },
+    headers,
     cancel: () => void ref.cancel(),
     over: promise.then((end) => ({
       ...('error' in end ? task.formatError(end.error) : task.render(end.promptTokens)),

@@ -10,7 +10,7 @@ import { ERRORS, type ErrorCode, GridError, nullIfNotFound } from '#runtime/erro
 import { currentVersion } from '#store/deployments.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { acceptMislabelledJson } from '../http/limits.ts';
+import { acceptModelJson } from '../http/limits.ts';
 import { parse } from '../http/requests.ts';
 import { type Checked, createRouter, type Serve } from '../http/router.ts';
 import { streamCall } from './call-stream.ts';
@@ -116,7 +116,7 @@ function entityRoutes(serve: Serve, args: GatewayArgs): void {
 function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
   const { deployments } = args;
   const serve = createRouter(app, args);
-  acceptMislabelledJson(app);
+  acceptModelJson(app);
 
   /** The workers of a full tenant get no turns, so its calls would only time out. */
   async function admit({ tenant }: Named): Promise<void> {

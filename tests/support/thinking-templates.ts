@@ -86,3 +86,10 @@ export const GPT_OSS = `{{- '<|start|>system<|message|>Reasoning: ' + (reasoning
   {%- else %}{{- '<|start|>user<|message|>' + message.content + '<|end|>' }}{%- endif %}
 {%- endfor %}
 {%- if add_generation_prompt %}{{- '<|start|>assistant' }}{%- endif %}`;
+
+/** Qwen 3.8 adds this to the template of Qwen 3.5: three efforts, no instruction for `medium`, and an error for any other. */
+export const QWEN_3_8_EFFORTS = `{%- set effort = reasoning_effort | default('xhigh') %}
+{%- if enable_thinking is not false %}
+  {%- if effort not in ('xhigh', 'medium', 'low') %}{{- raise_exception('Unexpected reasoning effort ' ~ effort) }}{%- endif %}
+  {%- if effort != 'medium' %}{{- 'Effort: ' ~ effort ~ '.' }}{%- endif %}
+{%- endif %}`;

@@ -1,6 +1,7 @@
 import { hasConvertedImages } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
+import { COMMON_LEVELS, isLevel, nearestLevels } from '#contract/inference/reasoning-effort.ts';
 
 import type { Work } from '../generation-work.ts';
 
@@ -10,7 +11,8 @@ import type { Work } from '../generation-work.ts';
  */
 export function asOlderAgentsDo(work: Work): Work | null {
   if (!('request' in work)) return olderTask(work.task);
-  const released = atLevelZero(work.request);
+  if (work.request.template !== undefined) return null;
+  const released = atLevelOne(work.request) ?? atLevelZero(work.request);
   if (released !== null) return { request: released };
   if (work.request.toolUse?.freeArguments === true) {
     const { freeArguments: _freeArguments, ...toolUse } = work.request.toolUse;
@@ -28,6 +30,12 @@ export function asOlderAgentsDo(work: Work): Work | null {
   return { request: { ...request, ...(plain && { messages: plain }), sampling } };
 }
 
+/** An agent of version 0.2.0 has three efforts and no budget. Null if the request has that form, or cannot have it. */
+export function atLevelOne({ chatRevision, reasoningBudget: _reasoningBudget, ...request }: GenerationRequest): GenerationRequest | null {
+  if (chatRevision === undefined || request.template !== undefined) return null;
+  return isLevel(request.thinking) ? { ...request, thinking: nearestLevels(request.thinking, COMMON_LEVELS)[0] } : request;
+}
+
 /** Such an agent signs the hashes of converted images, and puts tool results in tags. Null if neither concerns the request. */
 function atLevelZero({ plainResults, ...request }: GenerationRequest): GenerationRequest | null {
   if (!hasConvertedImages(request)) return plainResults === true ? request : null;
@@ -39,8 +47,13 @@ function atLevelZero({ plainResults, ...request }: GenerationRequest): Generatio
 }
 
 function olderTask(task: ModelTask): Work | null {
+  if ('instruction' in task) {
+    const { instruction: _instruction, ...plain } = task;
+    return { task: plain };
+  }
   if (task.kind !== 'tokenize-prompt') return withoutTruncation(task);
-  const request = atLevelZero(task.request);
+  if (task.request.template !== undefined) return null;
+  const request = atLevelOne(task.request) ?? atLevelZero(task.request);
   return request && { task: { ...task, request } };
 }
 

@@ -1,8 +1,11 @@
+import { parseExactJson } from '#contract/inference/exact-json.ts';
 import { either, type Gbnf, literal } from '#contract/inference/grammar/gbnf.ts';
 import { literalTree } from '#contract/inference/grammar/literal-tree.ts';
 import { MAX_PARSE_PATHS } from '#contract/inference/grammar/parse-paths.ts';
 import { textRule } from '#contract/inference/grammar/text-rule.ts';
+import { ANY_ESCAPE } from '#contract/inference/grammar/unicode-escapes.ts';
 import type { Container, Scalar } from '#contract/inference/grammar/value-shape.ts';
+import { isRecord } from '#contract/json-value.ts';
 
 import type { CallFormat } from './call-formats.ts';
 import { parameterTags, partsOf, rawStringEnds } from './call-patterns.ts';
@@ -16,7 +19,8 @@ import { textThen, textWithout } from './text-until.ts';
 const KEY_CHARACTERS = String.raw`A-Za-z0-9\u00C0-\u167F\u1E00-\u1FFF\u3040-\uD7FF_.$@/#-`;
 const ANY_KEY = `[${KEY_CHARACTERS}] [ ${KEY_CHARACTERS}]{0,99}`;
 const PYTHON_WORDS: Readonly<Record<string, string>> = { true: 'True', false: 'False', null: 'None' };
-const PYTHON_STRING = String.raw`"'" ([^'\\] | "\\" ['"\\nrt])* "'"`;
+const PYTHON_STRING = String.raw`"'" ([^'\\] | "\\" (['"\\bfnrt] | ${ANY_ESCAPE}))* "'"`;
+const LEGACY_PYTHON_STRING = String.raw`"'" ([^'\\] | "\\" ['"\\nrt])* "'"`;
 const COMMA = '"," " "?';
 const ALL_TYPES: ReadonlySet<JsonType> = new Set(['string', 'number', 'boolean', 'null', 'object', 'array']);
 
@@ -61,12 +65,15 @@ export function parameterTypes(gbnf: Gbnf, rule: string): TypesOf {
     leavesOf(gbnf, value).flatMap(({ shape }) =>
       shape.type === 'literal' ? (shape.values ?? []).map((json) => typeOf(JSON.parse(json))) : [shape.type],
     );
-  const objects = objectsOf(gbnf, rule);
-  const named = new Map<string, Set<JsonType>>();
-  for (const { name, rule: value } of objects.flatMap(({ members }) => members))
-    named.set(name, new Set([...(named.get(name) ?? []), ...typesIn(value)]));
-  const others = new Set(objects.flatMap(({ other }) => (other === undefined ? [] : typesIn(other))));
-  return (key) => named.get(key) ?? (others.size > 0 ? others : ALL_TYPES);
+  const rulesAt = (rules: readonly string[], key: string): string[] => {
+    const containers = rules.flatMap((each) => leavesOf(gbnf, each)).flatMap(({ shape }) => ('members' in shape ? [shape] : []));
+    const named = containers.flatMap(({ members }) => members.filter(({ name }) => name === key).map((member) => member.rule));
+    return [...new Set(named.length > 0 ? named : containers.flatMap(({ other }) => other ?? []))];
+  };
+  return (...path) => {
+    const types = path.reduce(rulesAt, [rule]).flatMap(typesIn);
+    return types.length > 0 ? new Set(types) : ALL_TYPES;
+  };
 }
 
 /**
@@ -104,6 +111,7 @@ export class ArgumentGrammar {
     const reorders = this.#options.freeArguments && mayReorder(leavesOf(this.#gbnf, rule));
     if (syntax === undefined) return this.#json(rule, reorders);
     if (syntax.type === 'bare-keys') return this.#bareKeys(rule, syntax.quote, reorders);
+    if (syntax.type === 'elements') return this.#elements(rule, syntax.prefix, reorders, true);
     const lists = objectsOf(this.#gbnf, rule).map((object) =>
       syntax.type === 'python'
         ? this.#members(object, COMMA, reorders, (key, value) => `${key} "=" ${this.#pythonValue(value, reorders)}`)
@@ -175,17 +183,41 @@ export class ArgumentGrammar {
     if (!isStrict || !isLimited(shape))
       return freeArguments ? `${textWithout(gbnf, rawStringEnds(this.#format))} ${literal(close)}` : textThen(gbnf, close);
     if (automaton !== undefined) return `${textRule(gbnf, automaton, '<')} ${end}`;
+    if (max === Infinity && !gbnf.isLegacy)
+      return String.raw`([^<\n] | "<" [^</|]) ${gbnf.repeated('([^<] | "<" [^</|])', min - 1, min - 1)} ${textThen(gbnf, close)}`;
     if (max === Infinity) return String.raw`[^<\n] [^<]{${min - 1}} ${textThen(gbnf, close)}`;
     return `${gbnf.repeated('[^<]', min, max)} ${end}`;
   }
 
   #pythonValue(rule: string, reorders: boolean): string {
     const spellings = leavesOf(this.#gbnf, rule).flatMap(({ shape }) => {
-      if (shape.type === 'string') return this.#options.isStrict && isLimited(shape) ? [] : [PYTHON_STRING];
+      if (shape.type === 'string')
+        return this.#options.isStrict && isLimited(shape) ? [] : [this.#gbnf.isLegacy ? LEGACY_PYTHON_STRING : PYTHON_STRING];
       const words = shape.type === 'literal' ? (shape.values ?? []).flatMap(pythonSpellings) : [];
       return words.length === 0 ? [] : [literalTree(words).body];
     });
     return either([this.#json(rule, reorders), ...spellings]);
+  }
+
+  /** The content of an element. That of a call can only be an object. */
+  #elements(rule: string, prefix: string, mayChange: boolean, isCall = false): string {
+    const gbnf = this.#gbnf;
+    const leaves = leavesOf(gbnf, rule).filter(({ shape }) => !isCall || shape.type === 'object');
+    const reorders = mayChange && mayReorder(leaves);
+    const element = (key: string, inner: string): string =>
+      `${literal(`${prefix}<`)} ${key} ">" ${this.#elements(inner, prefix, reorders)} ${literal(`${prefix}</`)} ${key} ">"`;
+    const rewrite = ({ rule: json, shape }: Leaf): string => {
+      if (shape.type === 'object') return this.#members(shape, '', reorders, element);
+      if (shape.type === 'array') return itemsGrammar(gbnf, shape, (inner) => element('"item"', inner), '');
+      if (shape.type === 'literal') return literalTree((shape.values ?? []).flatMap(rawSpellings)).body;
+      if (shape.type !== 'string') return json;
+      const { automaton, min = 0, max = Infinity }: Partial<Scalar> = this.#options.isStrict ? shape : {};
+      if (automaton !== undefined) return textRule(gbnf, automaton, '<');
+      return max < Infinity
+        ? gbnf.repeated('[^<]', min, max)
+        : `${min > 0 ? gbnf.repeated(String.raw`[^\]]`, min, min) : ''} ${textWithout(gbnf, [prefix])}`;
+    };
+    return this.#once(`${rule} ${reorders} ${isCall}`, () => (leaves.length === 0 ? '""' : either(leaves.map(rewrite))));
   }
 
   #bareKeys(rule: string, quote: string, mayChange: boolean): string {
@@ -194,7 +226,7 @@ export class ArgumentGrammar {
     const value = (inner: string): string => this.#bareKeys(inner, quote, reorders);
     const rewrite = ({ rule: json, shape }: Leaf): string => {
       if (shape.type === 'string') return `${literal(quote)} ${this.#rawString(shape, '', quote)}`;
-      if (shape.type === 'literal') return literalTree((shape.values ?? []).map((text) => withBareKeys(JSON.parse(text), quote))).body;
+      if (shape.type === 'literal') return literalTree((shape.values ?? []).map((text) => withBareKeys(parseExactJson(text), quote))).body;
       if (shape.type === 'array') return arrayGrammar(this.#gbnf, shape, value);
       if (shape.type !== 'object') return json;
       const members = shape.members.toSorted((a, b) => (a.name.toLowerCase() < b.name.toLowerCase() ? -1 : 1));
@@ -208,12 +240,17 @@ function isLimited({ automaton, min = 0, max = Infinity }: Scalar): boolean {
   return automaton !== undefined || min > 0 || max < Infinity;
 }
 
-function arrayGrammar(gbnf: Gbnf, { members, other, min = 0, max = Infinity }: Container, value: (rule: string) => string): string {
-  const first = members.map(({ rule }) => value(rule)).join(' "," " "? ');
-  if (other === undefined) return `"[" ${first} "]"`;
+function arrayGrammar(gbnf: Gbnf, array: Container, value: (rule: string) => string): string {
+  return `"[" ${itemsGrammar(gbnf, array, value, COMMA)} "]"`;
+}
+
+function itemsGrammar(gbnf: Gbnf, array: Container, value: (rule: string) => string, separator: string): string {
+  const { members, other, min = 0, max = Infinity } = array;
+  const first = members.map(({ rule }) => value(rule)).join(` ${separator} `);
+  if (other === undefined) return first;
   const given = Math.max(1, members.length);
-  const more = gbnf.repeated(`("," " "? ${value(other)})`, Math.max(0, min - given), max - given);
-  return `"[" (${first || value(other)} ${more})${first === '' && min === 0 ? '?' : ''} "]"`;
+  const more = gbnf.repeated(`(${separator} ${value(other)})`, Math.max(0, min - given), max - given);
+  return `(${first || value(other)} ${more})${first === '' && min === 0 ? '?' : ''}`;
 }
 
 function rawSpellings(json: string): string[] {
@@ -229,7 +266,7 @@ function pythonSpellings(json: string): string[] {
 function withBareKeys(value: unknown, quote: string): string {
   if (typeof value === 'string') return quote + value + quote;
   if (Array.isArray(value)) return `[${value.map((item) => withBareKeys(item, quote)).join(',')}]`;
-  if (typeof value !== 'object' || value === null) return JSON.stringify(value);
+  if (!isRecord(value)) return JSON.stringify(value);
   return `{${Object.entries(value)
     .map(([key, item]) => `${key}:${withBareKeys(item, quote)}`)
     .join(',')}}`;

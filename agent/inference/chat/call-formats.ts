@@ -25,6 +25,8 @@ export interface CallFormat {
 export type ArgumentSyntax =
   /** One `$key` and `$value` pattern per parameter. Strings are written raw, and other values as JSON. */
   | { readonly type: 'tags'; readonly parameter: string }
+  /** Nested XML elements, with `item` for the items of an array, and this prefix before every tag. */
+  | { readonly type: 'elements'; readonly prefix: string }
   /** Python's keyword arguments. */
   | { readonly type: 'python' }
   /** JSON with bare, sorted keys, and raw strings between two of these marks. */
@@ -33,6 +35,7 @@ export type ArgumentSyntax =
 const JSON_CALL = '{"name": "$name", "arguments": $arguments}';
 const JSON_CALL_WITH_ID = '{"name": "$name", "arguments": $arguments, "id": "$id"}';
 const JSON_LIST = { call: JSON_CALL, separator: ', ' };
+const MINIMAX = ']<]minimax[>[';
 const HARMONY_TYPES = [' <|constrain|>json', ' json', ''];
 
 function tags(parameter: string): ArgumentSyntax {
@@ -116,6 +119,15 @@ export const CALL_FORMATS: readonly CallFormat[] = [
     arguments: tags('<parameter name="$key">$value</parameter>\n'),
     separator: '\n',
     close: '\n</minimax:tool_call>',
+  },
+  {
+    name: 'MiniMax M3',
+    detect: [`${MINIMAX}<tool_call>`],
+    open: `${MINIMAX}<tool_call>\n`,
+    call: `${MINIMAX}<invoke name="$name">$arguments${MINIMAX}</invoke>`,
+    arguments: { type: 'elements', prefix: MINIMAX },
+    separator: '\n',
+    close: `\n${MINIMAX}</tool_call>`,
   },
   {
     name: 'Muse',

@@ -100,26 +100,26 @@ function spacesUpTo(length: number): string[] {
 }
 
 /** Calls as the model would write them. */
-export function writeCalls(format: CallFormat, calls: readonly Pick<ToolCall, 'name' | 'arguments'>[]): string {
+export function writeCalls(format: CallFormat, calls: readonly Pick<ToolCall, 'name' | 'arguments'>[], parse = parseJson): string {
   const [pattern = ''] = callPatterns(format);
   const written = calls.map(({ name, arguments: json }, index) =>
-    withName(pattern.replace('$id', String(index)), name).replace('$arguments', () => writeArguments(format.arguments, json)),
+    withName(pattern.replace('$id', String(index)), name).replace('$arguments', () => writeArguments(format.arguments, json, parse)),
   );
   return (format.open ?? '').replace('^', '') + written.join(format.separator ?? '\n') + (format.close ?? '');
 }
 
 /** The families with tags or bare keys have templates that write their calls. */
-function writeArguments(syntax: ArgumentSyntax | undefined, json: string): string {
+function writeArguments(syntax: ArgumentSyntax | undefined, json: string, parse: typeof parseJson): string {
   if (syntax?.type !== 'python') return json;
-  return Object.entries(argumentsOf(json))
+  return Object.entries(argumentsOf(json, parse))
     .map(([key, value]) => `${key}=${JSON.stringify(value)}`)
     .join(', ');
 }
 
 /** Clients send back calls that were cut off. Such text is kept as the value of one parameter, because templates need a mapping. */
-export function argumentsOf(json: string): Record<string, unknown> {
+export function argumentsOf(json: string, parse = parseJson): Record<string, unknown> {
   if (json.trim() === '') return {};
-  const value = parseJson(json);
+  const value = parse(json);
   if (value === undefined) return { arguments: json };
   return isRecord(value) ? value : { arguments: value };
 }

@@ -1,4 +1,5 @@
 import type { GgufTokens } from '#contract/gguf/gguf-tokens.ts';
+import { isRecord } from '#contract/json-value.ts';
 
 import { anyOf } from './call-patterns.ts';
 
@@ -53,8 +54,8 @@ export function createShields({ controlNames, isSpaced }: Vocabulary): () => Shi
     const replaced: string[] = [];
     const protect = (value: unknown): unknown => {
       if (typeof value === 'string') return value.replaceAll(unsafe, (name) => `cgx${replaced.push(name) - 1}xz`);
-      if (typeof value !== 'object' || value === null) return value;
       if (Array.isArray(value)) return value.map(protect);
+      if (!isRecord(value)) return value;
       return Object.fromEntries(Object.entries(value).map(([key, item]) => [protect(key), protect(item)]));
     };
     /** The engine finds user-defined tokens even in plain text, so a name is also cut in two where that adds no space. */

@@ -1,5 +1,7 @@
 import { Environment, Interpreter, Template } from '@huggingface/jinja';
 
+import { ExactNumber, isRecord } from '#contract/json-value.ts';
+
 /**
  * Renders chat templates. They are written for Python's Jinja, and `@huggingface/jinja` lacks some of its behaviour: undefined values in
  * operators, Python's spelling of printed values, and a few filters and methods. This file adds those.
@@ -53,6 +55,15 @@ function wrap(value: unknown): Value {
   return new Environment().set('value', value);
 }
 
+/** Puts back each `ExactNumber`, which the library has taken for a mapping. */
+function withNumbers(wrapped: Value, given: unknown): Value {
+  if (given instanceof ExactNumber) return Object.assign(wrap(Number(given)), { value: given });
+  if (Array.isArray(given)) return Object.assign(wrapped, { value: itemsOf(wrapped)?.map((item, at) => withNumbers(item, given[at])) });
+  const members = wrapped.value as Map<string, Value>;
+  if (isRecord(given)) for (const [key, item] of members) members.set(key, withNumbers(item, given[key]));
+  return wrapped;
+}
+
 function list(items: readonly Value[]): Value {
   return Object.assign(wrap([]), { value: items });
 }
@@ -78,6 +89,7 @@ function represented(given: Value): string {
   if (value === null || value === undefined) return 'None';
   if (typeof value === 'boolean') return value ? 'True' : 'False';
   if (typeof value === 'number') return given.type === 'FloatValue' && Number.isInteger(value) ? value.toFixed(1) : String(value);
+  if (value instanceof ExactNumber) return String(value);
   if (typeof value === 'string') return quoted(value);
   if (value instanceof Map)
     return `{${Array.from(value as Map<string, Value>, ([key, item]) => `${quoted(key)}: ${represented(item)}`).join(', ')}}`;
@@ -255,7 +267,7 @@ export function compileTemplate(source: string, maxSteps = MAX_STEPS): Render {
   const globals = libraryGlobals();
   return (variables) => {
     const scope = new Environment(globals);
-    for (const [name, value] of Object.entries(variables)) scope.setVariable(name, wrap(value));
+    for (const [name, value] of Object.entries(variables)) scope.setVariable(name, withNumbers(wrap(value), value));
     const interpreter = new PythonInterpreter(scope);
     interpreter.stepsLeft = maxSteps;
     return printed(interpreter.evaluate(program, scope));

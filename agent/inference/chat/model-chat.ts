@@ -1,19 +1,24 @@
+import { parseExactJson } from '#contract/inference/exact-json.ts';
 import type { ChatMessage, GenerationRequest, Thinking, ToolSpec } from '#contract/inference/generation.ts';
+import { isLevel, nearestLevels, COMMON_LEVELS } from '#contract/inference/reasoning-effort.ts';
+import { REASONING_CLOSE } from '#contract/inference/reasoning-text.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import { type Place, thinkingParameters } from '../reasoning.ts';
 import { HERMES } from './call-formats.ts';
 import { createShields, type PromptText, type Shield, type Vocabulary } from './control-names.ts';
+import { effortVariables } from './effort-levels.ts';
 import { compileTemplate, type Render, TemplateTooSlow } from './jinja.ts';
 import { type Output, outputOf } from './output-grammar.ts';
 import { framingOf } from './reasoning-formats.ts';
-import { withFlatSchema } from './template-fallbacks.ts';
+import { withDocuments, withFlatSchema } from './template-fallbacks.ts';
 import { templateVariables } from './template-messages.ts';
-import { type TemplateTraits, traitsOf } from './template-traits.ts';
+import { legacyTraits, type TemplateTraits, traitsOf } from './template-traits.ts';
 
 export type ChatRequest = Pick<
   GenerationRequest,
-  'messages' | 'toolUse' | 'plainResults' | 'thinking' | 'templateArguments' | 'grammar' | 'jsonSchema'
+  'messages' | 'toolUse' | 'plainResults' | 'thinking' | 'templateArguments' | 'grammar' | 'jsonSchema' | 'chatRevision' | 'template'
 >;
 
 export interface ChatPrompt {
@@ -24,6 +29,7 @@ export interface ChatPrompt {
 
 /** Coding agents send the same tools with every turn, and compiling them takes tens of milliseconds. */
 const KEPT_OUTPUTS = 16;
+const KEPT_TEMPLATES = 4;
 /** Marks the end of an assistant message that is being continued. The rendered prompt is cut there. */
 const CUT = 'cgxcutxz';
 const PROBE: ChatMessage = { role: 'user', content: 'probeUser' };
@@ -54,19 +60,38 @@ export class ModelChat {
   /** Null for a model without a template, and for a template that cannot render even one message. Engines then use their own renderer. */
   static of(source: string, vocabulary: Vocabulary): ModelChat | null {
     try {
-      const chat = new ModelChat(source, vocabulary);
-      const { texts } = chat.prompt({ messages: [PROBE] });
-      return texts.some(({ text }) => text.includes(PROBE.content)) ? chat : null;
+      return ModelChat.checked(source, vocabulary);
     } catch {
       return null;
     }
   }
 
-  private constructor(source: string, vocabulary: Vocabulary) {
+  /** @throws Error that says why the template cannot render a message */
+  static checked(source: string, vocabulary: Vocabulary): ModelChat {
+    const chat = new ModelChat(source, vocabulary);
+    if (chat.prompt({ messages: [PROBE] }).texts.some(({ text }) => text.includes(PROBE.content))) return chat;
+    throw new Error("it does not write the user's message");
+  }
+
+  /** Returns a function that gives the chat for a request. That function throws as `checked` if the request has a template. */
+  static chooser(source: string, vocabulary: Vocabulary): (request: ChatRequest) => ModelChat | null {
+    const own = ModelChat.of(source, vocabulary);
+    const legacy = own === null || legacyTraits(own.traits) === own.traits ? own : new ModelChat(source, vocabulary, true);
+    const replacements = new Map<string, ModelChat>();
+    return ({ template, chatRevision }) => {
+      if (template === undefined) return chatRevision === undefined ? legacy : own;
+      const chat = replacements.get(template) ?? ModelChat.checked(template, vocabulary);
+      evictOldest(replacements.set(template, chat), KEPT_TEMPLATES);
+      return chat;
+    };
+  }
+
+  private constructor(source: string, vocabulary: Vocabulary, isLegacy = false) {
     const render = compileTemplate(source);
     this.#render = (variables) => render({ ...dates(), bos_token: vocabulary.bos, eos_token: vocabulary.eos, ...variables });
     this.#newShield = createShields(vocabulary);
-    this.traits = traitsOf(source, this.#render);
+    const traits = traitsOf(source, this.#render);
+    this.traits = isLegacy ? legacyTraits(traits) : traits;
     const { calls = HERMES, reasoning, turnEnd } = this.traits;
     const syntax = stringsIn([calls, HERMES, reasoning]).join(' ');
     this.marks = vocabulary.controlNames.filter((name) => syntax.includes(name));
@@ -84,18 +109,22 @@ export class ModelChat {
    * @throws whatever the template raises about the messages
    */
   prompt(request: ChatRequest): ChatPrompt {
-    const { messages = [], toolUse, plainResults, thinking = 'auto' } = request;
+    const { messages: given = [], toolUse, plainResults, thinking = 'auto' } = request;
+    const isRevised = request.chatRevision !== undefined;
+    const parse = isRevised ? parseExactJson : parseJson;
+    const variables = parse(request.templateArguments ?? '{}') as Record<string, unknown>;
+    const messages = isRevised && !this.traits.showsDocuments ? withDocuments(given, variables['documents']) : given;
     const last = messages.at(-1);
     const prefill = prefillOf(messages);
     const continues = prefill !== undefined;
     const turns = continues ? [...messages.slice(0, -1), { ...prefill, content: prefill.content + CUT }] : messages;
     const tools = toolUse === undefined || toolUse.choice === 'none' ? [] : toolUse.tools;
     const shield = this.#newShield();
-    const options = this.#variables(thinking, shield.protect(JSON.parse(request.templateArguments ?? '{}') as Record<string, unknown>));
+    const options = this.#variables(thinking, { ...(isRevised && this.#effortVariables(thinking)), ...shield.protect(variables) });
     const write = (conversation: readonly ChatMessage[], listed: readonly ToolSpec[], alternates = false): string =>
       this.#render({
         ...options,
-        ...templateVariables({ messages: conversation, tools: listed, plainResults }, this.traits, shield, alternates),
+        ...templateVariables({ messages: conversation, tools: listed, plainResults, parse }, this.traits, shield, alternates),
         add_generation_prompt: !continues,
       });
     let text = tryRender(() => write(turns, tools)) ?? tryRender(() => write(turns, tools, true));
@@ -108,18 +137,43 @@ export class ModelChat {
     const { turnEnd, turnStart } = this.traits;
     if (last?.role === 'tool' && this.turnEnd !== undefined && text.endsWith(turnEnd)) text += turnStart;
     const { more, place } = this.#leadIn(text, thinking, tools.length > 0);
+    // Hunyuan 3 has no switch, and reasons only at a level.
+    if (isRevised && thinking === 'on' && place === 'closed' && this.traits.efforts.length > 0)
+      return this.prompt({ ...request, thinking: 'medium' });
     return { texts: shield.restore(text + more), place };
   }
 
   /** @throws Error for schemas that cannot be compiled */
-  output({ toolUse, grammar, jsonSchema }: ChatRequest, place: Place): Output {
-    const key = JSON.stringify([place, toolUse, jsonSchema, toolUse === undefined || toolUse.choice === 'none' ? grammar : null]);
+  output({ toolUse, grammar, jsonSchema, chatRevision }: ChatRequest, place: Place): Output {
+    const key = JSON.stringify([
+      place,
+      chatRevision,
+      toolUse,
+      jsonSchema,
+      toolUse === undefined || toolUse.choice === 'none' ? grammar : null,
+    ]);
     const { calls = HERMES, reasoning } = this.traits;
-    const output = this.#outputs.get(key) ?? outputOf({ toolUse, grammar, jsonSchema, calls, reasoning, place });
+    const output = this.#outputs.get(key) ?? outputOf({ toolUse, grammar, jsonSchema, chatRevision, calls, reasoning, place });
     this.#outputs.delete(key);
     this.#outputs.set(key, output);
     evictOldest(this.#outputs, KEPT_OUTPUTS);
     return output;
+  }
+
+  /** The text that ends the reasoning at its budget, and leads to the answer. */
+  closingText({ toolUse }: ChatRequest): string {
+    const { close = REASONING_CLOSE, resume, direct = '' } = this.traits.reasoning ?? {};
+    if (resume === undefined) return `\n${close}\n\n`;
+    return close + resume + (toolUse === undefined || toolUse.choice === 'none' ? direct : '');
+  }
+
+  #effortVariables(thinking: Thinking): object {
+    const { efforts, hasThinkingMode } = this.traits;
+    const [level] = isLevel(thinking) ? nearestLevels(thinking, efforts.length > 0 ? efforts : COMMON_LEVELS) : [];
+    return {
+      ...(level && effortVariables(level)),
+      ...(hasThinkingMode && thinking !== 'auto' && { thinking_mode: thinking === 'none' ? 'disabled' : 'enabled' }),
+    };
   }
 
   /** As with llama-server, a model that can reason does so by default, and two variables also set their names in other families. */

@@ -1,3 +1,4 @@
+import { parseExactJson } from '#contract/inference/exact-json.ts';
 import { type GenerationRequest, MAX_GRAMMAR, type ToolUse } from '#contract/inference/generation.ts';
 import { Effort, TooComplex } from '#contract/inference/grammar/effort.ts';
 import { either, Gbnf, literal, TooLong } from '#contract/inference/grammar/gbnf.ts';
@@ -13,7 +14,7 @@ import { textThen, textUntil } from './text-until.ts';
 
 /** Builds the grammar and the parser for a whole reply, reasoning included, in the syntax of the model's family. */
 
-export interface OutputRequest extends Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema'> {
+export interface OutputRequest extends Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema' | 'chatRevision'> {
   readonly calls: CallFormat;
   readonly reasoning: ReasoningFormat | undefined;
   readonly place: Place;
@@ -37,11 +38,12 @@ export function outputOf(request: OutputRequest): Output {
       grammar: grammar === undefined ? undefined : withReasoning(grammar, request),
       syntax: new OutputSyntax(reasoning, [], new Map()),
     };
+  const isLegacy = request.chatRevision === undefined;
   try {
-    return withTools(new Gbnf(new Effort(MAX_EFFORT), 2 * MAX_GRAMMAR), request, toolUse, false);
+    return withTools(new Gbnf(new Effort(MAX_EFFORT), 2 * MAX_GRAMMAR, isLegacy), request, toolUse, false);
   } catch (error) {
     if (!(error instanceof TooLong || error instanceof TooComplex || error instanceof UnsupportedSchema)) throw error;
-    return withTools(new Gbnf(new Effort(MAX_EFFORT)), request, toolUse, true);
+    return withTools(new Gbnf(new Effort(MAX_EFFORT), Infinity, isLegacy), request, toolUse, true);
   }
 }
 
@@ -88,10 +90,11 @@ function withTools(gbnf: Gbnf, request: OutputRequest, toolUse: ToolUse, isLoose
   const { tools: given, choice, parallel, freeArguments = false } = toolUse;
   const { calls: format, reasoning, jsonSchema, place } = request;
   gbnf.define('root', '""');
+  const parse = (json: string): unknown => (gbnf.isLegacy ? JSON.parse(json) : parseExactJson(json));
   const tools = given
     .filter(({ name }) => typeof choice === 'string' || name === choice.name)
     .map(({ name, parameters, strict: isStrict = false }): Tool => {
-      const schema: unknown = JSON.parse(parameters);
+      const schema = parse(parameters);
       try {
         return { name, isStrict, rule: schemaRule(gbnf, isLoose && !isStrict ? typesOnly(schema) : schema) };
       } catch (error) {
@@ -116,7 +119,7 @@ function withTools(gbnf: Gbnf, request: OutputRequest, toolUse: ToolUse, isLoose
     gbnf.define('root', place === 'open' ? reasoningRule : optional);
   } else {
     const answers = Array.from(triggers, ([trigger, rest]) => `" "? ${literal(trigger)} ${rest}`);
-    if (choice === 'auto' && jsonSchema !== undefined) answers.push(schemaRule(gbnf, JSON.parse(jsonSchema)));
+    if (choice === 'auto' && jsonSchema !== undefined) answers.push(schemaRule(gbnf, parse(jsonSchema)));
     gbnf.define('root', replyRule(gbnf, gbnf.rule('answer', either(answers)), request));
   }
   const types = new Map(tools.map(({ name, rule }) => [name, parameterTypes(gbnf, rule)]));

@@ -4,6 +4,7 @@ import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/infe
 import type { Place, Translator } from '../reasoning.ts';
 import type { CallFormat } from './call-formats.ts';
 import { anyOf, argumentsEnd, callPatterns, openingsOf, rawStringEnds, regExpOf, withName } from './call-patterns.ts';
+import { elementReader } from './element-reader.ts';
 import { type ArgumentReader, LiteralReader } from './literal-reader.ts';
 import { ParameterReader, type TypesOf } from './parameter-reader.ts';
 import { framingOf, type ReasoningFormat } from './reasoning-formats.ts';
@@ -78,6 +79,7 @@ export class OutputSyntax {
 function argumentReader(format: CallFormat, typesOf: TypesOf, rawEnds: readonly string[] | undefined): ArgumentReader {
   const syntax = format.arguments;
   if (syntax?.type === 'python') return ParameterReader.forPython();
+  if (syntax?.type === 'elements') return elementReader(syntax.prefix, typesOf);
   if (syntax?.type !== 'tags') return new LiteralReader(syntax?.quote, rawEnds);
   return ParameterReader.forTags(syntax.parameter, argumentsEnd(format), typesOf, rawEnds);
 }

@@ -4,8 +4,8 @@ import { findEnd } from './raw-string.ts';
 
 export type JsonType = 'string' | 'number' | 'boolean' | 'null' | 'object' | 'array';
 
-/** The types that a tool's schema allows for a parameter. They decide whether the raw value `17` is a string or a number. */
-export type TypesOf = (key: string) => ReadonlySet<JsonType>;
+/** The types that a tool's schema allows at a path of keys and indexes. They decide whether the raw value `17` is a string or a number. */
+export type TypesOf = (...path: string[]) => ReadonlySet<JsonType>;
 
 export function typeOf(value: unknown): JsonType {
   if (value === null) return 'null';
@@ -123,7 +123,8 @@ function rawValueReader({ before, after, close, ends }: RawDelimiters, types: Re
   };
 }
 
-function typed(raw: string, types: ReadonlySet<JsonType>): string {
+/** A raw value as JSON. */
+export function typed(raw: string, types: ReadonlySet<JsonType>): string {
   const { json, rest } = new LiteralReader().push(`${raw} `);
   if (rest?.trim() !== '') return JSON.stringify(raw);
   try {

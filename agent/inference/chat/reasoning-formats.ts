@@ -55,7 +55,8 @@ export const REASONING_FORMATS: readonly ReasoningFormat[] = [
   },
   { open: 'Here are my reasoning steps:', close: '[BEGIN FINAL RESPONSE]', framing: ['[END FINAL RESPONSE]'] },
   { open: '<think:opensource>', close: '</think:opensource>' },
-  { open: '<mm:think>', close: '</mm:think>' },
+  // A reply without reasoning begins with the closing mark.
+  { open: '<mm:think>', close: '</mm:think>', framing: ['</mm:think>'] },
   { open: '<seed:think>', close: '</seed:think>' },
   { open: '<think>', close: '</think>' },
   { open: '[THINK]', close: '[/THINK]' },

@@ -55,3 +55,16 @@ function isSameTurn(last: ChatMessage, { role }: ChatMessage): boolean {
   if (role === 'assistant') return last.role === 'assistant' && (last.toolCalls ?? []).length === 0;
   return role === 'user' && (last.role === 'user' || last.role === 'tool');
 }
+
+/** Appends a text to the system message, which it creates if there is none. */
+export function withSystemText(messages: readonly ChatMessage[], text: string): ChatMessage[] {
+  const [first, ...rest] = messages;
+  if (first?.role !== 'system') return [{ role: 'system', content: text }, ...messages];
+  return [{ ...first, content: `${first.content}\n\n${text}` }, ...rest];
+}
+
+/** For a template that does not render the variable `documents`. */
+export function withDocuments(messages: readonly ChatMessage[], documents: unknown): readonly ChatMessage[] {
+  if (!Array.isArray(documents) || documents.length === 0) return messages;
+  return withSystemText(messages, ['Use these documents for your answer:', ...documents.map((each) => JSON.stringify(each))].join('\n'));
+}

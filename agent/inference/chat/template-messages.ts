@@ -5,7 +5,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { HERMES } from './call-formats.ts';
 import { argumentsOf, writeCalls } from './call-patterns.ts';
 import type { Shield } from './control-names.ts';
-import { withAlternatingRoles } from './template-fallbacks.ts';
+import { withAlternatingRoles, withSystemText } from './template-fallbacks.ts';
 import { assistantMessage, contentOf, type TemplateTraits } from './template-traits.ts';
 
 /** Converts a conversation to the variables of a chat template. What the template cannot render is written into the messages' text. */
@@ -14,11 +14,13 @@ export interface Conversation {
   readonly messages: readonly ChatMessage[];
   readonly tools: readonly ToolSpec[];
   readonly plainResults?: true | undefined;
+  /** Reads the JSON of schemas and arguments. */
+  readonly parse: (json: string) => unknown;
 }
 
 /** @param alternates make the roles alternate, for a template that raises an error otherwise */
 export function templateVariables(conversation: Conversation, traits: TemplateTraits, shield: Shield, alternates: boolean): object {
-  const { tools, plainResults = false } = conversation;
+  const { tools, plainResults = false, parse } = conversation;
   const messages = plainResults && traits.calls === undefined ? withPlainResults(conversation.messages) : conversation.messages;
   const isListed = traits.calls !== undefined && traits.showsTools;
   const instructed = tools.length === 0 || isListed ? messages : withInstructions(messages, tools, traits);
@@ -27,11 +29,11 @@ export function templateVariables(conversation: Conversation, traits: TemplateTr
   const names = new Map<string, string>();
   const separate = turns.map((message): Record<string, unknown> => {
     for (const { id, name } of message.toolCalls ?? []) names.set(id, name);
-    return templateMessage(message, names, traits, shield);
+    return templateMessage(message, names, traits, shield, parse);
   });
   const converted = traits.shape.inlineResults ? withInlineResults(separate) : separate;
   const listed = (isListed ? tools : []).map(({ name, description = '', parameters }) =>
-    shield.protect({ type: 'function', function: { name, description, parameters: JSON.parse(parameters) as unknown } }),
+    shield.protect({ type: 'function', function: { name, description, parameters: parse(parameters) } }),
   );
   return {
     messages: !traits.showsResults || traits.calls === undefined ? joinedUsers(converted) : converted,
@@ -44,6 +46,7 @@ function templateMessage(
   names: ReadonlyMap<string, string>,
   traits: TemplateTraits,
   shield: Shield,
+  parse: Conversation['parse'],
 ): Record<string, unknown> {
   const { role, toolCalls = [], toolCallId = '' } = message;
   const { shape, calls: format } = traits;
@@ -59,13 +62,13 @@ function templateMessage(
   if (role !== 'assistant') return { role, content: contentOf(content, shape) };
   const reasoning = shield.protect(message.thoughts);
   if (toolCalls.length > 0 && (format === undefined || !traits.showsCalls)) {
-    const written = writeCalls(format ?? HERMES, shield.protect(toolCalls));
+    const written = writeCalls(format ?? HERMES, shield.protect(toolCalls), parse);
     return { ...assistantMessage({ content: content === '' ? written : `${content}\n${written}`, reasoning }, shape) };
   }
   const calls = toolCalls.map(({ id, name, arguments: json }) => ({
     id: idOf(id),
     name,
-    arguments: shield.protect(shape.textArguments ? json : argumentsOf(json)),
+    arguments: shield.protect(shape.textArguments ? json : argumentsOf(json, parse)),
   }));
   return { ...assistantMessage({ content, reasoning, calls }, shape) };
 }
@@ -82,9 +85,7 @@ function withPlainResults(messages: readonly ChatMessage[]): ChatMessage[] {
 
 function withInstructions(messages: readonly ChatMessage[], tools: readonly ToolSpec[], { calls }: TemplateTraits): ChatMessage[] {
   const instructions = toolInstructions(tools, calls && writeCalls(calls, [{ name: 'name', arguments: '{}' }]));
-  const [first, ...rest] = messages;
-  if (first?.role !== 'system') return [{ role: 'system', content: instructions }, ...messages];
-  return [{ ...first, content: `${first.content}\n\n${instructions}` }, ...rest];
+  return withSystemText(messages, instructions);
 }
 
 /** The templates of families without parallel calls drop or refuse a turn's other calls, so each call is followed by its result. */

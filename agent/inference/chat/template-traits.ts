@@ -16,6 +16,9 @@ export interface TemplateTraits {
   readonly showsResults: boolean;
   readonly showsSystem: boolean;
   readonly showsLaterSystem: boolean;
+  readonly showsDocuments: boolean;
+  /** The template's switch is `thinking_mode`, as in MiniMax M3. */
+  readonly hasThinkingMode: boolean;
   /** `enable_thinking: false` changes the prompt. */
   readonly hasThinkingSwitch: boolean;
   /** In ascending order. Empty if the template has no levels. */
@@ -117,10 +120,18 @@ export function traitsOf(source: string, render: Render): TemplateTraits {
     showsResults: sample.includes('probeResult'),
     showsSystem: attempt([message('system', 'probeSystem'), user]).includes('probeSystem'),
     showsLaterSystem: attempt(later).includes('probeLater'),
+    showsDocuments: attempt([user], { documents: [{ doc_id: 1, title: 'a', text: 'probeDocument' }] }).includes('probeDocument'),
+    hasThinkingMode: attempt([user], { thinking_mode: 'enabled' }) !== attempt([user], { thinking_mode: 'disabled' }),
     hasThinkingSwitch: attempt([user]) !== attempt([user], { enable_thinking: false, thinking: false }),
     efforts: effortLevelsOf((variables) => attempt([user], variables)),
     shape,
     turnStart: attempt([user]).slice(attempt([user], { add_generation_prompt: false }).length),
     turnEnd: answer.split('probeAnswer')[1] ?? '',
   };
+}
+
+/** The traits as version 0.2.0 finds them, which does not know the syntax of MiniMax M3. */
+export function legacyTraits(traits: TemplateTraits): TemplateTraits {
+  if (traits.calls?.arguments?.type !== 'elements') return traits;
+  return { ...traits, calls: undefined, reasoning: traits.reasoning && { ...traits.reasoning, framing: [] } };
 }

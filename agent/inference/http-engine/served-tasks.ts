@@ -59,6 +59,7 @@ export async function computeByHttp(http: HttpClient, call: TaskCall, { task, va
       values({ from, vectors: inOrder(data, input.length).map(({ embedding }) => unitVector(embedding)) });
     }
   } else if (task.kind === 'rerank') {
+    if (task.instruction !== undefined) throw new ServedError('UNSUPPORTED', "the server behind this model takes no 'instruction'");
     for (const { from, items: documents } of portions(task.documents)) {
       const { results } = await ask('/rerank', { query: task.query, documents }, Ranks);
       values({ from, scores: inOrder(results, documents.length).map(({ relevance_score: score }) => scoreOf(score)) });

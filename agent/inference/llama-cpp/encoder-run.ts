@@ -27,11 +27,14 @@ export async function embed({ inputs, truncation }: Extract<ModelTask, { kind: '
 }
 
 /** @throws Failure */
-export async function rank({ query, documents, truncation }: Extract<ModelTask, { kind: 'rerank' }>, options: TaskOptions): Promise<void> {
+export async function rank(
+  { query, documents, truncation, instruction }: Extract<ModelTask, { kind: 'rerank' }>,
+  options: TaskOptions,
+): Promise<void> {
   const { loaded, evaluating, pause } = options;
   if (loaded.purpose !== 'scores') throw new Failure('UNSUPPORTED', 'The model is not a reranker');
   const context = await evaluating(loaded.ranker()).catch(unsupported);
-  const pairOf = await pairInputs(query, { loaded, settings: context.settings, truncation, pause });
+  const pairOf = await pairInputs(query, { loaded, settings: context.settings, truncation, instruction, pause });
   const read = await readAll(documents, options, (document, i) => pairOf(document, `document ${i}`));
   const { architecture } = loaded.model.fileInfo.metadata.general;
   await computeAll(context, read, options, (outputs) => ({ scores: outputs.map(([output = 0]) => relevanceOf(output, architecture)) }));

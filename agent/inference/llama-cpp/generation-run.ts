@@ -163,11 +163,13 @@ async function sample(sources: Sources, text: AnswerText, { last, before }: Begi
 
   function nextBatch(source: TokenSource): ReturnType<TokenSource['next']> {
     const alone = unread.length > 1 || request.deterministic === true;
+    const { forced, draftRoom = Infinity } = text.budget ?? {};
+    if (forced !== undefined) return rounds.take(unread.length, () => source.force(unread, forced), alone);
     const work = (draft: readonly Token[]): ReturnType<TokenSource['next']> => source.next(unread, completionTokens, draft);
     if (!alone && completionTokens === before.length) return rounds.takeFirst(() => work([]));
     if (alone || drafter === undefined) return rounds.take(unread.length, () => work([]), alone);
-    const { tokens, chances } = drafter.propose(max - completionTokens - 1);
-    return rounds.takeDraft({ chances, room: room - completionTokens }, (length) => {
+    const { tokens, chances } = drafter.propose(Math.min(draftRoom, max - completionTokens - 1));
+    return rounds.takeDraft({ chances, room: Math.min(draftRoom, room - completionTokens) }, (length) => {
       drafts.proposed += length;
       // Any token can fill a draft up to the length of the others in its round.
       return work(Array.from({ length }, (_, n) => tokens[n] ?? (0 as Token)));
@@ -223,6 +225,7 @@ function createText({ loaded, request, place }: RunOptions): AnswerText {
       return { text: unseen(text), stopped };
     },
     mayThink: all.mayThink,
+    budget: all.budget,
     isEnd: all.isEnd,
     stopTokens: all.stopTokens,
     end: () => unseen(all.end()),

@@ -25,6 +25,8 @@ export interface TokenSource {
    * @param position that of the first returned token in the completion
    */
   next(previous: readonly Token[], position: number, draft: readonly Token[]): Promise<(Drawn | null)[]>;
+  /** Computes `previous`, and returns the given token as if it were the only choice. */
+  force(previous: readonly Token[], token: Token): Promise<Drawn[]>;
   end(): Promise<void>;
 }
 
@@ -40,7 +42,18 @@ export interface SourceOptions {
 
 /** Returns the simplest source that supports the request. */
 export function createTokenSource(options: SourceOptions): TokenSource {
-  return options.sampling.logprobs === undefined ? runSource(options) : openSource(options);
+  const { sequence, sampling, grammar, history, bytesOf } = options;
+  const source = sampling.logprobs === undefined ? runSource(options) : openSource(options);
+  return {
+    ...source,
+    async force(previous, token) {
+      await source.end();
+      await sequence.append(previous);
+      grammar?.accept(token);
+      history.push(token);
+      return [{ token, ...(sampling.logprobs !== undefined && { logprob: { token, logprob: 0, bytes: bytesOf(token), top: [] } }) }];
+    },
+  };
 }
 
 /** The settings with which the engine's sampler draws as the request asks. They read `history` at each draw. */
@@ -69,7 +82,7 @@ export function distributionSettings({ repetition }: SamplingOptions, history: P
 }
 
 /** Samples with the engine's sampler, which advances the grammar. With a seed per position, a move to another device loses no state. */
-function runSource(options: SourceOptions): TokenSource {
+function runSource(options: SourceOptions): Omit<TokenSource, 'force'> {
   const { sequence, sampling, grammar, history } = options;
   const run = sequence.startRun(samplerSettings(sampling, history), grammar);
   return {
@@ -83,7 +96,7 @@ function runSource(options: SourceOptions): TokenSource {
 }
 
 /** Samples here from the engine's full distribution, so that the unfiltered log-probabilities can be reported. */
-function openSource(options: SourceOptions): TokenSource {
+function openSource(options: SourceOptions): Omit<TokenSource, 'force'> {
   const { sequence, sampling, grammar, history, isEnd, bytesOf } = options;
   return {
     next(previous, position, tokens) {

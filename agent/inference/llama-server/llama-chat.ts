@@ -1,6 +1,6 @@
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 
-import { continuesText, type ModelChat } from '../chat/model-chat.ts';
+import { type ChatPrompt, continuesText, type ModelChat } from '../chat/model-chat.ts';
 import { OutputReader } from '../chat/output-reader.ts';
 import { shortReason } from '../host-protocol.ts';
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
@@ -14,8 +14,10 @@ export interface LlamaTraits {
   readonly thoughts: ReasoningForm | null;
   /** The tokenizer prepends a space to each text, and the server leaves that space in the model's output. */
   readonly isSpaced: boolean;
-  /** Undefined if the model has no template, or only the server can render it. */
-  readonly native?: { readonly chat: ModelChat; readonly bos: string } | undefined;
+  /** The server puts the begin token before a prompt of text. */
+  readonly addsBos?: boolean;
+  /** `chatOf` returns null if the model has no template, or only the server can render it. */
+  readonly native?: { readonly chatOf: ReturnType<typeof ModelChat.chooser>; readonly bos: string } | undefined;
 }
 
 /** A request as llama-server's `/completion` takes it, and the reader of its text. */
@@ -27,6 +29,10 @@ export interface PreparedCompletion {
   readonly shownText: ShownText;
   /** A space at the start of the completion belongs to its text. */
   readonly keepsSpace: boolean;
+  /** The text that ends the reasoning at its budget, and the grammar of what follows. */
+  readonly closing?: { readonly text: string; readonly grammar: string | undefined } | undefined;
+  /** A prompt with images, in base64. `prompt` then only chooses the slot. */
+  readonly media?: { readonly text: string; readonly images: readonly string[] };
 }
 
 /** The agent renders the template itself, so that a completion has the same prompt here as in the built-in engine. */
@@ -37,24 +43,38 @@ export async function prepareCompletion(
   signal: AbortSignal,
 ): Promise<PreparedCompletion> {
   const { stop, includeStop } = request.sampling;
-  if (native === undefined || request.nativeTemplate !== true || request.messages === undefined) {
+  const rendered = renderChat(request, native);
+  if (rendered === null) {
     const form = request.thinking === undefined ? null : thoughts;
     const { tokens, place } = await llamaPrompt(http, request, signal, form);
     const stops = { stop, includeStop, turnEnds: [] };
     const shownText = request.thinking === undefined ? plainText(stops) : textWithReasoning(stops, form?.translate(place), place);
     return { prompt: tokens, grammar: request.grammar, marks: form?.marks ?? [], shownText, keepsSpace: request.continuesPrompt === true };
   }
-  const { chat, bos } = native;
-  const { texts, place } = refusing('PROMPT', "The model's chat template refuses the messages", () => chat.prompt(request));
-  const { grammar, syntax } = refusing('GRAMMAR', 'The grammar cannot be compiled', () => chat.output(request, place));
+  const { texts, bos, ...output } = rendered;
   const parts: number[][] = [];
   for (const { text, special } of texts) {
     const begin = parts.length === 0 && !(special && bos !== '' && text.startsWith(bos));
     parts.push(await tokenize(http, text, { special, begin }, signal));
   }
+  return { ...output, prompt: parts.flat() };
+}
+
+type RenderedChat = Omit<PreparedCompletion, 'prompt'> & Pick<ChatPrompt, 'texts'> & { readonly bos: string };
+
+/** Null if the server has to apply the template. */
+export function renderChat(request: GenerationRequest, native: LlamaTraits['native']): RenderedChat | null {
+  if (native === undefined || request.nativeTemplate !== true || request.messages === undefined) return null;
+  const chat = refusing('PROMPT', "The chat template in the model's settings cannot be used", () => native.chatOf(request));
+  if (chat === null) return null;
+  const { texts, place } = refusing('PROMPT', "The model's chat template refuses the messages", () => chat.prompt(request));
+  const { grammar, syntax } = refusing('GRAMMAR', 'The grammar cannot be compiled', () => chat.output(request, place));
+  const { stop, includeStop } = request.sampling;
   const turnEnds = chat.endTexts;
   return {
-    prompt: parts.flat(),
+    texts,
+    bos: native.bos,
+    closing: request.reasoningBudget ? { text: chat.closingText(request), grammar: chat.output(request, 'closed').grammar } : undefined,
     grammar,
     marks: chat.marks,
     keepsSpace: continuesText(request),

@@ -8,7 +8,7 @@ import { positionSeed } from '#contract/inference/sampling.ts';
 
 import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
-import { type LlamaTraits, prepareCompletion } from './llama-chat.ts';
+import { type LlamaTraits, prepareCompletion, type PreparedCompletion } from './llama-chat.ts';
 import { detokenize, tokenize } from './llama-tokens.ts';
 import { ServerSlots } from './server-slots.ts';
 
@@ -40,12 +40,9 @@ function refuseUnsupported({ deterministic, grammar, resume }: GenerationRequest
     throw new ServedError('NOT_READY', 'llama-server cannot resume a completion that has a grammar');
 }
 
-type Body = Readonly<Record<string, unknown>> & { readonly prompt: readonly number[] };
-
-function bodyOf({ sampling, grammar, resume }: GenerationRequest, prompt: readonly number[], contextSize: number): Body {
-  const before = resume?.tokens.length ?? 0;
+/** @param before the number of tokens that the completion has already */
+function bodyOf({ sampling, grammar }: GenerationRequest, before: number, contextSize: number): object {
   return {
-    prompt,
     stream: true,
     return_tokens: true,
     return_progress: true,
@@ -80,8 +77,9 @@ export async function traitsOf(http: HttpClient, { template, ...vocabulary }: Se
   const tokens = await tokenize(http, 'a', { special: false, begin: false }, signal);
   const content = await detokenize(http, tokens, signal);
   const isSpaced = content.startsWith(' ');
-  const chat = ModelChat.of(template, { ...vocabulary, isSpaced });
-  return { thoughts: reasoningFormOf(template), isSpaced, native: chat === null ? undefined : { chat, bos: vocabulary.bos } };
+  const addsBos = (await tokenize(http, 'a', { special: false, begin: true }, signal))[0] !== tokens[0];
+  const chatOf = ModelChat.chooser(template, { ...vocabulary, isSpaced });
+  return { thoughts: reasoningFormOf(template), isSpaced, addsBos, native: { chatOf, bos: vocabulary.bos } };
 }
 
 /** Runs one completion. Stop strings are matched here and not by the server, because one may have begun on the previous device. */
@@ -90,17 +88,20 @@ export async function completeByLlama(
   completion: Completion,
   traits: LlamaTraits = { thoughts: null, isSpaced: false },
   slots = new ServerSlots(1),
+  withImages?: PreparedCompletion,
 ): Promise<CompletionEnd> {
   const { request, options, batcher, take, signal } = completion;
   refuseUnsupported(request);
-  const { prompt, grammar, marks, shownText, keepsSpace } = await prepareCompletion(http, request, traits, signal);
+  const prepared = withImages ?? (await prepareCompletion(http, request, traits, signal));
+  const { prompt, shownText, keepsSpace, media } = prepared;
+  let promptTokens = media === undefined ? prompt.length : 0;
   const before = request.resume?.tokens ?? [];
   let completionTokens = before.length;
   if (prompt.length + before.length >= options.contextSize) {
     const reason = `The prompt has ${prompt.length} tokens and the model's context holds ${options.contextSize}, including the completion.`;
     throw new ServedError('CONTEXT_LENGTH', reason);
   }
-  completion.onPrompt(prompt.length);
+  if (media === undefined) completion.onPrompt(promptTokens);
   let hasStarted = keepsSpace;
   const show = (text: string): ReturnType<typeof shownText.push> => {
     // The built-in engine drops this space, and a completion that moves between devices must have the same text on both.
@@ -109,7 +110,7 @@ export async function completeByLlama(
     return shownText.push(written);
   };
   const ended = (outcome: CompletionEnd['outcome'], cachedTokens = 0): CompletionEnd => {
-    return { outcome, promptTokens: prompt.length, completionTokens, cachedTokens: Math.min(cachedTokens, prompt.length) };
+    return { outcome, promptTokens, completionTokens, cachedTokens: Math.min(cachedTokens, promptTokens) };
   };
 
   if (before.length > 0) {
@@ -120,25 +121,20 @@ export async function completeByLlama(
     if (shown.stopped) return ended('stop');
     if (completionTokens >= request.sampling.maxTokens) return ended('length');
   }
-  let predicted = 0;
-  const body = {
-    ...bodyOf({ ...request, grammar }, [...prompt, ...before], options.contextSize),
-    ...(marks.length === 0 ? {} : { preserved_tokens: marks }),
-  };
-  for await (const event of answerEvents(http, body, completion, slots)) {
+  for await (const event of budgetedEvents(http, prepared, completion, slots)) {
     const shown = show(event.content);
     const { logprobs } = request.sampling;
-    const count = (event.tokens_predicted ?? 0) - predicted;
-    predicted = event.tokens_predicted ?? 0;
-    // The recovered tokens have no log-probabilities, and either all tokens must have them or none.
-    const tokens = logprobs === undefined ? await allTokens(http, event, count, signal) : event.tokens;
+    promptTokens ||= event.tokens_evaluated ?? 0;
+    // No other device can continue a completion with images, so its tokens are not reported.
+    const tokens = media === undefined ? event.tokens : [];
     if (tokens.length === 0) batcher.addText(shown.text);
+    if (media !== undefined && shown.text !== '') await take().then(() => batcher.flush());
     for (const [i, token] of tokens.entries()) {
       await take();
       // The text goes with the last token, because it may lag behind the tokens but never run ahead.
       batcher.add(token, i === tokens.length - 1 ? shown.text : '', likelihoodOf(event, i, logprobs));
     }
-    completionTokens += tokens.length;
+    completionTokens += event.tokens.length;
     if (signal.aborted) return ended('cancelled');
     // Leaving the loop closes the connection, which frees the server's slot.
     if (shown.stopped) return ended('stop');
@@ -149,14 +145,60 @@ export async function completeByLlama(
   throw new ServedError('UPSTREAM', 'the stream ended before the completion did');
 }
 
+/**
+ * Yields the events of a completion with all their tokens. At the reasoning budget it ends the server's run, yields the closing text, and
+ * starts another run after that. The caller passes each event to `shownText` before it takes the next.
+ */
+async function* budgetedEvents(
+  http: HttpClient,
+  { prompt, grammar: first, marks, shownText, closing, media }: PreparedCompletion,
+  completion: Completion,
+  slots: ServerSlots,
+): AsyncGenerator<z.infer<typeof Event>> {
+  const { request, options, signal } = completion;
+  const { sampling, reasoningBudget = Infinity } = request;
+  const written = [...(request.resume?.tokens ?? [])];
+  const isSpent = (): boolean => closing !== undefined && shownText.thinking && written.length >= reasoningBudget;
+  let text = media?.text ?? '';
+  let grammar = first;
+  while (written.length < sampling.maxTokens && prompt.length + written.length < options.contextSize) {
+    const read = media === undefined ? [...prompt, ...written] : prompt;
+    const body = {
+      prompt: media === undefined ? read : { prompt_string: text, multimodal_data: media.images },
+      ...bodyOf({ ...request, grammar }, written.length, options.contextSize),
+      ...(marks.length === 0 ? {} : { preserved_tokens: marks }),
+    };
+    let predicted = 0;
+    for await (const event of answerEvents(http, body, read, completion, slots)) {
+      const count = (event.tokens_predicted ?? 0) - predicted;
+      predicted = event.tokens_predicted ?? 0;
+      // The recovered tokens have no log-probabilities, and either all tokens must have them or none.
+      const tokens = sampling.logprobs === undefined ? await allTokens(http, event, count, signal) : event.tokens;
+      written.push(...tokens);
+      text += event.content;
+      yield { ...event, tokens };
+      if (isSpent()) break;
+    }
+    if (closing === undefined || !isSpent()) return;
+    const tokens = await tokenize(http, closing.text, { special: true, begin: false }, signal);
+    if (written.push(...tokens) > sampling.maxTokens) break;
+    text += closing.text;
+    grammar = closing.grammar;
+    const certain = tokens.map((id, at) => ({ id, logprob: 0, bytes: at === 0 ? [...Buffer.from(closing.text)] : [], top_logprobs: [] }));
+    yield { content: closing.text, tokens, stop: false, completion_probabilities: certain };
+  }
+  yield { content: '', tokens: [], stop: true, stop_type: 'limit' };
+}
+
 /** Yields the server's events after it has read the prompt. The slot's cache is reused only if it belongs to the same tenant. */
 async function* answerEvents(
   http: HttpClient,
-  body: Body,
+  body: object,
+  prompt: readonly number[],
   { tenant, onProgress, signal }: Completion,
   slots: ServerSlots,
 ): AsyncGenerator<z.infer<typeof Event>> {
-  const slot = await slots.take(body.prompt, tenant);
+  const slot = await slots.take(prompt, tenant);
   try {
     for await (const data of http.events('/completion', { ...body, id_slot: slot.id, cache_prompt: slot.isOwn }, signal)) {
       onProgress();

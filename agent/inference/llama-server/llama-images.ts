@@ -2,7 +2,9 @@ import { crc32 } from 'node:zlib';
 
 import { anyOf } from '#agent/inference/chat/call-patterns.ts';
 import type { AnswerProof } from '#agent/inference/host-protocol.ts';
+import { imagesOf } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { isRecord } from '#contract/json-value.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
@@ -11,9 +13,14 @@ import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts'
 import { relayCompletion } from '../upstream/upstream-chat.ts';
 import { type ChunkStream, openAiChunks } from '../upstream/upstream-chunks.ts';
 import { refuseUnsupported, upstreamCall } from '../upstream/upstream-request.ts';
+import { type LlamaTraits, type PreparedCompletion, renderChat } from './llama-chat.ts';
+import { completeByLlama } from './llama-completion.ts';
 import type { ServerSlots } from './server-slots.ts';
 
-/** A prompt of tokens cannot contain images, so such a chat goes to llama-server's own chat endpoint, which applies the template. */
+/**
+ * A prompt of tokens cannot contain images, so such a chat goes to llama-server as text. The server's chat endpoint renders a plain chat.
+ * The agent renders one with tools, a schema or controls of the reasoning, because the server's own grammar cuts long numbers.
+ */
 
 export interface ImageServer {
   readonly host: Host;
@@ -23,6 +30,9 @@ export interface ImageServer {
   /** The names of the model's control tokens. */
   readonly controlNames: readonly string[];
   readonly proof: AnswerProof;
+  readonly traits: LlamaTraits;
+  /** Stands for an image in the text of a prompt. */
+  readonly marker: string;
 }
 
 /** The same samplers as for text, without the server's own defaults. */
@@ -35,8 +45,8 @@ export function withBrokenNames(value: unknown, names: readonly string[]): unkno
   const pattern = new RegExp(`(?=${anyOf(names)}).`, 'gs');
   const copy = (item: unknown): unknown => {
     if (typeof item === 'string') return IMAGE_URL.test(item) ? item : item.replaceAll(pattern, `$&${ZERO_WIDTH_SPACE}`);
-    if (typeof item !== 'object' || item === null) return item;
     if (Array.isArray(item)) return item.map(copy);
+    if (!isRecord(item)) return item;
     return Object.fromEntries(Object.entries(item).map(([key, inner]) => [copy(key), copy(inner)]));
   };
   return copy(value);
@@ -47,11 +57,41 @@ function fingerprintOf({ messages = [] }: GenerationRequest): number[] {
   return messages.map((message) => -1 - crc32(JSON.stringify(message)));
 }
 
+/** Null if the server is to render the chat. */
+function prepare({ traits, marker, controlNames }: ImageServer, request: GenerationRequest): PreparedCompletion | null {
+  if (request.chatRevision === undefined && request.grammar === undefined) return null;
+  const broken = <T>(value: T): T => withBrokenNames(value, [...controlNames, marker]) as T;
+  const messages = request.messages?.map(({ images = [], content, ...message }) => {
+    const texts = [0, ...images.map(({ at }) => at)].map((from, index) => content.slice(from, images[index]?.at));
+    return { ...broken(message), content: broken(texts).join(marker) };
+  });
+  const { toolUse, templateArguments } = request;
+  const rendered = renderChat({ ...request, ...broken({ toolUse, templateArguments }), messages }, traits.native);
+  if (rendered === null) return null;
+  const { texts, bos, ...output } = rendered;
+  const whole = texts.map(({ text }) => text).join('');
+  const text = traits.addsBos && whole.startsWith(bos) ? whole.slice(bos.length) : whole;
+  return { ...output, prompt: fingerprintOf(request), media: { text, images: imagesOf(request).map(({ data }) => data) } };
+}
+
 /** @throws ServedError */
 export async function completeWithImages(server: ImageServer, completion: Completion): Promise<CompletionEnd> {
-  const { host, http, slots, controlNames, proof } = server;
+  const { http, slots, traits, proof } = server;
+  refuseUnsupported({ ...completion.request, template: undefined }, 'llama-server');
+  const prepared = prepare(server, completion.request);
+  const run = (watched: Completion): Promise<CompletionEnd> =>
+    prepared === null ? completeByChat(server, watched) : completeByLlama(http, watched, traits, slots, prepared);
+  try {
+    return { ...(await tolerateSilence(server, completion, run)), proof };
+  } catch (error) {
+    // The server reports a damaged image as its own failure.
+    if (!(error instanceof ServedError) || !/failed to load image/i.test(error.message)) throw error;
+    throw new ServedError('PROMPT', 'an image is damaged and cannot be decoded', { cause: error });
+  }
+}
+
+async function completeByChat({ host, http, slots, controlNames }: ImageServer, completion: Completion): Promise<CompletionEnd> {
   const { request, tenant } = completion;
-  refuseUnsupported(request, 'llama-server');
   const { path, body } = upstreamCall('only', request, 'llama-server');
   const given = Object.fromEntries(Object.entries(body).filter(([, value]) => value !== undefined));
   for (const field of ['messages', 'tools', 'chat_template_kwargs']) given[field] = withBrokenNames(given[field], controlNames);
@@ -59,13 +99,9 @@ export async function completeWithImages(server: ImageServer, completion: Comple
   const own = { ...SAMPLER_DEFAULTS, ...given, id_slot: slot.id, cache_prompt: slot.isOwn, return_progress: true };
   const chunks: ChunkStream = openAiChunks(http, { path: `/v1${path}`, body: own });
   try {
-    const end = await tolerateSilence(server, completion, (watched) => relayCompletion(host, chunks, watched));
+    const end = await relayCompletion(host, chunks, completion);
     if (end.outcome !== 'cancelled') slot.read();
-    return { ...end, proof };
-  } catch (error) {
-    // The server reports a damaged image as its own failure.
-    if (!(error instanceof ServedError) || !/failed to load image/i.test(error.message)) throw error;
-    throw new ServedError('PROMPT', 'an image is damaged and cannot be decoded', { cause: error });
+    return end;
   } finally {
     slot.release();
   }

@@ -61,6 +61,7 @@ const Props = z.object({
   chat_template: z.string().default(''),
   bos_token: z.string().default(''),
   eos_token: z.string().default(''),
+  media_marker: z.string().default('<__media__>'),
 });
 
 /** Starts a llama-server for one model, on a free loopback port and with a random API key. */
@@ -184,7 +185,7 @@ function createBackend(
       const controlNames = controlNamesOf(readModelTokens(load.modelPath));
       traits = await traitsOf(http, { template: props.chat_template, bos: props.bos_token, eos: props.eos_token, controlNames }, signal);
       const proof = { engine: `llama-server ${props.build_info}`.slice(0, 200), template: textDigestOf(props.chat_template, sha256) };
-      imageServer = load.projector && { host, http, slots, ping: living, controlNames, proof };
+      imageServer = load.projector && { host, http, slots, ping: living, controlNames, proof, traits, marker: props.media_marker };
       return {
         memoryBytes: memoryOf(load),
         contextSize: props.default_generation_settings.n_ctx,

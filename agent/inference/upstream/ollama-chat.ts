@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { CLIENT_JSON, parseExactJson, withExactNumbers } from '#contract/inference/exact-json.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
@@ -7,7 +8,15 @@ import { type HttpClient, parse, ServedError } from '../http-engine/http-client.
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
 import { relayCompletion, type UpstreamModel } from './upstream-chat.ts';
 import type { Chunk, ChunkStream } from './upstream-chunks.ts';
-import { callableTools, refuseUnsupported, samplingOf, type UpstreamCall, withImagesInUserMessages } from './upstream-request.ts';
+import { controlledChunks } from './upstream-reasoning.ts';
+import {
+  callableTools,
+  refuseUnsupported,
+  samplingOf,
+  type UpstreamCall,
+  withDocumentsAsText,
+  withImagesInUserMessages,
+} from './upstream-request.ts';
 
 /**
  * Completions through Ollama's own API. Its OpenAI-compatible paths cut the start off a long chat without an error, apply the chat template to
@@ -38,7 +47,7 @@ export interface OllamaModel extends Omit<UpstreamModel, 'kind'> {
 
 function argumentsOf(json: string): unknown {
   try {
-    return JSON.parse(json === '' ? '{}' : json);
+    return withExactNumbers(JSON.parse(json === '' ? '{}' : json), json);
   } catch (cause) {
     throw new ServedError('PROMPT', 'the arguments of an earlier tool call are not JSON', { cause });
   }
@@ -73,7 +82,7 @@ function callOf({ model, canReason }: OllamaModel, request: GenerationRequest): 
       ...common,
       messages: messagesOf(messages),
       tools: toolUse && callableTools(toolUse),
-      format: jsonSchema === undefined ? undefined : (JSON.parse(jsonSchema) as unknown),
+      format: jsonSchema === undefined ? undefined : parseExactJson(jsonSchema),
       think: canReason && thinking !== 'auto' ? think : undefined,
     },
   };
@@ -93,7 +102,7 @@ function ollamaChunks(http: HttpClient, { path, body }: UpstreamCall): ChunkStre
   return async function* chunks(signal, onProgress) {
     for await (const text of http.lines(path, body, signal)) {
       onProgress();
-      const line = parse(Line, text);
+      const line = withExactNumbers(parse(Line, text), text, CLIENT_JSON) as z.infer<typeof Line>;
       if (line.error !== undefined) throw new ServedError('UPSTREAM', line.error.slice(0, 500));
       yield chunkOf(line);
     }
@@ -102,6 +111,8 @@ function ollamaChunks(http: HttpClient, { path, body }: UpstreamCall): ChunkStre
 
 /** @param ollama its `http` is for the server's root, not for `/v1` */
 export async function completeByOllama(ollama: OllamaModel, completion: Completion): Promise<CompletionEnd> {
-  refuseUnsupported(completion.request, 'ollama');
-  return relayCompletion(ollama.host, ollamaChunks(ollama.http, callOf(ollama, completion.request)), completion);
+  const asked = withDocumentsAsText(completion.request);
+  refuseUnsupported(asked, 'ollama');
+  const chunks = controlledChunks(asked, (request) => ollamaChunks(ollama.http, callOf(ollama, request)));
+  return relayCompletion(ollama.host, chunks, completion);
 }

@@ -8,7 +8,8 @@ import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
 import { UpstreamCalls } from './upstream-calls.ts';
 import { type Choice, type Chunk, type ChunkStream, openAiChunks } from './upstream-chunks.ts';
-import { refuseUnsupported, type ServerKind, upstreamCall } from './upstream-request.ts';
+import { controlledChunks } from './upstream-reasoning.ts';
+import { refuseUnsupported, type ServerKind, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
 
 /** Relays the completion of a server that reports text and no tokens. No other device can continue such a completion. */
 
@@ -125,8 +126,10 @@ export async function completeByUpstream(
   { host, http, model, kind = 'other' }: UpstreamModel,
   completion: Completion,
 ): Promise<CompletionEnd> {
-  refuseUnsupported(completion.request, kind);
-  const end = await relayCompletion(host, openAiChunks(http, upstreamCall(model, completion.request, kind)), completion);
+  const asked = withDocumentsAsText(completion.request);
+  refuseUnsupported(asked, kind);
+  const chunks = controlledChunks(asked, (request) => openAiChunks(http, upstreamCall(model, request, kind)));
+  const end = await relayCompletion(host, chunks, completion);
   // The upstream has one cache for all tenants, so its count would reveal their prompts.
   return { ...end, cachedTokens: 0 };
 }

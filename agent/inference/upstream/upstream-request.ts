@@ -1,6 +1,9 @@
+import { withDocuments } from '#agent/inference/chat/template-fallbacks.ts';
 import { thinkingParameters } from '#agent/inference/reasoning.ts';
 import { type ChatImage, type ImageType, imagesOf } from '#contract/inference/chat-image.ts';
+import { parseExactJson } from '#contract/inference/exact-json.ts';
 import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import { EFFORT_VARIABLES } from '#contract/inference/reasoning-effort.ts';
 import { NO_TOKEN_LIMIT, type SamplingOptions } from '#contract/inference/sampling.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
@@ -10,18 +13,23 @@ import { ServedError } from '../http-engine/http-client.ts';
 export type ServerKind = 'vllm' | 'llama-server' | 'ollama' | 'other';
 
 const UNREADABLE_IMAGE: Partial<Record<ServerKind, ImageType>> = { 'llama-server': 'image/webp', ollama: 'image/gif' };
-/** `thinking` carries these template variables too. */
-const THINKING_ARGUMENTS: ReadonlySet<string> = new Set(['enable_thinking', 'thinking', 'reasoning_effort']);
 
 function templateArgumentsOf({ templateArguments = '{}' }: GenerationRequest): Record<string, unknown> {
-  return JSON.parse(templateArguments) as Record<string, unknown>;
+  return parseExactJson(templateArguments) as Record<string, unknown>;
+}
+
+/** The agent cannot tell whether a server's template renders documents, so they go into the system message. */
+export function withDocumentsAsText(request: GenerationRequest): GenerationRequest {
+  const { documents, ...others } = templateArgumentsOf(request);
+  if (!Array.isArray(documents) || request.messages === undefined) return request;
+  return { ...request, messages: [...withDocuments(request.messages, documents)], templateArguments: JSON.stringify(others) };
 }
 
 /** @throws ServedError UNSUPPORTED if this kind of server would ignore a part of the request */
 export function refuseUnsupported(request: GenerationRequest, kind: ServerKind): void {
   const { sampling, prompt, grammar, jsonSchema, toolUse } = request;
   const unreadable = imagesOf(request).find(({ mediaType }) => mediaType === UNREADABLE_IMAGE[kind]);
-  const hasVariables = Object.keys(templateArgumentsOf(request)).some((name) => !THINKING_ARGUMENTS.has(name));
+  const hasVariables = Object.keys(templateArgumentsOf(request)).some((name) => !EFFORT_VARIABLES.has(name));
   const features: [isRefused: boolean, name: string][] = [
     [kind === 'other' && sampling.topK !== undefined, 'top_k'],
     [kind === 'other' && sampling.minP !== undefined, 'min_p'],
@@ -29,6 +37,7 @@ export function refuseUnsupported(request: GenerationRequest, kind: ServerKind):
     [kind === 'ollama' && sampling.logitBias !== undefined, 'logit_bias'],
     [kind === 'ollama' && hasVariables, 'chat_template_kwargs'],
     [unreadable !== undefined, `${unreadable?.mediaType}; send PNG or JPEG`],
+    [request.template !== undefined, 'another chat template'],
     [sampling.logprobs !== undefined, 'log-probabilities'],
     [request.deterministic === true, 'a deterministic run'],
     [request.resume !== undefined, 'a completion that began elsewhere'],
@@ -67,7 +76,7 @@ export function callableTools({ tools, choice }: ToolUse): object[] {
     .filter(({ name }) => typeof choice === 'string' || name === choice.name)
     .map(({ name, description, parameters }) => ({
       type: 'function',
-      function: { name, description, parameters: JSON.parse(parameters) as unknown },
+      function: { name, description, parameters: parseExactJson(parameters) },
     }));
 }
 
@@ -150,7 +159,7 @@ export function upstreamCall(model: string, request: GenerationRequest, kind: Se
   const { messages = [], prompt, suffix, sampling, toolUse, jsonSchema } = request;
   const common = { model, stream: true, stream_options: { include_usage: true }, ...samplingOf(sampling, kind) };
   if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: sampling.maxTokens, prompt, suffix } };
-  const schema = jsonSchema === undefined ? undefined : (JSON.parse(jsonSchema) as unknown);
+  const schema = jsonSchema === undefined ? undefined : parseExactJson(jsonSchema);
   return {
     path: '/chat/completions',
     body: {

@@ -4,6 +4,7 @@ import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '../tool-text.t
 import { Effort } from './effort.ts';
 import { either, Gbnf, literal, TooLong } from './gbnf.ts';
 import { AmbiguousSchema, SchemaWriter, UnsupportedSchema } from './json-schema.ts';
+import type { ValueShape } from './value-shape.ts';
 
 export interface AnswerShape {
   /** The schema that the completion's text must follow; undefined for any text. */
@@ -17,6 +18,8 @@ export interface AnswerShape {
   readonly onAmbiguous?: () => void;
   /** Called with the index of a tool whose schema is not strict and not valid. Its arguments may then be any object. */
   readonly onInvalidTool?: (tool: number) => void;
+  /** Called with `Gbnf.notes`. */
+  readonly onNotes?: (notes: readonly string[]) => void;
 }
 
 export interface ToolSchema {
@@ -58,7 +61,7 @@ export function answerGrammar(shape: AnswerShape): string | undefined {
 
 /** @param isLoose if true, a schema that is not strict only requires JSON */
 function grammarOf(
-  { schema, isStrict = false, toolUse, toolSchemas, onAmbiguous, onInvalidTool }: AnswerShape,
+  { schema, isStrict = false, toolUse, toolSchemas, onAmbiguous, onInvalidTool, onNotes }: AnswerShape,
   gbnf: Gbnf,
   isLoose: boolean,
 ): string | undefined {
@@ -81,6 +84,12 @@ function grammarOf(
     }
   };
   gbnf.define('root', callable === undefined ? (json ?? '""') : callsIn(gbnf, callable, json, parametersOf));
+  if (isLoose) gbnf.notes.add('unenforced=schema');
+  // Where a family writes strings without quotes, one with such limits cannot contain the first character of its closing mark.
+  const isLimited = (shape: ValueShape): boolean =>
+    shape.type === 'string' && (shape.automaton !== undefined || Number.isFinite(shape.max));
+  if (callable?.tools.some(({ strict }) => strict) && [...gbnf.shapes.values()].some(isLimited)) gbnf.notes.add('narrowed=strict');
+  onNotes?.([...gbnf.notes]);
   return gbnf.toString();
 }
 

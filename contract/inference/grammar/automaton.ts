@@ -28,11 +28,10 @@ export function sizeOf({ sets, states }: Automaton): number {
   return [...sets, ...states.map(({ moves }) => moves)].reduce((sum, { length }) => sum + length, states.length);
 }
 
-/**
- * The allowed characters. Excluded are control characters other than tab and line ends, and all beyond the Basic Multilingual Plane, which
- * some validators count as one character and others as two.
- */
-const CHARACTERS: readonly Range[] = [[0x09, 0x0a], [0x0d, 0x0d], [0x20, 0x7e], [0xa0, 0xd7ff], [0xe000, 0xfffd]]; // prettier-ignore
+/** All but surrogates. */
+const CHARACTERS: readonly Range[] = without([[0xd800, 0xdfff]]);
+/** See `Gbnf.isLegacy`. */
+const LEGACY_CHARACTERS: readonly Range[] = [[0x09, 0x0a], [0x0d, 0x0d], [0x20, 0x7e], [0xa0, 0xd7ff], [0xe000, 0xfffd]]; // prettier-ignore
 const MAX_REPEATS = 1_000;
 /** The repeat limit for a part that may be empty, because each repetition is searched for what may follow. */
 const MAX_EMPTY_REPEATS = 100;
@@ -50,10 +49,10 @@ const CELLS_IN_STEP = 10;
  * @param patterns regular expressions with JSON Schema's semantics: they match anywhere unless they are anchored
  * @throws UnreadPattern; TooComplex
  */
-export function automatonOf(patterns: readonly string[], effort: Effort): Automaton {
+export function automatonOf(patterns: readonly string[], effort: Effort, isLegacy = false): Automaton {
   effort.spend(patterns.reduce((sum, { length }) => sum + length / CHARACTERS_IN_STEP, MIN_STEPS));
   const read = patterns.map(readPattern);
-  const alphabet = new Alphabet(read, effort);
+  const alphabet = new Alphabet(read, isLegacy ? LEGACY_CHARACTERS : CHARACTERS, effort);
   const languages = new Languages(alphabet.everything, effort);
   const writer = new Writer(languages, alphabet);
   return explored(languages, languages.and(...read.map((pattern) => writer.found(pattern))), alphabet);
@@ -95,11 +94,11 @@ class Alphabet {
   readonly #bits = new Map<readonly Range[], bigint>();
   readonly #effort: Effort;
 
-  constructor(patterns: readonly Pattern[], effort: Effort) {
+  constructor(patterns: readonly Pattern[], allowed: readonly Range[], effort: Effort) {
     this.#effort = effort;
     const given = new Set<readonly Range[]>();
     for (const pattern of patterns) addSets(pattern, given);
-    const equal = [[CHARACTERS], ...Map.groupBy(given, String).values()];
+    const equal = [[allowed], ...Map.groupBy(given, String).values()];
     if (equal.length > MAX_SETS) throw new TooComplex();
     // Sweep over the characters. Sets start or end at each border, and all characters between two borders belong to the same sets.
     const borders = new Map<number, bigint>();

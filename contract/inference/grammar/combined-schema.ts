@@ -1,4 +1,4 @@
-import { isRecord } from '../../json-value.ts';
+import { ExactNumber, isRecord } from '../../json-value.ts';
 import type { Effort } from './effort.ts';
 import { CHARACTERS_IN_STEP, NAMES_IN_STEP } from './gbnf.ts';
 
@@ -11,8 +11,15 @@ export type Schema = Readonly<Record<string, unknown>>;
 
 type Join = (a: unknown, b: unknown, effort: Effort) => unknown;
 
-const larger: Join = (a, b) => (typeof a === 'number' && typeof b === 'number' ? Math.max(a, b) : null);
-const smaller: Join = (a, b) => (typeof a === 'number' && typeof b === 'number' ? Math.min(a, b) : null);
+/** The value of a numeric keyword; undefined if it is no number. */
+export function numberOf(value: unknown): number | bigint | undefined {
+  if (value instanceof ExactNumber) return /^-?\d{1,308}$/.test(String(value)) ? BigInt(String(value)) : Number(value);
+  return typeof value === 'number' ? value : undefined;
+}
+
+const isAtMost = (a: unknown, b: unknown): boolean => (numberOf(a) ?? Number.NaN) <= (numberOf(b) ?? Number.NaN);
+const larger: Join = (a, b) => (isAtMost(a, b) ? b : isAtMost(b, a) ? a : null);
+const smaller: Join = (a, b) => (isAtMost(a, b) ? a : isAtMost(b, a) ? b : null);
 const both: Join = (a, b) => [...new Set([...listOf(a), ...listOf(b)])];
 const inBoth: Join = (a, b, effort) => {
   const known = new Set(listOf(b).map((value) => jsonOf(value, effort)));
@@ -37,7 +44,8 @@ const CHARACTERS_IN_VALUE = 25;
  */
 export function jsonOf(value: unknown, effort: Effort): string {
   const countEffort = (key: string, part: unknown): unknown => {
-    effort.spend((CHARACTERS_IN_VALUE + key.length + (typeof part === 'string' ? part.length : 0)) / CHARACTERS_IN_STEP);
+    const text = isRecord(part) ? part['rawJSON'] : part;
+    effort.spend((CHARACTERS_IN_VALUE + key.length + (typeof text === 'string' ? text.length : 0)) / CHARACTERS_IN_STEP);
     return part;
   };
   return typeof value === 'object' ? JSON.stringify(value, countEffort) : JSON.stringify(countEffort('', value));

@@ -6,7 +6,7 @@
 const LEAP_YEAR = String.raw`(\d\d(0[48]|[2468][048]|[13579][26])|(0[48]|[2468][048]|[13579][26])00)`;
 const DAY = String.raw`((0[13578]|1[02])-(0[1-9]|[12]\d|3[01])|(0[469]|11)-(0[1-9]|[12]\d|30)|02-(0[1-9]|1\d|2[0-8]))`;
 const DATE = String.raw`((?!0000)\d{4}-${DAY}|${LEAP_YEAR}-02-29)`;
-const TIME = String.raw`([01]\d|2[0-3]):[0-5]\d:[0-5]\d(\.\d{1,6})?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)`;
+const TIME = String.raw`([01]\d|2[0-3]):[0-5]\d:[0-5]\d(\.\d{1,9})?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)`;
 
 const LABEL = '[A-Za-z0-9]([A-Za-z0-9-]{0,38}[A-Za-z0-9])?';
 /** Host name labels. A double hyphen is reserved for encoded labels, and a numeric last label would make an IP address. */
@@ -37,7 +37,15 @@ const FORMATS: Readonly<Record<string, string>> = {
   uri: `(${WEB}|file:///${PATH}|${OTHER})`,
 };
 
+/** The formats whose patterns have all the values that validators agree on. */
+export const EXACT_FORMATS: ReadonlySet<unknown> = new Set(['date', 'ipv4']);
+
+/** Their patterns admit some texts that the standard does not: invalid Punycode, and a duration that skips a unit. */
+export const LAX_FORMATS: ReadonlySet<unknown> = new Set(['hostname', 'duration']);
+
 /** The pattern of a format; undefined if the format cannot be enforced. */
-export function formatPattern(format: unknown): string | undefined {
-  return typeof format === 'string' && Object.hasOwn(FORMATS, format) ? `^${FORMATS[format]}$` : undefined;
+export function formatPattern(format: unknown, isLegacy = false): string | undefined {
+  const pattern = typeof format === 'string' && Object.hasOwn(FORMATS, format) ? `^${FORMATS[format]}$` : undefined;
+  // Version 0.2.0 has no nanoseconds.
+  return isLegacy ? pattern?.replace('{1,9}', '{1,6}') : pattern;
 }

@@ -29,9 +29,14 @@ export class Gbnf {
   readonly effort: Effort;
   /** The shapes of the rules that describe a JSON value. */
   readonly shapes = new Map<string, ValueShape>();
+  /** Where the grammar differs from its schemas: a keyword excludes some valid values, or admits invalid ones. */
+  readonly notes = new Set<`${'narrowed' | 'unenforced'}=${string}`>();
+  /** Writes the rules of version 0.2.0, with 15 digits and without `\u`, for completions that such an agent may audit or continue. */
+  readonly isLegacy: boolean;
 
   /** @param max the maximum length of the grammar, in characters */
-  constructor(effort = new Effort(), max = Infinity) {
+  constructor(effort = new Effort(), max = Infinity, isLegacy = false) {
+    this.isLegacy = isLegacy;
     this.effort = effort;
     this.#max = max;
   }

@@ -1,26 +1,26 @@
 import { either } from './gbnf.ts';
 
-/** The most decimal digits that a double represents exactly. */
-const MAX_DIGITS = 15;
-export const GREATEST = 10 ** MAX_DIGITS - 1;
+/** More digits than any double has. A range that reaches them has no end. */
+const ENDLESS_DIGITS = 310;
+export const ENDLESS = 10n ** BigInt(ENDLESS_DIGITS + 10) - 1n;
 
 /**
  * A rule for the integers from `from` to `to` inclusive, digit by digit. A plain list would be too slow: the engine follows every
  * alternative that fits so far, and with a thousand of them the grammar costs more than the model.
  */
-export function integersBetween(from: number, to: number): string {
+export function integersBetween(from: bigint, to: bigint): string {
   const alternatives: string[] = [];
-  if (from < 0) alternatives.push(`"-" ${either(positive(Math.max(1, -to), Math.min(GREATEST, -from)))}`);
+  if (from < 0) alternatives.push(`"-" ${either(positive(to < 0 ? -to : 1n, -from))}`);
   if (from <= 0 && to >= 0) alternatives.push('"0"');
-  if (to > 0) alternatives.push(...positive(Math.max(1, from), Math.min(GREATEST, to)));
+  if (to > 0) alternatives.push(...positive(from > 0 ? from : 1n, to));
   return either(alternatives);
 }
 
 /** Numbers of one length form a tree of digits; lengths that are covered completely share one rule. */
-function positive(from: number, to: number): string[] {
+function positive(from: bigint, to: bigint): string[] {
   const [shortest, longest] = [String(from), String(to)];
   const firstWhole = from === leastOf(shortest.length) ? shortest.length : shortest.length + 1;
-  const lastWhole = to === leastOf(longest.length + 1) - 1 ? longest.length : longest.length - 1;
+  const lastWhole = to === leastOf(longest.length + 1) - 1n ? longest.length : longest.length - 1;
   if (shortest.length === longest.length && firstWhole > lastWhole) return [digits(shortest, longest)];
   const found: string[] = [];
   if (firstWhole > shortest.length) found.push(digits(shortest, '9'.repeat(shortest.length)));
@@ -29,12 +29,13 @@ function positive(from: number, to: number): string[] {
   return found;
 }
 
-function leastOf(length: number): number {
-  return 10 ** (length - 1);
+function leastOf(length: number): bigint {
+  return 10n ** BigInt(length - 1);
 }
 
 function anyDigits(min: number, max: number): string {
   if (max === 0) return '';
+  if (max >= ENDLESS_DIGITS) return ` [0-9]{${min},}`;
   return min === max ? ` [0-9]{${min}}` : ` [0-9]{${min},${max}}`;
 }
 

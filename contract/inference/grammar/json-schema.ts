@@ -1,17 +1,17 @@
 import { isRecord } from '../../json-value.ts';
-import { combined, jsonOf, type Schema } from './combined-schema.ts';
+import { combined, jsonOf, numberOf, type Schema } from './combined-schema.ts';
 import { TooComplex } from './effort.ts';
 import { CHARACTERS_IN_STEP, either, Gbnf, literal, NAMES_IN_STEP } from './gbnf.ts';
 import { literalTree } from './literal-tree.ts';
-import { numberRule } from './number-schema.ts';
+import { anyNumber, numberRule } from './number-schema.ts';
 import { hasBoundedPaths, MAX_PARSE_PATHS } from './parse-paths.ts';
 import { limitedText } from './text-schema.ts';
+import { ANY_ESCAPE, withEscapes } from './unicode-escapes.ts';
 import type { Scalar, ValueShape } from './value-shape.ts';
 
 /**
- * Translates a JSON Schema into a grammar. Every text of the grammar is valid under the schema, but not the reverse: members follow the
- * order of `properties`, spaces appear only after a colon or comma, and an object with properties gets others only if
- * `additionalProperties` allows them.
+ * Translates a JSON Schema into a grammar. The grammar can write exactly the values that the schema accepts, except for the
+ * keywords that `Gbnf.notes` names. Members follow the order of `properties`, and spaces appear only after a colon or comma.
  *
  * In strict mode, a keyword that cannot be enforced is an error that names it. Otherwise that keyword is skipped, and it is up to the
  * model, which sees the whole schema, to follow it.
@@ -56,12 +56,14 @@ const KEYWORDS: ReadonlySet<string> = new Set(Object.values(KNOWN).flat());
 /** The types that are inferred from the keywords of a schema without `type`. */
 const IMPLIED = ['object', 'array', 'string', 'number'] as const;
 const MAX_REPEATS = 2_000;
+/** A second spelling of a longer `enum` could exceed the size of a grammar. */
+const MAX_ESCAPED_VALUES = 500;
 export const MAX_SCHEMA_DEPTH = 64;
 
 // Surrogates and code points beyond Unicode are excluded, because each would decode to several characters. The set is positive: with a
 // negated one, the engine refuses every lead byte that might start a surrogate, and with it a sixth of Hangul.
-const CHAR = String.raw`[\x20\x21\x23-\x5B\x5D-\x7E\x80-\uD7FF\uE000-\U0010FFFF] | "\\" ["\\/bfnrt]`;
-const NUMBER = '"-"? ("0" | [1-9] [0-9]{0,14}) ("." [0-9]{1,15})? ([eE] [-+]? [0-9]{1,2})?';
+const CHAR = String.raw`[\x20\x21\x23-\x5B\x5D-\uD7FF\uE000-\U0010FFFF] | "\\" (["\\/bfnrt] | ${ANY_ESCAPE})`;
+const LEGACY_CHAR = String.raw`[\x20\x21\x23-\x5B\x5D-\x7E\x80-\uD7FF\uE000-\U0010FFFF] | "\\" ["\\/bfnrt]`;
 /** `paths` is the approximate number of alternatives at one character of a number or string. */
 const NUMBER_SHAPE: ValueShape = { type: 'number', paths: 4 };
 const STRING_SHAPE: Scalar = { type: 'string', paths: 3 };
@@ -106,12 +108,14 @@ export class SchemaWriter {
 
   /** The rule of any JSON value of the schema's type, for a schema that cannot be enforced at all. */
   writeTypeOnly(): string {
+    this.#gbnf.notes.add('unenforced=schema');
     return this.#value(typeOnly(this.#root), { at: '', depth: 0, within: 0 });
   }
 
-  /** Refuses a keyword in strict mode, and ignores it otherwise. */
+  /** Refuses a keyword in strict mode, and notes it otherwise. */
   #cannot(place: Place, key: string, why = `'${key}' cannot be enforced here`): void {
     if (this.#isStrict) throw wrong(place, key, why);
+    this.#gbnf.notes.add(`unenforced=${key || 'schema'}`);
   }
 
   #value(schema: unknown, place: Place): string {
@@ -140,10 +144,11 @@ export class SchemaWriter {
 
   #typed(schema: Schema, given: unknown, place: Place): string {
     const type = given ?? IMPLIED.find((implied) => KNOWN[implied]?.some((key) => Object.hasOwn(schema, key)));
-    const stray = Object.keys(schema).find((key) => key !== 'type' && !WITHOUT_EFFECT.has(key) && !this.#isOf(key, schema, type));
-    if (type === undefined && stray === undefined) return this.#anything();
+    const strays = Object.keys(schema).filter((key) => key !== 'type' && !WITHOUT_EFFECT.has(key) && !this.#isOf(key, schema, type));
+    if (type === undefined && strays.length === 0) return this.#anything();
     if (type !== undefined && (typeof type !== 'string' || !Object.hasOwn(KNOWN, type))) throw wrong(place, 'type', 'expected a JSON type');
-    if (stray !== undefined) this.#cannot(place, type === undefined ? 'type' : stray);
+    for (const stray of strays) this.#cannot(place, type === undefined && this.#isStrict ? 'type' : stray);
+    if (type !== given) this.#gbnf.notes.add('narrowed=type');
     switch (type) {
       case 'object':
         return this.#object(schema, place);
@@ -154,8 +159,8 @@ export class SchemaWriter {
       case 'integer':
       case 'number': {
         const cannot = (key: string): void => this.#cannot(place, key);
-        const bounded = numberRule(schema, type === 'integer', cannot, (key, why) => wrong(place, key, why));
-        return this.#gbnf.value(type, bounded ?? NUMBER, NUMBER_SHAPE);
+        const body = numberRule(this.#gbnf, schema, type === 'integer', cannot, (key, why) => wrong(place, key, why));
+        return this.#gbnf.value(type, body, NUMBER_SHAPE);
       }
       case 'boolean':
         return this.#gbnf.value('boolean', '"true" | "false"', { type: 'literal', values: ['true', 'false'], paths: 2 });
@@ -186,7 +191,9 @@ export class SchemaWriter {
     );
     if (values.length === 0) throw wrong(place, 'const' in schema ? 'const' : 'enum', 'it lists no value of an allowed type');
     const texts = values.map((value) => jsonOf(value, effort));
-    const { body, paths } = literalTree(texts);
+    const { body, paths } = literalTree(
+      this.#gbnf.isLegacy || texts.length > MAX_ESCAPED_VALUES ? texts : [...texts, ...texts.map(withEscapes)],
+    );
     return this.#gbnf.value('enum', body, { type: 'literal', values: texts, paths });
   }
 
@@ -196,6 +203,8 @@ export class SchemaWriter {
     const beside = Object.keys(own).find((other) => !WITHOUT_EFFECT.has(other));
     // Merging sibling keywords into the branches can make two of them match at once.
     if (beside !== undefined && key === 'oneOf') this.#cannot(place, beside, `'${beside}' beside 'oneOf' cannot be enforced here`);
+    // A value may match two branches.
+    if (key === 'oneOf' && own['discriminator'] === undefined) this.#gbnf.notes.add('unenforced=oneOf');
     const rules = branches.flatMap((branch, index) => {
       const whole = beside === undefined ? branch : this.#combined(own, this.#target(branch));
       if (whole === null || whole === false) return [];
@@ -303,6 +312,10 @@ export class SchemaWriter {
     if (Number(min) > required.size) this.#cannot(place, 'minProperties');
     if (Number(max) < members.size || (max !== Infinity && extra !== false && members.size > 0)) this.#cannot(place, 'maxProperties');
     const isClosed = extra === false || (extra === undefined && members.size > 0);
+    // A model that may add members invents arguments, which most tools refuse.
+    if (isClosed && extra === undefined) this.#gbnf.notes.add('narrowed=additionalProperties');
+    if (schema['patternProperties'] !== undefined) this.#gbnf.notes.add('narrowed=patternProperties');
+    if (schema['propertyNames'] !== undefined && members.size > 0) this.#gbnf.notes.add('unenforced=propertyNames');
     const { member: other, name: otherName, value: otherValue } = (isClosed ? undefined : this.#other(schema, members, place)) ?? {};
     const many = members.size > 0 || max === Infinity ? Infinity : Math.max(0, Math.min(MAX_REPEATS, Number(max)) - 1);
     const rules = Array.from(members, ([name, value]) => {
@@ -363,6 +376,7 @@ export class SchemaWriter {
       .map((item, index) => this.#value(item, under(place, `${isOld ? 'items' : 'prefixItems'}[${index}]`)));
     const isOver = rest === false || (rest === undefined && first.length > 0 && min <= first.length) || max === first.length;
     if (isOver && min > first.length) throw wrong(place, 'minItems', 'is more than the number of allowed items');
+    if (min < first.length || (isOver && rest === undefined && max > first.length)) this.#gbnf.notes.add('narrowed=prefixItems');
     const members = first.map((rule, index) => ({ name: String(index), isRequired: true, rule }));
     const array = (body: string, other?: string): string =>
       this.#gbnf.value('array', `"[" ${body} "]"`, { type: 'array', members, other, min, max });
@@ -390,7 +404,7 @@ export class SchemaWriter {
   }
 
   #text(min: number, max: number): string {
-    const char = this.#gbnf.once('char', () => this.#gbnf.rule('char', CHAR));
+    const char = this.#gbnf.once('char', () => this.#gbnf.rule('char', this.#gbnf.isLegacy ? LEGACY_CHAR : CHAR));
     return String.raw`"\"" ${this.#gbnf.repeated(char, min, max)} "\""`;
   }
 
@@ -404,7 +418,7 @@ export class SchemaWriter {
         gbnf.value('object', `"{" (${member} ("," " "? ${member})*)? "}"`, { type: 'object', members: [], other: name }),
         gbnf.value('array', `"[" (${name} ("," " "? ${name})*)? "]"`, { type: 'array', members: [], other: name }),
         gbnf.value('string', text, STRING_SHAPE),
-        gbnf.value('number', NUMBER, NUMBER_SHAPE),
+        gbnf.value('number', anyNumber(gbnf), NUMBER_SHAPE),
         gbnf.value('word', '"true" | "false" | "null"', { type: 'literal', values: ['true', 'false', 'null'], paths: 3 }),
       ];
       return gbnf.shaped(gbnf.define(name, branches.join(' | ')), { type: 'union', branches });
@@ -424,7 +438,7 @@ function wrong(place: Place, key: string, why: string): UnsupportedSchema {
 
 function whole(value: unknown, fallback: number, place: Place, key: string): number {
   if (value === undefined) return fallback;
-  if (typeof value === 'number' && Number.isInteger(value) && value >= 0) return value;
+  if (isOfType(value, 'integer') && Number(value) >= 0) return Number(value);
   throw wrong(place, key, 'expected a whole number');
 }
 
@@ -435,7 +449,8 @@ function typesIn(types: readonly unknown[], place: Place): readonly unknown[] {
 }
 
 function isOfType(value: unknown, type: unknown): boolean {
-  if (type === 'integer') return Number.isInteger(value);
+  if (type === 'integer') return Number.isInteger(Number(numberOf(value)));
+  if (type === 'number') return numberOf(value) !== undefined;
   if (type === 'array') return Array.isArray(value);
   if (type === 'null') return value === null;
   return type === 'object' ? isRecord(value) : typeof value === type;

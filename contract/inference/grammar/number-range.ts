@@ -1,29 +1,88 @@
 import { either } from './gbnf.ts';
-import { GREATEST, integersBetween } from './integer-range.ts';
+import { ENDLESS, integersBetween } from './integer-range.ts';
 
-/** The significant decimal digits of a double, before and after the point together. */
-const MAX_DIGITS = 15;
+/** The digits of a number in version 0.2.0, before and after the point together. */
+const LEGACY_DIGITS = 15;
+/** The decimal places of a number with bounds. Smaller numbers need an exponent. */
+export const MAX_PLACES = 40;
+const MANTISSA_PLACES = 20;
 
 export interface NumberBounds {
-  readonly from: number;
-  readonly to: number;
+  readonly from: number | bigint;
+  readonly to: number | bigint;
   /** Whether the lower and the upper bound are exclusive. */
   readonly above: boolean;
   readonly below: boolean;
-  /** The maximum number of decimal places. */
-  readonly places: number;
+}
+
+/** The least and the greatest number within the bounds, as multiples of 10^-places. */
+export function stepsBetween({ from, to, above, below }: NumberBounds, places: number, isLegacy: boolean): [bigint, bigint] {
+  const greatest = isLegacy ? 10n ** BigInt(LEGACY_DIGITS) - 1n : ENDLESS;
+  const max = (greatest + 1n) * 10n ** BigInt(places) - 1n;
+  // Clients read integers of this size as doubles, in which the next integer equals the bound.
+  const isCoarse = (bound: number | bigint): bound is number => typeof bound === 'number' && Math.abs(bound) >= 1e21;
+  return [
+    from < -greatest ? -max : steps(above && isCoarse(from) ? nextDouble(from) : from, places, above ? 'above' : 'up'),
+    to > greatest ? max : steps(below && isCoarse(to) ? -nextDouble(-to) : to, places, below ? 'below' : 'down'),
+  ];
+}
+
+/** A rule for the numbers between two bounds, with or without an exponent; undefined if there are none. */
+export function doublesBetween(bounds: NumberBounds): string | undefined {
+  // A text that is closer to an exclusive bound than the next double would be read as that bound.
+  const from = bounds.above ? nextDouble(Number(bounds.from)) : bounds.from;
+  const to = bounds.below ? -nextDouble(-Number(bounds.to)) : bounds.to;
+  const low = typeof from === 'bigint' ? nextDouble(Number(from)) : from;
+  const high = typeof to === 'bigint' ? -nextDouble(-Number(to)) : to;
+  const alternatives = [
+    numbersBetween({ from, to, above: false, below: false }, MAX_PLACES, false) ?? [],
+    withExponent(low, high),
+    withExponent(-high, -low).map((rule) => `"-" ${rule}`),
+  ].flat();
+  return alternatives.length === 0 ? undefined : either(alternatives);
+}
+
+function nextDouble(value: number): number {
+  if (value === 0) return Number.MIN_VALUE;
+  const view = new DataView(new ArrayBuffer(8));
+  view.setFloat64(0, value);
+  view.setBigUint64(0, view.getBigUint64(0) + (value > 0 ? 1n : -1n));
+  return view.getFloat64(0);
+}
+
+/** The alternatives for the positive numbers between two bounds in scientific notation, which has one digit before the point. */
+export function withExponent(from: number, to: number): string[] {
+  if (!(to > 0 && from <= to)) return [];
+  const [least, first] = scientific(Math.max(from, Number.MIN_VALUE));
+  const [greatest, last] = scientific(Math.min(to, Number.MAX_VALUE));
+  const rule = (low: bigint, high: bigint, min: bigint, max: bigint): string => {
+    const exponents = [
+      ...(min < 0 ? [`"-" "0"? ${integersBetween(max < 0 ? -max : 1n, -min)}`] : []),
+      ...(max >= 0 ? [`"+"? "0"? ${integersBetween(min > 0 ? min : 0n, max)}`] : []),
+    ];
+    return `${either(positive(low, high, MANTISSA_PLACES))} [eE] ${either(exponents)}`;
+  };
+  if (first === last) return [rule(least, greatest, first, last)];
+  const one = 10n ** BigInt(MANTISSA_PLACES);
+  const nines = 10n * one - 1n;
+  const between = last - first > 1 ? [rule(one, nines, first + 1n, last - 1n)] : [];
+  return [rule(least, nines, first, first), ...between, rule(one, greatest, last, last)];
+}
+
+function scientific(value: number): [mantissa: bigint, exponent: bigint] {
+  const [mantissa = '', exponent = ''] = value.toExponential().split('e');
+  return [BigInt(mantissa.replace('.', '').padEnd(MANTISSA_PLACES + 1, '0')), BigInt(exponent)];
 }
 
 /**
  * A rule for the decimal numbers between two bounds, digit by digit; undefined if there are none. The bounds are converted through their
  * decimal text to integer multiples of the smallest step, because a value such as 0.1 has no exact binary form.
  */
-export function numbersBetween({ from, to, above, below, places: wanted }: NumberBounds): string | undefined {
-  const largest = Math.max(...[from, to].map((bound) => (Math.abs(bound) > GREATEST ? 0 : String(Math.trunc(Math.abs(bound))).length)));
-  const places = Math.max(0, Math.min(wanted, MAX_DIGITS - largest));
-  const max = BigInt(GREATEST + 1) * 10n ** BigInt(places) - 1n;
-  const low = from < -GREATEST ? -max : steps(from, places, above ? 'above' : 'up');
-  const high = to > GREATEST ? max : steps(to, places, below ? 'below' : 'down');
+export function numbersBetween(bounds: NumberBounds, maxPlaces: number, isLegacy: boolean): string | undefined {
+  const sizes = [bounds.from, bounds.to].map((bound) => Math.abs(Number(bound)));
+  const largest = Math.max(...sizes.map((size) => (size > 10 ** LEGACY_DIGITS - 1 ? 0 : String(Math.trunc(size)).length)));
+  const places = isLegacy ? Math.min(maxPlaces, LEGACY_DIGITS - largest) : maxPlaces;
+  const [low, high] = stepsBetween(bounds, places, isLegacy);
   const alternatives: string[] = [];
   if (low < 0n && low <= high) alternatives.push(`"-" ${either(positive(high < 0n ? -high : places === 0 ? 1n : 0n, -low, places))}`);
   if (high >= 0n && low <= high) alternatives.push(...positive(low > 0n ? low : 0n, high, places));
@@ -33,7 +92,7 @@ export function numbersBetween({ from, to, above, below, places: wanted }: Numbe
 type Rounding = 'up' | 'down' | 'above' | 'below';
 
 /** A number as an integer multiple of 10^-places. */
-function steps(value: number, places: number, rounding: Rounding): bigint {
+function steps(value: number | bigint, places: number, rounding: Rounding): bigint {
   const [, sign = '', whole = '0', part = '', exponent = '0'] = /^(-?)(\d+)(?:\.(\d+))?(?:e([+-]\d+))?$/.exec(String(value)) ?? [];
   const digits = BigInt(`${sign}${whole}${part}`);
   const shift = places + Number(exponent) - part.length;
@@ -59,7 +118,7 @@ function positive(low: bigint, high: bigint, places: number): string[] {
   const to = isWhole(lastPart, '9') ? last : last - 1n;
   return [
     ...(from === first ? [] : [`"${first}"${behindPoint(firstPart, '9'.repeat(places))}`]),
-    ...(from <= to ? [`${integersBetween(Number(from), Number(to))}${behindPoint('0'.repeat(places), '9'.repeat(places))}`] : []),
+    ...(from <= to ? [`${integersBetween(from, to)}${behindPoint('0'.repeat(places), '9'.repeat(places))}`] : []),
     ...(to === last ? [] : [`"${last}"${behindPoint('0'.repeat(places), lastPart)}`]),
   ];
 }

@@ -1,37 +1,50 @@
-import type { Schema } from './combined-schema.ts';
-import { GREATEST, integersBetween } from './integer-range.ts';
-import { type NumberBounds, numbersBetween } from './number-range.ts';
+import { numberOf, type Schema } from './combined-schema.ts';
+import { either, type Gbnf } from './gbnf.ts';
+import { integersBetween } from './integer-range.ts';
+import { doublesBetween, MAX_PLACES, type NumberBounds, numbersBetween, stepsBetween, withExponent } from './number-range.ts';
 
 /** The most multiples, or endings of multiples, that are listed one by one. */
-const MAX_LISTED = 200;
+const MAX_LISTED = 200n;
 
 /** Numeric formats that name a type of the client's language, with their bounds where those can be reached. */
-const FORMATS: ReadonlyMap<unknown, readonly [min: number, max: number]> = new Map([
+const FORMATS = new Map<unknown, readonly [min: Bound, max: Bound]>([
   ...[8, 16, 32].flatMap((bits) => [
     [`int${bits}`, [-(2 ** (bits - 1)), 2 ** (bits - 1) - 1]] as const,
     [`uint${bits}`, [0, 2 ** bits - 1]] as const,
   ]),
-  ...['uint', 'uint64'].map((name) => [name, [0, Infinity]] as const),
-  ...['int', 'int64', 'float', 'double', 'decimal'].map((name) => [name, [-Infinity, Infinity]] as const),
+  ...['uint', 'uint64'].map((name) => [name, [0, 2n ** 64n - 1n]] as const),
+  ...['int', 'int64'].map((name) => [name, [-(2n ** 63n), 2n ** 63n - 1n]] as const),
+  ...['float', 'double', 'decimal'].map((name) => [name, [-Infinity, Infinity]] as const),
 ]);
 
-type Bounds = Omit<NumberBounds, 'places'>;
+type Bound = NumberBounds['from'];
+
+const LEGACY_NUMBER = '"-"? ("0" | [1-9] [0-9]{0,14}) ("." [0-9]{1,15})? ([eE] [-+]? [0-9]{1,2})?';
+const USUAL_NUMBER = '("0" | [1-9] [0-9]*) ("." [0-9]+)? ([eE] ("-" [0-9]{1,3} | "+"? [0-9]{1,2}))?';
+/** Clients read a larger exponent as infinity. */
+const NUMBER = `"-"? ${either([USUAL_NUMBER, ...withExponent(1e100, Number.MAX_VALUE)])}`;
+
+export function anyNumber(gbnf: Gbnf): string {
+  return gbnf.isLegacy ? LEGACY_NUMBER : gbnf.once('number', () => gbnf.rule('number', NUMBER));
+}
 
 /** OpenAPI's older schemas write `exclusiveMinimum: true` beside a `minimum`. */
-function boundsOf(schema: Schema, wrong: (key: string, why: string) => Error): Bounds {
-  const bound = (key: string, fallback: number): number => {
-    const value = schema[key] ?? fallback;
-    if (typeof value !== 'number') throw wrong(key, 'expected a number');
+function boundsOf(schema: Schema, wrong: (key: string, why: string) => Error): NumberBounds {
+  const bound = (key: string, fallback: number): Bound => {
+    const value = numberOf(schema[key] ?? fallback);
+    if (value === undefined || value === -fallback) throw wrong(key, 'expected a number');
     return value;
   };
-  const end = (inclusive: string, exclusive: string, open: number): readonly [number, boolean] => {
+  const end = (inclusive: string, exclusive: string, open: number): readonly [Bound, boolean] => {
     const own = bound(inclusive, open);
     if (typeof schema[exclusive] === 'boolean') return [own, schema[exclusive]];
     const other = bound(exclusive, open);
-    return Math.abs(other) !== Infinity && (open < 0 ? other >= own : other <= own) ? [other, true] : [own, false];
+    return other !== open && (open < 0 ? other >= own : other <= own) ? [other, true] : [own, false];
   };
   const [from, above] = end('minimum', 'exclusiveMinimum', -Infinity);
   const [to, below] = end('maximum', 'exclusiveMaximum', Infinity);
+  if ((above && from === Number.MAX_VALUE) || (below && to === -Number.MAX_VALUE))
+    throw wrong(above ? 'exclusiveMinimum' : 'exclusiveMaximum', 'no double lies beyond it');
   const [min, max] = FORMATS.get(schema['format']) ?? [-Infinity, Infinity];
   return { from: from === -Infinity ? min : from, to: to === Infinity ? max : to, above, below };
 }
@@ -39,29 +52,32 @@ function boundsOf(schema: Schema, wrong: (key: string, why: string) => Error): B
 /**
  * @param cannot called for a keyword that cannot be enforced; if it returns, the keyword is ignored
  * @param wrong creates the error for an invalid keyword
- * @returns undefined for any number
  */
 export function numberRule(
+  gbnf: Gbnf,
   schema: Schema,
   isInteger: boolean,
   cannot: (key: string) => void,
   wrong: (key: string, why: string) => Error,
-): string | undefined {
+): string {
+  const { isLegacy } = gbnf;
   // With several types, the format may belong to the string type.
   if (schema['format'] !== undefined && !FORMATS.has(schema['format']) && !Array.isArray(schema['type'])) cannot('format');
   const bounds = boundsOf(schema, wrong);
-  const step = schema['multipleOf'];
-  if (step !== undefined && (typeof step !== 'number' || step <= 0)) throw wrong('multipleOf', 'expected a number above 0');
-  const isBounded = Math.abs(bounds.from) !== Infinity || Math.abs(bounds.to) !== Infinity;
-  if (!isInteger && !isBounded && step === undefined) return undefined;
-  if (typeof step === 'number' && Number.isInteger(step) && step > 1) {
-    const listed = multiples(bounds, step);
+  const step = schema['multipleOf'] === undefined ? undefined : Number(numberOf(schema['multipleOf']));
+  if (step !== undefined && !(step > 0)) throw wrong('multipleOf', 'expected a number above 0');
+  // Version 0.2.0 has no bounds for 64-bit formats.
+  const isBounded = [bounds.from, bounds.to].some((bound) => Number.isFinite(isLegacy ? bound : Number(bound)));
+  if (!isInteger && !isBounded && step === undefined) return anyNumber(gbnf);
+  if (step !== undefined && Number.isInteger(step) && step > 1) {
+    const listed = multiples(stepsBetween(bounds, 0, isLegacy), BigInt(step));
     if (listed !== undefined) return listed;
     cannot('multipleOf');
   }
-  const places = isInteger || (typeof step === 'number' && Number.isInteger(step)) ? 0 : placesOf(step);
+  if (isInteger && step !== undefined && !Number.isInteger(step) && !Number.isInteger(1 / step)) gbnf.notes.add('unenforced=multipleOf');
+  const places = isInteger || Number.isInteger(step) ? 0 : step && placesOf(step);
   if (places === null) cannot('multipleOf');
-  const found = numbersBetween({ ...bounds, places: places ?? 15 });
+  const found = places == null && !isLegacy ? doublesBetween(bounds) : numbersBetween(bounds, places ?? MAX_PLACES, isLegacy);
   if (found === undefined)
     throw wrong(
       schema['minimum'] === undefined ? 'exclusiveMinimum' : 'minimum',
@@ -71,22 +87,19 @@ export function numberRule(
 }
 
 /** The decimal places of a step, such as 2 for 0.01; null if the step is not a negative power of ten. */
-function placesOf(step: unknown): number | null {
-  if (step === undefined) return 15;
-  const places = Math.round(-Math.log10(Number(step)));
+function placesOf(step: number): number | null {
+  const places = Math.round(-Math.log10(step));
   return places > 0 && places <= 15 && Number(`1e-${places}`) === step ? places : null;
 }
 
 /** Undefined if there are no multiples, or too many to list and their last digits do not identify them. */
-function multiples({ from, to, above, below }: Bounds, step: number): string | undefined {
-  const low = Math.max(-GREATEST, above ? Math.floor(from) + 1 : Math.ceil(from));
-  const high = Math.min(GREATEST, below ? Math.ceil(to) - 1 : Math.floor(to));
-  if (Math.floor(high / step) - Math.ceil(low / step) < MAX_LISTED) return listed(low, high, step).join(' | ') || undefined;
+function multiples([low, high]: readonly [bigint, bigint], step: bigint): string | undefined {
+  if (high - roundedUp(low, step) < MAX_LISTED * step) return listed(low, high, step).join(' | ') || undefined;
   // For example, the last two digits identify a multiple of 25.
-  const size = [10, 100, 1_000, 10_000].find((each) => each % step === 0 && each / step <= MAX_LISTED);
+  const size = [10n, 100n, 1_000n, 10_000n].find((each) => each % step === 0n && each / step <= MAX_LISTED);
   if (size === undefined) return undefined;
-  const negative = low < 0 ? positive(Math.max(1, -high), -low, { step, size }) : [];
-  const alternatives = high > 0 ? positive(Math.max(1, low), high, { step, size }) : [];
+  const negative = low < 0 ? positive(high < 0 ? -high : 1n, -low, { step, size }) : [];
+  const alternatives = high > 0 ? positive(low > 0 ? low : 1n, high, { step, size }) : [];
   return [
     ...(negative.length > 0 ? [`"-" (${negative.join(' | ')})`] : []),
     ...(low <= 0 && high >= 0 ? ['"0"'] : []),
@@ -94,20 +107,25 @@ function multiples({ from, to, above, below }: Bounds, step: number): string | u
   ].join(' | ');
 }
 
-function listed(low: number, high: number, step: number): string[] {
-  const first = Math.ceil(low / step);
-  return Array.from({ length: Math.max(0, Math.floor(high / step) - first + 1) }, (_, at) => `"${(first + at) * step}"`);
+function roundedUp(value: bigint, step: bigint): bigint {
+  return value + ((step - (value % step)) % step);
+}
+
+function listed(low: bigint, high: bigint, step: bigint): string[] {
+  const all: string[] = [];
+  for (let value = roundedUp(low, step); value <= high; value += step) all.push(`"${value}"`);
+  return all;
 }
 
 /** Whole blocks of `size` numbers are matched by their endings; the multiples before and after those are listed. */
-function positive(low: number, high: number, { step, size }: { readonly step: number; readonly size: number }): string[] {
-  const first = Math.max(1, Math.ceil(low / size));
-  const last = Math.floor((high + 1) / size) - 1;
+function positive(low: bigint, high: bigint, { step, size }: { readonly step: bigint; readonly size: bigint }): string[] {
+  const first = roundedUp(low, size) / size;
+  const last = (high + 1n) / size - 1n;
   if (first > last) return listed(low, high, step);
-  const ends = Array.from({ length: size / step }, (_, at) => `"${String(at * step).padStart(String(size).length - 1, '0')}"`);
+  const ends = Array.from({ length: Number(size / step) }, (_, at) => `"${String(size + BigInt(at) * step).slice(1)}"`);
   return [
-    ...listed(low, first * size - 1, step),
+    ...listed(low, first * size - 1n, step),
     `${integersBetween(first, last)} (${ends.join(' | ')})`,
-    ...listed((last + 1) * size, high, step),
+    ...listed((last + 1n) * size, high, step),
   ];
 }

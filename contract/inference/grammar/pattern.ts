@@ -159,7 +159,7 @@ class Reader {
     const char = this.#chars[this.#at++];
     if (char === undefined) throw new UnreadPattern("it lacks a ']'");
     if (char !== '\\') return [only(char)];
-    // Inside a character class, `\b` is a backspace, which is never generated.
+    // Inside a character class, `\b` is a backspace.
     return this.#take('b') ? [[0x08, 0x08]] : this.#escape();
   }
 

@@ -1,9 +1,11 @@
 import type { Automaton, State } from './automaton.ts';
 import type { Gbnf } from './gbnf.ts';
 import { type Range, without } from './pattern.ts';
+import { escapeOf } from './unicode-escapes.ts';
 
 /** The characters that JSON escapes. */
 const ESCAPED: readonly (readonly [code: number, written: string])[] = [
+  [0x08, String.raw`"\\b"`], [0x0c, String.raw`"\\f"`],
   [0x09, String.raw`"\\t"`], [0x0a, String.raw`"\\n"`], [0x0d, String.raw`"\\r"`], [0x22, String.raw`"\\\""`], [0x5c, String.raw`"\\\\"`],
 ]; // prettier-ignore
 const QUOTE = String.raw`"\""`;
@@ -22,7 +24,7 @@ export function textRule(gbnf: Gbnf, automaton: Automaton, excluded?: string): s
   const quote = excluded === undefined ? QUOTE : '""';
   const used = new Set(states.flatMap(({ moves }) => moves.map(({ by }) => by)));
   const written = sets.map((ranges, at) => {
-    const text = used.has(at) ? (excluded === undefined ? characters(ranges) : rawCharacters(ranges, excluded)) : '';
+    const text = used.has(at) ? (excluded === undefined ? characters(gbnf, ranges) : rawCharacters(ranges, excluded)) : '';
     return text.length > LONG_SET ? gbnf.rule('set', text) : text;
   });
   const arrivals = states.map(() => 0);
@@ -60,10 +62,17 @@ function exitCount(state: State | undefined): number {
 }
 
 /** One character out of these. */
-function characters(ranges: readonly Range[]): string {
+function characters(gbnf: Gbnf, ranges: readonly Range[]): string {
   const escaped = ESCAPED.filter(([code]) => ranges.some(([from, to]) => code >= from && code <= to));
-  const plain = without([...without(ranges), ...ESCAPED.map(([code]): Range => [code, code])]);
+  const plain = without([...without(ranges), [0, 0x1f], ...ESCAPED.map(([code]): Range => [code, code])]);
   const alternatives = [...(plain.length === 0 ? [] : [`[${plain.map(rangeText).join('')}]`]), ...escaped.map(([, written]) => written)];
+  // Models do not escape printable ASCII, which is all that most patterns allow.
+  const rare = gbnf.isLegacy ? [] : without([...without(ranges), [0x20, 0x7e]]);
+  const escape = gbnf.once(`escape ${rare.join()}`, () => {
+    const body = escapeOf(rare);
+    return body === undefined ? '' : gbnf.rule('escape', String.raw`"\\" ${body}`);
+  });
+  if (escape !== '') alternatives.push(escape);
   return alternatives.length === 1 ? (alternatives[0] ?? '') : `(${alternatives.join(' | ')})`;
 }
 
@@ -79,6 +88,7 @@ function rangeText([from, to]: Range): string {
 }
 
 function charText(code: number): string {
+  if (code > 0xffff) return `\\U${code.toString(16).toUpperCase().padStart(8, '0')}`;
   const char = String.fromCodePoint(code);
   return /[A-Za-z0-9]/.test(char) ? char : `\\u${code.toString(16).toUpperCase().padStart(4, '0')}`;
 }

@@ -1,6 +1,6 @@
 import { type Automaton, ofLength } from './automaton.ts';
 import { Effort, TooComplex } from './effort.ts';
-import { formatPattern } from './formats.ts';
+import { EXACT_FORMATS, formatPattern, LAX_FORMATS } from './formats.ts';
 import type { Gbnf } from './gbnf.ts';
 import { KeptAutomata } from './kept-automata.ts';
 import { textRule } from './text-rule.ts';
@@ -24,7 +24,9 @@ const TOO_MUCH = 'together with all patterns before it, it is too complex to be 
  */
 export function limitedText(gbnf: Gbnf, limits: TextLimits, cannot: (key: string, why: string) => void): string | undefined {
   const { patterns, format, min, max } = limits;
-  const ofFormat = formatPattern(format);
+  const ofFormat = formatPattern(format, gbnf.isLegacy);
+  if (ofFormat !== undefined && !EXACT_FORMATS.has(format)) gbnf.notes.add('narrowed=format');
+  if (LAX_FORMATS.has(format)) gbnf.notes.add('unenforced=format');
   // The standard treats a format as an annotation, so an unknown format beside a pattern is ignored.
   if (patterns.length === 0 && ofFormat === undefined) {
     if (format !== undefined) cannot('format', `the format ${JSON.stringify(format)?.slice(0, 100)} cannot be enforced here`);
@@ -46,7 +48,7 @@ export function limitedText(gbnf: Gbnf, limits: TextLimits, cannot: (key: string
     const name = gbnf.once(JSON.stringify([rule, ...(counted ? [min, max] : [])]), () => {
       // The few built-in formats do not count against the budget for the client's patterns.
       const compiling = rule.length === 1 && rule[0] === ofFormat ? new Effort(Infinity) : gbnf.patterns;
-      const found = automatonFor(rule, compiling, (whole) => (counted ? ofLength(whole, min, max, gbnf.patterns) : whole));
+      const found = automatonFor(rule, gbnf, compiling, (whole) => (counted ? ofLength(whole, min, max, gbnf.patterns) : whole));
       if (typeof found === 'string') why ??= found;
       return typeof found === 'string' ? '' : textRule(gbnf, found);
     });
@@ -60,9 +62,14 @@ export function limitedText(gbnf: Gbnf, limits: TextLimits, cannot: (key: string
 }
 
 /** The automaton, or why there is none. A cache hit costs the same effort, so that a response does not depend on earlier requests. */
-function automatonFor(patterns: readonly string[], effort: Effort, limited: (whole: Automaton) => Automaton): Automaton | string {
+function automatonFor(
+  patterns: readonly string[],
+  gbnf: Gbnf,
+  effort: Effort,
+  limited: (whole: Automaton) => Automaton,
+): Automaton | string {
   if (effort.left < 0) return TOO_MUCH;
-  const { automaton, steps } = known.of(patterns);
+  const { automaton, steps } = known.of(patterns, gbnf.isLegacy);
   try {
     effort.spend(steps);
     if (typeof automaton === 'string') return automaton;

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
-import { isRecord, parseJson } from '#contract/json-value.ts';
+import { parseExactJson } from '#contract/inference/exact-json.ts';
+import { isRecord } from '#contract/json-value.ts';
 import { AnswerReader } from '#gateway/inference/answer-reader.ts';
 import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
@@ -46,7 +47,7 @@ function usageOf({ promptTokens, completionTokens, cachedTokens, reasoningTokens
 
 /** Null if the arguments were cut off, or come from an upstream server that did not enforce JSON. */
 function inputOf(json: string): object | null {
-  const value = parseJson(json);
+  const value = parseExactJson(json);
   return isRecord(value) ? value : null;
 }
 

@@ -9,7 +9,7 @@ import { eventsOf, streamStateOf } from './stream-events.ts';
 export const messagesDialect: Dialect = {
   formatError: anthropicError,
   parse(call, { newSeed, images }) {
-    const { request, stream, ignored, response } = parseMessageRequest(call.body, newSeed, images);
+    const { request, stream, ignored, schemaNotes, response } = parseMessageRequest(call.body, newSeed, images);
     const format: MessageFormat = { ...response, id: `msg_${call.requestId}` };
     return {
       id: format.id,
@@ -20,6 +20,7 @@ export const messagesDialect: Dialect = {
       tier: 'default',
       stream,
       ignored,
+      schemaNotes,
       renderBody() {
         const writer = new MessageWriter(format);
         return {

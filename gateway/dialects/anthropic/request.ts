@@ -3,6 +3,7 @@ import { z } from 'zod';
 import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest, Thinking, ToolChoice } from '#contract/inference/generation.ts';
 import type { SamplingOptions } from '#contract/inference/sampling.ts';
+import type { Completion } from '#gateway/inference/dialect.ts';
 import type { Reading } from '#gateway/inference/request/attachments.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
 import {
@@ -10,6 +11,7 @@ import {
   checkToolNames,
   mayCallTools,
   outputFieldsOf,
+  reasoningFieldsOf,
   type RequestedOutput,
   type RequestedTool,
   withSchemaInstruction,
@@ -30,7 +32,7 @@ const parsePromptBody = lenientParser(PromptBody);
 /** Such a request has only the newest messages, so its `thread` cannot be ignored. */
 const Continuation = z.object({ thread: z.object({ type: z.literal('continue') }) });
 
-interface Parsed {
+interface Parsed extends Pick<Completion, 'schemaNotes'> {
   readonly model: string;
   readonly request: GenerationRequest;
   /** The fields that have no effect. */
@@ -53,10 +55,11 @@ export function parseMessageRequest(body: unknown, randomSeed: () => number, ima
     { temperature, top_p: topP, top_k: topK, stop: stops },
     { maxTokens: Math.max(1, maxTokens), logprobs: undefined, randomSeed, ignored },
   );
-  const request = requestOf(data, stops.length === 0 ? sampling : { ...sampling, includeStop: true }, { images, ignored });
+  const { request, schemaNotes } = requestOf(data, stops.length === 0 ? sampling : { ...sampling, includeStop: true }, { images, ignored });
   const display = data.thinking?.display === 'omitted' ? 'omitted' : 'shown';
   return {
     request,
+    schemaNotes,
     ignored,
     stream: data.stream ?? false,
     response: { model, maxTokens, stops, calls: mayCallTools(request), thinking: request.thinking === 'none' ? 'none' : display },
@@ -68,10 +71,10 @@ export function parseCountRequest(body: unknown, images: ImageInput = 'accepted'
   if (Continuation.safeParse(body).success) throw new ThreadNotFound();
   const { data, ignored } = parsePromptBody(body);
   const sampling = { maxTokens: 1, temperature: 0, topP: 1, seed: 0, stop: [] };
-  return { model: data.model, ignored, request: requestOf(data, sampling, { images, ignored }) };
+  return { model: data.model, ignored, request: requestOf(data, sampling, { images, ignored }).request };
 }
 
-function requestOf(body: PromptBody, sampling: SamplingOptions, reading: Reading): GenerationRequest {
+function requestOf(body: PromptBody, sampling: SamplingOptions, reading: Reading): Pick<Parsed, 'request' | 'schemaNotes'> {
   const { ignored } = reading;
   const conversation = conversationOf(body, reading);
   const output = outputOf(body, ignored);
@@ -81,10 +84,9 @@ function requestOf(body: PromptBody, sampling: SamplingOptions, reading: Reading
   if (isPrefill && (schema !== undefined || (output.choice !== 'auto' && output.choice !== 'none')))
     refuse('messages', 'a last message of the assistant cannot be combined with an output format or a forced tool call; remove it');
   const messages = schema === undefined ? conversation : withSchemaInstruction(conversation, schema, 'response');
-  return checkedChatRequest(
-    { messages, sampling, thinking: thinkingOf(body, isPrefill, ignored), ...outputFieldsOf(output, ignored) },
-    output,
-  );
+  const reasoning = reasoningFieldsOf(thinkingOf(body, isPrefill, ignored), body.thinking?.budget_tokens);
+  const { schemaNotes, ...fields } = outputFieldsOf(output, ignored);
+  return { schemaNotes, request: checkedChatRequest({ messages, sampling, ...reasoning, ...fields }, output) };
 }
 
 /** Unlike in the OpenAI API, a model reasons only on request: clients expect the first block to be text. */
@@ -95,8 +97,7 @@ function thinkingOf({ thinking, output_config: config }: PromptBody, isPrefill: 
     if (config?.effort != null) ignored.push('output_config.effort');
     return 'none';
   }
-  const effort = config?.effort ?? (thinking.type === 'enabled' ? 'on' : 'auto');
-  return effort === 'xhigh' || effort === 'max' ? 'high' : effort;
+  return config?.effort ?? (thinking.type === 'enabled' ? 'on' : 'auto');
 }
 
 function outputOf(body: PromptBody, ignored: string[]): RequestedOutput & { readonly format: { readonly schema: object | undefined } } {

@@ -7,6 +7,7 @@ import {
   ModelName,
   optional,
   orIgnored,
+  ReasoningBudget,
   SamplingFields,
   Text,
   textWithin,
@@ -113,7 +114,13 @@ export const PromptBody = z.strictObject({
   system: optional(textOr(TextBlock)),
   tools: optional(z.array(Tool)),
   tool_choice: optional(ToolChoice),
-  thinking: optional(z.strictObject({ type: z.enum(['enabled', 'adaptive', 'between_tools', 'disabled']), display: optional(z.string()) })),
+  thinking: optional(
+    z.strictObject({
+      type: z.enum(['enabled', 'adaptive', 'between_tools', 'disabled']),
+      display: optional(z.string()),
+      budget_tokens: ReasoningBudget,
+    }),
+  ),
   output_config: optional(
     z.strictObject({ effort: optional(z.enum(['low', 'medium', 'high', 'xhigh', 'max'])), format: optional(OutputFormat) }),
   ),

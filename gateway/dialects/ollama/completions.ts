@@ -28,7 +28,7 @@ export function ollamaDialect(endpoint: Endpoint, body: unknown, clock: Clock): 
     formatError: ollamaError,
     samplingField: 'options',
     parse({ body: resolved, requestId }, defaults) {
-      const { request, model, stream, ignored, dropsOldTurns, ...forReply } = ENDPOINTS[endpoint].parse(resolved, defaults);
+      const { request, model, stream, ignored, schemaNotes, dropsOldTurns, ...forReply } = ENDPOINTS[endpoint].parse(resolved, defaults);
       const kinds = { thoughts: request.thinking !== undefined, calls: mayCallTools(request) };
       const shown = defaults.isFallback === true ? model : NamedBody.parse(body).model;
       const writer = new ReplyWriter({ endpoint, model: shown, requestId, ...kinds, ...forReply }, clock);
@@ -36,6 +36,7 @@ export function ollamaDialect(endpoint: Endpoint, body: unknown, clock: Clock): 
         model,
         stream,
         ignored,
+        schemaNotes,
         dropsOldTurns,
         // The numbers of a context take more room than its text.
         ...(forReply.turns && { prompt: request }),

@@ -1,5 +1,6 @@
+import { parseExactJson } from '#contract/inference/exact-json.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
-import { isRecord, parseJson } from '#contract/json-value.ts';
+import { isRecord } from '#contract/json-value.ts';
 import { type AnswerKinds, AnswerReader } from '#gateway/inference/answer-reader.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
 import type { AnswerPart } from '#gateway/inference/tool-calls.ts';
@@ -33,7 +34,7 @@ function likelihoodOf({ bytes, logprob }: Pick<TokenLogprob, 'bytes' | 'logprob'
 
 /** Undefined if the arguments were cut off, or come from an upstream server that did not enforce JSON. */
 function argumentsOf(json: string): object | undefined {
-  const value = parseJson(json);
+  const value = parseExactJson(json);
   return isRecord(value) ? value : undefined;
 }
 

@@ -1,9 +1,15 @@
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { NO_TOKEN_LIMIT, type SamplingOptions } from '#contract/inference/sampling.ts';
-import type { RequestDefaults } from '#gateway/inference/dialect.ts';
+import { type Completion, type RequestDefaults } from '#gateway/inference/dialect.ts';
 import { withAttachments } from '#gateway/inference/request/attachments.ts';
 import { refuse, unsupportedParameter } from '#gateway/inference/request/bad-request.ts';
-import { checkedChatRequest, outputFieldsOf, type RequestedOutput, type RequestedTool } from '#gateway/inference/request/chat-request.ts';
+import {
+  checkedChatRequest,
+  outputFieldsOf,
+  reasoningFieldsOf,
+  type RequestedOutput,
+  type RequestedTool,
+} from '#gateway/inference/request/chat-request.ts';
 import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
 import { controlTokensOf, samplingOf } from '#gateway/inference/request/schema-parts.ts';
 
@@ -24,7 +30,7 @@ export const parseGenerateBody = lenientParser(GenerateBody, new Map(), ['trunca
 
 type Body = ChatBody | GenerateBody;
 
-export interface OllamaRequest {
+export interface OllamaRequest extends Pick<Completion, 'schemaNotes'> {
   readonly model: string;
   readonly request: GenerationRequest;
   readonly stream: boolean;
@@ -54,9 +60,9 @@ export function parseChatRequest(body: unknown, { newSeed, images = 'accepted' }
   });
   if (tools.length < offered.length) ignored.push('tools[]');
   const messages = conversationOf(given, { images, ignored }, renamed);
-  const thinking = given.some(asksToThink) ? 'on' : thinkingOf(data);
+  const reasoning = { ...reasoningOf(data), ...(given.some(asksToThink) && { thinking: 'on' as const }) };
   const ownNames = new Map(Array.from(renamed, ([name, plain]) => [plain, name]));
-  return { ...translate(data, { messages, thinking }, { tools, newSeed, ignored }), ownNames };
+  return { ...translate(data, { messages, ...reasoning }, { tools, newSeed, ignored }), ownNames };
 }
 
 /** @throws as `parseChatRequest` */
@@ -76,7 +82,7 @@ export function parseGenerateRequest(body: unknown, { newSeed, kind, images = 'a
     const user = withAttachments([{ role: 'user', parts: partsOf(prompt, attached, 'images') }], { images, ignored });
     const before: Turn[] =
       system === '' ? earlier : [{ role: 'system', content: system }, ...earlier.filter(({ role }) => role !== 'system')];
-    return { ...translate(data, { messages: [...before, ...user], thinking: thinkingOf(data) }, rest), turns: [...before, asked] };
+    return { ...translate(data, { messages: [...before, ...user], ...reasoningOf(data) }, rest), turns: [...before, asked] };
   }
   if (attached.length > 0) refuse('images', "need the model's chat template, so they cannot be combined with 'raw' or 'suffix'");
   if (system !== '') ignored.push('system');
@@ -96,8 +102,9 @@ function translate(
   if (body.keep_alive != null) ignored.push('keep_alive');
   const schema = format === 'json' ? { type: 'object' } : format || undefined;
   const output: RequestedOutput = { tools, choice: 'auto', parallel: true, format: { param: 'format', schema, isStrict: false } };
-  const request = checkedChatRequest({ ...input, sampling: optionsOf(body, newSeed, ignored), ...outputFieldsOf(output, ignored) }, output);
-  return { model, request, stream: stream ?? true, ignored, dropsOldTurns: body.truncate !== false };
+  const { schemaNotes, ...fields } = { ...input, sampling: optionsOf(body, newSeed, ignored), ...outputFieldsOf(output, ignored) };
+  const request = checkedChatRequest(fields, output);
+  return { model, request, schemaNotes, stream: stream ?? true, ignored, dropsOldTurns: body.truncate !== false };
 }
 
 function optionsOf({ options, logprobs, top_logprobs: alternatives }: Body, randomSeed: () => number, ignored: string[]): SamplingOptions {
@@ -120,7 +127,7 @@ function optionsOf({ options, logprobs, top_logprobs: alternatives }: Body, rand
   return sampling;
 }
 
-function thinkingOf({ think }: Body): GenerationRequest['thinking'] {
-  if (typeof think === 'boolean') return think ? 'on' : 'none';
-  return think === 'max' ? 'high' : (think ?? 'auto');
+function reasoningOf({ think }: Body): ReturnType<typeof reasoningFieldsOf> {
+  if (typeof think === 'boolean') return { thinking: think ? 'on' : 'none' };
+  return typeof think === 'number' ? reasoningFieldsOf('on', think) : { thinking: think ?? 'auto' };
 }

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { EFFORT_LEVELS } from '#contract/inference/reasoning-effort.ts';
 import { JsonSchema, ModelName, optional, SamplingFields, Text } from '#gateway/inference/request/schema-parts.ts';
 
 /** The requests of Ollama's API (`api/types.go`). Its Go client sends an empty string or null for a field without a value. */
@@ -55,7 +56,10 @@ const CompletionFields = {
   format: optional(z.union([z.enum(['', 'json']), JsonSchema], 'expected "json" or a JSON Schema')),
   options: optional(Options),
   think: optional(
-    z.union([z.boolean(), z.enum(['low', 'medium', 'high', 'max'])], 'expected true, false, "low", "medium", "high" or "max"'),
+    z.union(
+      [z.boolean(), z.enum(EFFORT_LEVELS), z.int().min(-1)],
+      `expected true, false, ${EFFORT_LEVELS.map((level) => `"${level}"`).join(', ')} or a number of tokens`,
+    ),
   ),
   logprobs: optional(z.boolean()),
   top_logprobs: optional(z.int().min(0).max(20)),

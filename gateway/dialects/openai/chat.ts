@@ -30,6 +30,7 @@ export const chatDialect: Dialect = {
       tier,
       stream,
       ignored,
+      schemaNotes: parsed.schemaNotes,
       renderBody() {
         const reading = readingOf(id, content);
         const choices = Array.from({ length: n }, (_, index) => new WholeChoice(index, reading(index)));

@@ -18,7 +18,7 @@ import { compactionDialect } from './responses/compaction.ts';
 import { inputTokensWhole } from './responses/input-tokens.ts';
 import { KeptResponses } from './responses/kept-responses.ts';
 import { responsesDialect } from './responses/responses.ts';
-import { embeddingWhole, rerankWhole } from './tasks.ts';
+import { embeddingWhole, rerankWhole, scoreWhole } from './tasks.ts';
 import { detokenizeWhole, tokenizeWhole } from './tokenizer.ts';
 
 /** Registers the OpenAI-compatible API. The routes that it shares with other dialects are in `../routes.ts`. */
@@ -60,6 +60,7 @@ export function openaiRoutes(app: FastifyInstance, serve: Serve, context: Stream
     ['/v1/responses/input_tokens', countWhole],
     ['/v1/embeddings', embeddingWhole],
     ['/v1/rerank', rerankWhole],
+    ['/v1/score', scoreWhole],
     ['/v1/tokenize', tokenizeWhole],
     ['/v1/detokenize', detokenizeWhole],
     ['/v1/apply-template', applyTemplateWhole],
@@ -73,6 +74,7 @@ export function openaiRoutes(app: FastifyInstance, serve: Serve, context: Stream
   const batches = new Batches(context, {
     '/v1/chat/completions': (shared, call) => completeWhole(shared, chatDialect, call),
     '/v1/completions': (shared, call) => completeWhole(shared, textDialect, call),
+    '/v1/responses': (shared, call) => completeWhole(shared, responsesDialect(responses), call),
     '/v1/embeddings': embeddingWhole,
     '/v1/rerank': rerankWhole,
   });

@@ -5,12 +5,12 @@ import { checkFinal } from '#gateway/inference/request/final-check.ts';
 import { ModelName, optional, Text } from '#gateway/inference/request/schema-parts.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
 
-import { missingParameter } from '../../inference/request/bad-request.ts';
+import { missingParameter, refuse } from '../../inference/request/bad-request.ts';
 import { bodyParser } from './request-body.ts';
 import { isTokens, Tokens } from './schema-others.ts';
 import { ServiceTier, tierOf } from './service-tier.ts';
 
-/** The requests of `/v1/embeddings` and `/v1/rerank`. */
+/** The requests of `/v1/embeddings`, `/v1/rerank` and `/v1/score`. */
 
 const MAX_INPUTS = 2_048;
 
@@ -82,6 +82,7 @@ const Documents = z
 /** vLLM's clients send 0 for no limit. */
 const Limit = optional(z.int().min(0));
 const RerankOptions = {
+  instruction: optional(Text),
   top_k: Limit,
   return_text: optional(z.boolean()),
   raw_scores: optional(z.boolean()),
@@ -120,7 +121,7 @@ export interface RerankRequest extends Pick<EmbeddingRequest, 'ignored' | 'tier'
  */
 export function parseRerankRequest(body: unknown): RerankRequest {
   const { data, ignored } = parseRerank(body);
-  const { model, query, max_tokens_per_query: maxQueryTokens, max_tokens_per_doc: maxDocumentTokens } = data;
+  const { model, query, instruction, max_tokens_per_query: maxQueryTokens, max_tokens_per_doc: maxDocumentTokens } = data;
   const given = data.documents ?? data.texts;
   if (given == null) throw missingParameter('documents');
   const field = data.documents == null ? 'texts' : 'documents';
@@ -132,11 +133,40 @@ export function parseRerankRequest(body: unknown): RerankRequest {
     model: model ?? undefined,
     ignored,
     tier: tierOf(data.service_tier),
-    task: checkFinal(ModelTask, { kind: 'rerank', query, documents, ...truncationOf(data, limits) }),
+    task: checkFinal(ModelTask, { kind: 'rerank', query, documents, ...(instruction && { instruction }), ...truncationOf(data, limits) }),
     field,
     documents,
     topN: (data.top_n ?? data.top_k) || documents.length,
     returnDocuments: data.return_documents ?? data.return_text ?? false,
     rawScores: data.raw_scores ?? false,
   };
+}
+
+const Texts = optional(z.union([Text, z.array(Text).min(1).max(MAX_INPUTS)]));
+/** vLLM has renamed `text_1` and `text_2`. */
+export const ScoreBody = z.strictObject({
+  model: optional(ModelName),
+  text_1: Texts,
+  text_2: Texts,
+  queries: Texts,
+  documents: Texts,
+  instruction: optional(Text),
+  ...TruncationFields,
+  service_tier: ServiceTier,
+});
+const parseScore = bodyParser(ScoreBody);
+
+/** One task for each query. @throws BadChatRequest that names the first field that is wrong */
+export function parseScoreRequest(body: unknown): Pick<RerankRequest, 'model' | 'ignored' | 'tier'> & { readonly tasks: ModelTask[] } {
+  const { data, ignored } = parseScore(body);
+  const queries = [data.queries ?? data.text_1 ?? []].flat();
+  const texts = [data.documents ?? data.text_2 ?? []].flat();
+  if (queries.length === 0 || texts.length === 0) throw missingParameter(queries.length === 0 ? 'text_1' : 'text_2');
+  if (queries.length > 1 && queries.length !== texts.length)
+    refuse(data.queries ? 'queries' : 'text_1', `expected 1 or ${texts.length} texts`);
+  const shared = { kind: 'rerank', ...(data.instruction && { instruction: data.instruction }), ...truncationOf(data) } as const;
+  const tasks = queries.map((query, at) =>
+    checkFinal(ModelTask, { ...shared, query, documents: queries.length === 1 ? texts : texts.slice(at, at + 1) }),
+  );
+  return { model: data.model ?? undefined, ignored, tier: tierOf(data.service_tier), tasks };
 }

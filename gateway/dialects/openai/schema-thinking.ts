@@ -1,24 +1,37 @@
 import { z } from 'zod';
 
 import { MAX_TEMPLATE_ARGUMENTS, type Thinking } from '#contract/inference/generation.ts';
-import { optional, Text } from '#gateway/inference/request/schema-parts.ts';
+import { EFFORT_LEVELS } from '#contract/inference/reasoning-effort.ts';
+import { optional, ReasoningBudget, Text } from '#gateway/inference/request/schema-parts.ts';
 
 /** The fields with which clients enable or disable reasoning and send earlier reasoning back. */
 
-export const Effort = z.enum(['none', 'minimal', 'low', 'medium', 'high', 'xhigh', 'max']);
+export const Effort = z.enum(['none', ...EFFORT_LEVELS]);
+
+/** The names of the budget at vLLM, at Qwen and in llama.cpp. */
+export const BudgetFields = {
+  thinking_token_budget: ReasoningBudget,
+  thinking_budget: ReasoningBudget,
+  thinking_budget_tokens: ReasoningBudget,
+  reasoning_budget_tokens: ReasoningBudget,
+  reasoning_budget: ReasoningBudget,
+};
 
 export const ThinkingFields = {
+  ...BudgetFields,
   /** OpenAI's. */
   reasoning_effort: optional(Effort),
   /** OpenRouter's. */
-  reasoning: optional(z.strictObject({ effort: optional(Effort), enabled: optional(z.boolean()) })),
+  reasoning: optional(z.strictObject({ effort: optional(Effort), enabled: optional(z.boolean()), max_tokens: ReasoningBudget })),
   /** Qwen has `enable_thinking`. GLM, Kimi and DeepSeek have `thinking`. */
   enable_thinking: optional(z.boolean()),
-  thinking: optional(z.strictObject({ type: z.enum(['enabled', 'adaptive', 'disabled']) })),
+  thinking: optional(z.strictObject({ type: z.enum(['enabled', 'adaptive', 'disabled']), budget_tokens: ReasoningBudget })),
   /** llama.cpp's and vLLM's: variables for the chat template. These three control reasoning in every engine. */
   chat_template_kwargs: optional(
     z.looseObject({ enable_thinking: optional(z.boolean()), thinking: optional(z.boolean()), reasoning_effort: optional(Effort) }),
   ),
+  /** vLLM's: the template variable of this name. */
+  documents: optional(z.array(z.union([Text, z.record(z.string(), z.unknown())]))),
 };
 type ThinkingBody = { readonly [K in keyof typeof ThinkingFields]?: z.output<(typeof ThinkingFields)[K]> };
 
@@ -40,10 +53,10 @@ export function reasoningOf({ reasoning_content: content, reasoning, thinking }:
 export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: string) => never): Thinking {
   const { reasoning_effort: effort, reasoning, enable_thinking: enabled, thinking: given, chat_template_kwargs: template } = body;
   if (effort == null && reasoning == null && enabled == null && given == null && template == null) return 'auto';
-  const sources: [string, Thinking | undefined][] = [
-    ['reasoning_effort', ofEffort(effort)],
-    ['reasoning.effort', ofEffort(reasoning?.effort)],
-    ['chat_template_kwargs.reasoning_effort', ofEffort(template?.reasoning_effort)],
+  const sources: [string, Thinking | null | undefined][] = [
+    ['reasoning_effort', effort],
+    ['reasoning.effort', reasoning?.effort],
+    ['chat_template_kwargs.reasoning_effort', template?.reasoning_effort],
     ['reasoning.enabled', ofSwitch(reasoning?.enabled)],
     ['enable_thinking', ofSwitch(enabled)],
     ['thinking.type', given == null || given.type === 'adaptive' ? undefined : ofSwitch(given.type === 'enabled')],
@@ -52,7 +65,7 @@ export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: stri
   ];
   let thinking: Thinking = 'auto';
   for (const [param, setting] of sources) {
-    if (setting === undefined || setting === thinking) continue;
+    if (setting == null || setting === thinking) continue;
     // An explicit effort is more specific than `on`.
     if (setting === 'on' && thinking !== 'auto' && thinking !== 'none') continue;
     if (thinking !== 'auto') return refuse(param, 'conflicts with another reasoning field');
@@ -64,16 +77,21 @@ export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: stri
 /** The variables that `thinkingOf` does not cover. */
 export function templateArgumentsOf(body: ThinkingBody, refuse: (param: string, why: string) => never): { templateArguments?: string } {
   const { enable_thinking: _enabled, thinking: _thinking, reasoning_effort: _effort, ...others } = body.chat_template_kwargs ?? {};
+  if (body.documents?.length) others['documents'] = body.documents.map((each) => (typeof each === 'string' ? { text: each } : each));
   if (Object.keys(others).length === 0) return {};
   const templateArguments = JSON.stringify(others);
   if (templateArguments.length <= MAX_TEMPLATE_ARGUMENTS) return { templateArguments };
-  return refuse('chat_template_kwargs', `expected at most ${MAX_TEMPLATE_ARGUMENTS.toLocaleString('en')} characters`);
+  return refuse(
+    body.documents?.length ? 'documents' : 'chat_template_kwargs',
+    `expected at most ${MAX_TEMPLATE_ARGUMENTS.toLocaleString('en')} characters`,
+  );
 }
 
-/** Chat templates know only low, medium and high. */
-function ofEffort(effort: z.infer<typeof Effort> | null | undefined): Thinking | undefined {
-  if (effort === 'xhigh' || effort === 'max') return 'high';
-  return effort === 'minimal' ? 'low' : (effort ?? undefined);
+export function budgetOf(body: ThinkingBody): number | null | undefined {
+  const named = (Object.keys(BudgetFields) as (keyof typeof BudgetFields)[]).map((name) => body[name]).find((budget) => budget != null);
+  // Seed's template reads this variable too.
+  const variable = ReasoningBudget.safeParse(body.chat_template_kwargs?.['thinking_budget']).data;
+  return named ?? body.reasoning?.max_tokens ?? body.thinking?.budget_tokens ?? variable;
 }
 
 function ofSwitch(on: boolean | null | undefined): Thinking | undefined {

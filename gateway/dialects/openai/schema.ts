@@ -7,13 +7,21 @@ import type { Completion } from '#gateway/inference/dialect.ts';
 import { type DraftMessage, type Part, type Reading, withAttachments } from '#gateway/inference/request/attachments.ts';
 import { BadChatRequest } from '#gateway/inference/request/bad-request.ts';
 import { type CallFields, withPairedCalls } from '#gateway/inference/request/call-history.ts';
-import { checkedChatRequest, mayCallTools, outputFieldsOf } from '#gateway/inference/request/chat-request.ts';
+import { checkedChatRequest, mayCallTools, outputFieldsOf, reasoningFieldsOf } from '#gateway/inference/request/chat-request.ts';
 
 import { ResponseFormat, schemaOf, withSchema } from './answer-format.ts';
 import { refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
 import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
-import { templateArgumentsOf, ThinkingFields, thinkingOf, ReasoningFields, reasoningOf } from './schema-thinking.ts';
+import {
+  BudgetFields,
+  budgetOf,
+  ReasoningFields,
+  reasoningOf,
+  templateArgumentsOf,
+  ThinkingFields,
+  thinkingOf,
+} from './schema-thinking.ts';
 import { Call, callOf, Choice, Tool, toolsOf } from './schema-tools.ts';
 import { BadImage } from '#gateway/inference/images.ts';
 import { CallId, ModelName, optional, SamplingFields, samplingOf, Text, TokenLimit } from '#gateway/inference/request/schema-parts.ts';
@@ -67,7 +75,7 @@ export const Body = z.strictObject({
   ...RunFields,
 });
 type Body = z.infer<typeof Body>;
-const parseBody = bodyParser(Body);
+const parseBody = bodyParser(Body, {}, Object.keys(BudgetFields));
 
 /** What chat and text completion requests have in common, in the grid's own terms. */
 export interface ReplySettings extends Pick<Completion, 'model' | 'n' | 'quorum' | 'tier' | 'stream'> {
@@ -77,7 +85,7 @@ export interface ReplySettings extends Pick<Completion, 'model' | 'n' | 'quorum'
   readonly ignored: readonly string[];
 }
 
-export interface ChatRequest extends ReplySettings {
+export interface ChatRequest extends ReplySettings, Pick<Completion, 'schemaNotes'> {
   /** Whether the completion may contain tool calls. */
   readonly calls: boolean;
   /** The names of the custom tools; absent if there are none. */
@@ -199,7 +207,7 @@ export function parseChatRequest(body: unknown, randomSeed: () => number, images
   const isStrict = data.response_format?.type === 'json_schema' && data.response_format.json_schema?.strict === true;
   const format = { param: 'response_format.json_schema.schema', schema: schemaOf(data.response_format), isStrict };
   const output = { tools, choice, parallel: data.parallel_tool_calls ?? true, format };
-  const request: GenerationRequest = {
+  const { schemaNotes, ...request } = {
     messages: withSchema(withOneSystem(messagesOf(data, { images, ignored })), data.response_format),
     sampling: samplingOf(data, {
       maxTokens: data.max_completion_tokens ?? data.max_tokens ?? NO_TOKEN_LIMIT,
@@ -207,7 +215,7 @@ export function parseChatRequest(body: unknown, randomSeed: () => number, images
       randomSeed,
       ignored,
     }),
-    thinking,
+    ...reasoningFieldsOf(thinking, budgetOf(data)),
     ...templateArgumentsOf(data, refuse),
     ...runOf(data),
     ...outputFieldsOf(output, ignored),
@@ -222,6 +230,7 @@ export function parseChatRequest(body: unknown, randomSeed: () => number, images
     calls: mayCallTools(request),
     ...(customTools.length > 0 && { customTools }),
     ignored,
+    schemaNotes,
     request: isPlain(data) ? request : checkedChatRequest(request, output),
   };
 }

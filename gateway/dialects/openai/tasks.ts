@@ -1,16 +1,17 @@
 import { ASK } from '#actors/ask-deadlines.ts';
-import { logitOf } from '#contract/inference/relevance.ts';
-import type { Whole } from '#gateway/inference/http-reply.ts';
-import { admitAndParse, type Call, type InferenceContext } from '#gateway/inference/intake.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
+import { isCausalReranker, logitOf } from '#contract/inference/relevance.ts';
+import { followedBy, type Whole } from '#gateway/inference/http-reply.ts';
+import { admitAndParse, type Call, findModel, type InferenceContext, nowInSeconds } from '#gateway/inference/intake.ts';
 import { withAliases } from '#gateway/inference/model-names.ts';
-import { startTask } from '#gateway/inference/task.ts';
+import { startTask, type Task } from '#gateway/inference/task.ts';
 import { Vectors } from '#gateway/inference/vectors.ts';
 
 import { missingParameter } from '../../inference/request/bad-request.ts';
 import { BadChatRequest, openAiError, type OpenAiErrorReply } from './errors.ts';
-import { parseEmbeddingRequest, parseRerankRequest } from './schema-search.ts';
+import { parseEmbeddingRequest, parseRerankRequest, parseScoreRequest } from './schema-search.ts';
 
-/** `POST /v1/embeddings` and `POST /v1/rerank`: tasks that return numbers instead of text. */
+/** `POST /v1/embeddings`, `/v1/rerank` and `/v1/score`: tasks that return numbers instead of text. */
 
 /** This error is known only once the model has returned a vector. */
 function tooManyDimensions(max: number, requestId: string): OpenAiErrorReply {
@@ -59,7 +60,7 @@ export async function rerankWhole(context: InferenceContext, call: Call): Promis
   );
   const model = request.model ?? (await onlyReranker(context, call));
   const scores: number[] = [];
-  return startTask(context, call, {
+  return startRanking(context, call, {
     model,
     tier,
     task,
@@ -81,4 +82,40 @@ export async function rerankWhole(context: InferenceContext, call: Call): Promis
     },
     formatError: (error) => openAiError(error, call.requestId, field),
   });
+}
+
+/** Reports the instruction as ignored if the model has no place for one. */
+async function startRanking(context: InferenceContext, call: Call, work: Task): Promise<Whole> {
+  if (!('instruction' in work.task) || isCausalReranker((await findModel(context, call.by, work.model))?.architecture))
+    return startTask(context, call, work);
+  const { instruction: _instruction, ...task } = work.task;
+  return startTask(context, call, { ...work, task, ignored: [...(work.ignored ?? []), 'instruction'] });
+}
+
+/** vLLM's scores of pairs, in the order of the request. @throws what `openAiError` can show */
+export async function scoreWhole(context: InferenceContext, call: Call): Promise<Whole> {
+  const { tasks, ...request } = await admitAndParse(context, call, parseScoreRequest);
+  const model = request.model ?? (await onlyReranker(context, call));
+  const data: object[] = [];
+  let tokens = 0;
+  async function startFrom(at: number): Promise<Whole> {
+    const task = tasks[at] as ModelTask; // there is at least one
+    const part = { ...call, body: task };
+    const whole = await startRanking(context, part, {
+      ...request,
+      model,
+      task,
+      values({ scores = [] }) {
+        for (const score of scores) data.push({ index: data.length, object: 'score', score });
+      },
+      render(promptTokens) {
+        tokens += promptTokens;
+        const usage = { prompt_tokens: tokens, completion_tokens: 0, total_tokens: tokens };
+        return { status: 200, body: { id: `score-${call.requestId}`, object: 'list', created: nowInSeconds(context), model, data, usage } };
+      },
+      formatError: (error) => openAiError(error, call.requestId, 'text_2'),
+    });
+    return at + 1 === tasks.length ? whole : followedBy(whole, () => startFrom(at + 1));
+  }
+  return startFrom(0);
 }

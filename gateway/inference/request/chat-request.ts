@@ -2,6 +2,7 @@ import {
   type ChatMessage,
   GenerationRequest,
   MAX_SCHEMA,
+  type Thinking,
   type ToolChoice,
   type ToolSpec,
   type ToolUse,
@@ -33,6 +34,10 @@ export interface RequestedOutput {
   readonly format: { readonly param: string; readonly schema: unknown; readonly isStrict: boolean };
 }
 
+type OutputFields = Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema'> & {
+  readonly schemaNotes?: readonly string[] | undefined;
+};
+
 /** The least that a tool counts towards the size of a request, because even the shortest one adds its rules to the grammar. */
 const MIN_TOOL_BYTES = 1_024;
 
@@ -49,20 +54,33 @@ export function checkToolNames(tools: readonly RequestedTool[]): void {
  * @param ignored receives the fields that have no effect
  * @throws BadChatRequest for tools or a schema that are too long, and for a strict schema that is not enforceable
  */
-export function outputFieldsOf(output: RequestedOutput, ignored: string[]): Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema'> {
+export function outputFieldsOf(output: RequestedOutput, ignored: string[]): OutputFields {
   const { schema } = output.format;
   const toolUse = toolUseOf(output);
   let jsonSchema = schema === undefined ? undefined : JSON.stringify(schema);
   checkSizes(output, jsonSchema, toolUse);
+  let schemaNotes: readonly string[] | undefined;
   const grammar = grammarOf(output, toolUse, {
+    onNotes: (notes) => (schemaNotes = notes),
     onAmbiguous: () => (jsonSchema = JSON.stringify(typeOnly(schema))),
     onInvalidTool: (tool) => ignored.push(output.tools[tool]?.schemaParam.replaceAll(/\[\d+\]/g, '[]') ?? 'tools'),
   });
   return {
+    schemaNotes,
     ...(toolUse === undefined ? {} : { toolUse }),
     ...(grammar === undefined ? {} : { grammar }),
     ...(jsonSchema === undefined ? {} : { jsonSchema }),
   };
+}
+
+/** A budget of 0 turns the reasoning off, and -1 sets no limit. Any other asks for reasoning. */
+export function reasoningFieldsOf(
+  thinking: Thinking,
+  budget: number | null | undefined,
+): Pick<GenerationRequest, 'thinking' | 'reasoningBudget'> {
+  if (budget == null || budget < 0) return { thinking };
+  if (budget === 0 || thinking === 'none') return { thinking: 'none' };
+  return { thinking: thinking === 'auto' ? 'on' : thinking, reasoningBudget: budget };
 }
 
 export function mayCallTools({ toolUse }: Pick<GenerationRequest, 'toolUse'>): boolean {
@@ -98,7 +116,7 @@ function checkSizes({ tools, format }: RequestedOutput, schema: string | undefin
 function grammarOf(
   { tools, format }: RequestedOutput,
   toolUse: ToolUse | undefined,
-  events: Pick<AnswerShape, 'onAmbiguous' | 'onInvalidTool'>,
+  events: Pick<AnswerShape, 'onAmbiguous' | 'onInvalidTool' | 'onNotes'>,
 ): string | undefined {
   const toolSchemas = tools.map(({ parameters, isStrict }) => ({ schema: parameters, isStrict }));
   try {

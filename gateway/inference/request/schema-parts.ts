@@ -42,6 +42,8 @@ export const ModelName = textWithin(1, 120);
 export const ToolName = z
   .string()
   .regex(new RegExp(`^[\\w.-]{1,${MAX_TOOL_NAME}}$`), `must be 1 to ${MAX_TOOL_NAME} letters, digits, dots, dashes or underscores`);
+/** In tokens. */
+export const ReasoningBudget = optional(z.int().min(-1));
 export const JsonSchema = z.record(z.string(), z.unknown());
 /** An id only pairs a call with its result. One that agents would not accept, such as none or one with a signature in it, is replaced by its hash. */
 export const CallId = optional(Text).transform((given) => {

@@ -283,6 +283,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /v1/completions': { access: 'anyKey', body: COMPLETION },
   'POST /v1/embeddings': { access: 'anyKey', body: { model: MODEL, input: ['a'], encoding_format: 'float' }, status: 400 },
   'POST /v1/rerank': { access: 'anyKey', body: { model: MODEL, query: 'a', documents: ['a'], top_n: 1 }, status: 400 },
+  'POST /v1/score': { access: 'anyKey', body: { model: MODEL, text_1: 'a', text_2: 'a' }, status: 400 },
   'POST /v1/audio/transcriptions': { access: 'anyKey', body: the.audioForm, status: 400 },
   'POST /v1/audio/translations': { access: 'anyKey', body: the.audioForm, status: 400 },
   'POST /v1/tokenize': { access: 'anyKey', body: { model: MODEL, content: 'a', add_special: true }, status: 400 },

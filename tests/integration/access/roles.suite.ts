@@ -68,6 +68,7 @@ export function rolesSuite(sceneOf: () => Scene): void {
         '/detokenize': { model: MODEL, tokens: [300] },
         '/v1/embeddings': { model: MODEL, input: 'a' },
         '/v1/rerank': { model: MODEL, query: 'a', documents: ['a'] },
+        '/v1/score': { model: MODEL, text_1: 'a', text_2: 'a' },
       };
       for (const [path, body] of Object.entries(requests))
         await expect(client.post(path, body), path).rejects.toMatchObject({ code: 'NOT_FOUND' });

@@ -3,7 +3,11 @@ import { randomUUID } from 'node:crypto';
 import { expect, it } from 'vitest';
 
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
+import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
+import { inspectModelFile } from '#agent/inference/model-file.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { realHost } from '#runtime/host.ts';
+import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
 import { DEEPSEEK_R1, QWEN_3, QWEN_3_5 } from '#tests/support/thinking-templates.ts';
 
 import { modelOnTrial, sampling } from './model-on-trial.ts';
@@ -88,4 +92,42 @@ it('a completion that moves during its reasoning resumes at the same position', 
     const after = await answer(model, { grammar, resume });
     expect(before.text + after.text).toBe(TEXT);
   }
+});
+
+it.each([
+  ['greedily', {}],
+  ['with log-probabilities', { sampling: sampling({ logprobs: 1 }) }],
+  ['under a grammar', { grammar: 'root ::= "yes"', sampling: sampling({ temperature: 1, seedPerPosition: true, unsortedDraws: true }) }],
+  ['deterministically', { deterministic: true }],
+])('a budget closes reasoning that is drawn %s, alike after a move and in an audit', async (_how, fields) => {
+  const { model } = await modelOnTrial({ recite: 'é the little fox', template: QWEN_3_5 });
+  await model.load();
+  const budgeted = { nativeTemplate: true, chatRevision: 2, reasoningBudget: 1, ...fields } as const;
+  const whole = await answer(model, budgeted);
+  expect(whole.text).toMatch(/^<think>é\s+<\/think>\s+\S/);
+  for (let moved = 1; moved < 14; moved++) {
+    const after = await answer(model, { ...budgeted, resume: { tokens: whole.tokens.slice(0, moved), textLength: 0 } });
+    expect(after).toMatchObject({ text: whole.text, tokens: whole.tokens.slice(moved) });
+  }
+  async function largestGap({ tokens, outcome }: Answer): Promise<number> {
+    const { deterministic: _deterministic, ...request } = whole.request;
+    const task = { kind: 'audit', request, tokens, outcome: outcome === 'stop' ? 'stop' : 'length' } as const;
+    const gaps: number[] = [];
+    await new Promise((ended) => {
+      model.compute({ generation: randomUUID(), task }, { tokens() {}, values: (values) => gaps.push(...(values.gaps ?? [])), ended });
+    });
+    expect(gaps).toHaveLength(tokens.length + 1);
+    return Math.max(...gaps);
+  }
+  expect(await largestGap(whole)).toBeLessThan(0.01);
+  expect(await largestGap(await answer(model, { ...budgeted, reasoningBudget: 4 }))).toBeGreaterThan(1);
+});
+
+it.skipIf(LLAMA_SERVER === undefined)('a budget closes the reasoning on a llama-server, and the grammar applies after it', async () => {
+  const { modelPath } = await modelOnTrial({ recite: ' the little fox', template: QWEN_3_5 });
+  const engine = llamaServer({ host: realHost(), program: LLAMA_SERVER ?? '', file: await inspectModelFile(modelPath), isDedicated: true });
+  const { model } = await modelOnTrial(modelPath, { engine });
+  await model.load();
+  const { text, outcome } = await answer(model, { nativeTemplate: true, chatRevision: 2, reasoningBudget: 2, grammar: 'root ::= "yes"' });
+  expect([text, outcome]).toEqual([expect.stringMatching(/^<think>the little\s+<\/think>\s+yes$/), 'stop']);
 });

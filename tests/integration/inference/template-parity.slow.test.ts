@@ -38,7 +38,7 @@ const DIFFERENCES: Record<string, string[]> = {
   // The template lists no tools, or its call format is unknown: the system message lists them.
   ...Object.fromEntries(
     [
-      'HuggingFaceTB-SmolLM3-3B', 'MiniMax-M3', 'deepseek-ai-DeepSeek-R1-Distill-Llama-8B', 'deepseek-ai-DeepSeek-R1-Distill-Qwen-32B',
+      'HuggingFaceTB-SmolLM3-3B', 'deepseek-ai-DeepSeek-R1-Distill-Llama-8B', 'deepseek-ai-DeepSeek-R1-Distill-Qwen-32B',
       'deepseek-ai-DeepSeek-V3.1', 'fireworks-ai-llama-3-firefunction-v2', 'google-gemma-2-2b-it', 'llama-cpp-rwkv-world',
       'meetkai-functionary-medium-v3.2', 'microsoft-Phi-3.5-mini-instruct', 'openbmb-MiniCPM5-1B',
     ].map((name) => [name, ['tools', 'result']]),

@@ -76,6 +76,8 @@ export function createReplay(
   }
 
   function gapOf(drawn: number | null, raw: Distribution | undefined, wanted: (token: number) => boolean): number {
+    const forced = text.budget?.forced;
+    if (forced !== undefined) return wanted(forced) && grammar?.allows(forced) !== false ? 0 : FAR;
     if (raw === undefined) return drawn === null || grammar?.allows(drawn) === false ? FAR : 0;
     const sorted = candidatesOf(raw, sampling, history.counts);
     // Several tokens may be acceptable: a model has more than one end token, and only those may follow a complete JSON object.

@@ -9,6 +9,7 @@ import { plainText, type ShownText, textWithReasoning } from '../../shown-text.t
 import type { LoadedModel } from '../loaded-model.ts';
 import { readOverlong } from './overlong.ts';
 import { nativeFor } from './prompt.ts';
+import { ReasoningBudget } from './reasoning-budget.ts';
 import { createTextDecoder, REPLACEMENT } from './text-decoder.ts';
 
 /** Converts a completion's tokens to the reported text. The author and the auditor must get the same text, even in different releases. */
@@ -16,6 +17,8 @@ export interface AnswerText extends Pick<ShownText, 'thinking' | 'end'> {
   push(token: number): ReturnType<ShownText['push']>;
   /** Whether `thinking` can ever be true. */
   readonly mayThink: boolean;
+  /** `push` advances it. */
+  readonly budget: ReasoningBudget | undefined;
   /** Whether this token ends the completion. */
   readonly isEnd: (token: number) => boolean;
   /** The tokens with which the template ends a turn. */
@@ -52,7 +55,12 @@ export function createAnswerText({ loaded: { model, template, bytesOf }, request
   const marks = (native ?? thoughts)?.marks;
   const translator = native === null ? thoughts?.form.translate(place) : new OutputReader(native.chat.output(request, place).syntax, place);
   const shown = native === null && request.thinking === undefined ? plainText(options) : textWithReasoning(options, translator, place);
+  const budget =
+    native === null || request.reasoningBudget === undefined
+      ? undefined
+      : new ReasoningBudget(request.reasoningBudget, model.tokenize(native.chat.closingText(request), true), request.grammar !== undefined);
   return {
+    budget,
     // A native grammar covers the reasoning too, so the sampler never leaves it.
     get thinking() {
       return native === null && shown.thinking;
@@ -60,7 +68,9 @@ export function createAnswerText({ loaded: { model, template, bytesOf }, request
     mayThink: native === null && request.thinking !== undefined,
     push(token) {
       const mark = marks?.get(token);
-      return shown.push(mark === undefined ? decoder.push(token) : decoder.end() + mark);
+      const piece = shown.push(mark === undefined ? decoder.push(token) : decoder.end() + mark);
+      budget?.push(token, bytesOf(token as Token), shown);
+      return piece;
     },
     stopTokens,
     // Some builds of the engine treat the closing mark of the reasoning as an end-of-generation token.

@@ -16,6 +16,8 @@ export interface InputOptions {
   readonly settings: EncoderSettings;
   /** Undefined: an input that exceeds the context fails. */
   readonly truncation: Truncation | undefined;
+  /** Replaces the instruction in a reranker's template. */
+  readonly instruction?: string | undefined;
   /** Yields to the event loop. */
   readonly pause: () => Promise<void>;
 }
@@ -25,6 +27,9 @@ interface Segment {
   readonly tokens: readonly Token[];
   readonly text: string | null;
 }
+
+/** The converter writes the default instruction into the template. */
+const INSTRUCTION = /(?<=<Instruct>: ).*/;
 
 type JoinPair = (query: Segment, document: Segment) => Token[] | Promise<Token[]>;
 
@@ -59,6 +64,8 @@ export async function embeddingInput(input: string | readonly number[], name: st
 export async function pairInputs(query: string, options: InputOptions): Promise<(document: string, name: string) => Promise<Token[]>> {
   const { loaded, truncation } = options;
   const template = templateOf(loaded.model);
+  if (options.instruction !== undefined && !INSTRUCTION.test(template ?? ''))
+    throw new Failure('UNSUPPORTED', "its template has no instruction; leave out 'instruction'");
   const join = template === undefined ? joinBySeparators(options) : joinByTemplate(template, options);
   const cut = (segment: Segment, length = Infinity): Segment =>
     segment.tokens.length <= length ? segment : { tokens: cutTokens(segment.tokens, length, truncation?.side), text: null };
@@ -95,15 +102,16 @@ function joinBySeparators({ loaded: { model }, settings: { separator, secondSegm
 }
 
 /** The filled template is tokenized as one text, in which only the template itself can name control tokens. */
-function joinByTemplate(template: string, { loaded: { model, tokenizer }, pause }: InputOptions): JoinPair {
+function joinByTemplate(template: string, { loaded: { model, tokenizer }, instruction, pause }: InputOptions): JoinPair {
   const parts = controlSplitter(new Map([...controlTokensOf(model)].filter(([name]) => template.includes(name))))(template);
   const textOf = ({ text, tokens }: Segment): string => text ?? model.detokenize(tokens);
   const { begin } = enclosingTokens(model);
   return async (query, document) => {
-    const texts = { query: textOf(query), document: textOf(document) };
+    const texts = { query: textOf(query), document: textOf(document), instruction: instruction ?? '' };
     const filled = parts.map((part): PromptPart => {
       if (typeof part === 'number') return { token: part as Token };
-      const text = part.replaceAll(/\{(query|document)\}/g, (_, name: keyof typeof texts) => texts[name]);
+      const blank = instruction === undefined ? part : part.replace(INSTRUCTION, '{instruction}');
+      const text = blank.replaceAll(/\{(query|document|instruction)\}/g, (_, name: keyof typeof texts) => texts[name]);
       return { text, special: false, option: undefined };
     });
     const tokens = await tokenizer.read(filled, { room: Infinity, contextSize: Infinity, pause });

@@ -37,7 +37,7 @@ export function withMarks(
   async function tailOf(request: PromptRequest): Promise<number> {
     const { messages, nativeTemplate, templateArguments, thinking, toolUse, grammar } = request;
     if (messages === undefined || messages.at(-1)?.role === 'assistant') return USUAL_TAIL;
-    const key = JSON.stringify([nativeTemplate, templateArguments, thinking, toolUse?.choice, grammar === undefined]);
+    const key = JSON.stringify([nativeTemplate, request.template, templateArguments, thinking, toolUse?.choice, grammar === undefined]);
     const known = tails.get(key);
     if (known !== undefined) return known;
     const first = await sample(request, [USER]);

@@ -13,6 +13,8 @@ import { tokensOf, type WrittenPrompt } from './written-prompt.ts';
 export interface ChatTemplate extends GenericTemplate {
   /** Null if there is no template, or only the library can render it. */
   readonly native: NativeTemplate | null;
+  /** The same in the request's revision, or the template that replaces it. */
+  readonly nativeOf: (request: PromptRequest) => NativeTemplate | null;
 }
 
 /** For requests with `nativeTemplate`. */
@@ -33,6 +35,8 @@ export type PromptRequest = Pick<
   | 'nativeTemplate'
   | 'plainResults'
   | 'templateArguments'
+  | 'chatRevision'
+  | 'template'
   | 'messages'
   | 'prompt'
   | 'suffix'
@@ -52,21 +56,32 @@ export function chatPrompt(template: ChatTemplate, request: PromptRequest): Writ
   return template.thoughts.prompt(messages, toolUse, { thinking, held: grammar !== undefined });
 }
 
-export function nativeFor({ native }: ChatTemplate, { nativeTemplate, messages }: PromptRequest): NativeTemplate | null {
-  return nativeTemplate === true && messages !== undefined ? native : null;
+/** @throws Error if the request has a template that cannot be used */
+export function nativeFor(template: ChatTemplate, request: PromptRequest): NativeTemplate | null {
+  return request.nativeTemplate === true && request.messages !== undefined ? template.nativeOf(request) : null;
 }
 
-function nativeTemplateOf(model: LlamaModel, source: string): NativeTemplate | null {
-  const vocabulary = model.fileInfo.metadata.tokenizer?.ggml;
-  const [pieces, types] = [vocabulary?.tokens ?? [], vocabulary?.token_type ?? []];
-  const { bos, eos, shouldPrependBosToken } = model.tokens;
-  const chat = ModelChat.of(source, {
+function nativeTemplatesOf(model: LlamaModel, source: string): Pick<ChatTemplate, 'native' | 'nativeOf'> {
+  const { tokens: pieces = [], token_type: types = [] } = model.fileInfo.metadata.tokenizer?.ggml ?? {};
+  const chatOf = ModelChat.chooser(source, {
     controlNames: controlNamesOf({ pieces, types }),
-    bos: pieces[bos ?? -1] ?? '',
-    eos: pieces[eos ?? -1] ?? '',
+    bos: pieces[model.tokens.bos ?? -1] ?? '',
+    eos: pieces[model.tokens.eos ?? -1] ?? '',
     isSpaced: pieces[model.tokenize('a').at(0) ?? -1]?.startsWith('\u2581') === true,
   });
-  if (chat === null) return null;
+  const known = new WeakMap<ModelChat, NativeTemplate>();
+  function nativeOf(request: PromptRequest): NativeTemplate | null {
+    const chat = chatOf(request);
+    if (chat === null) return null;
+    const native = known.get(chat) ?? nativeTemplateOf(model, chat, pieces);
+    known.set(chat, native);
+    return native;
+  }
+  return { native: nativeOf({ chatRevision: 2 }), nativeOf };
+}
+
+function nativeTemplateOf(model: LlamaModel, chat: ModelChat, pieces: readonly string[]): NativeTemplate {
+  const { bos, shouldPrependBosToken } = model.tokens;
   const ends = chat.turnEnd === undefined ? [] : [chat.turnEnd];
   const stopTokens = new Set(tokensOf(model, ends).keys());
   return {
@@ -87,12 +102,12 @@ function nativeTemplateOf(model: LlamaModel, source: string): NativeTemplate | n
 export function createChatTemplate(model: LlamaModel): ChatTemplate {
   // Without a template, the library would guess a format from the model's name. A wrong guess gives plausible but wrong completions.
   const source = model.fileInfo.metadata.tokenizer?.chat_template ?? '';
-  if (source.trim() === '') return { ...withoutTurns('the model file has no chat template'), native: null };
-  const native = nativeTemplateOf(model, source);
+  const natives = nativeTemplatesOf(model, source);
+  if (source.trim() === '') return { ...withoutTurns('the model file has no chat template'), ...natives };
   try {
-    return { ...genericTemplateOf(model, source), native };
+    return { ...genericTemplateOf(model, source), ...natives };
   } catch (error) {
-    if (native === null) throw error;
-    return { ...withoutTurns("the model's chat template needs a newer coordinator"), native };
+    if (natives.native === null) throw error;
+    return { ...withoutTurns("the model's chat template needs a newer coordinator"), ...natives };
   }
 }

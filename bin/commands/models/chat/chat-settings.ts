@@ -1,4 +1,5 @@
 import { parseWhole } from '#bin/commands/settings.ts';
+import { EFFORT_LEVELS } from '#contract/inference/reasoning-effort.ts';
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -12,7 +13,7 @@ export interface ChatSetting {
   readonly parse: (text: string, path: string) => number | string;
 }
 
-const EFFORTS = ['none', 'low', 'medium', 'high'];
+const EFFORTS = ['none', ...EFFORT_LEVELS];
 
 function invalid(text: string, path: string, expected: string): GridError {
   return new GridError('BAD_CONFIGURATION', `${JSON.stringify(text)} is not a valid value`, { path, fix: `give ${expected}` });

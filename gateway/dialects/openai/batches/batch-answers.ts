@@ -19,6 +19,10 @@ const Answered = z.object({
         completion_tokens: Count,
         prompt_tokens_details: z.object({ cached_tokens: Count }).nullish(),
         completion_tokens_details: z.object({ reasoning_tokens: Count }).nullish(),
+        input_tokens: z.number().optional(),
+        output_tokens: z.number().optional(),
+        input_tokens_details: z.object({ cached_tokens: Count }).nullish(),
+        output_tokens_details: z.object({ reasoning_tokens: Count }).nullish(),
       }),
     }),
   }),
@@ -32,11 +36,13 @@ function unused(): BatchUsage {
 function add(usage: BatchUsage, answer: string): void {
   const { data } = Answered.safeParse(JSON.parse(answer));
   if (data === undefined) return;
-  const { prompt_tokens: input, completion_tokens: output, ...details } = data.response.body.usage;
+  const given = data.response.body.usage;
+  const input = given.input_tokens ?? given.prompt_tokens;
+  const output = given.output_tokens ?? given.completion_tokens;
   usage.input_tokens += input;
-  usage.input_tokens_details.cached_tokens += details.prompt_tokens_details?.cached_tokens ?? 0;
+  usage.input_tokens_details.cached_tokens += (given.input_tokens_details ?? given.prompt_tokens_details)?.cached_tokens ?? 0;
   usage.output_tokens += output;
-  usage.output_tokens_details.reasoning_tokens += details.completion_tokens_details?.reasoning_tokens ?? 0;
+  usage.output_tokens_details.reasoning_tokens += (given.output_tokens_details ?? given.completion_tokens_details)?.reasoning_tokens ?? 0;
   usage.total_tokens += input + output;
 }
 

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
+import { CLIENT_JSON, parseExactJson } from '#contract/inference/exact-json.ts';
 import { isTooDeep, MAX_JSON_DEPTH } from '#contract/json-depth.ts';
-import { parseJson } from '#contract/json-value.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 import type { BatchRow } from '#store/rows.ts';
 
@@ -112,7 +112,7 @@ export async function readLines(
       addError(index, 'request_too_large', `A line has at most ${MAX_BATCH_LINE_BYTES / 1024 / 1024} MiB.`);
       continue;
     }
-    const value = parseJson(line);
+    const value = parseExactJson(line, CLIENT_JSON);
     if (value === undefined) {
       addError(index, 'invalid_json_line', 'This line is not parseable as valid JSON.');
       continue;

@@ -5,7 +5,7 @@ import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
-import { IGNORED_HEADER } from '#gateway/inference/ignored-header.ts';
+import { IGNORED_HEADER, SCHEMA_HEADER } from '#gateway/inference/ignored-header.ts';
 import { type Call, nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
 import { withAliases } from '#gateway/inference/model-names.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -272,7 +272,7 @@ export class Batches {
           status_code: answer.status,
           request_id: requestId,
           body: answer.body,
-          ...(answer.ignored !== undefined && { headers: { [IGNORED_HEADER]: answer.ignored } }),
+          ...(answer.headers && { headers: answer.headers }),
         };
         return { failed, body: JSON.stringify({ id: `batch_req_${randomId()}`, custom_id: customId, response, error: null }) };
       }
@@ -281,11 +281,13 @@ export class Batches {
     }
   }
 
-  async #ask(running: RunningBatch, call: Call): Promise<Answered & { readonly ignored?: string | undefined }> {
+  async #ask(running: RunningBatch, call: Call): Promise<Answered & { readonly headers?: object }> {
     try {
       const whole = await this.#endpoints[running.batch.endpoint]?.(this.#context, call);
       if (whole === undefined) throw new Error(`no handler for ${running.batch.endpoint}`);
-      return { ...(await running.wait(whole)), ignored: whole.headers[IGNORED_HEADER] };
+      const answer = await running.wait(whole);
+      const notes = Object.entries(whole.headers).filter(([name]) => name === IGNORED_HEADER || name === SCHEMA_HEADER);
+      return { ...answer, ...(notes.length > 0 && { headers: Object.fromEntries(notes) }) };
     } catch (error) {
       // An exhausted budget is not retried: it lasts for a month, and a batch only for a day.
       const limited = error instanceof RateLimited && error.admission.limit !== 'budget';

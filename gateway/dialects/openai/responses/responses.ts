@@ -1,5 +1,6 @@
 import type { Dialect } from '#gateway/inference/dialect.ts';
 import type { ReplyUsage } from '#gateway/inference/reply.ts';
+import { tierFor } from '#gateway/inference/tier.ts';
 
 import { openAiError, type OpenAiErrorReply } from '../errors.ts';
 import { ONLY_CHOICE, responseEvents, responseWriterOf, streamStateOf } from '../stream-events.ts';
@@ -13,7 +14,9 @@ const formatError = (error: unknown, requestId: string): OpenAiErrorReply => ope
 export function responsesDialect(responses: KeptResponses): Dialect {
   return {
     formatError,
-    parse({ by: { keyId }, body, requestId }, { created, newSeed, images, sampling: { temperature, topP } = {} }) {
+    parse(call, { created, newSeed, images, sampling: { temperature, topP } = {} }) {
+      const { body, requestId } = call;
+      const { keyId } = call.by;
       const {
         chat,
         conversation: _conversation,
@@ -22,7 +25,8 @@ export function responsesDialect(responses: KeptResponses): Dialect {
         echo: given,
         ...form
       } = parseResponsesRequest(body, newSeed, responses.of(keyId), images);
-      const { model, request, quorum, tier, stream, calls, customTools } = chat;
+      const { model, request, quorum, stream, calls, customTools } = chat;
+      const tier = tierFor(call, chat.tier);
       const id = `resp_${requestId.replaceAll('-', '')}`;
       const echo = { ...given, ...(temperature !== undefined && { temperature }), ...(topP !== undefined && { top_p: topP }) };
       const format = {
@@ -42,7 +46,8 @@ export function responsesDialect(responses: KeptResponses): Dialect {
       /** Returns the complete response, and stores it if the request allows that. */
       function finish(usage: ReplyUsage): object {
         const response = writer.whole(usage);
-        if (added === null) return response;
+        // Thousands of lines would displace the key's conversations.
+        if (added === null || call.isOfBatch === true) return response;
         const output = itemsOf(response.output);
         // An agent can return anything, such as a text that is too long for a later request.
         if (output === undefined) return response;
@@ -59,6 +64,7 @@ export function responsesDialect(responses: KeptResponses): Dialect {
         tier,
         stream,
         ignored,
+        schemaNotes: chat.schemaNotes,
         // The stored responses that the request refers to are not in its body.
         prompt: { messages: request.messages, toolUse: request.toolUse },
         renderBody: () => ({

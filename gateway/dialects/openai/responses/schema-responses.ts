@@ -8,6 +8,7 @@ import {
   ModelName,
   optional,
   orIgnored,
+  ReasoningBudget,
   SamplingFields,
   Text,
   textWithin,
@@ -17,7 +18,7 @@ import {
 import { BadChatRequest } from '../errors.ts';
 import { bodyParser } from '../request-body.ts';
 import { RunFields, StreamFields } from '../schema-run.ts';
-import { Effort } from '../schema-thinking.ts';
+import { BudgetFields, Effort } from '../schema-thinking.ts';
 import { CALL_FIELDS, type ChatRequest, parseChatRequest } from '../schema.ts';
 import { Content, type ConversationItem, Item } from './conversation-items.ts';
 import { type KeptTurn, NOTHING_KEPT, type Referable } from './kept-responses.ts';
@@ -61,6 +62,7 @@ export const Body = z.strictObject({
   stream: optional(z.boolean()),
   max_output_tokens: optional(TokenLimit),
   ...SamplingFields,
+  ...BudgetFields,
   tools: optional(z.array(Tool)),
   tool_choice: optional(Choice),
   parallel_tool_calls: optional(z.boolean()),
@@ -69,7 +71,13 @@ export const Body = z.strictObject({
   background: optional(z.literal(false)),
   top_logprobs: optional(z.literal(0)),
   stream_options: StreamFields.stream_options,
-  reasoning: optional(z.strictObject({ effort: optional(Effort), summary: optional(z.enum(['auto', 'concise', 'detailed', 'none'])) })),
+  reasoning: optional(
+    z.strictObject({
+      effort: optional(Effort),
+      max_tokens: ReasoningBudget,
+      summary: optional(z.enum(['auto', 'concise', 'detailed', 'none'])),
+    }),
+  ),
   truncation: optional(z.enum(['disabled', 'auto'])),
   store: optional(z.boolean()),
   // The response repeats these two.
@@ -78,7 +86,11 @@ export const Body = z.strictObject({
   ...RunFields,
 });
 type Body = z.infer<typeof Body>;
-const parseBody = bodyParser(Body, { prompt: "This grid does not store prompts: send the text as 'instructions'." });
+const parseBody = bodyParser(
+  Body,
+  { prompt: "This grid does not store prompts: send the text as 'instructions'." },
+  Object.keys(BudgetFields),
+);
 
 export interface ResponsesRequest extends ResponseForm {
   readonly chat: ChatRequest;
@@ -163,11 +175,14 @@ function chatBodyOf(body: Body, items: readonly ConversationItem[], tools: reado
     stream: body.stream,
     max_completion_tokens: limit,
     stream_options: body.stream_options,
-    ...Object.fromEntries(Object.entries(body).filter(([name]) => Object.hasOwn(SamplingFields, name))),
+    ...Object.fromEntries(
+      Object.entries(body).filter(([name]) => Object.hasOwn(SamplingFields, name) || Object.hasOwn(BudgetFields, name)),
+    ),
     tools: tools.map(({ tool }) => tool),
     tool_choice: chatChoiceOf(choice),
     parallel_tool_calls: body.parallel_tool_calls,
     reasoning_effort: body.reasoning?.effort,
+    reasoning: { max_tokens: body.reasoning?.max_tokens },
     response_format: type === 'json_schema' ? { type, json_schema: schema } : { type },
     deterministic: body.deterministic,
     quorum: body.quorum,

@@ -35,7 +35,6 @@ describe('the chat templates of llama.cpp', () => {
   it('have a known call format, except those that the manual lists', () => {
     expect(chats.filter(({ chat }) => chat?.traits.calls === undefined).map(({ name }) => name)).toEqual([
       'HuggingFaceTB-SmolLM3-3B',
-      'MiniMax-M3',
       'google-gemma-2-2b-it',
       'llama-cpp-rwkv-world',
       'meetkai-functionary-medium-v3.2',

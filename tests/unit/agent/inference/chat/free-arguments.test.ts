@@ -6,7 +6,9 @@ import { CALL_FORMATS, type CallFormat, HERMES } from '#agent/inference/chat/cal
 import { callPatterns, parameterTags } from '#agent/inference/chat/call-patterns.ts';
 import { outputOf } from '#agent/inference/chat/output-grammar.ts';
 import { OutputReader } from '#agent/inference/chat/output-reader.ts';
+import { parseExactJson } from '#contract/inference/exact-json.ts';
 import type { ToolUse } from '#contract/inference/generation.ts';
+import { ExactNumber } from '#contract/json-value.ts';
 import { ToolCallReader } from '#gateway/inference/tool-calls.ts';
 import { SAMPLE_TOOLS } from '#tests/support/family-samples.ts';
 import { matches } from '#tests/unit/contract/inference/grammar/gbnf-matcher.ts';
@@ -24,6 +26,7 @@ function argumentsText({ arguments: syntax }: CallFormat, entries: Entries): str
   if (syntax.type === 'python') return joined((key, value) => `${key}=${JSON.stringify(value)}`, ', ');
   if (syntax.type === 'bare-keys')
     return `{${joined((key, value) => `${key}:${typeof value === 'string' ? syntax.quote + value + syntax.quote : String(value)}`, ',')}}`;
+  if (syntax.type === 'elements') return joined((key, value) => `${syntax.prefix}<${key}>${String(value)}${syntax.prefix}</${key}>`, '');
   return joined((key, value) => syntax.parameter.replace('$key', key).replace('$id', 'x').replace('$value', String(value)), '');
 }
 
@@ -31,7 +34,7 @@ function argumentsText({ arguments: syntax }: CallFormat, entries: Entries): str
 function caller(calls: CallFormat, schema: object, others: readonly object[] = []): (entries: Entries) => unknown {
   const tools = [schema, ...others].map((each, at) => ({ name: at === 0 ? 'read' : `other${at}`, parameters: JSON.stringify(each) }));
   const toolUse = { tools, choice: 'required', parallel: true, freeArguments: true } as const;
-  const { grammar = '', syntax } = outputOf({ calls, reasoning: undefined, place: 'free', toolUse });
+  const { grammar = '', syntax } = outputOf({ calls, reasoning: undefined, place: 'free', toolUse, chatRevision: 2 });
   const pattern = `${calls.open ?? ''}${callPatterns(calls)[0]}${calls.close ?? ''}`.replace('^', '');
   return (entries) => {
     const text = pattern.replaceAll('$name', 'read').replaceAll('$id', '0').replace('$arguments', argumentsText(calls, entries));
@@ -42,7 +45,7 @@ function caller(calls: CallFormat, schema: object, others: readonly object[] = [
     });
     expect(pieces).toBe(whole);
     const [json] = new ToolCallReader().push(whole ?? '').flatMap((part) => (part.type === 'arguments' ? [part.text] : []));
-    return JSON.parse(json ?? '') as unknown;
+    return parseExactJson(json ?? '');
   };
 }
 
@@ -59,6 +62,11 @@ describe.each(CALL_FORMATS)('a call of $name', (calls) => {
     for (const entries of ordersOf(Object.entries(given))) expect(call(entries)).toEqual(given);
     expect(call(Object.entries({ c: 3, path: '' }))).toBeNull();
     expect(call([...Object.entries(given), ['c', 4]])).toBeNull();
+  });
+
+  it('keeps the digits of a 64-bit integer, and control characters', () => {
+    const exact = { path: '\u001b[0m é 🙂', a: new ExactNumber('1846512345678901234') };
+    expect(JSON.stringify(call(Object.entries(exact)))).toBe(JSON.stringify(exact));
   });
 
   it('may have the closing tag in a string', () => {
@@ -116,7 +124,8 @@ describe('JSON arguments', () => {
 it('without the field, every grammar is that of released agents, which audit the same completions', () => {
   const parameters = '{"properties":{"a":{"type":"string","minLength":2},"b":{}},"required":["b"],"additionalProperties":true}';
   const toolUse: ToolUse = { tools: [...SAMPLE_TOOLS, { name: 'set', parameters, strict: true }], choice: 'auto', parallel: true };
-  const grammars = CALL_FORMATS.map((calls) => outputOf({ calls, reasoning: undefined, place: 'free', toolUse }).grammar);
+  const released = CALL_FORMATS.filter(({ name }) => name !== 'MiniMax M3');
+  const grammars = released.map((calls) => outputOf({ calls, reasoning: undefined, place: 'free', toolUse }).grammar);
   // Computed at commit a82aa617.
   expect(createHash('sha256').update(grammars.join('\n')).digest('hex')).toBe(
     '32c32c8e12d1c4d54989b66c0a4110558ba7e5804bb82538037b89b9641c0d81',

@@ -1,10 +1,11 @@
 import { describe, expect, it } from 'vitest';
 
-import { GREATEST, integersBetween } from '#contract/inference/grammar/integer-range.ts';
+import { ENDLESS, integersBetween } from '#contract/inference/grammar/integer-range.ts';
 
 import { matches } from './gbnf-matcher.ts';
 
-const takes = (from: number, to: number, text: string): boolean => matches(`root ::= ${integersBetween(from, to)}\n`, text);
+const takes = (from: number | bigint, to: number | bigint, text: string): boolean =>
+  matches(`root ::= ${integersBetween(BigInt(from), BigInt(to))}\n`, text);
 
 describe('a grammar for an integer range', () => {
   it('accepts exactly the integers in the range', () => {
@@ -15,14 +16,14 @@ describe('a grammar for an integer range', () => {
         for (const n of texts) expect(takes(from, to, String(n)), `${n} of ${from} to ${to}`).toBe(n >= from && n <= to);
   });
 
-  it('allows no leading zeros, and no more digits than a number holds exactly', () => {
-    for (const text of ['-0', '00', '01', '-01', '', '-', '1.0', '1e3']) expect(takes(-GREATEST, GREATEST, text), text).toBe(false);
-    expect(takes(-GREATEST, GREATEST, String(GREATEST))).toBe(true);
-    expect(takes(-GREATEST, GREATEST, String(GREATEST + 1))).toBe(false);
+  it('allows no leading zeros, and any number of digits without a bound', () => {
+    for (const text of ['-0', '00', '01', '-01', '', '-', '1.0', '1e3']) expect(takes(-ENDLESS, ENDLESS, text), text).toBe(false);
+    expect(takes(-ENDLESS, ENDLESS, '7'.repeat(400))).toBe(true);
+    expect(takes(0, 1e308, '7'.repeat(400))).toBe(false);
   });
 
   it('does not grow with the size of the range', () => {
-    expect(integersBetween(0, 999)).toBe('("0" | [1-9] [0-9]{0,2})');
-    expect(integersBetween(17, 8_765_432).length).toBeLessThan(300);
+    expect(integersBetween(0n, 999n)).toBe('("0" | [1-9] [0-9]{0,2})');
+    expect(integersBetween(17n, 8_765_432n).length).toBeLessThan(300);
   });
 });

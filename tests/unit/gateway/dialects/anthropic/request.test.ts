@@ -99,9 +99,9 @@ describe('a request of the Messages API', () => {
   it.each([
     [{}, 'none', []],
     [{ thinking: { type: 'disabled' }, output_config: { effort: 'low' } }, 'none', ['output_config.effort']],
-    [{ thinking: { type: 'enabled', budget_tokens: 2_000 } }, 'on', ['thinking.budget_tokens']],
+    [{ thinking: { type: 'enabled', budget_tokens: 2_000 } }, 'on', []],
     [{ thinking: { type: 'adaptive' } }, 'auto', []],
-    [{ thinking: { type: 'adaptive' }, output_config: { effort: 'max' } }, 'high', []],
+    [{ thinking: { type: 'adaptive' }, output_config: { effort: 'max' } }, 'max', []],
   ])('with %j has the reasoning %s', (fields, thinking, ignored) => {
     expect(parse(fields)).toMatchObject({ request: { thinking }, ignored });
   });

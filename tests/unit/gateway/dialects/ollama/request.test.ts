@@ -44,7 +44,7 @@ describe('/api/chat', () => {
     [true, 'on'],
     [false, 'none'],
     ['low', 'low'],
-    ['max', 'high'],
+    ['max', 'max'],
   ])('reads think: %s', (think, thinking) => expect(chat({ think }).request.thinking).toBe(thinking));
 
   it.each([

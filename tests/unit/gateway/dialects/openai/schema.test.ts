@@ -182,9 +182,9 @@ describe('a chat request', () => {
     expect(thinking({ reasoning_effort: 'none' })).toBe('none');
     expect(thinking({ thinking: { type: 'adaptive' } })).toBe('auto');
     expect(thinking({ thinking: { type: 'adaptive' }, reasoning_effort: 'low' })).toBe('low');
-    expect(thinking({ reasoning_effort: 'minimal' })).toBe('low');
+    expect(thinking({ reasoning_effort: 'minimal' })).toBe('minimal');
     // OpenAI's client can send these fields.
-    for (const max of ['xhigh', 'max']) expect(thinking({ reasoning_effort: max })).toBe('high');
+    for (const max of ['xhigh', 'max']) expect(thinking({ reasoning_effort: max })).toBe(max);
     expect(thinking({ reasoning: { effort: 'high', enabled: true } })).toBe('high');
     expect(thinking({ chat_template_kwargs: { enable_thinking: false } })).toBe('none');
     expect(thinking({ chat_template_kwargs: { enable_thinking: true }, reasoning_effort: 'medium' })).toBe('medium');

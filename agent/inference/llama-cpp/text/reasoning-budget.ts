@@ -1,0 +1,46 @@
+import type { Token } from 'node-llama-cpp';
+
+/** In Latin-1: the bytes end within a character of UTF-8. */
+const PARTIAL_CHARACTER = /([\xC0-\xFF]|[\xE0-\xFF][\x80-\xBF]|[\xF0-\xFF][\x80-\xBF]{2})$/;
+/** A character has at most this many further bytes. */
+const MAX_DELAY = 3;
+
+/**
+ * Decides which tokens close the reasoning at its budget. That depends only on the tokens so far, so the author, a device that continues
+ * the completion, and an auditor all agree.
+ */
+export class ReasoningBudget {
+  readonly #closing: readonly Token[];
+  readonly #hasGrammar: boolean;
+  #left: number;
+  #due: readonly Token[] = [];
+  #tail = '';
+
+  constructor(tokens: number, closing: readonly Token[], hasGrammar: boolean) {
+    this.#left = tokens;
+    this.#closing = closing;
+    this.#hasGrammar = hasGrammar;
+  }
+
+  /** The token that must come next; undefined if the model chooses. */
+  get forced(): Token | undefined {
+    return this.#due[0];
+  }
+
+  /** The longest draft after which the model is certain to choose. */
+  get draftRoom(): number {
+    return Math.max(0, this.#left - 1);
+  }
+
+  /** @param text its state after the token */
+  push(token: number, bytes: Uint8Array, text: { readonly thinking: boolean; readonly answering: boolean }): void {
+    // A model may have opened its reasoning with another family's mark, which these tokens do not close.
+    const hasFailed = this.#due.length === 1 && text.thinking;
+    this.#left = text.answering || hasFailed ? Infinity : this.#left - 1;
+    this.#tail = (this.#tail + Buffer.from(bytes).toString('latin1')).slice(-MAX_DELAY);
+    // A grammar allows no mark within a character. Without one, the model may never complete it.
+    const waits = PARTIAL_CHARACTER.test(this.#tail) && (this.#hasGrammar || this.#left > -MAX_DELAY);
+    if (token === this.forced) this.#due = this.#due.slice(1);
+    else this.#due = this.#left <= 0 && text.thinking && !waits ? this.#closing : [];
+  }
+}

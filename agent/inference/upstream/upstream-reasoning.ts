@@ -1,0 +1,61 @@
+import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { EFFORT_LEVELS, isLevel, nearestLevels } from '#contract/inference/reasoning-effort.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
+
+import { ServedError } from '../http-engine/http-client.ts';
+import type { ChunkStream } from './upstream-chunks.ts';
+
+/** Efforts and budgets on a server whose template and tokens the agent does not see. */
+
+type Start = (request: GenerationRequest) => ChunkStream;
+
+/** Tries the levels from the nearest on, for as long as the server refuses them. */
+function atNearestLevel(request: GenerationRequest, start: Start): ChunkStream {
+  const { thinking: wanted } = request;
+  if (!isLevel(wanted)) return start(request);
+  return async function* chunks(signal, onProgress) {
+    let refusal: unknown;
+    for (const thinking of nearestLevels(wanted, EFFORT_LEVELS)) {
+      try {
+        return yield* start({ ...request, thinking })(signal, onProgress);
+      } catch (error) {
+        // Only an error before the stream has a status.
+        if (!(error instanceof ServedError && error.status !== undefined && /effort|think value/i.test(error.message))) throw error;
+        refusal ??= error;
+      }
+    }
+    throw refusal;
+  };
+}
+
+/** Counts each event of the reasoning as a token. Beyond the budget, a second request without reasoning gets the answer. */
+export function controlledChunks(request: GenerationRequest, start: Start): ChunkStream {
+  const { reasoningBudget: budget } = request;
+  const first = atNearestLevel(request, start);
+  if (budget === undefined) return first;
+  return async function* chunks(signal, onProgress) {
+    const thoughts: string[] = [];
+    let isAnswering = false;
+    for await (const chunk of first(signal, onProgress)) {
+      const delta = chunk.choices[0]?.delta;
+      const thought = delta?.reasoning_content ?? delta?.reasoning;
+      isAnswering ||= Boolean(delta?.content) || Boolean(delta?.tool_calls?.length);
+      if (thought && !isAnswering && thoughts.push(thought) > budget) break;
+      yield chunk;
+    }
+    if (thoughts.length <= budget) return;
+    for await (const { usage, ...chunk } of start(answerRequest(request, thoughts.slice(0, budget)))(signal, onProgress))
+      yield { ...chunk, usage: usage && { ...usage, completion_tokens: usage.completion_tokens && usage.completion_tokens + budget } };
+  };
+}
+
+function answerRequest({ messages = [], sampling, ...request }: GenerationRequest, thoughts: readonly string[]): GenerationRequest {
+  const note = `\n\nYour reasoning so far:\n${thoughts.join('')}\n\nAnswer now.`;
+  const maxTokens = sampling.maxTokens === NO_TOKEN_LIMIT ? NO_TOKEN_LIMIT : Math.max(1, sampling.maxTokens - thoughts.length);
+  return {
+    ...request,
+    messages: messages.map((message, at) => (at === messages.length - 1 ? { ...message, content: message.content + note } : message)),
+    sampling: { ...sampling, maxTokens },
+    thinking: 'none',
+  };
+}
