@@ -38,6 +38,7 @@ import { office } from './office.ts';
 import { partitions } from './partitions.ts';
 import { pipeline } from './pipeline.ts';
 import { prefix } from './prefix.ts';
+import { publish } from './publish/publish.ts';
 import { sharing } from './sharing.ts';
 import { soak } from './soak.ts';
 import { soakWeek } from './soak/week.ts';
@@ -88,6 +89,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   pipeline,
   prefix,
   sharing,
+  publish,
   soak,
   'soak-week': soakWeek,
   split,

@@ -2,6 +2,7 @@ import { hostname } from 'node:os';
 
 import type { DeploymentsRef } from '#actors/deployment/deployment.protocol.ts';
 import { DeviceProtocol } from '#actors/device/device.protocol.ts';
+import { TunnelProtocol } from '#actors/device/tunnel.protocol.ts';
 import { GenerationProtocol } from '#actors/generation/generation.protocol.ts';
 import type { GridCluster } from '#actors/grid-cluster.ts';
 import { JobProtocol } from '#actors/job/job.protocol.ts';
@@ -87,7 +88,7 @@ export function joinCluster(options: JoinClusterOptions): JoinedCluster {
     key,
     partitions: PARTITIONS,
     hosts: new Map([[JOB, jobHost], ...(options.deployments ? [[DEPLOYMENT, deploymentHost(options.deployments)] as const] : [])]),
-    protocols: [DeviceProtocol, GenerationProtocol, JobProtocol, ModelPoolProtocol],
+    protocols: [DeviceProtocol, GenerationProtocol, JobProtocol, ModelPoolProtocol, TunnelProtocol],
     dial,
     log,
     ...(isAbsent && { isAbsent }),

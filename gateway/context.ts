@@ -65,8 +65,8 @@ export interface GatewayArgs {
   readonly lives: (coordinator: string) => boolean;
   readonly modelDownloads: ModelDownloadRef;
   readonly retention: RetentionRef;
-  /** Read-only access to the actors of this process. */
-  readonly actors: Pick<System, 'inspect' | 'find' | 'examine' | 'accounting' | 'deadLetters'>;
+  /** The actors of this process. The gateway starts only those of tunnels. */
+  readonly actors: Pick<System, 'spawn' | 'inspect' | 'find' | 'examine' | 'accounting' | 'deadLetters'>;
   /** The recent crashes of those actors, newest first. */
   readonly recentCrashes: () => readonly ActorCrash[];
   /** Serves the coordinator's own signed URLs of objects; undefined if it has none. */

@@ -36,6 +36,8 @@ export {
 export { type ErrorCode, GridError } from '#runtime/errors.ts';
 
 export type { ExecSession } from './client/exec-session.ts';
+export type { PortMapping } from './client/publish/port-mapping.ts';
+export type { PublishedPorts, PublishOptions } from './client/publish/publish-ports.ts';
 export type { TranscribeOptions } from './client/transcription-stream.ts';
 export { type Client, connect, type ConnectOptions, type RunOptions } from './connect.ts';
 export type {

@@ -12,6 +12,7 @@ import { GridError } from '#runtime/errors.ts';
 import { refuseUrl } from '#runtime/files/local-path.ts';
 
 import { openExec } from './client/exec-session.ts';
+import { publishPorts } from './client/publish/publish-ports.ts';
 import { followJob } from './client/follow-job.ts';
 import { bytesOf, type GridClient } from './client/grid-client.ts';
 import { jobUpdates } from './client/job-updates.ts';
@@ -114,6 +115,7 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
       const reports = await finalReports(signal);
       return verifyOutputs(id, reports, await client.receipts(id), gridKey);
     },
+    publish: (ports, options) => publishPorts(client, id, ports, options),
     exec: (options = {}) => openExec(client, id, options),
     cancel: () => client.control(id, 'cancel'),
     pause: ({ now = false } = {}) => (now ? client.suspendJob(id) : client.control(id, 'pause')),

@@ -10,6 +10,8 @@ import type { ShardFailure } from '#contract/jobs/failure.ts';
 import type { Receipt } from '#contract/receipts/receipt.ts';
 
 import type { ExecSession } from './client/exec-session.ts';
+import type { PortMapping } from './client/publish/port-mapping.ts';
+import type { PublishedPorts, PublishOptions } from './client/publish/publish-ports.ts';
 
 /** Aborting stops the call, which then throws the signal's reason. The job keeps running. */
 interface Abortable {
@@ -117,6 +119,8 @@ export interface Job {
   ): Promise<{ readonly ok: boolean; readonly problems: readonly string[]; readonly warnings: readonly string[] }>;
   /** Starts a command or a shell in a running shard's sandbox, which marks it as entered. @throws GridError CONFLICT; FORBIDDEN */
   exec(options?: ExecRequest): Promise<ExecSession & Omit<ExecStarted, 'session'>>;
+  /** Makes ports of a shard available on 127.0.0.1, once it runs. This marks it as entered. @throws GridError CONFLICT; FORBIDDEN */
+  publish(ports: readonly PortMapping[], options?: PublishOptions): Promise<PublishedPorts>;
   cancel(): Promise<JobSummary>;
   /** Starts no further shards. With `now` it also suspends the running ones, and `suspension` says how many. */
   pause(options?: { readonly now?: boolean }): Promise<JobSummary & Partial<Pick<SuspendedJob, 'suspension'>>>;

@@ -1,13 +1,16 @@
+import { TUNNELS } from '#contract/agent/protocol-level.ts';
 import { EXEC, EXEC_WAIT_MS, type ExecAnswer, type ExecOrder } from '#contract/exec/exec.ts';
 import type { Reply } from '#runtime/actor/actor.ts';
 
 import type { InferenceParts } from './models/device-inference.ts';
+import type { TunnelRef } from './tunnel.protocol.ts';
 
 const MAX_PENDING = 1_024;
 
-/** Passes the orders of `corpgrid exec` to the agent, and its answers back. */
+/** Passes the orders of `corpgrid exec` to the agent, and its answers back, and the same for the frames of tunnels. */
 export function deviceExecs({ context, args, status, downlink }: Omit<InferenceParts, 'erasures'>) {
-  const pending = new Map<string, Reply<ExecAnswer>>();
+  const pending = new Map<string, Pick<Reply<ExecAnswer>, 'resolve'>>();
+  const tunnels = new Map<string, TunnelRef>();
   let requests = 0;
 
   function answered(request: string, answer: ExecAnswer): void {
@@ -15,9 +18,10 @@ export function deviceExecs({ context, args, status, downlink }: Omit<InferenceP
     pending.delete(request);
   }
 
-  function ask(order: ExecOrder, reply: Reply<ExecAnswer>): void {
+  function ask(order: ExecOrder, reply: Pick<Reply<ExecAnswer>, 'resolve'>): void {
     if (!status.features.has(EXEC)) return reply.resolve({ refusal: args.hello.capabilities.os === 'linux' ? 'too-old' : 'not-linux' });
     if (status.gate.ownSandbox !== undefined) return reply.resolve({ refusal: 'own-sandbox' });
+    if ('ports' in order && !status.features.has(TUNNELS)) return reply.resolve({ refusal: 'too-old' });
     if (pending.size >= MAX_PENDING) return reply.resolve({ refusal: 'busy' });
     // With the epoch, a late answer from an earlier session matches no request of this one.
     const request = `${args.session.sessionEpoch}.${(requests += 1)}`;
@@ -26,5 +30,21 @@ export function deviceExecs({ context, args, status, downlink }: Omit<InferenceP
     downlink.send({ type: 'exec', request, order });
   }
 
-  return { ask, answered };
+  /** A session has one tunnel, and ends with it. A second client ends it too. */
+  function attach(session: string, client: TunnelRef): void {
+    const close = (): void => ask({ session, step: { action: 'close' } }, { resolve: () => undefined });
+    if (tunnels.has(session) || !status.features.has(TUNNELS)) return close();
+    tunnels.set(session, client);
+    context.watch(client, () => {
+      tunnels.delete(session);
+      close();
+    });
+  }
+
+  function toAgent(session: string, frame: Uint8Array, client: TunnelRef): void {
+    if (tunnels.get(session) === client) downlink.send({ type: 'tunnel', session, frame });
+  }
+
+  const toClient = (session: string, frame: Uint8Array): void => void tunnels.get(session)?.fromAgent(frame);
+  return { ask, answered, attach, toAgent, toClient };
 }

@@ -115,6 +115,7 @@ export function createDeviceService({ store, devices, placement, clock }: Device
       return find(id);
     },
     exec: async (id, order) => (await devices.find(id, ASK))?.exec(order, { timeoutMs: EXEC_WAIT_MS + 2 * ASK.timeoutMs }) ?? null,
+    sessionOf: (id) => devices.find(id, ASK),
     async revoke(id) {
       await rowOf(id);
       await store.setDeviceState(id, null, 'revoked', clock.wall());

@@ -77,6 +77,8 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   endLeases: ({ attempts }, fences) => attempts.endLeases(fences),
   stopAttempt: ({ attempts }, order) => attempts.stop(order),
   exec: ({ context, execs }, order) => context.answerLater((reply) => execs.ask(order, reply)),
+  attachTunnel: ({ execs }, { session, client }) => execs.attach(session, client),
+  tunnelFrame: ({ execs }, { session, frame, client }) => execs.toAgent(session, frame, client),
   turnEnded(session) {
     session.status.turnEnded();
     session.attempts.flush();
@@ -206,6 +208,8 @@ function fromAgent(parts: Session, message: Exclude<FromAgent, StageMessage>): v
       return erasures.erased(message.ids);
     case 'execReply':
       return parts.execs.answered(message.request, message.answer);
+    case 'tunnel':
+      return parts.execs.toClient(message.session, message.frame);
     case 'holding':
     case 'serving':
       return parts.peers.received(message);

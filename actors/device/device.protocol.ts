@@ -24,6 +24,7 @@ import type { Grant } from './attempts/awaited-commands.ts';
 import type { UpdateOrder } from './device-update.ts';
 import type { Assignment } from './pool-watch.ts';
 import type { RouteStage, StageClaim, StageCapacity, StageStatus } from './models/stage-claim.ts';
+import type { TunnelRef } from './tunnel.protocol.ts';
 
 export interface LoadOrder extends ModelNeed {
   readonly model: string;
@@ -79,6 +80,9 @@ export const DeviceProtocol = protocol('device', {
   stopAttempt: tell<StopOrder>(),
   /** The reply is the agent's, or `pending` if that is late. */
   exec: ask<ExecOrder, ExecAnswer>(),
+  /** The agent's frames for this session of published ports go to `client`. */
+  attachTunnel: tell<{ session: string; client: TunnelRef }>(),
+  tunnelFrame: tell<{ session: string; client: TunnelRef; frame: Uint8Array }>(),
   voteSettled: tell<VoteOutcome>(),
   /** Votes that are durable. */
   votesAccepted: tell<Fence[]>(),

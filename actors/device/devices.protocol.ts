@@ -62,6 +62,8 @@ export interface DeviceService {
   update(device: string, order: UpdateOrder): Promise<DeviceSummary>;
   /** Null if the device is connected to no coordinator. */
   exec(device: string, order: ExecOrder): Promise<ExecAnswer | null>;
+  /** The actor of a connected device, on any coordinator. */
+  sessionOf(device: string): Promise<DeviceRef | null>;
   revoke(device: string): Promise<DeviceSummary>;
   trust(device: string): Promise<DeviceTrust>;
   /** Lifts a quarantine. The device's reputation for the module starts from zero. */

@@ -286,6 +286,10 @@ export interface ProcessTree {
   files(): TreeFiles;
   /** Starts a command beside the running one, with the same folder, variables and confinement, and ends the reuse. Only under bubblewrap. */
   enter?(command: ExecCommand): ExecChannel;
+  /** Null if no command runs. Like `enter`, it ends the reuse. */
+  loopback?(): SandboxLoopback | null;
+  /** Whether this port of the loopback is the command's way to its hosts. */
+  leadsOut?(port: number): boolean;
   readonly isEntered?: boolean;
   /** Measures the running command, and lowers the priority of any session that it has started. */
   sample(withCpu?: boolean): Promise<TreeUsage>;
@@ -305,4 +309,11 @@ export interface ProcessTree {
   kill(): void;
   /** Kills all processes and removes the sandbox's files. Never rejects. */
   close(): Promise<void>;
+}
+
+export interface SandboxLoopback {
+  /** True once the command has ended. */
+  readonly hasEnded: boolean;
+  /** Resolves to null if nothing listens on the port. */
+  connect(port: number): Promise<Socket | null>;
 }

@@ -12,7 +12,7 @@ import { tellModels } from './model-commands.ts';
 import type { SessionArgs } from './session-args.ts';
 import { pauseReason, type SessionAttempts } from './session-attempts.ts';
 import type { SessionErasures } from './session-erasures.ts';
-import type { createExecs } from './session-execs.ts';
+import type { Execs } from './session-execs.ts';
 import { CANNOT_WRITE, type SessionResults } from './session-results.ts';
 import type { Uplink } from './uplink.ts';
 import { workerOwnerOf } from './worker-seats.ts';
@@ -27,7 +27,7 @@ export interface SessionParts {
   readonly attempts: SessionAttempts;
   readonly results: SessionResults;
   readonly erasures: SessionErasures;
-  readonly execs: ReturnType<typeof createExecs>;
+  readonly execs: Execs;
   readonly models: ModelsRef;
   readonly logs: GenerationLogs;
 }
@@ -103,6 +103,8 @@ export class SessionCommands {
       case 'exec':
         // It may wait for the command, which must not delay other messages.
         return void this.#exec(message);
+      case 'tunnel':
+        return this.#parts.execs.tunnelFrame(message.session, message.frame);
       case 'erase':
         return erasures.erase(message.orders);
       case 'peering':
@@ -127,7 +129,7 @@ export class SessionCommands {
   /** The coordinator of a later session has not asked, and may be too old to understand the reply. */
   async #exec({ request, order }: Extract<ToAgent, { type: 'exec' }>): Promise<void> {
     const { uplink, execs } = this.#parts;
-    const [session, answer] = [uplink.sessions, await execs(order)];
+    const [session, answer] = [uplink.sessions, await execs.answer(order)];
     if (session === uplink.sessions) uplink.report({ type: 'execReply', request, answer });
   }
 

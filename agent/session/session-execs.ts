@@ -1,19 +1,30 @@
 import { forbidsExec } from '#contract/agent/machine-limits.ts';
-import { EXEC_IDLE_MS, EXEC_WAIT_MS, type ExecAnswer, type ExecChannel, type ExecOrder } from '#contract/exec/exec.ts';
+import { EXEC_IDLE_MS, EXEC_WAIT_MS, type ExecAnswer, type ExecOrder } from '#contract/exec/exec.ts';
 import type { Cancellable, Scheduler } from '#runtime/actor/host.ts';
 
 import type { Heartbeat } from './heartbeat.ts';
+import { type PublishedPorts, publishPorts } from './published-ports.ts';
 import type { SessionAttempts } from './session-attempts.ts';
+import type { Uplink } from './uplink.ts';
 
 const MAX_SESSIONS = 64;
 
-/** Answers the orders about commands that users run in this machine's attempts. Those commands outlive a session of the link. */
-export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, after: Scheduler['after']) {
-  const sessions = new Map<string, { readonly channel: ExecChannel; readonly idle: Cancellable }>();
+type ExecSession = Pick<PublishedPorts, 'channel'> & Partial<PublishedPorts>;
 
-  function keep(name: string, channel: ExecChannel): void {
+export interface Execs {
+  readonly answer: (order: ExecOrder) => Promise<ExecAnswer>;
+  tunnelFrame(session: string, frame: Uint8Array): void;
+  /** Tunnels end with their session of the link, whereas commands outlive it. */
+  closeTunnels(): void;
+}
+
+/** Answers the orders about commands that users run in this machine's attempts, and about the ports that they publish. */
+export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, after: Scheduler['after'], report: Uplink['report']): Execs {
+  const sessions = new Map<string, ExecSession & { readonly idle: Cancellable }>();
+
+  function keep(name: string, session: ExecSession): void {
     sessions.get(name)?.idle.cancel();
-    sessions.set(name, { channel, idle: after(EXEC_IDLE_MS, () => close(name)) });
+    sessions.set(name, { ...session, idle: after(EXEC_IDLE_MS, () => close(name)) });
   }
 
   function close(name: string): void {
@@ -22,32 +33,47 @@ export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, aft
     sessions.delete(name);
   }
 
-  function enter({ fence, start }: Exclude<ExecOrder, { step: unknown }>): ExecAnswer {
+  function enter({ fence, start, ports }: Exclude<ExecOrder, { step: unknown }>): ExecAnswer {
     const held = attempts.heldOf(fence);
     const sandbox = held?.process?.sandbox?.();
     if (held === undefined || sandbox?.enter === undefined) return { refusal: 'not-running' };
     if (held.preemption?.isSuspended === true) return { refusal: 'suspended' };
     if (sessions.size >= MAX_SESSIONS) return { refusal: 'busy' };
+    if (ports?.some((port) => sandbox.leadsOut?.(port)) === true) return { refusal: 'leads-out' };
     if (start === undefined) return {};
+    const { session } = start;
+    if (ports === undefined) keep(session, { channel: sandbox.enter(start) });
+    else {
+      const loopback = sandbox.loopback?.();
+      if (!loopback) return { refusal: 'not-running' };
+      keep(session, publishPorts(loopback, ports, { send: (frame) => report({ type: 'tunnel', session, frame }) }));
+    }
     held.runsAgain ||= start.runsAgain;
     // An entered worker serves no further call.
     held.lease?.recall();
-    keep(start.session, sandbox.enter(start));
     return {};
   }
 
-  return async (order: ExecOrder): Promise<ExecAnswer> => {
+  async function answer(order: ExecOrder): Promise<ExecAnswer> {
     if (forbidsExec(heartbeat.vitals.limits)) {
       for (const name of sessions.keys()) close(name);
       return { refusal: 'forbidden' };
     }
     if ('fence' in order) return enter(order);
-    const channel = sessions.get(order.session)?.channel;
-    if (channel === undefined) return { refusal: 'unknown' };
+    const session = sessions.get(order.session);
+    if (session === undefined) return { refusal: 'unknown' };
     if (order.step.action === 'close') close(order.session);
-    else keep(order.session, channel);
+    else keep(order.session, session);
     const late = Promise.withResolvers<ExecAnswer>();
     const timer = after(EXEC_WAIT_MS, () => late.resolve({ pending: true }));
-    return Promise.race([channel(order.step), late.promise]).finally(() => timer.cancel());
+    return Promise.race([session.channel(order.step), late.promise]).finally(() => timer.cancel());
+  }
+
+  return {
+    answer,
+    tunnelFrame: (session, frame) => sessions.get(session)?.tunnel?.receive(frame),
+    closeTunnels() {
+      for (const [name, { tunnel }] of sessions) if (tunnel !== undefined) close(name);
+    },
   };
 }

@@ -62,7 +62,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   const modelArgs = { ...args.modelArgs, send: uplink.report, logs, isInUse, room, contribute: args.contribute };
   const models = context.spawn({ id: 'models', actor: args.models, restart: 'permanent', args: modelArgs });
   const erasures = new SessionErasures(context, args, { uplink, attempts, results, models, logs });
-  const execs = createExecs(attempts, heartbeat, (ms, run) => context.after(ms, run));
+  const execs = createExecs(attempts, heartbeat, (ms, run) => context.after(ms, run), uplink.report);
 
   /** Lists what the agent still holds, which the grid compares with its leases. */
   function hello(): AgentHello {
@@ -87,6 +87,7 @@ export const sessionActor = defineActor({
       attempts.seats.end();
       return attempts.seats.endIdle();
     });
+    context.onStop(() => parts.execs.closeTunnels());
     context.onStop(() => results.close());
     context.onStop(() => args.peerService?.close());
     context.onStop(() => uplink.link.close());
@@ -98,6 +99,7 @@ export const sessionActor = defineActor({
         args.onState(true);
         if (!resumed) {
           uplink.restart();
+          parts.execs.closeTunnels();
           logs.detach();
           // No pool would adopt them.
           if (modelBarOf(heartbeat.vitals) !== undefined) models.unloadIdle();

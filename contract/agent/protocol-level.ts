@@ -40,6 +40,9 @@ export const DISPLACEMENTS = 'displacements';
 /** The agent understands `GenerationRequest.chatRevision`, and the `instruction` of a rerank task. */
 export const CHAT_REVISION_2 = 'chat-revision-2';
 
+/** The agent understands `ports` in an order of exec, and the message `tunnel`. */
+export const TUNNELS = 'tunnels';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -53,7 +56,7 @@ const LEVELS: readonly (readonly string[])[] = [
     PLAIN_RESULTS,
     PLACEMENT_REPORTS,
   ],
-  [WATCH_RECORDS, DISPLACEMENTS, CHAT_REVISION_2],
+  [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, CHAT_REVISION_2],
 ];
 
 export const PROTOCOL_LEVEL = LEVELS.length;

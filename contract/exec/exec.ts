@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import { LogStream } from '../agent/attempt-report.ts';
 import { Fence, MAX_SHARDS, Sha256 } from '../primitives.ts';
+import { Ports } from './publish.ts';
 
 /** A command in the sandbox of a running shard (decision 0087): its requests in the API, and their messages on the agent link. */
 
@@ -57,6 +58,7 @@ const Refusal = z.enum([
   'not-linux',
   'own-sandbox',
   'too-old',
+  'leads-out',
 ]);
 export type ExecRefusal = z.infer<typeof Refusal>;
 const ExecAnswer = ExecResult.extend({ refusal: Refusal.optional() });
@@ -68,9 +70,13 @@ export type ExecChannel = (step: ExecStep) => Promise<ExecAnswer>;
 /** The feature of an agent that answers each `exec` message with one `execReply`. */
 export const EXEC = 'exec';
 
-/** Without `start`, the first kind only asks whether the agent would refuse. */
+/** Without `start`, the first kind only asks whether the agent would refuse. With `ports`, it publishes those and runs no command. */
 const ExecOrder = z.union([
-  z.strictObject({ fence: Fence, start: ExecCommand.extend({ session: Sha256, runsAgain: z.boolean() }).optional() }),
+  z.strictObject({
+    fence: Fence,
+    ports: Ports.optional(),
+    start: ExecCommand.extend({ session: Sha256, runsAgain: z.boolean() }).optional(),
+  }),
   z.strictObject({ session: Sha256, step: ExecStep }),
 ]);
 export type ExecOrder = z.infer<typeof ExecOrder>;

@@ -12,6 +12,7 @@ import { ReuseReport } from '../api/reuse-report.ts';
 import { type LogPage, MAX_SHARD_REPORTS, type ShardReport } from '../api/shard-reports.ts';
 import { type ExportedResults, ExportOrder } from '../data/buckets.ts';
 import { ExecRequest, ExecResult, ExecStarted, ExecStep } from '../exec/exec.ts';
+import { PublishRequest } from '../exec/publish.ts';
 import { type JobSpec, Submission } from '../jobs/job-spec.ts';
 import { SHORT_ID } from '../jobs/short-id.ts';
 import type { JobWatchRecord } from '../agent/watch-record.ts';
@@ -116,6 +117,10 @@ export const JOB_ROUTES = {
   'POST /api/jobs/:id/exec': { id: 'startExec', summary: 'Start a command or a shell in the sandbox of a running shard', roles: SUBMITTERS, params: ByJob, body: ExecRequest, status: 201, response: ExecStarted,
     description: 'The attempt is marked as entered first. Only the same key can use the session.',
     audit: ['jobs', 'enter/entered a shard of the job {job}'] },
+  'POST /api/jobs/:id/publish': { id: 'startPublish', summary: 'Start a tunnel to ports of a running shard',
+    roles: SUBMITTERS, params: ByJob, body: PublishRequest, status: 201, response: ExecStarted,
+    description: 'For the job’s owner and admins. The attempt is marked as entered. The same key then opens the WebSocket `/api/tunnels/SESSION`.',
+    audit: ['jobs', 'connect/connected to ports of the job {job}'] },
   'POST /api/exec/:session': { id: 'execStep', summary: 'Read from an exec session, write to it, resize its terminal, keep it open or close it', roles: SUBMITTERS, params: BySession, body: ExecStep, response: ExecResult, audit: false,
     description: 'Reads and writes are each numbered from 0. Repeat a step while its result is `pending`. A write of null ends the input, and the last read has the `exitCode`.' },
   'POST /api/jobs/:id/retry': { id: 'retryJob', summary: 'Run a failed or cancelled job again, as a new job', roles: SUBMITTERS, params: ByJob, body: Again, status: 201, response: JobSummary,

@@ -47,7 +47,9 @@ export function auditEntry(answered: Answered): Omit<NewAuditEvent, 'at'> {
   // The limits of a pool are recorded as settings of their own.
   for (const [field, value] of Object.entries(action === 'PUT /api/pools/:name' ? fieldsOf(body['limits']) : {}))
     settings.push([field, cleaned(value)]);
-  if (action === 'POST /api/jobs/:id/exec' && status < 400) settings.push(['shard', response['shard']], ['device', response['deviceName']]);
+  if (action === 'POST /api/jobs/:id/publish' && status < 400) settings.push(['ports', String(body['ports'])]);
+  if (/^POST \/api\/jobs\/:id\/(exec|publish)$/.test(action) && status < 400)
+    settings.push(['shard', response['shard']], ['device', response['deviceName']]);
   const release = fieldsOf(body['package'])['sha256'];
   return {
     tenant: tenantOf(answered, response),

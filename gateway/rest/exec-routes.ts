@@ -1,7 +1,9 @@
 import { requireJob } from '#actors/job/require-job.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isVerified } from '#contract/jobs/spec/trust.ts';
-import type { ExecRefusal } from '#contract/exec/exec.ts';
+import { personName } from '#contract/api/person.ts';
+import type { PublishRequest } from '#contract/exec/publish.ts';
+import type { ExecRefusal, ExecRequest, ExecStarted } from '#contract/exec/exec.ts';
 import { SHARD_STATES } from '#contract/jobs/job-states.ts';
 import { FULL_SANDBOX_HINT } from '#contract/pools/own-sandbox.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
@@ -26,6 +28,7 @@ const REFUSALS: Readonly<Record<ExecRefusal | 'offline' | 'displaced', readonly 
   'not-running': ['CONFLICT', 'the shard’s program is not running: it waits for a machine or its files, or has ended', 'see `corpgrid logs ID`'],
   suspended: ['CONFLICT', 'the shard is suspended: its machine is in use, on battery or too hot', 'try again when it has resumed or moved'],
   displaced: ['CONFLICT', `the shard is suspended: ${DISPLACED}`, 'try again when it has resumed or moved'],
+  'leads-out': ['BAD_REQUEST', 'the sandbox uses this port for the job’s own network access', 'let the program listen on another port'],
   offline: ['UNREACHABLE', 'the shard’s machine does not answer', 'try again'],
   busy: ['BUSY', 'the shard’s machine has too many exec sessions', 'close one, and try again'],
   unknown: ['NOT_FOUND', 'there is no such exec session: it was closed or idle, or its agent has restarted', 'start a new one'],
@@ -33,15 +36,26 @@ const REFUSALS: Readonly<Record<ExecRefusal | 'offline' | 'displaced', readonly 
   ended: ['CONFLICT', 'the shard’s attempt has ended, and the command with it', 'see `corpgrid logs ID`'],
 };
 
-function refuse(refusal: keyof typeof REFUSALS): never {
+/** These may pass while the job runs. Their errors have the path `shard`. */
+const OF_SHARD: ReadonlySet<keyof typeof REFUSALS> = new Set(['not-running', 'suspended', 'displaced'] as const);
+
+export function execRefusal(refusal: keyof typeof REFUSALS): GridError {
   const [code, message, fix] = REFUSALS[refusal];
-  throw new GridError(code, message, { fix });
+  return new GridError(code, message, { fix, ...(OF_SHARD.has(refusal) && { path: 'shard' }) });
 }
 
-/** The agent's name for a session depends on the key, so no other key can use it. */
-const nameOf = (session: string, { keyId }: Principal): string => sha256Hex(Buffer.from(`${keyId} ${session}`));
+function refuse(refusal: keyof typeof REFUSALS): never {
+  throw execRefusal(refusal);
+}
 
-/** Commands in the sandboxes of running shards. */
+/** The device of a client's session, and the agent's name for it. That name depends on the key, so no other key can use the session. */
+export function parseSession(id: string, { keyId }: Principal): { device: string; session: string } {
+  return { device: id.slice(0, id.indexOf('.')), session: sha256Hex(Buffer.from(`${keyId} ${id}`)) };
+}
+
+type Published = Partial<Pick<PublishRequest, 'ports'>>;
+
+/** Commands in the sandboxes of running shards, and their published ports. */
 export function execRoutes(serve: Serve, { jobs, deviceService, services: { store }, randomId }: GatewayArgs): void {
   async function checkJob({ spec, tenant, state, finishedAt }: JobRow): Promise<void> {
     if ((await store.tenantPolicies()).get(tenant)?.forbidExec === true)
@@ -52,12 +66,12 @@ export function execRoutes(serve: Serve, { jobs, deviceService, services: { stor
   }
 
   /** The first attempt that its agent would let a user enter, running ones first. Asking keeps a refusal from marking the attempt. */
-  async function findRunning(job: string, shards: readonly number[]): Promise<AttemptRow> {
+  async function findRunning(job: string, shards: readonly number[], published: Published): Promise<AttemptRow> {
     let first: keyof typeof REFUSALS = 'not-running';
     for (const index of shards) {
       const live = (await store.attemptsOf(job, index)).filter(({ state }) => VOTING_ATTEMPT_STATES.includes(state));
       for (const attempt of live.sort((a, b) => (a.suspendedAt ?? a.endedAt ?? 0) - (b.suspendedAt ?? b.endedAt ?? 0))) {
-        const answer = await deviceService.exec(attempt.device, { fence: attempt.fence });
+        const answer = await deviceService.exec(attempt.device, { fence: attempt.fence, ...published });
         if (answer !== null && answer.refusal === undefined && answer.pending !== true) return attempt;
         if (first === 'not-running') first = attempt.reason === DISPLACED ? 'displaced' : (answer?.refusal ?? first);
       }
@@ -65,27 +79,41 @@ export function execRoutes(serve: Serve, { jobs, deviceService, services: { stor
     return refuse(first);
   }
 
-  serve('POST /api/jobs/:id/exec', async ({ params: { id }, body: { shard, ...command }, by, scope }) => {
+  async function enter(
+    id: string,
+    { shard, ports, ...command }: ExecRequest & Published,
+    by: Principal,
+    scope: string | null,
+  ): Promise<ExecStarted> {
+    const published = ports === undefined ? {} : { ports };
     // This also refuses the job of a transcription, which exists for no key.
     const { states } = await jobs.snapshot(id, scope);
     const job = await requireJob(store, id, scope);
     await checkJob(job);
+    if (ports !== undefined && by.role !== 'admin' && personName(job.submittedBy) !== personName(by.name))
+      throw new GridError('FORBIDDEN', `only the job’s owner, ${job.submittedBy}, and admins may connect to its ports`, {
+        fix: 'start a job of your own',
+      });
     if ((shard ?? -1) >= states.length) throw new GridError('NOT_FOUND', `job ${id} has no shard ${shard}`, { path: 'shard' });
     const isStarted = (n: number): boolean => STARTED_SHARD_STATES.some((state) => state === SHARD_STATES[states[n] ?? 0]);
     const shards = shard === undefined ? [...states.keys()].filter(isStarted).slice(0, MAX_CANDIDATES) : [shard];
-    const { device, index, fence } = await findRunning(id, shards);
+    const { device, index, fence } = await findRunning(id, shards, published);
     // The mark is durable before the command can change anything.
     if (!job.entered?.some(({ attempt }) => attempt === fence.seq)) await jobs.markEntered(id, { shard: index, attempt: fence.seq });
     const [session, runsAgain] = [`${device}.${randomId()}`, isVerified(job.spec)];
     const deviceName = (await store.findDevice(device))?.name ?? device;
-    const answer = await deviceService.exec(device, { fence, start: { ...command, session: nameOf(session, by), runsAgain } });
+    const start = { ...command, session: parseSession(session, by).session, runsAgain };
+    const answer = await deviceService.exec(device, { fence, start, ...published });
     if (answer === null || answer.pending === true || answer.refusal !== undefined) refuse(answer?.refusal ?? 'offline');
     return { session, shard: index, deviceName, runsAgain };
-  });
+  }
 
-  serve('POST /api/exec/:session', async ({ params: { session }, body, by }) => {
-    const device = session.slice(0, session.indexOf('.'));
-    const answer = await deviceService.exec(device, { session: nameOf(session, by), step: body });
+  serve('POST /api/jobs/:id/exec', ({ params, body, by, scope }) => enter(params.id, body, by, scope));
+  serve('POST /api/jobs/:id/publish', ({ params, body, by, scope }) => enter(params.id, body, by, scope));
+
+  serve('POST /api/exec/:session', async ({ params, body, by }) => {
+    const { device, session } = parseSession(params.session, by);
+    const answer = await deviceService.exec(device, { session, step: body });
     if (answer === null) return refuse((await store.findDevice(device)) === null ? 'unknown' : 'offline');
     return answer.refusal === undefined ? answer : refuse(answer.refusal);
   });

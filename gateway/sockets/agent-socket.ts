@@ -14,11 +14,13 @@ import { GridError } from '#runtime/errors.ts';
 import { largestFrame } from '#runtime/link/limits.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
 import { wsSocket } from '#runtime/link/ws-socket.ts';
+import { TUNNEL_PATH } from '#runtime/tunnel/frames.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { refuseConnection } from '../http/protocol-errors.ts';
 import { isRemote } from '../http/requests.ts';
 import { burstGate } from './burst-gate.ts';
+import { tunnelSockets } from './tunnel-socket.ts';
 
 const AGENT_PATH = '/agent';
 /** Other coordinators; see runtime/cluster. */
@@ -37,7 +39,9 @@ const NO_UPGRADE = new GridError('BAD_REQUEST', 'this address supports no protoc
 });
 
 /** The agent endpoint: a WebSocket that starts with a mutual challenge and then carries the link. */
-export function openAgentSocket(server: Server, { services, host, devices, cluster, acceptPeer }: GatewayArgs): { close(): Promise<void> } {
+export function openAgentSocket(server: Server, args: GatewayArgs): { close(): Promise<void> } {
+  const { services, host, devices, cluster, acceptPeer } = args;
+  const tunnels = tunnelSockets(args);
   const sockets = new WebSocketServer({ noServer: true, maxPayload: MAX_PAYLOAD, perMessageDeflate: false });
   sockets.on('wsClientError', ({ message }, socket) => refuseConnection(socket, new GridError('BAD_REQUEST', message)));
   const remoteAgents = new WeakSet<WebSocket>();
@@ -79,6 +83,7 @@ export function openAgentSocket(server: Server, { services, host, devices, clust
     // Use the raw URL, as socket.io does. Any client may send an invalid URL, for which `new URL` would throw.
     const [pathname] = (request.url ?? '').split('?', 1);
     if (pathname?.startsWith(SOCKET_IO_PATH) === true) return;
+    if (pathname?.startsWith(TUNNEL_PATH) === true) return tunnels.upgrade(request, socket, head);
     // An unhandled upgrade would keep its socket open and block the server's shutdown for ever.
     if (pathname === PEER_PATH && acceptPeer !== undefined) {
       return sockets.handleUpgrade(request, socket, head, (ws) => acceptPeer(wsSocket(ws)));
@@ -105,6 +110,7 @@ export function openAgentSocket(server: Server, { services, host, devices, clust
   return {
     async close() {
       closing = true;
+      tunnels.close();
       await link.close();
       for (const ws of sockets.clients) ws.terminate();
       sockets.close();

@@ -1,5 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
+import type { ClientOptions, WebSocket } from 'ws';
+
 import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -56,6 +58,8 @@ export interface GridClient extends GridApi {
   readonly signIn: ReturnType<typeof signInRoutes>;
   /** Uploads what the grid lacks of an object, and returns the number of bytes sent. It continues after a restart of the coordinator. */
   upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal, listener?: UploadListener): Promise<number>;
+  /** Starts to open a WebSocket to the current coordinator, with the key. */
+  openSocket(path: string, options: ClientOptions): Promise<WebSocket>;
   /** Untyped requests, for tests and benchmarks. The product uses the typed routes. */
   get(path: string): Promise<unknown>;
   post(path: string, body?: unknown): Promise<unknown>;
@@ -287,6 +291,11 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
       return coordinators.current;
     },
     upload,
+    async openSocket(path, options) {
+      const { openWebSocket } = await import('#runtime/net/open-web-socket.ts');
+      const url = new URL(path, coordinators.current.replace(/^http/, 'ws'));
+      return openWebSocket(url, { ...options, headers: { authorization: `Bearer ${checkedKey()}` } });
+    },
     // The client chooses the job's id, so a repeated submission creates no second job.
     submit: (submission) => throughRestarts(() => api.submit(submission), restarts),
     get,

@@ -1,14 +1,5 @@
-# Makes a sandbox's TCP connections end in the agent (direct-connections.ts). It runs outside the sandbox, as the agent's user, who owns the
-# sandbox's user namespace. So no process inside needs a capability. It changes only that network namespace, which has no interface but loopback.
-#
-# PLAN has the architecture, a process of the sandbox, and steps: `dns`, `route,ADDRESS,BITS` and `loopback,ADDRESS,PORT` (0: every port).
-# The sockets go to descriptor 3, in the format of Node's IPC channel. Like supervisor.pl, it loads no module.
-use v5.14;
-
-my ($arch, $pid, @steps) = split ' ', $ENV{PLAN};
-my ($SETNS, $SENDMSG) = @{ { x64 => [308, 46], arm64 => [268, 211] }->{$arch} };
-my ($AF_INET, $AF_INET6, $AF_NETLINK, $STREAM, $DATAGRAM, $NONBLOCKING) = (2, 10, 16, 1, 2, 0x800);
-my ($NS_GET_USERNS, $CLONE_NEWUSER, $CLONE_NEWNET) = (0xb701, 0x10000000, 0x40000000);
+# Follows network-namespace.pl, and makes a sandbox's TCP connections end in the agent (direct-connections.ts). It changes only that
+# namespace, which has no interface but loopback. The steps are `dns`, `route,ADDRESS,BITS` and `loopback,ADDRESS,PORT` (0: every port).
 my ($NETLINK_ROUTE, $NETLINK_NETFILTER, $REQUEST, $CREATE_AND_ACKNOWLEDGE) = (0, 12, 1, 0xc05);
 # By family: the option IP_TRANSPARENT, the address of the listener, and the offset and loopback prefix of a packet's destination.
 my %FAMILIES = (
@@ -30,9 +21,8 @@ sub pass_socket {
   my ($level, $option) = @{ $FAMILIES{$family}{option} };
   setsockopt $socket, $level, $option, 1 or die "setsockopt: $!\n";
   bind $socket, pack $family == $AF_INET ? 'S n a4 x8' : 'S n x4 a16 x4', $family, $port, bytes_of($address) or die "bind: $!\n";
-  my $text = sprintf qq({"cmd":"NODE_HANDLE","type":"%s.Native","msg":"%1\$s"}\n), $type == $STREAM ? 'net' : 'dgram';
-  my ($vector, $control) = (pack('P Q', $text, length $text), pack 'Q i i i x4', 20, 1, 1, fileno $socket);
-  syscall($SENDMSG, 3, pack('x16 P Q P Q x8', $vector, 1, $control, length $control), 0) >= 0 or die "sendmsg: $!\n";
+  my $kind = $type == $STREAM ? 'net' : 'dgram';
+  send_socket($socket, "$kind.Native", $kind);
 }
 
 # Netlink: linux/rtnetlink.h and linux/netfilter/nf_tables.h have the numbers.
@@ -93,11 +83,6 @@ sub add_rules {
   my ($begin, $end) = map { message($_, $REQUEST, pack 'x2 n', 10) } 16, 17;
   request('adding a TPROXY rule of nftables', $NETLINK_NETFILTER, 0 + @added, $begin, @added, $end);
 }
-
-open my $network, '<', "/proc/$pid/ns/net" or die "opening the network namespace: $!\n";
-(stat $network)[1] != (stat '/proc/self/ns/net')[1] or die "the sandbox has ended\n";
-my $owner = ioctl $network, $NS_GET_USERNS, 0 or die "opening the user namespace: $!\n";
-syscall($SETNS, 0 + $owner, $CLONE_NEWUSER) == 0 && syscall($SETNS, fileno $network, $CLONE_NEWNET) == 0 or die "setns: $!\n";
 
 my $has_ipv6 = do { my $file; open($file, '<', '/proc/self/net/if_inet6') && <$file> };
 my %loopback;

@@ -12,7 +12,12 @@ import type { SandboxProxy, TreeOptions } from '../process-tree.ts';
 import type { HostAddresses } from './host-addresses.ts';
 import { pipeOf } from './launch.ts';
 
-const SCRIPT = readFileSync(new URL('direct-connections.pl', import.meta.url), 'utf8');
+/** The text of a script that runs in a sandbox's network namespace. */
+export function networkScript(name: string): string {
+  return ['network-namespace.pl', name].map((file) => readFileSync(new URL(file, import.meta.url), 'utf8')).join('');
+}
+
+const SCRIPT = networkScript('direct-connections.pl');
 const DELIVERY_SECONDS = 10;
 
 /** The connections that the programs of one sandbox make without the proxy's protocol. They end in the agent, which passes them to the proxy. */

@@ -39,6 +39,11 @@ export class HostAddresses {
     this.hostsFile = Array.from(this.#names, ([address, name]) => `${address} ${name}\n`).join('');
   }
 
+  /** Whether this port of the sandbox's loopback stands for one of the machine's. */
+  redirects(port: number): boolean {
+    return this.steps.some((step) => step.startsWith('loopback,') && [0, port].includes(Number(step.split(',')[2])));
+  }
+
   /** The `host:port` that a connection to this address means. */
   targetOf(address: string, port: number): string {
     const target = `${this.#names.get(address) ?? (address.includes(':') ? `[${address}]` : address)}:${port}`;

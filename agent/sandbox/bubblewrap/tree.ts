@@ -18,6 +18,7 @@ import { HostAddresses } from './host-addresses.ts';
 import type { HostPerl, Perl } from './host-perl.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
 import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf, WORKER_PIPES } from './launch.ts';
+import { LoopbackConnector } from './loopback-connector.ts';
 import { receivePort } from './network-port.ts';
 import { withOuterInputs } from './outer-mounts.ts';
 import { killSandbox, type StartedSupervisor, Supervisor } from './supervisor.ts';
@@ -128,7 +129,9 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     if (direct !== undefined && (await Promise.race([port?.opened.then(() => true), ended])) === true)
       await direct.open(perl, tools.arch, supervisor);
     const overlay = options.overlay && new WorkOverlay(perl, tools.arch, supervisor, options.overlay.length);
-    const tree = control({ child, pid: supervisor, ended, cgroup, port }, { direct, overlay }, folder, options);
+    const leadsOut = (each: number): boolean => (hasNetwork && each === NETWORK_PORT) || addresses?.redirects(each) === true;
+    const openConnector = (): LoopbackConnector => new LoopbackConnector(perl, tools.arch, supervisor);
+    const tree = control({ child, pid: supervisor, ended, cgroup, port }, { direct, overlay, leadsOut, openConnector }, folder, options);
     return Object.assign(tree, { unplaced: system.unplaced });
   } catch (error) {
     if (child !== undefined) killSandbox(child);
@@ -205,14 +208,22 @@ export async function endOf(child: ChildProcess): Promise<string> {
 interface Outside {
   readonly direct: DirectConnections | undefined;
   readonly overlay: WorkOverlay | undefined;
+  readonly leadsOut: (port: number) => boolean;
+  readonly openConnector: () => LoopbackConnector;
 }
 
-function control(started: StartedSupervisor, { direct, overlay }: Outside, folder: TreeFolder, options: TreeOptions): ProcessTree {
+function control(
+  started: StartedSupervisor,
+  { direct, overlay, leadsOut, openConnector }: Outside,
+  folder: TreeFolder,
+  options: TreeOptions,
+): ProcessTree {
   const { child, cgroup } = started;
   const { scheduler, memoryBytes, tasks, environment, hasChannel = false } = options;
   const root = `/proc/${started.pid}/root`;
   let hasLowestPriority = false;
   let isClean = !hasChannel;
+  let connector: LoopbackConnector | undefined;
   let closing: Promise<void> | undefined;
   const supervisor: Supervisor = new Supervisor(started, scheduler, (report) => {
     if (report === undefined) return exceededBy({ memoryBytes: 0, tasks: 0 });
@@ -221,6 +232,7 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
     return exceeded;
   });
   void supervisor.lost.then(() => direct?.close());
+  const isEntered = (): boolean => supervisor.isEntered || connector !== undefined;
   const sharedBytes = (): number => sharedFileBytes(root) + supervisor.systemVBytes;
   const isRunning = (): boolean => supervisor.state === 'running';
 
@@ -242,12 +254,18 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
     environment: hasTimeZone(environment) ? ENVIRONMENT : { ...ENVIRONMENT, TZ: 'UTC' },
     checkpointPath: CHECKPOINT_PATH,
     get isReusable() {
-      return supervisor.state === 'idle' && isClean && !supervisor.isEntered;
+      return supervisor.state === 'idle' && isClean && !isEntered();
     },
     get isEntered() {
-      return supervisor.isEntered;
+      return isEntered();
     },
     enter: (command) => supervisor.enter(command),
+    leadsOut,
+    loopback() {
+      if (!isRunning()) return null;
+      if (connector?.hasEnded !== false) connector = openConnector();
+      return connector;
+    },
     async run(command) {
       const wasClean = isClean;
       // A failure to hand over the files leaves some of them behind.
@@ -262,6 +280,7 @@ function control(started: StartedSupervisor, { direct, overlay }: Outside, folde
       isClean = wasClean;
       direct?.serve(command.proxy);
       const end = await supervisor.run(command, files);
+      connector?.close();
       await direct?.finish(scheduler);
       await files.release().catch(() => (isClean = false));
       return end;

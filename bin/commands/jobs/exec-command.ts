@@ -7,11 +7,11 @@ import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { openExec } from '#sdk/client/exec-session.ts';
 import { CONTROLLED, findJob, newest } from '#sdk/client/find-one.ts';
 
-import { withGrid } from './job-commands.ts';
+import { repeated, withGrid } from './job-commands.ts';
 import { interruptible } from '../interruptible.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 
-type ExecOptions = GridOptions & { readonly shard?: string };
+type ExecOptions = GridOptions & { readonly shard?: string; readonly publish?: readonly string[] };
 
 /** As after SIGPIPE. */
 const CLOSED_PIPE = 141;
@@ -24,10 +24,12 @@ export function execCommand(program: Command): void {
     .argument('[command...]', 'the program and its arguments (default: a shell)')
     .description('run a command or a shell in the sandbox of a running shard, and exit with its exit code')
     .showHelpAfterError('(the command comes after --; --help shows the options)')
-    .option('--shard <n>', 'the shard to enter (default: the first one that is running)');
+    .option('--shard <n>', 'the shard to enter (default: the first one that is running)')
+    .option('--publish <[local:]port>', 'instead of a command, make this port of the shard available on 127.0.0.1; repeatable', repeated);
   withGrid(command).action((job: string, words: string[], options: ExecOptions) => {
     // Otherwise an option of the command could be taken for one of these.
     if (words.length > 0 && program.args.at(-words.length - 1) !== '--') command.error(`error: unexpected before --: ${words[0]}`);
+    if (words.length > 0 && options.publish !== undefined) command.error('error: --publish takes no command; run that in a second `exec`');
     return exec(job, words, options);
   });
 }
@@ -37,6 +39,7 @@ async function exec(given: string, words: string[], options: ExecOptions): Promi
   // `fetch` keeps its connection between keystrokes.
   const client = clientOf(options, pinnedFetch);
   const job = await findJob(client, given, (jobs) => CONTROLLED.cancel(jobs) ?? newest(jobs), note);
+  if (options.publish !== undefined) return (await import('./exec-publish.ts')).execPublish(client, job, options.publish, shard, options);
   const terminal = options.json === true ? undefined : terminalSize();
   await interruptible(async (signal) => {
     const session = await openExec(client, job, { shard, terminal, command: words });

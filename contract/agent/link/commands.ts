@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { EnvironmentOrder } from '../../environments/built-environment.ts';
 import { BuildOrder } from '../../environments/environment-request.ts';
 import { ExecMessage } from '../../exec/exec.ts';
+import { TunnelMessage } from '../../exec/publish.ts';
 import { AdapterPart } from '../../inference/adapted-model.ts';
 import { GenerateMessage, GenerationId, ReattachMessage } from '../../inference/generation.ts';
 import { ComputeMessage } from '../../inference/model-task.ts';
@@ -309,6 +310,7 @@ export const ToAgent = z.discriminatedUnion('type', [
   RestartMessage,
   EraseMessage,
   ExecMessage,
+  TunnelMessage,
   WakeMessage,
   ...STAGE_COMMANDS,
   ...PEER_COMMANDS,

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { ExecReplyMessage } from '../../exec/exec.ts';
+import { TunnelMessage } from '../../exec/publish.ts';
 import { GenerationEndedMessage, GenerationEndingMessage } from '../../inference/generation-end.ts';
 import { ReattachedMessage, TokensMessage } from '../../inference/generation.ts';
 import { ValuesMessage } from '../../inference/model-task.ts';
@@ -100,6 +101,7 @@ export const FromAgent = z.discriminatedUnion('type', [
   UpdateStateMessage,
   ErasedMessage,
   ExecReplyMessage,
+  TunnelMessage,
   /**
    * Hands back an unfinished attempt, because the machine is draining or is needed by its user. Sent only to a coordinator that has sent
    * `graceSeconds` or `through`.

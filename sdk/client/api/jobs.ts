@@ -3,6 +3,7 @@ import type { UpdateQuery } from '#contract/api/job-update.ts';
 import type { Append, ResultsQuery, WorkerCall } from '#contract/api/open-jobs.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import type { ExecRequest, ExecStep } from '#contract/exec/exec.ts';
+import type { PublishRequest } from '#contract/exec/publish.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import { specToSend } from '#contract/agent/auto-memory.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -48,7 +49,9 @@ export function jobRoutes({ call, open }: RouteCalls) {
     setPriority: (id: string, priority: number) => call('PUT /api/jobs/:id/priority', { params: { id }, body: { priority } }),
     restartShard: (id: string, index: number) => call('POST /api/jobs/:id/shards/:index/restart', { params: { id, index } }),
     shardResources: (id: string, index: number) => call('GET /api/jobs/:id/shards/:index/resources', { params: { id, index } }),
-    /** `openExec` makes a stream of these two. */
+    /** Starts the session of a tunnel, for `servePorts`. */
+    startPublish: (id: string, request: PublishRequest) => call('POST /api/jobs/:id/publish', { params: { id }, body: request }),
+    /** Starts a session. `openExec` combines this call and `execStep` into a stream. */
     startExec: (id: string, request: ExecRequest) => call('POST /api/jobs/:id/exec', { params: { id }, body: request }),
     execStep: (session: string, step: ExecStep, signal?: AbortSignal) =>
       call('POST /api/exec/:session', { params: { session }, body: step, signal }),

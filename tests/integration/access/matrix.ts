@@ -123,6 +123,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/jobs/:id/calls': { ...job, of: the.calledJob, body: { id: 'one', shard: { inputBase64: 'aGk=' }, waitMs: 0 } },
   'POST /api/jobs/:id/calls/:call/stop': { ...job, of: the.calledJob },
   'POST /api/jobs/:id/exec': { ...job, body: { shard: 0, command: ['true'], terminal: { columns: 80, rows: 24 } }, status: 409 },
+  // tests/integration/publish.slow.test.ts covers the owner's colleagues, and the WebSocket.
+  'POST /api/jobs/:id/publish': { ...job, body: { shard: 0, ports: [8888] }, status: 409 },
   'POST /api/exec/:session': { ...session, body: { action: 'write', number: 0, base64: 'aGk=' } },
   'GET /api/jobs/:id/description': job,
   'GET /api/jobs/:id/spec': job,

@@ -24,7 +24,7 @@ function machine() {
     for (const timer of timers) if (timer.at <= now && timers.delete(timer)) timer.run();
   }
   const attempts = { heldOf: ({ seq }: typeof fence) => (seq === 1 ? held : undefined) };
-  return { exec: createExecs(attempts as never, { vitals } as never, after), held, vitals, steps, pass };
+  return { exec: createExecs(attempts as never, { vitals } as never, after, () => {}).answer, held, vitals, steps, pass };
 }
 
 it('changes nothing for a question, and refuses an attempt that is suspended or not running', async () => {

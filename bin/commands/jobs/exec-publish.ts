@@ -1,0 +1,37 @@
+import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
+import type { GridClient } from '#sdk/client/grid-client.ts';
+import { LocalPorts } from '#sdk/client/publish/local-ports.ts';
+import { parsePortMapping } from '#sdk/client/publish/port-mapping.ts';
+import { servePorts } from '#sdk/client/publish/publish-ports.ts';
+
+import { interruptible } from '../interruptible.ts';
+import type { GridOptions } from '../settings.ts';
+
+/** `corpgrid exec --publish`. It runs until the shard ends or the user interrupts it, which leaves the job running. */
+export async function execPublish(
+  client: GridClient,
+  job: string,
+  mappings: readonly string[],
+  shard: number | undefined,
+  { json }: GridOptions,
+): Promise<void> {
+  const local = await LocalPorts.listen(mappings.map(parsePortMapping));
+  let isFirst = true;
+  await interruptible(async (signal) => {
+    note('connecting as soon as the shard runs; Ctrl-C disconnects, and the job continues');
+    await servePorts(client, job, local, {
+      shard,
+      signal,
+      onProblem: (text) => note(onOneLine(text)),
+      onConnected(started) {
+        const effect = started.runsAgain ? 'this attempt does not count, and the shard runs again' : 'its result is marked as entered';
+        note(onOneLine(`connected to shard ${started.shard} on ${started.deviceName}; ${effect}`));
+        if (isFirst && json === true) printJson({ job, ...started, ports: local.ports });
+        else if (isFirst) for (const each of local.ports) print(`port ${each.port} is at http://127.0.0.1:${each.local}`);
+        isFirst = false;
+      },
+    });
+    signal.throwIfAborted();
+    note('disconnected, because the attempt has ended');
+  });
+}

@@ -1,0 +1,14 @@
+import { z } from 'zod';
+
+import { Bytes, MAX_SHARDS, Sha256 } from '../primitives.ts';
+
+/** Ports of a running shard that a client reaches through a tunnel (decision 0104). */
+
+export const Ports = z.array(z.int().min(1).max(65_535)).min(1).max(16);
+
+/** The default `shard` is the first one that is running. */
+export const PublishRequest = z.strictObject({ ports: Ports, shard: z.int().min(0).max(MAX_SHARDS).optional() });
+export type PublishRequest = z.infer<typeof PublishRequest>;
+
+/** One frame of runtime/tunnel, in either direction of the agent link. */
+export const TunnelMessage = z.strictObject({ type: z.literal('tunnel'), session: Sha256, frame: Bytes });
