@@ -172,7 +172,7 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
     await mkdir(at('inputs'));
     for (const name of ['inputs/data', 'document']) await writeFile(at(name), randomBytes(64 * MIB), { flush: true });
     writeTinyLlama(at('model.gguf'), { layers: 300 });
-    await cli(grid, 'models', 'pull', at('model.gguf'), '--name', 'model');
+    await cli(grid, 'models', 'pull', '--no-trial', at('model.gguf'), '--name', 'model');
     const scene = { grid, link, echo: await link.echo(), seconds: quick ? 3 : 12 };
     for (let round = 1; round <= (quick ? 1 : 3); round++) {
       note(`round ${round}`);

@@ -112,7 +112,7 @@ async function measureSplit(modelPath: string, size: Size, record: Recorder): Pr
   stack.defer(() => grid.end().finally(() => proxies.forEach((proxy) => proxy.close())));
   await Promise.all([
     ...STAGES.map((name, index) => grid.startAgent(name, { ...AGENT, dedicated: true, url: proxies[index]?.url ?? grid.url })),
-    mustRun(grid, 'models', 'pull', await realpath(modelPath), '--name', MODEL, '--context', String(CONTEXT)),
+    mustRun(grid, 'models', 'pull', '--no-trial', await realpath(modelPath), '--name', MODEL, '--context', String(CONTEXT)),
   ]);
   await untilServing(grid, MODEL, STAGES);
   await mustRun(grid, 'models', 'load', MODEL, '--split', String(STAGES.length), '--wait');

@@ -36,7 +36,7 @@ async function startRig(grid: Grid, proxies: Map<string, DelayProxy>, modelPath:
     grid.startAgent(name, { ...AGENT, url: proxies.get(name)?.url ?? grid.url, more: ['--memory', memory] });
   await Promise.all([
     ...NAMES.map(startAgent),
-    mustRun(grid, 'models', 'pull', modelPath, '--name', SPLIT, '--context', String(USE.contextSize)),
+    mustRun(grid, 'models', 'pull', '--no-trial', modelPath, '--name', SPLIT, '--context', String(USE.contextSize)),
   ]);
   await untilServing(grid, SPLIT, NAMES);
   const { counts } = (await grid.client.get(`/api/models/${SPLIT}/fit`)) as ModelFit;

@@ -295,7 +295,7 @@ const MODELS: readonly Tool[] = [
   },
   {
     name: 'engine-archives',
-    check: `${IS_X64} && test -e "$CORPGRID_TEST_ARCHIVES/linux-x64-vulkan-3.18.1.tgz"`,
+    check: `${IS_X64} && test -e "$CORPGRID_TEST_ARCHIVES/linux-x64-vulkan-3.18.1.tgz" -a -e "$CORPGRID_TEST_ARCHIVES/mkl-2026.1.0-hd2095e1_245.conda"`,
     files: [/support\/engine-mirror\.ts/],
     needs: ['micromamba'],
     variable: ['CORPGRID_TEST_ARCHIVES', '.'],
@@ -305,6 +305,8 @@ const MODELS: readonly Tool[] = [
         python/bin/pip download --no-deps nvidia-cuda-runtime-cu12==12.4.127 nvidia-cublas-cu12==12.4.5.8 nvidia-cuda-runtime==13.1.80 nvidia-cublas==13.2.1.1
         CONDA_PKGS_DIRS="$PWD/conda" micromamba create -y -p "$PWD/prefix" -c conda-forge --no-deps \\
           llama.cpp=8646=cpu_mkl_h0393721_0 libstdcxx=16.2.0=h934c35e_7 openssl=3.6.5=h781a0a9_0
+        CONDA_PKGS_DIRS="$PWD/conda" micromamba create -y -p "$PWD/prefix" -c conda-forge --no-deps \\
+          llama.cpp=9222=cpu_mkl_h261e0c4_0 mkl=2026.1.0=hd2095e1_245 llvm-openmp=23.1.3=h7148c6a_1 libvulkan-loader=1.4.357.0=h0e34353_2
         find conda -name '*.conda' -exec mv {} . ';'; rm -r python conda prefix
         mv "$(npm pack --silent @node-llama-cpp/linux-x64-vulkan@3.18.1)" linux-x64-vulkan-3.18.1.tgz`,
     },

@@ -62,6 +62,7 @@ import { Notices } from './migrations/2026-12-31-notices.ts';
 import { Buckets } from './migrations/2026-12-31-buckets.ts';
 import { Exec } from './migrations/2026-12-31-exec.ts';
 import { RetiredDevices } from './migrations/2026-12-31-retired-devices.ts';
+import { ModelTrials } from './migrations/2027-01-01-model-trials.ts';
 import { TokenIssuers } from './migrations/2027-01-01-token-issuers.ts';
 import { ClockAndFailover } from './migrations/2027-01-01-clock-and-failover.ts';
 import { JobLimits } from './migrations/2027-01-01-job-limits.ts';
@@ -135,4 +136,5 @@ export const migrations = [
   { name: '2027-01-01-token-issuers', class: TokenIssuers },
   { name: '2027-01-01-job-limits', class: JobLimits },
   { name: '2027-01-01-clock-and-failover', class: ClockAndFailover },
+  { name: '2027-01-01-model-trials', class: ModelTrials },
 ];

@@ -1,6 +1,7 @@
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import type { AdapterPart } from '#contract/inference/adapted-model.ts';
 import type { ModelSettings } from '#contract/inference/model-settings.ts';
+import type { ModelTrial } from '#contract/inference/model-trial.ts';
 
 /** An adapter in the object store, as a part of a model. */
 export interface StoredAdapter extends AdapterPart {
@@ -24,6 +25,8 @@ export interface StoredModelRow {
   readonly projector?: StoredProjector | undefined;
   /** The object with the hashes of the file's ranges, once the model has been split. Only `updateStoredModel` sets it. */
   readonly rangeTable?: string | undefined;
+  /** Only `updateStoredModel` sets it, and storing the model again removes it. */
+  readonly trial?: ModelTrial | undefined;
   /** The context length, as given or chosen at the pull. Null in rows of older versions: 4,096, or the trained length if shorter. */
   readonly contextSize: number | null;
   /** Where the model came from, for display. */
@@ -47,7 +50,7 @@ export interface StoredModelMethods {
   /** Returns the changed row, or null if the name no longer belongs to this file. */
   updateStoredModel(
     model: Pick<StoredModelRow, 'name' | 'sha256'>,
-    change: { readonly header?: GgufHeader; readonly contextSize?: number; readonly rangeTable?: string },
+    change: { readonly header?: GgufHeader; readonly contextSize?: number; readonly rangeTable?: string; readonly trial?: ModelTrial },
   ): Promise<StoredModelRow | null>;
   listModelSettings(): Promise<readonly ModelSettingsRow[]>;
   /** Stores what `change` returns for the current settings of all models. Changes are serialized; if `change` throws, nothing is written. */

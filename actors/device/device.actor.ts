@@ -115,6 +115,7 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
     args.link.close('no heartbeat within the lease');
   },
   unloadModel: ({ inference }, { model, pool }) => inference.models.unload(model, pool),
+  tryModel: ({ downlink }, order) => void downlink.send({ type: 'tryModel', ...order }),
   loadModel: ({ inference }, order) => inference.models.load(order),
   keepModel: ({ inference }, model) => inference.models.memory.keeps(model),
   modelStanding: ({ inference }, { model, standing, isStage }) => inference.models.standing(model, standing, isStage),
@@ -216,6 +217,8 @@ function fromAgent(parts: Session, message: Exclude<FromAgent, StageMessage>): v
     case 'updateState':
       availability.update.reported(message);
       return status.changed();
+    case 'modelTried':
+      return inference.models.tried(message);
     case 'modelState':
       inference.models.state(message);
       return status.changed();

@@ -108,6 +108,8 @@ export const DeviceProtocol = protocol('device', {
   modelStanding: tell<{ model: string; standing: Standing; isStage: boolean }>(),
   /** Does nothing if the model's name now belongs to another pool. `pool` is absent if the model has none. */
   unloadModel: tell<{ model: string; pool?: ModelPoolRef | undefined }>(),
+  /** Has the agent check a loaded model. Its pool receives `tried`. */
+  tryModel: tell<{ model: string; template?: string | undefined }>(),
   /** `table`: the hash of the model's range table, if it has one. */
   stageCapacity: ask<{ model: string; table: string | undefined; claimant?: Urgency['claimant'] }, StageCapacity>(),
   /** A request needs a stage of this size here, and shards hold the memory of its plan. Repeated for as long as the request waits. */

@@ -78,7 +78,7 @@ function checkArchitecture(architecture: string): void {
   if (ENGINE_ARCHITECTURES.has(architecture) || architecture === WHISPER) return;
   throw new GridError('BAD_MODEL', `the inference engine does not support the architecture ${JSON.stringify(architecture.slice(0, 64))}`, {
     path: 'metadata.general.architecture',
-    fix: 'update CorpGrid, or serve the model with another server and offer it with `corpgrid agent --upstream`',
+    fix: 'update CorpGrid, or serve the file with a newer llama.cpp (`corpgrid agent --llama-server PATH --models FILE`) or another server (`corpgrid agent --upstream URL`)',
   });
 }
 

@@ -145,7 +145,11 @@ export const modelDownloadActor = defineActor({
           ((await registry.find(wanted.name))?.source ?? source.text) !== source.text
         )
           throw nameTaken(wanted.name);
-        return start(wanted, (id, signal) => fetchModel(runningPull(id, wanted.name, signal), wanted, source));
+        return start(wanted, async (id, signal) => {
+          const row = await fetchModel(runningPull(id, wanted.name, signal), wanted, source);
+          if (wanted.trial !== false) await registry.startTrial(row.name);
+          return row;
+        });
       },
       join(wanted) {
         const { name, file, base, scale, contextSize, asProjector } = wanted;

@@ -10,7 +10,7 @@ import { DEFAULT_SETTINGS, type ModelSettings, type SamplingDefaults } from '#co
 import type { AddModel, JoinModel, PullModel, PullReport } from '#contract/inference/models.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
 import { adaptersOf, withBaseLimits } from '#store/rules/base-limits.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
@@ -126,10 +126,20 @@ export class ModelRegistry {
     throw new GridError('NOT_FOUND', `the grid stores no model ${name} for the projector`, { path: 'name', fix: 'add the model first' });
   }
 
-  async register(row: StoredModelRow): Promise<void> {
+  async register({ trial: _outdated, ...row }: StoredModelRow): Promise<void> {
     checkContext(row.header, row.contextSize);
     if (!(await refuseWhileUnavailable(() => this.#services.store.storeModel(row)))) throw nameTaken(row.name);
     this.#models().stored(row);
+  }
+
+  /** Has a machine load a pulled model, which starts its trial. If none can, the trial follows the first load. */
+  async startTrial(name: string): Promise<void> {
+    try {
+      const { pool } = (await this.#models().find(name, ASK)) ?? {};
+      if ((await pool?.report(undefined, ASK))?.fitsOn.length) await pool?.load({ device: undefined }, ASK);
+    } catch (error) {
+      this.#services.log.info({ model: name, reason: messageOf(error) }, 'the model is not tried now');
+    }
   }
 
   async #modelOf(file: ObjectRef): Promise<ModelParts> {

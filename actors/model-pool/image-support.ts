@@ -2,7 +2,7 @@ import type { ImageInput } from '#contract/inference/chat-image.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
-import type { ServingDevice } from './model-pool.protocol.ts';
+import type { FoundModel, ServingDevice } from './model-pool.protocol.ts';
 
 /** What decides where one model accepts images. */
 export interface ImageSupport {
@@ -18,6 +18,11 @@ export function imageInputOf(support: ImageSupport): ImageInput {
   if (stored === null ? offering.size === 0 : stored.projector === undefined) return 'text only';
   if (![...serving.keys()].some((device) => acceptsImages(support, device))) return 'no device';
   return 'accepted';
+}
+
+/** Whether the lists of models tell clients that they may send images. */
+export function listsImages({ images, hasReadImages }: Pick<FoundModel, 'images' | 'hasReadImages'>): boolean {
+  return images === 'accepted' && hasReadImages !== false;
 }
 
 export function acceptsImages({ stored, serving, offering }: ImageSupport, device: string): boolean {

@@ -3,6 +3,7 @@ import type { Services } from '#actors/services.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
 import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
+import { hasPassed, type ModelTrial } from '#contract/inference/model-trial.ts';
 import type { ActorDefinition, Context } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -44,6 +45,8 @@ interface Entry {
   kind?: ModelKind | undefined;
   /** The devices that offered it with images, including those that have disconnected since. */
   readonly offering: Set<string>;
+  /** The last trial that its pool has run. */
+  trial?: ModelTrial;
   /** No device had it at the last check. */
   missed: boolean;
 }
@@ -204,7 +207,8 @@ export class ModelCatalog {
     const id = childId(++this.#opened, model.name);
     const known = (): KnownModel => ({ stored: entry.stored, offers: this.#offersOf(model), settings: this.settingsOf(model.name) });
     const { services, pool, allModels = () => this.#context.self } = this.#args;
-    const args = { services, model, known, serving: this.#serving, allModels };
+    const onTried = (trial: ModelTrial): void => void (entry.trial = trial);
+    const args = { services, model, known, onTried, serving: this.#serving, allModels };
     const ref = this.#context.spawn({ id, actor: pool, restart: 'transient', args });
     const entry: Entry = { model, ref, createdAt: this.#context.clock.wall(), stored, offering: new Set(), missed: false };
     this.#pools.set(model.name, entry);
@@ -235,7 +239,7 @@ export class ModelCatalog {
     });
   }
 
-  #foundOf({ ref, model, createdAt, stored: row, kind, offering }: Entry): FoundModel {
+  #foundOf({ ref, model, createdAt, stored: row, kind, offering, trial }: Entry): FoundModel {
     const settings = this.settingsOf(model.name);
     const own = row === null ? kind : kindOf(row.header);
     const revised = [...this.#serving.values()].filter(({ lacksChatRevision }) => lacksChatRevision !== true).length;
@@ -244,6 +248,7 @@ export class ModelCatalog {
       kind: own === 'text' && settings?.template !== undefined ? 'chat' : own,
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
+      hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
     };
     return { pool: ref, model, createdAt, settings, ...traits };
   }

@@ -1,5 +1,6 @@
 import type { Services } from '#actors/services.ts';
 import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
+import type { ModelTrial } from '#contract/inference/model-trial.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
@@ -9,7 +10,9 @@ import { MemoryTurns } from './memory-turns.ts';
 import { ModelHosts } from './model-hosts.ts';
 import { ModelPoolProtocol, type ModelPoolRef, type ModelsRef, type ServingDevice } from './model-pool.protocol.ts';
 import { PeerPools } from './peer-pools.ts';
+import type { PoolParts } from './pool-parts.ts';
 import { PoolSize } from './pool-size.ts';
+import { PoolTrial } from './pool-trial.ts';
 import { RecentSpeeds } from './recent-speeds.ts';
 import { AVOIDED_IDLE_MS, Replicas } from './replicas.ts';
 import { RequestQueues } from './request-queues.ts';
@@ -35,6 +38,7 @@ export interface ModelPoolArgs {
   readonly serving: ReadonlyMap<string, ServingDevice>;
   /** The models of all coordinators, through which a split finds its machines. */
   readonly allModels: () => ModelsRef;
+  readonly onTried?: (trial: ModelTrial) => void;
 }
 
 /** How often the list of quarantined devices is read again. */
@@ -47,7 +51,7 @@ const SCALE_MS = 1_000;
 export const modelPoolActor = defineActor({
   protocol: ModelPoolProtocol,
   mailbox: { capacity: 16_384 },
-  start(context, { services, model, serving, allModels, known }: ModelPoolArgs) {
+  start(context, { services, model, serving, allModels, known, onTried = () => {} }: ModelPoolArgs) {
     const { stored, offers, settings = DEFAULT_SETTINGS } = known();
     const serve = (): void => scheduler.serve();
     const hosts = new ModelHosts({ model, stored, settings, serving });
@@ -60,13 +64,10 @@ export const modelPoolActor = defineActor({
     const peers = new PeerPools(parts, slots, waits);
     const scheduler = new RequestScheduler(parts, slots, peers, waits);
     const size = new PoolSize(parts);
+    const trial = new PoolTrial(parts, services, onTried);
     const speeds = new RecentSpeeds();
 
-    context.showState(() => ({
-      model: model.name,
-      waiting: queues.size,
-      replicas: replicas.all.map(({ ref: _ref, split, ...rest }) => ({ ...rest, stages: split?.devices })),
-    }));
+    context.showState(() => stateOf(parts));
     for (const offer of offers) replicas.offered(offer);
     context.every(AVOIDED_IDLE_MS / 2, () => replicas.releaseIdle());
     context.every(SCALE_MS, () => {
@@ -107,13 +108,13 @@ export const modelPoolActor = defineActor({
       state({ device, memoryBytes, engine = null, hold, placement, ...report }) {
         const entry = replicas.wholeAt(device);
         if (entry === undefined) return;
-        entry.memoryBytes = memoryBytes;
-        entry.engine = engine;
-        entry.placement = placement;
+        Object.assign(entry, { memoryBytes, engine, placement });
+        trial.onState(entry, report.state, report.reason);
         turns.reported(entry, report.state, hold);
         replicas.state(entry, report);
         serve();
       },
+      tried: ({ device, results, isComplete }) => trial.onResults(device, results, isComplete),
       avoid({ device, on }) {
         const entry = replicas.wholeAt(device);
         if (entry !== undefined) replicas.avoid(entry, on);
@@ -186,6 +187,7 @@ export const modelPoolActor = defineActor({
       report: () => ({
         ...replicas.report(queues.size, splits.reports),
         queued: queues.size,
+        trial: trial.report,
         unserved: waits.report,
         overflow: waits.overflow,
         speeds: speeds.at(context.clock.now()),
@@ -193,3 +195,11 @@ export const modelPoolActor = defineActor({
     };
   },
 });
+
+function stateOf({ hosts, queues, replicas }: PoolParts): object {
+  return {
+    model: hosts.model.name,
+    waiting: queues.size,
+    replicas: replicas.all.map(({ ref: _ref, split, ...rest }) => ({ ...rest, stages: split?.devices })),
+  };
+}

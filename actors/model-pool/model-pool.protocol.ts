@@ -8,6 +8,7 @@ import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { PromptChain } from '#actors/generation/prompt-chain.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
+import type { ModelTrial, TrialResult } from '#contract/inference/model-trial.ts';
 import type { ModelReplica } from '#contract/inference/models.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import type { Membership, PoolRules, WorkScope } from '#contract/pools/pool-rules.ts';
@@ -37,6 +38,7 @@ export interface ServingDevice extends Partial<Membership> {
   readonly loadsProjectors?: boolean;
   /** Its agent has version 0.2.0 or older. */
   readonly lacksChatRevision?: boolean;
+  readonly runsTrials?: boolean;
   /** The device accepts no new work. */
   readonly draining: boolean;
   /** The device prefers no load (battery, heat or its owner): it gets a model only when no other device can. */
@@ -157,6 +159,7 @@ export interface PoolReport {
   readonly minBytes?: number | null;
   readonly settings?: ModelSettings;
   readonly replicas: ReplicaReport[];
+  readonly trial?: ModelTrial | undefined;
   /** Acquirers in the queues, and the recent measurements. Coordinators of an older version leave both out. */
   readonly queued?: number;
   readonly speeds?: readonly DeviceSample[];
@@ -220,6 +223,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
     cpuBytes?: number | undefined;
     placement?: ModelReplica['placement'];
   }>(),
+  tried: tell<{ device: string; results: readonly TrialResult[]; isComplete: boolean }>(),
   /** From a device that needs memory: unloads the replica there if it gives way `to` that work. Without any, only if it is idle. */
   makeRoom: tell<{ device: string; to?: Claimant | undefined }>(),
   /** The device withdraws `makeRoom`. */
@@ -303,6 +307,8 @@ export interface FoundModel {
   readonly architecture?: string | undefined;
   /** Left out by coordinators of an older version. */
   readonly images?: ImageInput | undefined;
+  /** Whether it read an image in its trial. After a failure, requests still try each device. */
+  readonly hasReadImages?: boolean | undefined;
 }
 
 /** All models that some device offers. */

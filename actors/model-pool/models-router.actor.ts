@@ -70,7 +70,8 @@ export const modelsRouterActor = defineActor({
       const images = same.some((one) => one.images === undefined)
         ? undefined
         : IMAGE_INPUTS.find((input) => same.some((one) => one.images === input));
-      return { ...first, pool: address.router, images, createdAt: Math.min(...same.map((one) => one.createdAt)) };
+      const hasReadImages = [true, false].find((value) => same.some((one) => one.hasReadImages === value));
+      return { ...first, pool: address.router, images, hasReadImages, createdAt: Math.min(...same.map((one) => one.createdAt)) };
     }
 
     function open(found: FoundModel): Address {

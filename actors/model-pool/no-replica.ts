@@ -1,5 +1,6 @@
 import { MODEL_BARS } from '#contract/agent/model-bars.ts';
 import { gib } from '#contract/gib.ts';
+import { fileFixOf } from '#contract/inference/model-trial.ts';
 import { poolsText } from '#contract/pools/pool-words.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -46,7 +47,7 @@ export function noReplicaError(situation: PoolSituation, hasRun: boolean, whyNot
     whyNone(situation);
   const where = situation.inside === undefined ? '' : ` by the devices ${situation.inside}`;
   return new GridError(code, `model ${situation.model} cannot be served now${where}: ${why}`, {
-    fix: '`corpgrid models` shows what it needs, and `corpgrid devices` which devices could serve it',
+    fix: fileFixOf(reasons) ?? '`corpgrid models` shows what it needs, and `corpgrid devices` which devices could serve it',
   });
 }
 

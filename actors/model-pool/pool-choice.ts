@@ -1,4 +1,5 @@
 import { FORWARDED_ASK } from '#actors/ask-deadlines.ts';
+import type { ModelTrial } from '#contract/inference/model-trial.ts';
 import { mayHave } from '#contract/pools/pool-rules.ts';
 
 import type { Acquirer, ModelPoolRef, PoolReport, ReplicaReport } from './model-pool.protocol.ts';
@@ -106,6 +107,7 @@ export function mergedReport(reports: readonly PoolReport[]): PoolReport | null 
     needsBytes: reports.find(({ needsBytes }) => needsBytes !== null)?.needsBytes ?? null,
     fitsOn: [...new Set(reports.flatMap(({ fitsOn }) => fitsOn))].sort(),
     fitsGpusOf: [...new Set(reports.flatMap(({ fitsGpusOf }) => fitsGpusOf))].sort(),
+    trial: reports.flatMap(({ trial }) => trial ?? []).sort((a, b) => passedChecks(b) - passedChecks(a))[0],
     room: undefined,
     queued: reports.reduce((sum, { queued = 0 }) => sum + queued, 0),
     unserved: reports.flatMap(({ unserved = [] }) => unserved),
@@ -113,4 +115,8 @@ export function mergedReport(reports: readonly PoolReport[]): PoolReport | null 
     speeds: reports.flatMap(({ speeds = [] }) => speeds),
     replicas: reports.flatMap(({ replicas }) => replicas),
   };
+}
+
+function passedChecks({ results }: ModelTrial): number {
+  return results.filter(({ works }) => works).length;
 }

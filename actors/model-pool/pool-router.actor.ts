@@ -127,6 +127,7 @@ export const poolRouterActor = defineActor({
       lacksMemory: misrouted,
       disconnected: misrouted,
       state: misrouted,
+      tried: misrouted,
       release: misrouted,
       stays: misrouted,
       adopt: misrouted,

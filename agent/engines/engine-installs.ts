@@ -17,6 +17,7 @@ const DISK_MIB: Readonly<Partial<Record<EngineName, number>>> = {
   'cuda-13': 540,
   'llama-server': 130,
   'llama-server-new': 130,
+  'llama-server-mkl': 610,
 };
 const bytesOf = (engine: EngineName): number => (DISK_MIB[engine] ?? 0) * MIB;
 const POLL_MS = 500;
@@ -38,6 +39,9 @@ interface Install {
   done?: Promise<void>;
   end?: { readonly at: number; readonly error: unknown };
 }
+
+/** Says that an installation waits for the machine's user. */
+export const WHEN_IDLE = 'is installed when the machine is idle';
 
 /** A load that waits for an engine. */
 export interface Waiter {
@@ -69,7 +73,7 @@ export class EngineInstalls {
       const install = this.#installs.get(engine) ?? this.#start(engine);
       if (install.end) throw install.end.error;
       const waits = bulk.describe().some(({ what, speed }) => what === install.what && speed === 'waiting');
-      const wait = `${install.what} is installed when the machine is idle, or with \`${installCommand(engine)}\``;
+      const wait = `${install.what} ${WHEN_IDLE}, or with \`${installCommand(engine)}\``;
       if (waits && isOptional) throw new Error(wait);
       const received = install.receivedBytes === 0 ? '' : `: ${Math.ceil(install.receivedBytes / MIB)} MiB received`;
       onProgress?.(waits ? wait : `installing ${install.what}${received}`);

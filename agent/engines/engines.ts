@@ -10,8 +10,8 @@ import { type PinnedBuild, pinnedBuilds } from '#runtime/release/pinned-archives
  * file. `cpu` is node-llama-cpp. An agent installs each when a model first needs it, and `webgpu` only on request.
  */
 export const CUDA_RUNTIMES = ['cuda-12', 'cuda-13'] as const;
-/** In the order of preference. On Linux, the first is tested, and the second knows newer architectures. */
-export const SERVERS = ['llama-server', 'llama-server-new'] as const;
+/** In the order of preference. On Linux, the first is tested, the second is the newest, and the third is large and slow on a CPU. */
+export const SERVERS = ['llama-server', 'llama-server-new', 'llama-server-mkl'] as const;
 const FROM_ARCHIVES = [...SERVERS, ...CUDA_RUNTIMES] as const;
 export const ENGINES = ['cpu', 'cuda', 'vulkan', 'webgpu', ...FROM_ARCHIVES] as const;
 export type EngineName = (typeof ENGINES)[number];

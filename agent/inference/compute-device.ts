@@ -19,6 +19,6 @@ export interface ComputeDevice {
 }
 
 /** The devices to try in turn. `next` is given the reason why the load on the previous one has failed. */
-export type DeviceChoices = AsyncGenerator<ComputeDevice, void, string>;
+export type DeviceChoices = AsyncGenerator<ComputeDevice, unknown, string>;
 
 export const PROCESSOR: ComputeDevice = { engine: false, gpus: [], visible: {} };

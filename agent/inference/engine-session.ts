@@ -6,6 +6,7 @@ import type { EngineEvents, EngineProcess } from './engine.ts';
 import { EngineLiveness } from './engine-liveness.ts';
 import type { HostLimits, InferenceHostOptions } from './host-options.ts';
 import { type FromHost, type LoadOptions, shortReason, type ToHost } from './host-protocol.ts';
+import { loadFailureIn } from './load-failure.ts';
 import { type GenerationSink, type RunningGenerations } from './running-generations.ts';
 
 export interface GenerationHandle {
@@ -45,6 +46,7 @@ export class EngineSession {
   #hasHadRequests = false;
   #hasExited = false;
   #memoryBytes = 0;
+  #loadFailure: string | undefined;
 
   constructor(parts: SessionParts, start: (events: EngineEvents) => EngineProcess) {
     const { options, limits } = parts;
@@ -57,7 +59,7 @@ export class EngineSession {
     this.#process = start({
       onMessage: (message) => this.#onMessage(message),
       onNonsense: (reason) => this.terminate('HOST_LOST', reason),
-      onLine: (line) => (this.#hasHadRequests ? undefined : options.log.info({ model: options.name }, line)),
+      onLine: (line) => this.#onLog('info', line),
       onExit: (reason, crashed = false) => this.#onExit(reason, crashed),
     });
     this.#loaded.promise.catch(() => {}); // `load` returns it; this only prevents an unhandled rejection
@@ -157,6 +159,13 @@ export class EngineSession {
     this.#after(this.#parts.limits.killMs, () => this.#process.kill());
   }
 
+  #onLog(level: 'info' | 'warn', text: string): void {
+    if (this.#hasHadRequests) return;
+    const { log, name } = this.#parts.options;
+    this.#loadFailure = loadFailureIn(text) ?? this.#loadFailure;
+    log[level]({ model: name }, text);
+  }
+
   #onMessage(message: FromHost): void {
     // Ignore a killed engine, so that its generations fail with the reason for the kill and not with a connection error.
     if (this.#verdict !== undefined) return;
@@ -170,13 +179,14 @@ export class EngineSession {
       case 'loadProgress':
         return this.#phase === 'loading' ? options.onLoadProgress?.(message.share) : undefined;
       case 'loaded':
+        this.#loadFailure = undefined;
         this.#memoryBytes = message.memoryBytes;
         return this.#loaded.resolve();
       case 'grown':
         this.#memoryBytes = message.memoryBytes;
         return this.#phase === 'ready' ? options.onState('ready', this.#memoryBytes) : undefined;
       case 'loadFailed':
-        return this.terminate('NOT_READY', message.reason);
+        return this.terminate('NOT_READY', this.#loadFailure ?? message.reason);
       case 'tokens':
         if (!running.tokens(message.id, message)) this.terminate('HOST_LOST', 'the inference host lost tokens');
         return undefined;
@@ -191,7 +201,7 @@ export class EngineSession {
         this.#liveness.rest();
         return this.#phase === 'draining' ? this.#finish() : undefined;
       case 'log':
-        return this.#hasHadRequests ? undefined : options.log[message.level]({ model: options.name }, message.text);
+        return this.#onLog(message.level, message.text);
       case 'outgrown':
         return this.terminate(
           'OUT_OF_MEMORY',
@@ -213,7 +223,7 @@ export class EngineSession {
     for (const timer of this.#timers) timer.cancel();
     this.#hasExited = true;
     onGone();
-    const verdict = this.#verdict ?? { code: 'HOST_LOST' as const, reason, crashed };
+    const verdict = this.#verdict ?? { code: 'HOST_LOST' as const, reason: this.#loadFailure ?? reason, crashed };
     if (this.#phase === 'draining') {
       running.failAll('UNLOADED', 'the model was unloaded');
       options.onState('unloaded', 0);

@@ -47,7 +47,7 @@ export interface InferenceHost {
   readonly gpus: readonly number[];
   /** Set if those GPUs hold only a part of the model. */
   readonly offload: Offload | undefined;
-  readonly device?: ComputeDevice;
+  readonly device?: ComputeDevice | undefined;
   /** With choices, only the last failure is reported. @throws GridError MODEL_FAILED, HASH_MISMATCH, or CONFLICT unless `absent` is true */
   load(device?: ComputeDevice | ((signal: AbortSignal) => DeviceChoices)): Promise<void>;
   /** Never throws. Failures go to the sink, which is never called before this method returns. */

@@ -2,14 +2,18 @@ import { readFile } from 'node:fs/promises';
 
 import { z } from 'zod';
 
-import type { Waiter } from '#agent/engines/engine-installs.ts';
-import { buildOf, installCommand, isEngineInstalled, SERVERS } from '#agent/engines/engines.ts';
+import { type Waiter, WHEN_IDLE } from '#agent/engines/engine-installs.ts';
+import { buildOf, type EngineName, installCommand, isEngineInstalled, SERVERS } from '#agent/engines/engines.ts';
 import { type ComputeDevice, type DeviceChoices, PROCESSOR } from '#agent/inference/compute-device.ts';
 import { type GpuPlan, unusedText } from '#agent/inference/gpu-plan.ts';
+import { ServedError } from '#agent/inference/http-engine/http-client.ts';
+import { DIFFERS } from '#agent/inference/llama-server/vocabulary-check.ts';
 import { type Offload, planOffload } from '#agent/inference/offload.ts';
+import type { LoadServer } from '#agent/inference/vision-host.ts';
 import { replaceFile } from '#agent/session/durable-file.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
-import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
+import { estimateModelMemory, type ModelUse } from '#contract/gguf/memory-estimate.ts';
+import { ENGINE_REFUSES } from '#contract/inference/model-trial.ts';
 import { parseJson } from '#contract/json-value.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -17,7 +21,7 @@ import { GridError, messageOf } from '#runtime/errors.ts';
 
 import type { ModelEngines, ReadyEngine } from './model-engines.ts';
 import type { LoadOrder } from './models.protocol.ts';
-import { identityOf, type OfferedModel } from './offered-model.ts';
+import { hashesOf, identityOf, type OfferedModel } from './offered-model.ts';
 
 /** The shares of the first plan's layers and caches that each try leaves on the GPUs. The CPU comes last. */
 const SHARES = [1, 0.85, 0.6, 0.3];
@@ -55,6 +59,8 @@ export class LoadSteps {
   readonly #args: StepsArgs;
   #failed = new Map<string, z.infer<typeof Failed>>();
   #onDisk: Promise<void>;
+  /** Why a build of llama-server cannot run a model, by the build and the model's files. */
+  readonly #unsuitable = new Map<string, string>();
 
   constructor(args: StepsArgs) {
     this.#args = args;
@@ -78,21 +84,55 @@ export class LoadSteps {
     const hasExperts = offer.file.header.layout?.layers.some(({ expertBytes }) => expertBytes > 0) === true;
     // The built-in engine moves whole layers only.
     const movesExperts =
-      hasExperts && order.plan?.gpuBytes !== undefined && order.gpus?.length === 1 && !offer.file.header.hasEncoderSettings;
-    const [servers, isText] = [SERVERS.filter((name) => buildOf(name)), offer.projector === undefined];
-    if (!isText || (movesExperts && servers.some(isEngineInstalled))) {
+      hasExperts && order.plan?.gpuBytes !== undefined && order.gpus?.length === 1 && (offer.file.header.purpose ?? 'text') === 'text';
+    const servers = SERVERS.filter((name) => buildOf(name));
+    if (movesExperts && servers.some(isEngineInstalled)) {
       const failures = new Set<string>();
-      for (const name of isText ? servers.filter(isEngineInstalled) : servers) {
-        const server = await engines.server(name, offer.file, load).catch(messageOf);
-        load.signal.throwIfAborted();
-        failures.add(typeof server === 'string' ? server : yield* this.#on(server, load, [], isText));
+      for (const name of servers.filter(isEngineInstalled)) {
+        const server = await this.#server(name, load);
+        failures.add(typeof server === 'string' ? server : yield* this.#on(server, load, [], true));
       }
-      notes.push(`${isText ? 'llama-server did not load it on the GPU' : 'it reads no images'}: ${[...failures].join('; ')}`);
+      notes.push(`llama-server did not load it on the GPU: ${[...failures].join('; ')}`);
     } else if (movesExperts && servers.length > 0)
       notes.push(
         `to keep only its experts in main memory from its next load on, run \`${installCommand('llama-server')}\` on this machine`,
       );
     yield* this.#on(await engines.builtIn(order.gpus ?? [], load), load, notes);
+  }
+
+  /** Tries the builds of llama-server until one runs a vision model. @throws ServedError with the reason of each */
+  async forImages(load: Load, loadServer: LoadServer): Promise<void> {
+    const failures: string[] = [];
+    const servers = SERVERS.filter((name) => buildOf(name));
+    for (const name of servers) {
+      const server = await this.#server(name, load);
+      const failure =
+        typeof server === 'string'
+          ? server
+          : await loadServer(() => this.#on(server, load, []), await this.#fitsAgain(server, load)).catch(messageOf);
+      if (typeof failure !== 'string') return;
+      failures.push(`${name}: ${failure}`);
+      if (failure.includes(WHEN_IDLE) && !servers.slice(failures.length).some(isEngineInstalled))
+        throw new ServedError('NOT_READY', failure);
+    }
+    const isLasting = servers.some((name) => this.#unsuitable.has(serverKey(name, load)));
+    throw new ServedError(isLasting ? 'UNSUPPORTED' : 'NOT_READY', `no engine for images runs it (${failures.join('; ')})`);
+  }
+
+  /** A build of llama-server, or why it cannot be used. */
+  async #server(name: EngineName, load: Load): Promise<ReadyEngine | string> {
+    const server =
+      this.#unsuitable.get(serverKey(name, load)) ?? (await this.#args.engines?.server(name, load.offer.file, load).catch(messageOf));
+    load.signal.throwIfAborted();
+    return server ?? 'this agent installs no engines';
+  }
+
+  /** The grid has not reserved memory for a second copy of the model, so that may take only half of what is free. */
+  async #fitsAgain(server: ReadyEngine, { offer, use, order }: Load): Promise<boolean> {
+    const device = server.plan.deviceFor(order.gpus ?? []);
+    const bytes = estimateModelMemory(offer.file.header, use) + projectorMemory(offer.projector);
+    const onGpus = device.engine === false ? [] : [await this.#measure(server, device)];
+    return [this.#args.freeBytes(), ...onGpus].every((free) => Number.isFinite(free) && bytes <= free / 2);
   }
 
   /** Returns the last failure. */
@@ -127,6 +167,11 @@ export class LoadSteps {
         throw new GridError('MODEL_FAILED', `too little main memory is free for the layers outside the GPU; ${note || failure}`);
       }
       failure = yield { ...step, server, note: note || undefined };
+      // A GPU's back end may fail on a file that the CPU loads.
+      if (engine.name !== undefined && (failure.includes(DIFFERS) || (failure.includes(ENGINE_REFUSES) && step.engine === false))) {
+        this.#unsuitable.set(serverKey(engine.name, load), failure);
+        break;
+      }
       await this.#remember(key, { count: index + 1, cause: cause ?? failure.slice(0, MAX_CAUSE_LENGTH), at: clock.wall() });
     }
     // The size of the plan was not the cause.
@@ -140,6 +185,10 @@ export class LoadSteps {
     const seen = engine === 'vulkan' ? await tryEngine?.(engine, visible) : undefined;
     return seen !== undefined && 'names' in seen ? (seen.freeBytes ?? Infinity) - MARGIN_BYTES : Infinity;
   }
+}
+
+function serverKey(name: EngineName, { offer }: Load): string {
+  return [name, ...hashesOf(offer)].join();
 }
 
 /** The plans on GPUs, the largest first. Undefined stands for the whole model. */

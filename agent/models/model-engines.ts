@@ -6,6 +6,7 @@ import type { StartEngine } from '#agent/inference/engine.ts';
 import { type GpuPlan, planGpus, type PlanOptions, unusedText } from '#agent/inference/gpu-plan.ts';
 import { installingTrial, tryLlamaServer, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { llamaServer, type LlamaServerOptions } from '#agent/inference/llama-server/llama-server.ts';
+import { sampleVocabulary, type VocabularySample } from '#agent/inference/llama-server/vocabulary-check.ts';
 import type { ModelFile } from '#agent/inference/model-file.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 
@@ -30,6 +31,7 @@ export class ModelEngines {
   #isFinal: boolean;
   #lacking: readonly EngineName[] = [];
   readonly #serverPlans: Partial<Record<EngineName, Promise<GpuPlan>>> = {};
+  readonly #samples = new WeakMap<ModelFile, VocabularySample>();
 
   constructor(args: EnginesArgs) {
     this.#args = args;
@@ -64,12 +66,15 @@ export class ModelEngines {
   }
 
   async server(name: EngineName, file: ModelFile, waiter: Waiter): Promise<ReadyEngine> {
-    await this.#args.installs.need(name, waiter);
+    await this.#args.installs.need('cpu', waiter);
+    await this.#args.installs.need(name, waiter, true);
+    const vocabulary = this.#samples.get(file) ?? (await sampleVocabulary(file.path, waiter.signal));
+    this.#samples.set(file, vocabulary);
     const program = path.join(engineFiles(name), SERVER_PROGRAM);
     const tryEngine: PlanOptions['tryEngine'] = async (engine, visible) =>
       engine === 'cuda' ? { reason: 'CUDA needs a build of your own (--llama-server)' } : tryLlamaServer(program, engine, visible);
     const plan = await (this.#serverPlans[name] ??= this.#planWith(tryEngine));
-    return { name, plan, tryEngine, server: llamaServer({ ...this.#args, program, file }) };
+    return { name, plan, tryEngine, server: llamaServer({ ...this.#args, program, file, vocabulary }) };
   }
 
   close(): Promise<void> {

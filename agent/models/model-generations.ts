@@ -56,8 +56,7 @@ export class ModelGenerations {
     const { host, signatory, logs, send } = this.#args;
     if (served === undefined) return this.#failed(generation, 'the model is not loaded here');
     // The model's engine would silently ignore the images.
-    if (hasImages(request) && !served.takesImages)
-      return this.#failed(generation, served.inference.device?.note ?? 'it does not accept images', 'UNSUPPORTED');
+    if (hasImages(request) && !served.takesImages) return this.#failed(generation, 'it does not accept images', 'UNSUPPORTED');
     if (note !== undefined) logs.open({ generation, model, request, note, cancel: () => handle.cancel() });
     const outlet = new TokenOutlet({
       generation,

@@ -90,10 +90,9 @@ export const modelsActor = defineActor({
       }
       const { inference, offer } = served.all.get(model) ?? {};
       if (inference === undefined || offer === undefined) return undefined;
-      const isBuiltIn = !('engine' in offer) && engineFor === undefined && inference.device?.server === undefined;
       return {
         inference,
-        takesImages: takesImages(offer) && !isBuiltIn,
+        takesImages: takesImages(offer),
         signed: { ...partsOf(offer), projector: offer.projector?.sha256 },
       };
     }
@@ -105,8 +104,12 @@ export const modelsActor = defineActor({
           ({ gpus, offload, pid }) => (gpus.length === 0 || offload !== undefined) && pid !== undefined,
         ),
       );
-      const share = threadShare({ cores, alone: threads, models: busy.size, isInUse: args.isInUse(), allowed: room().cores });
+      const share = threadsForEach(busy.size);
       for (const inference of busy) inference.useThreads(share);
+    }
+
+    function threadsForEach(models: number): number {
+      return threadShare({ cores, alone: threads, models, isInUse: args.isInUse(), allowed: room().cores });
     }
 
     function unloadAll(reason: string): void {
@@ -126,6 +129,12 @@ export const modelsActor = defineActor({
         loads.abortDownloads(reason);
         for (const [model, engine] of loads.engines) if (engine?.ready !== true) loads.unload(model);
         for (const [model, engine] of stages?.engines ?? []) if (engine?.ready !== true) stages?.unloadModel(model, reason);
+      },
+      tryModel({ model, template }) {
+        served.all.get(model)?.inference.useThreads(threadsForEach(1));
+        context.pipe(served.runTrial(model, template), (result) => {
+          if (!result.ok) log.warn({ model, error: result.error }, 'model not tried');
+        });
       },
       unloadAll,
       unloadNow(names) {
@@ -158,7 +167,7 @@ export const modelsActor = defineActor({
         if (args.isInUse()) loads.abortUnwanted();
       },
       abandon() {
-        served.forgetPlans();
+        served.endSession();
         generations.forgetAnnouncements();
         stages?.abandon();
         generations.cancelWhere((_, generation) => !logs.has(generation));

@@ -35,6 +35,8 @@ export type ComputeOrder = Pick<GenerateOrder, 'generation' | 'model' | 'tenant'
 export const ModelsProtocol = protocol('agent-models', {
   load: tell<LoadOrder>(),
   unload: tell<string>(),
+  /** Runs the trial of a loaded model, and reports its results. */
+  tryModel: tell<{ model: string; template?: string | undefined }>(),
   /** Ends the generations of these models, and replies when their engines have exited. */
   unloadNow: ask<readonly string[]>(),
   /** Unloads all models, and ends their generations. The text says why, such as that the user has paused the machine. */

@@ -1,17 +1,21 @@
+import { WHEN_IDLE } from '#agent/engines/engine-installs.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import type { GpuPlan } from '#agent/inference/gpu-plan.ts';
-import type { ModelState } from '#agent/inference/host-options.ts';
+import type { InferenceHostOptions, ModelState } from '#agent/inference/host-options.ts';
 import { createInferenceHost, type InferenceHost } from '#agent/inference/inference-host.ts';
 import type { ModelFile } from '#agent/inference/model-file.ts';
+import { VisionHost } from '#agent/inference/vision-host.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
 import { MAX_NOTE_LENGTH, type ReplicaPlacement } from '#contract/inference/replica-placement.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import { pause } from '#runtime/net/resumable.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { LoadSteps, type StepsArgs } from './load-steps.ts';
 import type { LoadOrder } from './models.protocol.ts';
 import { identityOf, type Offer } from './offered-model.ts';
+import { tryImages, tryText } from './try-model.ts';
 
 export interface ServingArgs extends Pick<StepsArgs, 'plansFile'> {
   readonly host: Host;
@@ -34,9 +38,14 @@ export interface Served {
   readonly offer: Offer;
   readonly use: ModelUse;
   readonly inference: InferenceHost;
+  /** The order of its last load. */
+  order: LoadOrder;
+  /** Ends its trial, when the model is unloaded or the session ends. */
+  trial?: AbortController;
 }
 
 const PROGRESS_EVERY_MS = 500;
+const IMAGE_RETRY_MS = 10_000;
 
 /** The inference host behind each model name, and the reports of its state to the grid. */
 export class ServedModels {
@@ -68,9 +77,21 @@ export class ServedModels {
     const threads = this.#threads;
     const use = this.#useOf(offer, order);
     let reported = { at: 0, memoryBytes: 0 };
-    const inference: InferenceHost = createInferenceHost({
-      host,
-      ...('engine' in offer
+    // Another model may have taken over the name by now.
+    const onState: InferenceHostOptions['onState'] = (state, memoryBytes, reason) => {
+      reported = { at: host.clock.now(), memoryBytes };
+      if (state !== 'ready') served.trial?.abort();
+      if (this.#served.get(model) === served) this.tellState(model, state, memoryBytes, reason);
+    };
+    const onLoadProgress = (share: number): void => {
+      if ('engine' in offer || this.#served.get(model) !== served || inference.ready) return;
+      if (host.clock.now() - reported.at < PROGRESS_EVERY_MS) return;
+      reported.at = host.clock.now();
+      const receivedBytes = Math.round(share * offer.file.size);
+      send({ type: 'modelState', model, state: 'loading', memoryBytes: reported.memoryBytes, receivedBytes });
+    };
+    const source =
+      'engine' in offer
         ? { modelPath: null, engine: offer.engine }
         : {
             modelPath: offer.file.path,
@@ -78,28 +99,32 @@ export class ServedModels {
             adapter: offer.adapter,
             projector: offer.projector,
             engine: engineFor?.(offer.file),
-          }),
-      name: model,
-      ...use,
-      get threads() {
-        return threads(engineFor !== undefined || inference.device?.server !== undefined);
-      },
-      isDedicated,
-      log,
-      // Another model may have taken over the name by now.
-      onState: (state, memoryBytes, reason) => {
-        reported = { at: host.clock.now(), memoryBytes };
-        if (this.#served.get(model)?.inference === inference) this.tellState(model, state, memoryBytes, reason);
-      },
-      onLoadProgress: (share) => {
-        if ('engine' in offer || this.#served.get(model)?.inference !== inference || host.clock.now() - reported.at < PROGRESS_EVERY_MS)
-          return;
-        reported.at = host.clock.now();
-        const receivedBytes = Math.round(share * offer.file.size);
-        send({ type: 'modelState', model, state: 'loading', memoryBytes: reported.memoryBytes, receivedBytes });
-      },
-    });
-    const served = { offer, use, inference };
+          };
+    const createHost = (onOwnState: typeof onState): InferenceHost =>
+      createInferenceHost({
+        host,
+        ...source,
+        name: model,
+        ...use,
+        get threads() {
+          return threads(engineFor !== undefined || inference.device?.server !== undefined);
+        },
+        isDedicated,
+        log,
+        onState: onOwnState,
+        onLoadProgress,
+      });
+    const inference: InferenceHost =
+      offer.projector === undefined || source.engine !== undefined
+        ? createHost(onState)
+        : new VisionHost({
+            host,
+            projector: offer.projector,
+            onState,
+            createHost,
+            findServer: (load, signal) => this.#steps.forImages({ offer, use, order: served.order, hasGivenServer: false, signal }, load),
+          });
+    const served: Served = { offer, use, inference, order };
     this.#served.set(model, served);
     return served;
   }
@@ -113,22 +138,47 @@ export class ServedModels {
     else this.#planned.set(model, plan);
   }
 
-  forgetPlans(): void {
+  endSession(): void {
     this.#planned.clear();
+    for (const { trial } of this.#served.values()) trial?.abort();
   }
 
-  load({ offer, use, inference }: Served, order: LoadOrder): Promise<void> {
+  load(served: Served, order: LoadOrder): Promise<void> {
+    const { offer, use, inference } = served;
+    served.order = order;
     const { gpus, engineFor, send } = this.#args;
     const { model } = order;
     if ('engine' in offer) return inference.load(gpus.deviceFor(order.gpus ?? []));
     let reported = '';
     const onProgress = (note: string): void => {
-      if (note === reported || this.#planned.get(model)?.reportsPlacement !== true) return;
+      if (note === reported || inference.ready || this.#planned.get(model)?.reportsPlacement !== true) return;
       reported = note;
       send({ type: 'modelState', model, state: 'loading', memoryBytes: 0, receivedBytes: 0, placement: { engine: null, note } });
     };
     const hasGivenServer = engineFor?.(offer.file) !== undefined;
     return inference.load((signal) => this.#steps.of({ offer, use, order, hasGivenServer, signal, onProgress }));
+  }
+
+  async runTrial(model: string, template: string | undefined): Promise<void> {
+    const { host, send } = this.#args;
+    const served = this.#served.get(model);
+    if (served === undefined || 'engine' in served.offer) return;
+    const { offer, inference } = served;
+    served.trial?.abort();
+    served.trial = new AbortController();
+    const { signal } = served.trial;
+    const isWanted = (): boolean => inference.ready && !signal.aborted;
+    const results = await tryText(inference, offer, template);
+    if (isWanted()) send({ type: 'modelTried', model, results, isComplete: offer.projector === undefined });
+    let hasWaited = false;
+    while (offer.projector !== undefined && isWanted()) {
+      const images = await tryImages(inference, template);
+      const waits = images.detail?.includes(WHEN_IDLE) === true;
+      if (isWanted() && !(waits && hasWaited)) send({ type: 'modelTried', model, results: [...results, images], isComplete: true });
+      if (!waits) return;
+      hasWaited = true;
+      await pause({ signal, after: (ms, run) => host.scheduler.after(ms, run) }, IMAGE_RETRY_MS).catch(() => {});
+    }
   }
 
   isAsOrdered({ offer, use, inference }: Served, order: LoadOrder): boolean {

@@ -5,7 +5,7 @@ import type { StageCommand } from '#contract/agent/stage-link.ts';
 
 type ModelCommand =
   | StageCommand
-  | Extract<ToAgent, { type: 'loadModel' | 'unloadModel' | 'generate' | 'compute' | 'reattach' | 'cancelGeneration' }>;
+  | Extract<ToAgent, { type: 'loadModel' | 'unloadModel' | 'tryModel' | 'generate' | 'compute' | 'reattach' | 'cancelGeneration' }>;
 
 /** Passes a command of the grid to this machine's models, or to their generation logs. */
 export function tellModels(message: ModelCommand, models: ModelsRef, logs: GenerationLogs): void {
@@ -15,6 +15,9 @@ export function tellModels(message: ModelCommand, models: ModelsRef, logs: Gener
       return;
     case 'unloadModel':
       models.unload(message.model);
+      return;
+    case 'tryModel':
+      models.tryModel(message);
       return;
     case 'generate': {
       const { type: _type, generation, model, tenant, note, receipt, announceEnd, reportsPrompt, drafts, ...request } = message;

@@ -39,7 +39,7 @@ export async function turns(grid: Grid, options: BenchmarkOptions): Promise<Find
   for (const [n, model] of MODELS.entries()) {
     // The files must differ, or Ollama would load one for both names.
     writeRandomModel(fileOf(model), { wordsOnly: true, layers: options.quick ? 2 : 12, contextLength: CONTEXT * (n + 1) });
-    await grid.corpgrid('models', 'pull', fileOf(model), '--name', model, '--context', String(CONTEXT));
+    await grid.corpgrid('models', 'pull', '--no-trial', fileOf(model), '--name', model, '--context', String(CONTEXT));
     needsBytes = (await grid.client.configureModel(model, { sequences: CLIENTS_EACH, drafts: false })).needsBytes ?? 0;
   }
   const more = ['--memory', `${Math.ceil((1.2 * needsBytes) / MIB)}M`];

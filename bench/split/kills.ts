@@ -23,7 +23,7 @@ export async function measureKills(rig: SplitRig, record: Recorder, kills: numbe
   const { grid } = rig;
   const file = path.join(grid.folder, `${MODEL}.gguf`);
   writeTinyLlama(file, { layers: 6 });
-  await Promise.all([rig.startAgent('spare'), mustRun(grid, 'models', 'pull', file, '--context', '512')]);
+  await Promise.all([rig.startAgent('spare'), mustRun(grid, 'models', 'pull', '--no-trial', file, '--context', '512')]);
   await untilServing(grid, MODEL, ['spare']);
   await mustRun(grid, 'models', 'load', MODEL, '--split', String(rig.stages.length));
   const expected = await streamFrom(grid, MODEL, TOKENS, { fields: FIELDS });

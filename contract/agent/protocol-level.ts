@@ -43,6 +43,9 @@ export const CHAT_REVISION_2 = 'chat-revision-2';
 /** The agent understands `ports` in an order of exec, and the message `tunnel`. */
 export const TUNNELS = 'tunnels';
 
+/** The agent checks a loaded model on the order `tryModel`. */
+export const MODEL_TRIALS = 'model-trials';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -56,7 +59,7 @@ const LEVELS: readonly (readonly string[])[] = [
     PLAIN_RESULTS,
     PLACEMENT_REPORTS,
   ],
-  [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, CHAT_REVISION_2],
+  [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, CHAT_REVISION_2, MODEL_TRIALS],
 ];
 
 export const PROTOCOL_LEVEL = LEVELS.length;

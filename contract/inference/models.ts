@@ -9,6 +9,7 @@ import { DeviceId, Label, OBJECT_LIMIT, ObjectRef, Sha256 } from '../primitives.
 import { AdapterScale } from './adapted-model.ts';
 import { KvCache, type ModelSettings, SamplingDefaults, Sequences } from './model-settings.ts';
 import { EFFORT_LEVELS, EFFORT_VARIABLES } from './reasoning-effort.ts';
+import type { ModelTrial } from './model-trial.ts';
 import type { ReplicaPlacement } from './replica-placement.ts';
 import { Quantization } from './quantization.ts';
 import { MAX_STAGES, type SplitPreview, type StageReport } from './split-plan.ts';
@@ -42,6 +43,8 @@ export const PullModel = z.strictObject({
   ...AsProjector,
   /** False: do not download the projector that the repository has for the model. */
   withProjector: z.boolean().optional(),
+  /** False: no machine loads the model for its trial now. */
+  trial: z.boolean().optional(),
   /** For a repository: its GGUF file of this type, or else its safetensors converted to this type. */
   quantize: Quantization.optional(),
 });
@@ -183,6 +186,8 @@ export interface ModelReport {
   readonly source: string | null;
   readonly createdAt: number | null;
   readonly facts: ModelFacts | null;
+  /** Null until a machine has loaded it. Absent for a model that gets no trial, and from coordinators up to version 0.2.0. */
+  readonly trial?: ModelTrial | null | undefined;
   /** The context of each completion, in tokens. `facts` has the length that the model was trained for. */
   readonly contextSize: number;
   /** The estimated memory with this context and the usual number of sequences; null without facts. */

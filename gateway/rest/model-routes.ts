@@ -135,6 +135,7 @@ function modelReport({
   queued = 0,
   speeds = [],
   replicas,
+  trial,
 }: PoolReport): ModelReport {
   const { name } = model;
   const { sha256, size } = stored ?? model;
@@ -149,6 +150,7 @@ function modelReport({
     source: stored?.source ?? null,
     createdAt: stored?.createdAt ?? null,
     facts: header === undefined ? null : factsOf(header),
+    trial: trial ?? (header === undefined || header.purpose === 'speech' ? undefined : null),
     contextSize: model.contextSize,
     needsBytes,
     minBytes,

@@ -126,7 +126,7 @@ async function runDemo(grid: Grid): Promise<boolean> {
   const splitChat = await step('split: chat with a model whose layers are spread over the three agents', async (note) => {
     const file = path.join(grid.folder, 'layered.gguf');
     writeTinyLlama(file, { layers: 6 });
-    await mustRun(grid, 'models', 'pull', file, '--name', 'layered');
+    await mustRun(grid, 'models', 'pull', '--no-trial', file, '--name', 'layered');
     await mustRun(grid, 'models', 'load', 'layered', '--split', String(AGENTS.length));
     const report = await chatWith(grid, 'layered');
     const stages = (await stagesOf(grid, 'layered')).map((stage) => `${stage.name} (${layersText(stage)})`);

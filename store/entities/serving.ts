@@ -30,6 +30,8 @@ export const StoredModel = defineEntity({
     projector: p.json().nullable(),
     /** The object with the hashes of its ranges, once it has been split. */
     rangeTable: p.text().nullable(),
+    /** The results of its trial. */
+    trial: p.json().nullable(),
     contextSize: p.integer().nullable(),
     source: p.text(),
     createdAt: p.bigint('number'),

@@ -17,7 +17,8 @@ export function storedModelMethods(db: Database, orm: MikroORM): StoredModelMeth
           ${m.contextSize}, ${m.source}, ${m.createdAt}
         )
         on conflict (name) do update set
-          projector = coalesce(excluded.projector, stored_models.projector), source = excluded.source, context_size = excluded.context_size
+          projector = coalesce(excluded.projector, stored_models.projector), source = excluded.source, context_size = excluded.context_size,
+          trial = null
         where stored_models.sha256 = excluded.sha256 and stored_models.adapter is not distinct from excluded.adapter
         returning name
       `.execute(db);
@@ -58,8 +59,13 @@ export function storedModelMethods(db: Database, orm: MikroORM): StoredModelMeth
   };
 }
 
-function rowOf({ projector, rangeTable, ...row }: Record<keyof StoredModelRow, unknown>): StoredModelRow {
-  return { ...row, ...(projector != null && { projector }), ...(rangeTable != null && { rangeTable }) } as StoredModelRow;
+function rowOf({ projector, rangeTable, trial, ...row }: Record<keyof StoredModelRow, unknown>): StoredModelRow {
+  return {
+    ...row,
+    ...(projector != null && { projector }),
+    ...(rangeTable != null && { rangeTable }),
+    ...(trial != null && { trial }),
+  } as StoredModelRow;
 }
 
 async function listModelSettings(db: Queryable): Promise<readonly ModelSettingsRow[]> {

@@ -34,7 +34,7 @@ beforeAll(async () => {
   await untilPresent(grid, [(await grid.startAgent('one', { slots: 0, dedicated: true, threads: 1 })).device]);
   real = await startOllama({});
   for (const [name, file] of Object.entries(files)) {
-    expect(await grid.corpgrid('models', 'pull', file, '--name', name)).toMatchObject({ code: 0 });
+    expect(await grid.corpgrid('models', 'pull', '--no-trial', file, '--name', name)).toMatchObject({ code: 0 });
     await real.create(name, [await readFile(file)]);
   }
   // No list of Ollama's API may show it.

@@ -52,6 +52,15 @@ export function storeModelsContract(open: OpenStore): void {
       expect(await store.listStoredModels()).toEqual([{ ...kept, ...change }]);
     });
 
+    it('keeps a trial until the model is stored again', async () => {
+      const { store } = await Scene.open(open);
+      const trial = { device: 'desk', results: [{ check: 'load' as const, works: false, detail: 'missing tensor' }] };
+      await store.storeModel(model('a'));
+      expect(await store.updateStoredModel(model('a'), { trial })).toEqual({ ...model('a'), trial });
+      await store.storeModel(model('a'));
+      expect(await store.listStoredModels()).toEqual([model('a')]);
+    });
+
     it('treats a model with an adapter as different, unless adapter and scale are equal', async () => {
       const { store } = await Scene.open(open);
       const part = { ...object('adapter'), chunks: object('adapter chunks').sha256, scale: 0.5 };

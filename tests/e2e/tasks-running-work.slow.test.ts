@@ -257,7 +257,7 @@ describeRealGridUi('tasks with running work', (ui) => {
   it('load and unload a model’s replica, and copy a request', async () => {
     const file = path.join(ui.grid.folder, 'tiny.gguf');
     writeTinyLlama(file);
-    expect(await ui.grid.corpgrid('models', 'pull', file, '--name', 'tiny')).toMatchObject({ code: 0 });
+    expect(await ui.grid.corpgrid('models', 'pull', '--no-trial', file, '--name', 'tiny')).toMatchObject({ code: 0 });
     const page = await ui.open('/models/tiny');
     const replicas = page.getByRole('region', { name: 'Replicas' });
     await button(page.getByRole('region', { name: 'Fit' }), 'Load here').click();

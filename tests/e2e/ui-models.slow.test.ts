@@ -104,6 +104,8 @@ function modelAndTrustTests(ui: RealGridUi): void {
     await button(page, 'Pull a model').click();
     await fill();
     await button(page, 'Pull').click();
+    await page.getByText(/the model loads, answers/).waitFor();
+    await grid.client.modelAction(MODEL, 'unload', {});
     await page.getByRole('row', { name: /tiny-1.5.*loads on first request/ }).waitFor();
   });
 

@@ -147,7 +147,7 @@ describe.runIf(process.platform === 'linux')('the agent’s own work on a deskto
   it('the user can forbid new models or all models, and the client is told why', async () => {
     const file = path.join(grid.folder, 'tiny.gguf');
     writeTinyLlama(file, { layers: 40 });
-    expect(await grid.corpgrid('models', 'pull', file, '--name', 'tiny')).toMatchObject({ code: 0 });
+    expect(await grid.corpgrid('models', 'pull', '--no-trial', file, '--name', 'tiny')).toMatchObject({ code: 0 });
     const chat = () => grid.corpgrid('chat', 'tiny', '--max-tokens', '2', 'hello');
     const barred = (words: string) => expect.poll(async () => (await grid.corpgrid('devices', 'desk')).stdout, POLL).toContain(words);
     await desk.command('set', '--owner-any', 'forbid');

@@ -145,7 +145,7 @@ it('the limits of a machine apply to its models', async () => {
   await writeFile(file, encodeGguf(tinyLlama()));
   await untilPresent(grid, [(await grid.startAgent('desk', { slots: 0, dedicated: true })).device]);
   const { agent, status, until } = deskOf(grid);
-  const pulled = await grid.corpgrid('models', 'pull', file, '--name', 'tiny');
+  const pulled = await grid.corpgrid('models', 'pull', '--no-trial', file, '--name', 'tiny');
   expect(pulled.code, pulled.stderr).toBe(0);
   const chat = () => grid.corpgrid('chat', 'tiny', '--max-tokens', '4', 'hello');
   expect((await chat()).code).toBe(0);

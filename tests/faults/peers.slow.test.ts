@@ -223,7 +223,7 @@ it('an environment and a model come from the site’s cache too', { timeout: 120
   await untilDone(grid.client, await submitCommand(grid.client, ['/bin/sh', '-c', ':'], { builtEnvironment }));
   const model = path.join(grid.folder, 'tiny.gguf');
   await writeFile(model, Buffer.concat([encodeGguf(tinyLlama()), randomBytes(SIZE / 2)]));
-  await cli('models', 'pull', model, '--name', 'tiny');
+  await cli('models', 'pull', '--no-trial', model, '--name', 'tiny');
   await cli('models', 'load', 'tiny', '--wait');
   expect(desks.map(({ down }) => down.take())).toEqual([0, 0].map((n) => expect.closeTo(n, 1) as number));
   expect(cache.down.take()).toBeCloseTo(1, 1);

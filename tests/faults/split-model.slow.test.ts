@@ -32,7 +32,10 @@ beforeAll(async () => {
   const file = path.join(grid.folder, 'tiny.gguf');
   // It recites a text, so that rounding after a recovery cannot change a token.
   writeTinyLlama(file, { layers: 6, recite: ' one two three four' });
-  await Promise.all([grid.startAgent('a', AGENT), mustRun(grid, 'models', 'pull', file, '--name', 'tiny', '--context', '2048')]);
+  await Promise.all([
+    grid.startAgent('a', AGENT),
+    mustRun(grid, 'models', 'pull', '--no-trial', file, '--name', 'tiny', '--context', '2048'),
+  ]);
   await Promise.all([grid.startAgent('b', { ...AGENT, url: second.url }), grid.startAgent('c', AGENT)]);
   await untilServing(grid, 'tiny', ['a', 'b', 'c']);
   expected = (await streamFrom(grid, 'tiny', TOKENS)).text;

@@ -70,7 +70,7 @@ beforeAll(async () => {
   const file = await hubModel(SMOL, 'Q8_0');
   grid = await startGrid();
   await Promise.all(NAMES.map((name) => grid.startAgent(name, AGENT)));
-  await mustRun(grid, 'models', 'pull', file, '--name', 'smol', '--context', '512');
+  await mustRun(grid, 'models', 'pull', '--no-trial', file, '--name', 'smol', '--context', '512');
   await untilServing(grid, 'smol', NAMES);
   for (const kind of KINDS) whole[kind] = (await chat(REQUESTS[kind])).text;
 });

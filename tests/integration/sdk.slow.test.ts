@@ -112,7 +112,7 @@ it('a job file is submitted with all its jobs', async () => {
 it('models are listed, loaded and unloaded', async () => {
   const file = path.join(grid.folder, 'tiny.gguf');
   writeTinyLlama(file);
-  expect(await grid.corpgrid('models', 'pull', file)).toMatchObject({ code: 0 });
+  expect(await grid.corpgrid('models', 'pull', '--no-trial', file)).toMatchObject({ code: 0 });
   const states = async () => (await client.models.list()).flatMap(({ replicas }) => replicas.map(({ state }) => state));
   expect(await client.models.load('tiny')).toMatchObject({ name: 'tiny' });
   await expect.poll(states).toEqual(['ready']);

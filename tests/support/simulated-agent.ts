@@ -57,6 +57,7 @@ const noModels = defineActor<typeof ModelsProtocol, ModelsArgs>({
   start: () => ({
     load: () => {},
     unload: () => {},
+    tryModel: () => {},
     unloadNow: () => {},
     unloadAll: () => {},
     cancelLoads: () => {},

@@ -1,6 +1,6 @@
 import { singleTimer } from '#actors/single-timer.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
-import { CHAT_REVISION_2 } from '#contract/agent/protocol-level.ts';
+import { CHAT_REVISION_2, MODEL_TRIALS } from '#contract/agent/protocol-level.ts';
 import { PROJECTORS } from '#contract/inference/chat-image.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 
@@ -111,6 +111,7 @@ export class DeviceInference {
       capacity: sequences,
       loadsProjectors: status.features.has(PROJECTORS),
       lacksChatRevision: !status.features.has(CHAT_REVISION_2),
+      runsTrials: status.features.has(MODEL_TRIALS),
       draining: condition.takesNothing,
       avoided: condition.wantedBack,
       coolsDown: condition.coolsDown,

@@ -225,6 +225,10 @@ export class DeviceModels {
     });
   }
 
+  tried({ model, results, isComplete }: Extract<FromAgent, { type: 'modelTried' }>): void {
+    this.#served.get(model)?.pool.tried({ device: this.#device, results, isComplete });
+  }
+
   #order(model: string, gpus: readonly number[], grant: Omit<Grant, 'debit'>): void {
     const served = this.#served.get(model);
     if (served === undefined) return;

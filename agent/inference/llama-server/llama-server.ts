@@ -36,6 +36,7 @@ import { completeWithImages, type ImageServer } from './llama-images.ts';
 import { checkedValues, runTokenizerTask } from './llama-tokens.ts';
 import { guardServer } from './server-guard.ts';
 import { ServerSlots } from './server-slots.ts';
+import { checkVocabulary, type VocabularySample } from './vocabulary-check.ts';
 
 /** The interval of the health checks while the server loads its model. */
 const POLL_MS = 100;
@@ -48,6 +49,8 @@ export interface LlamaServerOptions {
   /** The path of the llama-server executable. */
   readonly program: string;
   readonly file: ModelFile;
+  /** The load fails unless the server agrees with it. */
+  readonly vocabulary?: VocabularySample;
   /** Whether an interactive user may use this machine. */
   readonly mayBeUsed?: boolean;
   /** Runs the server at normal instead of low priority. */
@@ -72,7 +75,7 @@ export function llamaServer(options: LlamaServerOptions): StartEngine {
 type Launch = LlamaServerOptions & { readonly visible: Readonly<Record<string, string>> | undefined };
 
 function createBackend(
-  { host, program, file, mayBeUsed = false, isDedicated = false, visible }: Launch,
+  { host, program, file, vocabulary, mayBeUsed = false, isDedicated = false, visible }: Launch,
   events: EngineEvents,
   onExit: EngineEvents['onExit'],
 ): ServedBackend {
@@ -181,6 +184,7 @@ function createBackend(
       slots = new ServerSlots(load.sequences);
       http = createHttpClient(`http://127.0.0.1:${port}`, key);
       await ready(http, signal);
+      if (vocabulary !== undefined) await checkVocabulary(http, vocabulary, signal);
       const props = await http.get('/props', Props, signal);
       const controlNames = controlNamesOf(readModelTokens(load.modelPath));
       traits = await traitsOf(http, { template: props.chat_template, bos: props.bos_token, eos: props.eos_token, controlNames }, signal);

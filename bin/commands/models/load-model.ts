@@ -1,4 +1,5 @@
 import { listenerOf, withHeartbeat } from '#bin/terminal/progress.ts';
+import { fileFixOf } from '#contract/inference/model-trial.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 import { follow } from '#sdk/client/follow.ts';
@@ -24,19 +25,26 @@ export function arrivalsOf(replicas: readonly Replica[]): string[] {
 export async function untilLoaded(client: GridClient, name: string, device: string | undefined): Promise<ModelReport> {
   const replicasOf = ({ replicas }: ModelReport): Replica[] => replicas.filter((replica) => (device ?? replica.device) === replica.device);
   const isReady = (model: ModelReport): boolean => replicasOf(model).some(({ state }) => state === 'ready');
-  const poll = async (): Promise<ModelReport> => {
-    const model = (await client.models()).find((listed) => listed.name === name);
-    if (model === undefined) throw new GridError('MODEL_FAILED', `${name} was removed while it was being loaded`);
-    return model;
-  };
   const lineOf = (now: ModelReport): string =>
     `${name}: ${isReady(now) ? 'ready' : arrivalsOf(replicasOf(now)).join(', ') || 'not loaded'}`;
   const model = await withHeartbeat(`loading ${name}`, (progress) =>
-    follow(poll, (now) => isReady(now) || !replicasOf(now).some(isArriving), listenerOf(progress, lineOf)),
+    follow(
+      () => listedModel(client, name),
+      (now) => isReady(now) || !replicasOf(now).some(isArriving),
+      listenerOf(progress, lineOf),
+    ),
   );
   if (isReady(model)) return model;
   const reason = replicasOf(model).find(({ state }) => state === 'failed')?.reason ?? 'it was unloaded, or its device disconnected';
-  throw new GridError('MODEL_FAILED', `${name} could not be loaded: ${reason}`, { fix: 'see the log of the device’s agent' });
+  throw new GridError('MODEL_FAILED', `${name} could not be loaded: ${reason}`, {
+    fix: fileFixOf(reason) ?? 'see the log of the device’s agent',
+  });
+}
+
+export async function listedModel(client: GridClient, name: string): Promise<ModelReport> {
+  const model = (await client.models()).find((listed) => listed.name === name);
+  if (model === undefined) throw new GridError('MODEL_FAILED', `${name} was removed while it was being loaded`);
+  return model;
 }
 
 function isArriving({ state }: Replica): boolean {

@@ -4,6 +4,7 @@ import { CLI } from '#bin/terminal/cli-name.ts';
 import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printJson, printTable } from '#bin/terminal/print.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
+import { problemsOf, whatWorks } from '#contract/inference/model-trial.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 import { placementText } from '#contract/inference/replica-placement.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
@@ -94,6 +95,7 @@ function printModels(models: readonly ModelReport[]): void {
       ...(hasLoad ? loadOf(m) : []),
     ]),
   );
+  for (const model of models) printTrial(model);
   for (const { name, replicas } of models) {
     const explained = replicas.filter(({ state, placement }) => state === 'ready' && placementText(placement) !== '');
     for (const [text, [first, ...others]] of Map.groupBy(
@@ -105,6 +107,14 @@ function printModels(models: readonly ModelReport[]): void {
   for (const { waiting } of models) if (waiting) print(`\n${waiting.requests} queued, because ${waiting.reason}`);
   // The table has already said that a model without a plan fits nowhere.
   for (const model of models) if (model.split?.stages !== null || model.settings.split !== undefined) printSplit(model);
+}
+
+function printTrial({ name, trial, replicas }: ModelReport): void {
+  if (trial === null) print(`${name} is tried when a device first loads it`);
+  if (trial && whatWorks(trial) !== '') print(`${name} ${whatWorks(trial)}${trial.isRunning ? '; its trial is still running' : ''}`);
+  for (const { message, fix } of trial ? problemsOf(name, trial) : []) print(`${message}\n  fix: ${fix}`);
+  const failed = replicas.find(({ state, reason }) => state === 'failed' && !trial?.results.some(({ detail }) => detail === reason));
+  if (failed?.reason !== undefined) print(`${name} is not loaded on ${failed.device}: ${failed.reason}`);
 }
 
 function loadOf({ speed: { tokensPerSecond, firstTokenMs }, queued }: ModelReport): (string | number | null)[] {

@@ -303,6 +303,8 @@ export const ToAgent = z.discriminatedUnion('type', [
     gpus: GpuIndices.optional(),
   }),
   z.strictObject({ type: z.literal('unloadModel'), model: Label }),
+  /** Only for agents with the feature `model-trials`. The reply is `modelTried`. */
+  z.strictObject({ type: z.literal('tryModel'), model: Label, template: GenerateMessage.shape.template }),
   GenerateMessage,
   ComputeMessage,
   ReattachMessage,

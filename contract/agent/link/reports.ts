@@ -5,6 +5,7 @@ import { TunnelMessage } from '../../exec/publish.ts';
 import { GenerationEndedMessage, GenerationEndingMessage } from '../../inference/generation-end.ts';
 import { ReattachedMessage, TokensMessage } from '../../inference/generation.ts';
 import { ValuesMessage } from '../../inference/model-task.ts';
+import { TrialResult } from '../../inference/model-trial.ts';
 import { ReplicaPlacement } from '../../inference/replica-placement.ts';
 import { Bytes, Fence, JobId, Label, ObjectRef, Signature } from '../../primitives.ts';
 import { MAX_VOTE_BATCH, VoteBatch } from '../../receipts/vote-batch.ts';
@@ -137,6 +138,8 @@ export const FromAgent = z.discriminatedUnion('type', [
     receivedBytes: z.number().int().nonnegative().optional(),
     reason: z.string().max(2000).optional(),
   }),
+  /** All results so far of the trial that `tryModel` has ordered in this session. */
+  z.strictObject({ type: z.literal('modelTried'), model: Label, results: z.array(TrialResult).max(8), isComplete: z.boolean() }),
   TokensMessage,
   ValuesMessage,
   ReattachedMessage,

@@ -1,4 +1,5 @@
 import { ASK, SLOW_ASK } from '#actors/ask-deadlines.ts';
+import { listsImages } from '#actors/model-pool/image-support.ts';
 import type { FoundModel, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
 import { IDLE_MS } from '#actors/model-pool/replicas.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
@@ -137,13 +138,13 @@ function parameterSize(count: number): string {
 }
 
 /** Every chat model has `tools`, because the grid describes them in the prompt if the template cannot. */
-function capabilitiesOf({ kind = 'chat', images = 'text only' }: FoundModel, header: GgufHeader | undefined): string[] {
+function capabilitiesOf({ kind = 'chat', ...found }: FoundModel, header: GgufHeader | undefined): string[] {
   if (kind === 'embeddings') return ['embedding'];
   if (kind !== 'chat') return kind === 'text' ? ['completion'] : [];
   return [
     'completion',
     'tools',
     ...(header?.summary?.hasReasoning === true ? ['thinking'] : []),
-    ...(images === 'text only' ? [] : ['vision']),
+    ...(listsImages(found) ? ['vision'] : []),
   ];
 }

@@ -1,3 +1,4 @@
+import { listsImages } from '#actors/model-pool/image-support.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { ModelKind } from '#contract/inference/model-kind.ts';
 
@@ -17,7 +18,7 @@ export interface ModelObject {
 }
 
 /** @param name the model's own, or an alias */
-export function modelObject(name: string, { model, createdAt, kind, images = 'text only' }: Omit<FoundModel, 'pool'>): ModelObject {
+export function modelObject(name: string, { model, createdAt, kind, ...found }: Omit<FoundModel, 'pool'>): ModelObject {
   return {
     id: name,
     object: 'model',
@@ -25,7 +26,7 @@ export function modelObject(name: string, { model, createdAt, kind, images = 'te
     owned_by: 'corpgrid',
     context_length: model.contextSize,
     kind: kind ?? null,
-    input_modalities: kind === 'transcription' ? ['audio'] : images === 'text only' ? ['text'] : ['text', 'image'],
+    input_modalities: kind === 'transcription' ? ['audio'] : listsImages(found) ? ['text', 'image'] : ['text'],
   };
 }
 

@@ -32,7 +32,7 @@ beforeAll(async () => {
   writeTinyLlama(small);
   await Promise.all([
     grid.startAgent('desk', { slots: 0, models: [small], more: ['--memory', '1G', '--site', 'lab'] }),
-    grid.corpgrid('models', 'pull', large, '--name', 'large', '--context', '1048576'),
+    grid.corpgrid('models', 'pull', '--no-trial', large, '--name', 'large', '--context', '1048576'),
   ]);
   const { stdout } = await grid.corpgrid('models', 'set', 'large', '--sequences', '64', '--fallback', 'small');
   expect(stdout).toContain('--fallback small');

@@ -45,7 +45,7 @@ describe('getting models', () => {
   }
 
   async function pull(...args: string[]): Promise<ModelReport> {
-    const ended = await grid.corpgrid('models', 'pull', ...args, '--json');
+    const ended = await grid.corpgrid('models', 'pull', '--no-trial', ...args, '--json');
     expect(ended).toMatchObject({ code: 0 });
     return JSON.parse(ended.stdout) as ModelReport;
   }

@@ -29,7 +29,7 @@ describe('the settings of a model', () => {
     ] as const) {
       const file = path.join(grid.folder, `${name}.gguf`);
       writeTinyLlama(file, { contextLength: 32_768, wideHeads });
-      expect(await grid.corpgrid('models', 'pull', file)).toMatchObject({ code: 0 });
+      expect(await grid.corpgrid('models', 'pull', '--no-trial', file)).toMatchObject({ code: 0 });
     }
   });
   afterAll(() => endWithoutLeak(grid));

@@ -40,7 +40,7 @@ describe('models that are pulled', () => {
     ((await models()).find((m) => m.name === name)?.replicas ?? []).filter((r) => r.state === 'ready').map((r) => r.device);
 
   it('are downloaded once, are listed with their requirements, and are served by any device', async () => {
-    const pulled = await grid.corpgrid('models', 'pull', `${hub.url}/linked/tiny.gguf`, '--json');
+    const pulled = await grid.corpgrid('models', 'pull', '--no-trial', `${hub.url}/linked/tiny.gguf`, '--json');
     expect(pulled).toMatchObject({ code: 0 });
     const sha256 = createHash('sha256').update(readFileSync(file)).digest('hex');
     const report = JSON.parse(pulled.stdout) as ModelReport;

@@ -162,7 +162,7 @@ describe('a stream whose coordinator is killed', () => {
   it('also resumes on a split model, whose stages stay loaded', async () => {
     const file = path.join(grid.folder, 'split.gguf');
     writeTinyLlama(file, { contextLength: CONTEXT, layers: 4 });
-    await mustRun(grid, 'models', 'pull', file, '--context', String(CONTEXT));
+    await mustRun(grid, 'models', 'pull', '--no-trial', file, '--context', String(CONTEXT));
     await mustRun(grid, 'models', 'load', 'split', '--split', '2');
     // The agents may also load the other model at any time.
     const stageProcesses = (): number[][] =>

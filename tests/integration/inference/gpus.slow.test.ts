@@ -93,7 +93,7 @@ describe.skipIf(VULKAN === '')('a machine with two GPUs', () => {
     const environment = await twice(VULKAN, grid.folder);
     const device = await startMachine(grid, { systemRoot, environment, models: [] });
     const file = path.join(grid.folder, 'tiny.gguf');
-    expect(await grid.corpgrid('models', 'pull', file)).toMatchObject({ code: 0 });
+    expect(await grid.corpgrid('models', 'pull', '--no-trial', file)).toMatchObject({ code: 0 });
     // The driver compiles for minutes on a busy machine, longer than a client waits.
     const load = async (): Promise<void> => {
       expect(await grid.corpgrid('models', 'load', 'tiny')).toMatchObject({ code: 0 });

@@ -60,7 +60,7 @@ it('a coordinator that runs from the compiled npm package serves agents that run
   // Both machines install the engine through the coordinator, which needs the npm registry unless it has the packages in its cache.
   const model = path.join(grid.folder, 'tiny.gguf');
   writeTinyLlama(model, { recite: RECITED, ends: true });
-  await mustRun(grid, 'models', 'pull', model);
+  await mustRun(grid, 'models', 'pull', '--no-trial', model);
   await untilServing(grid, 'tiny', names);
   expect(await mustRun(grid, 'models', 'load', 'tiny', '--split', '2')).toContain('tiny is split over 2 devices');
   expect(await grid.client.post('/v1/completions', { model: 'tiny', prompt: 'Count:\n', temperature: 0, max_tokens: 50 })).toMatchObject({

@@ -18,7 +18,13 @@ export function modelMethods(connection: Connection, tables: Tables): StoredMode
           model.name,
           known === undefined
             ? { ...model }
-            : { ...known, ...(model.projector && { projector: model.projector }), source: model.source, contextSize: model.contextSize },
+            : {
+                ...known,
+                ...(model.projector && { projector: model.projector }),
+                source: model.source,
+                contextSize: model.contextSize,
+                trial: undefined,
+              },
         );
         return true;
       }),

@@ -15,6 +15,7 @@ import { printResult } from '../../../terminal/print.ts';
 import { withGrid } from '../../jobs/job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from '../../settings.ts';
 import { followPull } from './follow-pull.ts';
+import { followTrial } from './follow-trial.ts';
 import { printPreview } from './pull-preview.ts';
 
 interface PullOptions extends GridOptions {
@@ -26,6 +27,7 @@ interface PullOptions extends GridOptions {
   readonly projector?: string | false;
   readonly quantize?: Quantization;
   readonly dryRun?: boolean;
+  readonly trial: boolean;
 }
 
 const REMOTE = /^(hf|https?):/i;
@@ -46,6 +48,7 @@ export function pullCommand(models: Command, printModels: (models: readonly Mode
       'the projector (mmproj) file with which the model reads images: a file, a folder, an address or an hf: path',
     )
     .option('--no-projector', 'do not add the projector that a repository or a folder has for the model')
+    .option('--no-trial', 'send it to no device yet; its trial follows its first load')
     .option('--dry-run', 'read only the header of a remote model, and show its size and the devices that it would fit')
     .action(async (given: string, options: PullOptions) => {
       const source = sourceOf(given);
@@ -102,13 +105,14 @@ async function pull(source: string, options: PullOptions, progress: Progress): P
   const contextSize = contextOf(options);
   // Undefined fields are not sent.
   const { sha256, base, scale, quantize } = options;
-  const wanted = { source, name: options.name, sha256, contextSize, base, scale, quantize };
+  const trial = options.trial ? undefined : false;
+  const wanted = { source, name: options.name, trial, sha256, contextSize, base, scale, quantize };
   const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false }, progress);
   if (typeof options.projector === 'string')
-    await addFile(client, { source: sourceOf(options.projector), name, asProjector: true }, progress);
+    await addFile(client, { source: sourceOf(options.projector), name, asProjector: true, trial }, progress);
   const model = (await client.models()).find((m) => m.name === name);
   if (model === undefined) throw new GridError('NOT_FOUND', `the grid does not list ${name}; it was just deleted`);
-  return model;
+  return options.trial ? followTrial(client, model, progress) : model;
 }
 
 /** Returns the model's name. */

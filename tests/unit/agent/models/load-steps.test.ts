@@ -1,9 +1,10 @@
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { expect, it, vi } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 
 import { type EngineTrial, planGpus } from '#agent/inference/gpu-plan.ts';
+import { DIFFERS } from '#agent/inference/llama-server/vocabulary-check.ts';
 import { type Load, LoadSteps } from '#agent/models/load-steps.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -57,7 +58,17 @@ async function scene(
     }
     return layers;
   }
-  return { machine, tries };
+  /** The builds that were started, if each fails with this message. */
+  async function startsForImages(failure: string): Promise<{ starts: boolean[]; error: unknown }> {
+    const starts: boolean[] = [];
+    const loading = steps.forImages(load, async (device, fitsBeside) => {
+      const choices = typeof device === 'function' ? device(load.signal) : expect.unreachable();
+      while ((await choices.next(failure)).done !== true) starts.push(fitsBeside);
+      throw new Error(failure);
+    });
+    return { starts, error: await loading.catch((error: unknown) => error) };
+  }
+  return { machine, tries, startsForImages };
 }
 
 it('a failed load steps down, and the plan that ran is remembered for some hours', async () => {
@@ -99,18 +110,22 @@ it('names the step that keeps only the experts in main memory, which works witho
   expect([await tries().finally(() => installed.clear()), machine.note]).toEqual([[33], '']);
 });
 
-it('a vision model serves text if llama-server cannot be installed, and says so', async () => {
-  const { machine, tries } = await scene('vulkan', {}, { projector: { size: 1 } });
-  expect([await tries(), machine.note]).toEqual([[0], 'it reads no images: no download; GPU 0 is unused: no vulkan']);
+it('a vision model loads on the built-in engine, and its images say why no llama-server can be installed', async () => {
+  const { tries, startsForImages } = await scene('cuda', { cuda: {} }, { projector: { size: 1 } });
+  expect(await tries()).toEqual([33]);
+  const error = { code: 'NOT_READY', message: expect.stringContaining('llama-server-new: no download') };
+  expect(await startsForImages('')).toMatchObject({ starts: [], error });
 });
 
-it('a vision model gets the newer llama-server if the first cannot be installed, or does not load it', async () => {
-  const { machine, tries } = await scene('vulkan', {}, { projector: { size: 1 } });
-  installed.add('llama-server-new');
-  expect([await tries(), machine.note]).toEqual([[0], 'GPU 0 is unused: no vulkan']);
-  installed.add('llama-server');
-  expect(await tries(-1).finally(() => installed.clear())).toEqual([0, 0, 0]);
-  expect(machine.note).toContain('it reads no images: out of memory');
+it('each llama-server is tried for images, beside the built-in engine only with ample memory, and never again after a mismatch', async () => {
+  const { machine, startsForImages } = await scene('vulkan', {}, { projector: { size: 1 } });
+  installed.add('llama-server').add('llama-server-new');
+  onTestFinished(() => installed.clear());
+  machine.freeBytes = 8_000 * MIB;
+  expect(await startsForImages('out of memory')).toMatchObject({ starts: [false, false], error: { code: 'NOT_READY' } });
+  machine.freeBytes = 16_000 * MIB;
+  expect(await startsForImages(DIFFERS)).toMatchObject({ starts: [true, true], error: { code: 'UNSUPPORTED' } });
+  expect(await startsForImages('')).toMatchObject({ starts: [], error: { message: expect.stringContaining(DIFFERS) } });
 });
 
 it('the plan that ran is remembered after a restart, and a damaged file is replaced', async () => {

@@ -22,6 +22,7 @@
   import { exampleRequest, fileBytesOf, isLoaded, modelState, speedText } from './model-state.ts';
   import ReplicaTable from './ReplicaTable.svelte';
   import SettingsForm from './SettingsForm.svelte';
+  import TrialReport from './TrialReport.svelte';
 
   /** `model` is a name or an alias. */
   const { model: given }: { model: string } = $props();
@@ -91,6 +92,7 @@
     {#if model.waiting}<Notice tone="note" role="status"><p><Sentence text="{count(model.waiting.requests)} queued, because {model.waiting.reason}" /></p></Notice>{/if}
     <div class="columns">
       <div>
+        {#if model.trial !== undefined}<Section title="Trial"><TrialReport {name} trial={model.trial} /></Section>{/if}
         <Section title="Replicas" hint={isSpeech ? '' : `${count(model.replicas.filter(isLoaded).length)} loaded; their number follows the requests${model.settings.keepLoaded ? `, with a minimum of ${minReplicasOf(model.settings)} if enough devices fit` : ''}`}>
           {#if model.replicas.length > 0}
             <ReplicaTable replicas={model.replicas} onaction={mayLoad ? act : undefined} />

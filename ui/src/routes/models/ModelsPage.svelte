@@ -84,7 +84,7 @@
   {#if mayPull}
     {#if query.current.pull}<PullForm bases={models.filter((m) => m.stored && m.adapter === null).map((m) => m.name)} {onstarted} onclose={closeForm} />{/if}
     {#if query.current.upload}<UploadForm {onstarted} onclose={closeForm} />{/if}
-    <PullList {started} />
+    <PullList {started} {models} />
   {/if}
 
   {#if list.problem}<Problem problem={list.problem} title="The list of models could not be read." again />{/if}

@@ -32,6 +32,7 @@
   let sha256 = $state('');
   let base = $state('');
   let withProjector = $state(true);
+  let trial = $state(true);
   let last = $state.raw<{ readonly of: unknown; readonly preview: ModelPreview } | null>(null);
   let columns: HTMLElement;
   onMount(() => columns.querySelector('input')?.focus());
@@ -46,7 +47,7 @@
   }
   async function pull(): Promise<void> {
     const more = { name: name.trim() || undefined, sha256: sha256.trim().toLowerCase() || undefined, base: base || undefined };
-    onstarted(await http.pullModel({ ...wanted, ...more }));
+    onstarted(await http.pullModel({ ...wanted, ...more, trial }));
   }
 </script>
 
@@ -65,6 +66,7 @@
           <TextField label="Expected SHA-256" name="sha256" bind:value={sha256} />
           <SelectField label="LoRA adapter for" name="base" options={[{ value: '', text: 'Not an adapter' }, ...bases.map((value) => ({ value, text: value }))]} bind:value={base} />
           <CheckField label="Download the repository's projector for images" bind:checked={withProjector} />
+          <CheckField label="Try it on a device after the download" bind:checked={trial} />
         </Fold>
       </Form>
     {/key}

@@ -5,7 +5,7 @@
 </script>
 
 <script lang="ts">
-  import type { PullReport } from '#contract/inference/models.ts';
+  import type { ModelReport, PullReport } from '#contract/inference/models.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { modelHref } from '../../app/links.ts';
@@ -18,9 +18,10 @@
   import Section from '../../parts/Section.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import { isPulling, type StateLabel } from './model-state.ts';
+  import TrialReport from './TrialReport.svelte';
 
   /** Running and failed pulls, and those that ended while this page was open. `started` are the pulls that this page started. */
-  const { started }: { started: readonly PullReport[] } = $props();
+  const { started, models }: { started: readonly PullReport[]; models: readonly ModelReport[] } = $props();
   const { http } = useSession();
   const now = useNow();
   const POLL_MS = 1_000;
@@ -76,6 +77,9 @@
           {/if}
           {#if pull.reason !== null && (!pull.cancelled || pull.fix !== null)}
             <p class="reason" role="alert"><Sentence text={pull.reason} /> {#if pull.fix}<Sentence text={pull.fix} />{/if}</p>
+          {/if}
+          {#if pull.state === 'done'}
+            <div class="reason"><TrialReport name={pull.name} trial={models.find(({ name }) => name === pull.name)?.trial} /></div>
           {/if}
         </li>
       {/each}

@@ -1,0 +1,86 @@
+import { randomUUID } from 'node:crypto';
+
+import { ModelChat } from '#agent/inference/chat/model-chat.ts';
+import { readModelFrame } from '#agent/inference/gguf-header.ts';
+import type { InferenceHost } from '#agent/inference/inference-host.ts';
+import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
+import { textOf } from '#contract/gguf/gguf-frame.ts';
+import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import { kindOf } from '#contract/inference/model-kind.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
+import type { TrialResult } from '#contract/inference/model-trial.ts';
+
+import type { OfferedModel } from './offered-model.ts';
+
+/** The checks of a model's trial. They go to the loaded engine as requests do, and belong to no tenant. */
+
+const MAX_TOKENS = 64;
+const QUESTION: ChatMessage = { role: 'user', content: 'Say no.' };
+/** The example keeps even a small model's reply short. */
+const CHAT: ChatMessage[] = [{ role: 'user', content: 'Say yes.' }, { role: 'assistant', content: 'Yes.' }, QUESTION];
+const PARAMETERS = JSON.stringify({ type: 'object', properties: { city: { type: 'string', description: 'A city.' } }, required: ['city'] });
+const TOOL_USE: ToolUse = { tools: [{ name: 'weather', description: 'Weather.', parameters: PARAMETERS }], choice: 'auto', parallel: true };
+const CALL: ChatMessage[] = [
+  QUESTION,
+  { role: 'assistant', content: '', toolCalls: [{ id: 'call_1', name: 'weather', arguments: '{"city":"Oslo"}' }] },
+  { role: 'tool', content: 'Snow.', toolCallId: 'call_1' },
+];
+const WITHOUT_DENSE = 'but the file lacks EmbeddingGemma’s Dense modules; pull the safetensors for the original vectors';
+const BLACK_SQUARE = 'iVBORw0KGgoAAAANSUhEUgAAAEAAAABAAQAAAACCEkxzAAAAD0lEQVR42mNgGAWjgHwAAAJAAAHgTR1EAAAAAElFTkSuQmCC';
+
+function samplingOf(maxTokens: number): GenerationRequest['sampling'] {
+  return { maxTokens, temperature: 0, topP: 1, seed: 0, stop: [] };
+}
+
+function chatOf(messages: ChatMessage[], template: string | undefined, maxTokens = 1): GenerationRequest {
+  return { messages, template, nativeTemplate: true, chatRevision: 2, thinking: 'none', sampling: samplingOf(maxTokens) };
+}
+
+function run(inference: InferenceHost, work: GenerationRequest | ModelTask): Promise<GenerationOutcome> {
+  return new Promise((ended) => {
+    const sink = { tokens() {}, values() {}, ended };
+    if ('kind' in work) inference.compute({ generation: randomUUID(), task: work }, sink);
+    else inference.generate({ generation: randomUUID(), request: work }, sink);
+  });
+}
+
+/** A context that is too short for a check is the admin's choice, and no fault of the model. */
+function resultOf(check: TrialResult['check'], end: GenerationOutcome, detail?: string): TrialResult {
+  if (end.outcome === 'failed' && end.code !== 'CONTEXT_LENGTH') return { check, works: false, detail: end.reason };
+  return { check, works: true, ...(detail !== undefined && { detail }) };
+}
+
+/** @param template an admin's replacement for the file's chat template */
+export async function tryText(inference: InferenceHost, { file }: OfferedModel, template: string | undefined): Promise<TrialResult[]> {
+  const kind = kindOf(file.header);
+  const text = QUESTION.content;
+  const frame = readModelFrame(file.path);
+  if (kind === 'embeddings') {
+    const lacksDense = file.header.architecture === 'gemma-embedding' && !frame.tensors.some(({ name }) => name.startsWith('dense_'));
+    return [resultOf('answer', await run(inference, { kind: 'embedding', inputs: [text] }), lacksDense ? WITHOUT_DENSE : undefined)];
+  }
+  if (kind === 'rerank') return [resultOf('answer', await run(inference, { kind: 'rerank', query: text, documents: [text] }))];
+  if (kind !== 'chat') return [resultOf('answer', await run(inference, { prompt: text, sampling: samplingOf(1) }))];
+
+  const end = await run(inference, chatOf(CHAT, template, MAX_TOKENS));
+  const results = [resultOf('answer', end)];
+  if (end.outcome === 'stop') results.push({ check: 'stop', works: true });
+  else if (end.completionTokens === MAX_TOKENS)
+    results.push({ check: 'stop', works: false, detail: `it wrote ${MAX_TOKENS} tokens when asked for one word` });
+
+  const render = (request: GenerationRequest): Promise<GenerationOutcome> => run(inference, { kind: 'tokenize-prompt', request });
+  const source = template ?? textOf(frame, 'tokenizer.chat_template') ?? '';
+  const { calls, efforts = [] } = ModelChat.of(source, { bos: '', eos: '', controlNames: [], isSpaced: false })?.traits ?? {};
+  results.push(resultOf('tools', await render({ ...chatOf(CALL, template), toolUse: TOOL_USE }), `${calls?.name ?? 'generic'} format`));
+  const levels: TrialResult[] = [];
+  for (const effort of efforts) {
+    const templateArguments = JSON.stringify({ reasoning_effort: effort });
+    levels.push(resultOf('efforts', await render({ ...chatOf(CHAT, template), thinking: 'on', templateArguments }), efforts.join(', ')));
+  }
+  return results.concat(levels.find(({ works }) => !works) ?? levels.slice(0, 1));
+}
+
+export async function tryImages(inference: InferenceHost, template: string | undefined): Promise<TrialResult> {
+  const images = [{ mediaType: 'image/png' as const, data: BLACK_SQUARE, at: 0 }];
+  return resultOf('images', await run(inference, chatOf([{ ...QUESTION, images }], template)));
+}
