@@ -50,9 +50,10 @@ export async function automaticCertificate({
   const until = now + RENEW_BEFORE_MS[served === undefined ? 'starting' : 'running'];
   const isUsable = (pem: string): boolean => fits(pem, privateKey, served === undefined ? names : [], now, until);
   let cert = served ?? (await read(certFile));
-  if (!isUsable(cert)) {
-    // After a wrong clock, the certificate that clients already trust returns.
-    const previous = await read(previousFile);
+  // After a wrong clock, the certificate that clients already trust returns. One from a clock that was behind may still be valid.
+  const previous = await read(previousFile);
+  const startOf = (pem: string): number => new X509Certificate(pem).validFromDate.getTime();
+  if (!isUsable(cert) || (isUsable(previous) && startOf(previous) > startOf(cert))) {
     await mkdir(folder, { recursive: true });
     if (cert !== '') await writeFile(previousFile, cert);
     cert = isUsable(previous) ? previous : await issue(privateKey, names, now);

@@ -87,7 +87,7 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
     smtp: startup.smtp,
     localAgent: startup.localAgent,
     epochs: cluster.epochs,
-    onHigherEpoch: followReportedEpochs(cluster, log),
+    onHigherEpoch: followReportedEpochs(cluster, host.clock, log),
     retentionTime: clockWatch.retentionTime,
     unstoredOutputs: new Map(),
   };

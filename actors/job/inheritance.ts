@@ -6,6 +6,7 @@ import { mapBounded } from '#runtime/map-bounded.ts';
 import type { InheritedShard, JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
+import { deleteDamaged } from './damaged-object.ts';
 import { inheritedIndexes } from './evidence/proving-votes.ts';
 import { type EvidenceSource, readEvidence } from './evidence/read-evidence.ts';
 
@@ -54,7 +55,10 @@ export async function missingOutputs(
   const stored = [...new Map(votes.filter(({ bytes }) => bytes === null).map(({ output }) => [output.sha256, output])).values()];
   if (stored.length > 0) await store.recordObjects(stored, at);
   const found = await mapBounded(stored, CONCURRENT_LOOKUPS, ({ sha256 }) => objects.head(sha256));
-  return new Set(stored.flatMap(({ sha256, size }, n) => (found[n]?.size === size ? [] : sha256)));
+  const missing = stored.flatMap(({ sha256, size }, n) => (found[n]?.size === size ? [] : sha256));
+  // A damaged copy would keep the same output from being uploaded again.
+  await mapBounded(missing, CONCURRENT_LOOKUPS, (sha256) => deleteDamaged(objects, sha256));
+  return new Set(missing);
 }
 
 /** Whether the store has lost the accepted output of any shard, including the merge shard. */

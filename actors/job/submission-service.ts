@@ -188,9 +188,13 @@ export function createSubmissionService(
       const { state, tenant } = row;
       checkRepeatable(row);
       if (!isFinal(state) || (state === 'done' && !(await hasLostOutputs(services, row, clock.wall())))) {
-        throw new GridError('CONFLICT', `job ${job} is ${state}: only failed or cancelled jobs can be retried`, {
-          fix: isFinal(state) ? 'submit its file again for another run' : 'wait until it has finished, or cancel it',
-        });
+        throw new GridError(
+          'CONFLICT',
+          `job ${job} is ${state}: only failed or cancelled jobs can be retried, and those with a lost output`,
+          {
+            fix: isFinal(state) ? 'submit its file again for another run' : 'wait until it has finished, or cancel it',
+          },
+        );
       }
       const wanted = withChanges({ ...(await specAgain(store, row)), tenant }, changes);
       const usable = await withUsableFileTimes({ store, placement, at: clock.wall() }, wanted, tenant);

@@ -20,12 +20,20 @@ export function jumpMeter(clock: Clock): () => number {
   };
 }
 
+/** A step back by `ms` corrects the latest forward jumps. */
+function withoutLast(jumps: ClockRecord['jumps'], ms: number): ClockRecord['jumps'] {
+  const last = jumps.at(-1);
+  if (last === undefined) return [];
+  return last.ms > ms ? jumps.with(-1, { ...last, ms: last.ms - ms }) : withoutLast(jumps.slice(0, -1), ms - last.ms);
+}
+
 /** The record after a check at `wall`, by a coordinator that has run for `ranMs` since its own last check. */
 function afterCheck({ checkedAt, jumps }: ClockRecord, wall: number, ranMs: number): ClockRecord {
   const passedMs = checkedAt === 0 ? 0 : wall - checkedAt;
   // Another coordinator's clock may be a little ahead.
   if (passedMs < 0 && passedMs >= -MAX_SKEW_MS) return { checkedAt, jumps };
-  const countedMs = Math.max(0, Math.min(passedMs, ranMs));
+  if (passedMs < 0) return { checkedAt: wall, jumps: withoutLast(jumps, -passedMs) };
+  const countedMs = Math.min(passedMs, ranMs);
   const held = jumps.flatMap(({ ms, leftMs }) => (leftMs > countedMs ? { ms, leftMs: leftMs - countedMs } : []));
   if (passedMs - countedMs > MAX_SKEW_MS) held.push({ ms: passedMs - countedMs, leftMs: JUMP_HOLD_MS });
   return { checkedAt: wall, jumps: held };

@@ -35,7 +35,7 @@ export async function advanceSchedule(parts: Advancing, row: ScheduleRow): Promi
   }
   if (state === 'starting' && lastRun !== null) return startRun(parts, row, lastRun.dueAt, key);
   const recovery = afterClockJump(row, now);
-  if (recovery !== null) return save(parts, row, { ...recovery, state: 'active', reason: null });
+  if (recovery !== null) return save(parts, row, { state: 'active', reason: null, ...recovery });
   if (state === 'stopped') return null;
   if (dueAt > now || row.isPaused === true) {
     if (row.needsTrim !== true || (await isRunning(parts, row)) || (await trimRuns(parts, row))) return null;
@@ -64,9 +64,12 @@ function afterClockJump(row: ScheduleRow, now: number): Partial<ScheduleRow> | n
       rewound: { times: (rewound?.times ?? 0) + 1, from: nextAt },
     };
   }
-  // It was the step back that was wrong, so the times in between have had their runs.
-  if (rewound !== undefined && nextAt < Math.min(rewound.from, now - MAX_SKEW_MS) && nextDue(row, now) >= rewound.from)
-    return { nextAt: rewound.from };
+  // If it was the step back that was wrong, catching up would repeat every run in between.
+  const from = row.missed === 'all' ? (rewound?.from ?? 0) : 0;
+  if (nextAt < Math.min(from, now - MAX_SKEW_MS) && nextDue(row, now) >= from) {
+    const reason = `the clock has jumped, so the runs before ${dueText(from, row.timeZone)} are not started a second time`;
+    return { nextAt: from, reason };
+  }
   return row.state === 'stopped' && row.key.expiresAt !== null && row.key.expiresAt > now + MAX_SKEW_MS ? {} : null;
 }
 

@@ -228,7 +228,7 @@ export interface RunningProcess {
   /** Measures a command. Undefined once it has ended. */
   readonly sample?: () => Promise<TreeUsage | undefined>;
   /** The sandbox of a command; null after its end. */
-  sandbox?(): Pick<ProcessTree, 'enter' | 'loopback' | 'leadsOut' | 'pageOut'> | null;
+  sandbox?(): Pick<ProcessTree, 'enter' | 'loopback' | 'isProxyPort' | 'pageOut'> | null;
 }
 
 /** How long a program may take to react to the checkpoint signal and finish writing. */

@@ -288,8 +288,8 @@ export interface ProcessTree {
   enter?(command: ExecCommand): ExecChannel;
   /** Null if no command runs. Like `enter`, it ends the reuse. */
   loopback?(): SandboxLoopback | null;
-  /** Whether this port of the loopback is the command's way to its hosts. */
-  leadsOut?(port: number): boolean;
+  /** Whether this port of the loopback is forwarded to the job's proxy. */
+  isProxyPort?(port: number): boolean;
   readonly isEntered?: boolean;
   /** Measures the running command, and lowers the priority of any session that it has started. */
   sample(withCpu?: boolean): Promise<TreeUsage>;

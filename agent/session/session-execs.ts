@@ -39,7 +39,7 @@ export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, aft
     if (held === undefined || sandbox?.enter === undefined) return { refusal: 'not-running' };
     if (held.preemption?.isSuspended === true) return { refusal: 'suspended' };
     if (sessions.size >= MAX_SESSIONS) return { refusal: 'busy' };
-    if (ports?.some((port) => sandbox.leadsOut?.(port)) === true) return { refusal: 'leads-out' };
+    if (ports?.some((port) => sandbox.isProxyPort?.(port)) === true) return { refusal: 'proxy-port' };
     if (start === undefined) return {};
     const { session } = start;
     if (ports === undefined) keep(session, { channel: sandbox.enter(start) });

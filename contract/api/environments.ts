@@ -45,4 +45,4 @@ export const Builder = z.strictObject({ id: DeviceId, name: z.string(), state: z
 export type Builder = z.infer<typeof Builder>;
 
 /** Why a build is cancelled if it has not started when another takes its place. Those who wait for it ask for the environment again. */
-export const REPLACED_BUILD = 'another build of the same environment has replaced it';
+export const REPLACED_BUILD = 'another build of the same environment has replaced it; a new request uses that one';

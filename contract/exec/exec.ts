@@ -58,7 +58,7 @@ const Refusal = z.enum([
   'not-linux',
   'own-sandbox',
   'too-old',
-  'leads-out',
+  'proxy-port',
 ]);
 export type ExecRefusal = z.infer<typeof Refusal>;
 const ExecAnswer = ExecResult.extend({ refusal: Refusal.optional() });

@@ -3,6 +3,7 @@ import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
+import { deleteDamaged } from '#actors/job/damaged-object.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { DamagedObject } from '#runtime/objects/verified-reads.ts';
@@ -82,6 +83,7 @@ export function jobOutputRoutes(serve: Serve, { jobs, services }: GatewayArgs): 
     if (opened === null) throw new GridError('OBJECT_MISSING', `object ${ref.sha256} is missing from the store`);
     if (opened.size !== ref.size) {
       opened.stream.destroy();
+      await deleteDamaged(objects, ref.sha256);
       throw new DamagedObject(ref.sha256);
     }
     if (range !== undefined) void reply.code(206).header('content-range', `bytes ${range.first}-${range.last}/${ref.size}`);

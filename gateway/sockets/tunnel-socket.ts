@@ -8,7 +8,7 @@ import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { TunnelProtocol } from '#actors/device/tunnel.protocol.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
-import { decodeFrame, type End, MAX_FRAME_BYTES, Transit, TUNNEL_PATH } from '#runtime/tunnel/frames.ts';
+import { ATTEMPT_ENDED, decodeFrame, type End, MAX_FRAME_BYTES, Transit, TUNNEL_PATH } from '#runtime/tunnel/frames.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { refuseConnection } from '../http/protocol-errors.ts';
@@ -55,7 +55,9 @@ const tunnelActor = defineActor({
       if (context.clock.now() - heardAt > SILENT_MS) return context.stop();
       context.pipe(check(), (result) => {
         // Other errors are the grid's own, and no reason to disconnect.
-        if (!result.ok && statusOf(result.error) < 429) context.stop();
+        if (result.ok || statusOf(result.error) >= 429) return;
+        if (statusOf(result.error) === 409) ws.close(ATTEMPT_ENDED);
+        context.stop();
       });
     });
     return { fromAgent: (frame) => void (admits('agent', frame) && ws.send(frame)) };

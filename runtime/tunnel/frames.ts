@@ -6,6 +6,9 @@
 /** The WebSocket of a tunnel is at this path, followed by its session. Each binary message is one frame. */
 export const TUNNEL_PATH = '/api/tunnels/';
 
+/** The code with which that WebSocket closes when the shard's attempt has ended. */
+export const ATTEMPT_ENDED = 4_000;
+
 export const KIND = {
   /** From the client, with the port as its value. The agent repeats it when it has connected. */
   open: 0,

@@ -7,6 +7,9 @@ export const MAX_CONNECTIONS = 1_024;
 const CONNECTION_WINDOW = 512 * 1_024;
 /** For all stopped readers together. The connection that exceeds it is reset. */
 const MAX_UNREAD = 128 * CONNECTION_WINDOW;
+/** All tunnels of a process together get this multiple of one tunnel's limits. */
+const PROCESS_FACTOR = 4;
+const inProcess = { connections: 0, unread: 0 };
 const MAX_QUEUED_FRAMES = 16 * MAX_CONNECTIONS;
 
 export interface TunnelOptions {
@@ -91,7 +94,7 @@ export class TunnelEnd {
   async #accept(id: number, port: number): Promise<void> {
     if (id <= this.#lastId) return this.close();
     this.#lastId = id;
-    if (this.#connections.size + this.#connecting >= MAX_CONNECTIONS)
+    if (this.#connections.size + this.#connecting >= MAX_CONNECTIONS || inProcess.connections >= PROCESS_FACTOR * MAX_CONNECTIONS)
       return this.#post({ kind: KIND.reset, connection: id, value: RESET.overloaded });
     this.#connecting += 1;
     const socket = await this.#options.connect?.(port);
@@ -105,6 +108,7 @@ export class TunnelEnd {
   #add(id: number, port: number, socket: Socket): Connection {
     const connection = { id, port, socket, isOpen: false, credit: CONNECTION_WINDOW, taken: 0 };
     this.#connections.set(id, connection);
+    inProcess.connections += 1;
     // 'close' follows each error.
     socket.setNoDelay(true).on('error', () => undefined);
     return connection;
@@ -138,10 +142,13 @@ export class TunnelEnd {
 
   #write(connection: Connection, data: Uint8Array): void {
     const cost = costOf({ data });
-    if (this.#unread + cost > MAX_UNREAD && connection.socket.writableLength > 0) return this.#reset(connection, RESET.overloaded);
+    const isFull = this.#unread >= MAX_UNREAD || inProcess.unread >= PROCESS_FACTOR * MAX_UNREAD;
+    if (isFull && connection.socket.writableLength > 0) return this.#reset(connection, RESET.overloaded);
     this.#unread += cost;
+    inProcess.unread += cost;
     connection.socket.write(data, () => {
       this.#unread -= cost;
+      inProcess.unread -= cost;
       connection.taken += cost;
       if (connection.taken < CONNECTION_WINDOW / 4) return;
       this.#post({ kind: KIND.credit, connection: connection.id, value: connection.taken });
@@ -156,7 +163,7 @@ export class TunnelEnd {
   }
 
   #remove(connection: Connection, why: number = RESET.broken): void {
-    this.#connections.delete(connection.id);
+    if (this.#connections.delete(connection.id)) inProcess.connections -= 1;
     this.#ready.delete(connection);
     abort(connection.socket.removeAllListeners('readable'));
     if (why !== RESET.broken) this.#options.onProblem?.(why === RESET.refused ? 'refused' : 'overloaded', connection.port);

@@ -13,7 +13,7 @@ it('lost outputs leave the others downloadable, and only their shards run again'
   const folder = (name: string) => path.join(grid.folder, name);
   const frames = async (name: string) => (await readdir(folder(name))).filter((file) => file.startsWith('frame'));
   // The last two are larger than what the coordinator checks before it sends.
-  const command = ['sh', '-c', 'head -c $(({index} * 900000)) /dev/urandom > frame{index}'];
+  const command = ['sh', '-c', 'yes {index} | head -c $(({index} * 900000)) > frame{index}'];
   const flags = ['--no-workdir', '--array', '1-6', '--output', 'frame*', '--json'];
   const { id } = JSON.parse((await grid.corpgrid('run', ...flags, '--out', folder('first'), '--', ...command)).stdout) as { id: string };
   expect(await grid.corpgrid('retry', id, '--failed')).toMatchObject({ stderr: expect.stringContaining('only failed or cancelled') });

@@ -48,8 +48,18 @@ beforeAll(async () => {
   database = await startPostgres15();
   grid = await startGrid({ environment: { DATABASE_URL: database.url } });
   const user = ordinaryUser();
-  const { token } = (await grid.client.post('/api/tokens', { name: 'desk', trusted: true })) as { token: string };
-  const options = ['--dedicated', '--url', grid.url, '--name', 'desk', '--state', path.join(user.home, 'state')];
+  const { token } = (await grid.client.post('/api/tokens', { name: 'desk' })) as { token: string };
+  const options = [
+    '--dedicated',
+    '--allow-host',
+    'localhost:*',
+    '--url',
+    grid.url,
+    '--name',
+    'desk',
+    '--state',
+    path.join(user.home, 'state'),
+  ];
   const agent = user.start([process.execPath, CORPGRID, 'agent', ...options], { env: { CORPGRID_TOKEN: token } });
   for (const stream of [agent.stdout, agent.stderr]) stream?.resume();
   endAgent = async () => {

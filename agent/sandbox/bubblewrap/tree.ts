@@ -129,9 +129,9 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     if (direct !== undefined && (await Promise.race([port?.opened.then(() => true), ended])) === true)
       await direct.open(perl, tools.arch, supervisor);
     const overlay = options.overlay && new WorkOverlay(perl, tools.arch, supervisor, options.overlay.length);
-    const leadsOut = (each: number): boolean => (hasNetwork && each === NETWORK_PORT) || addresses?.redirects(each) === true;
+    const isProxyPort = (each: number): boolean => (hasNetwork && each === NETWORK_PORT) || addresses?.redirects(each) === true;
     const openConnector = (): LoopbackConnector => new LoopbackConnector(perl, tools.arch, supervisor);
-    const tree = control({ child, pid: supervisor, ended, cgroup, port }, { direct, overlay, leadsOut, openConnector }, folder, options);
+    const tree = control({ child, pid: supervisor, ended, cgroup, port }, { direct, overlay, isProxyPort, openConnector }, folder, options);
     return Object.assign(tree, { unplaced: system.unplaced });
   } catch (error) {
     if (child !== undefined) killSandbox(child);
@@ -208,13 +208,13 @@ export async function endOf(child: ChildProcess): Promise<string> {
 interface Outside {
   readonly direct: DirectConnections | undefined;
   readonly overlay: WorkOverlay | undefined;
-  readonly leadsOut: (port: number) => boolean;
+  readonly isProxyPort: (port: number) => boolean;
   readonly openConnector: () => LoopbackConnector;
 }
 
 function control(
   started: StartedSupervisor,
-  { direct, overlay, leadsOut, openConnector }: Outside,
+  { direct, overlay, isProxyPort, openConnector }: Outside,
   folder: TreeFolder,
   options: TreeOptions,
 ): ProcessTree {
@@ -260,7 +260,7 @@ function control(
       return isEntered();
     },
     enter: (command) => supervisor.enter(command),
-    leadsOut,
+    isProxyPort,
     loopback() {
       if (!isRunning()) return null;
       if (connector?.hasEnded !== false) connector = openConnector();

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isOver } from '#contract/api/job-status.ts';
 import type { ExecStarted } from '#contract/exec/exec.ts';
 import { GridError, messageOf, statusOf } from '#runtime/errors.ts';
-import { MAX_FRAME_BYTES, TUNNEL_PATH } from '#runtime/tunnel/frames.ts';
+import { ATTEMPT_ENDED, MAX_FRAME_BYTES, TUNNEL_PATH } from '#runtime/tunnel/frames.ts';
 import { MAX_CONNECTIONS, TunnelEnd } from '#runtime/tunnel/tunnel-end.ts';
 
 import type { GridClient } from '../grid-client.ts';
@@ -90,15 +90,20 @@ export async function servePorts(client: GridClient, job: string, local: LocalPo
   /** Resolves to whether the shard has ended. */
   async function serveOnce(): Promise<boolean> {
     const summary = await client.job(job);
-    if (last !== undefined && (isOver(summary) || (await hasEnded(client, job, last.shard)))) return true;
-    if (!isOver(summary) && summary.counts.leased + summary.counts.voting === 0) {
+    if (isOver(summary) || (shard !== undefined && (await hasEnded(client, job, shard)))) {
+      if (last !== undefined) return true;
+      throw new GridError('CONFLICT', 'the shard has ended, so it has no ports', { fix: `see \`corpgrid logs ${job}\`` });
+    }
+    if (summary.counts.leased + summary.counts.voting === 0) {
       pauseMs = Math.min(pauseMs, 1_000);
       return false;
     }
     const started = await client.startPublish(job, { ports, shard });
-    await runTunnel(client, started.session, local, { signal, onProblem, onOpen: () => onOpen(started) });
+    const closed = runTunnel(client, started.session, local, { signal, onProblem, onOpen: () => onOpen(started) });
+    if (!started.runsAgain) return closed.then(() => false);
     // Entering the attempt that replaces this one would discard that too, and the job would never end.
-    return started.runsAgain;
+    if ((await closed.catch(() => undefined)) === ATTEMPT_ENDED) return true;
+    throw new GridError('CONFLICT', 'the tunnel was lost, and this job discards every attempt that is entered', { fix: 'connect again' });
   }
 
   function afterFailure(error: unknown): false {
@@ -121,7 +126,7 @@ export async function servePorts(client: GridClient, job: string, local: LocalPo
 
 async function hasEnded(client: GridClient, job: string, shard: number): Promise<boolean> {
   const [report] = await client.shardReports(job, shard);
-  return report === undefined || report.output !== null || report.state === 'failed';
+  return report !== undefined && (report.output !== null || report.state === 'failed');
 }
 
 interface TunnelEvents {
@@ -130,13 +135,13 @@ interface TunnelEvents {
   readonly onProblem: (text: string) => void;
 }
 
-/** Resolves when the tunnel has closed. */
+/** Resolves to the WebSocket's close code when the tunnel has closed. */
 async function runTunnel(
   client: GridClient,
   session: string,
   local: LocalPorts,
   { signal, onOpen, onProblem }: TunnelEvents,
-): Promise<void> {
+): Promise<unknown> {
   const ws = await client.openSocket(TUNNEL_PATH + session, { maxPayload: MAX_FRAME_BYTES, handshakeTimeout: SILENT_MS });
   const tunnel = new TunnelEnd({
     send: (frame) => ws.send(frame),
@@ -158,7 +163,7 @@ async function runTunnel(
     await once(ws, 'open', { signal });
     local.use(tunnel);
     onOpen();
-    await once(ws, 'close', { signal }).catch(() => undefined);
+    return (await once(ws, 'close', { signal }).catch(() => []))[0];
   } catch (cause) {
     throw new GridError('UNREACHABLE', `the tunnel's WebSocket did not open (${messageOf(cause)})`, { cause });
   } finally {

@@ -96,7 +96,7 @@ export async function saveResults(folder: string, source: ResultSource, options:
   try {
     await mkdir(folder, { recursive: true });
     // Refuses an unsuitable folder before the download.
-    await downloadsIn(folder);
+    const holdsSameJob = (await downloadsIn(folder)).some(({ job }) => usersOf(source).includes(job));
     const staging = options.staging ?? new Staging(folder);
     try {
       const shards = await download(staging, source, options);
@@ -104,7 +104,7 @@ export async function saveResults(folder: string, source: ResultSource, options:
       // After the download, during which the user may edit a file.
       const earlier = await readEarlierResults(folder, { job: source.job, users: usersOf(source), hasFiles });
       const lost = shards.filter(({ isLost }) => isLost);
-      if (lost.length > 0 && earlier.files.size > 0)
+      if (lost.length > 0 && holdsSameJob && earlier.files.size > 0)
         throw lostError(source.job, lost, `${folder} may hold the only copy and is unchanged; choose an empty folder for the others`);
       const saved = await install({ folder, staging: await staging.folder(), earlier }, source, shards);
       await staging.removeLarge();

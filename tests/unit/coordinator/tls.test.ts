@@ -114,10 +114,10 @@ it('knows which listen addresses other machines can reach', () => {
   expect(['0.0.0.0', '::', '192.0.2.1', 'grid.example', 'fe80::1%eth0'].every(isExposed)).toBe(true);
 });
 
-it('returns to the trusted certificate after a start with a wrong clock', async () => {
+it.each([900, -30])('returns to the trusted certificate after a start with a clock that is off by %i days', async (days) => {
   const folder = await temporaryFolder('tls');
   const { cert } = await certificate({ folder });
-  expect((await certificate({ folder, now: Date.now() + 900 * DAY_MS })).cert).not.toBe(cert);
+  expect((await certificate({ folder, now: Date.now() + days * DAY_MS })).cert).not.toBe(cert);
   expect((await certificate({ folder })).cert).toBe(cert);
 });
 
