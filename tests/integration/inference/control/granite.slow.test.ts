@@ -55,5 +55,5 @@ it('an extraction keeps a card number, and a number with an exponent', async () 
 it('the answer comes from the documents', async () => {
   const documents = [{ doc_id: 1, title: 'Hours', text: 'The library closes at 17:45.' }];
   const question = [{ role: 'user', content: 'When does the library close?' }];
-  expect(await ask('/v1/chat/completions', { messages: question, documents })).toContain('17:45');
+  expect(await ask('/v1/chat/completions', { messages: question, documents })).toMatch(/17:45|5:45 PM/);
 });
