@@ -10,7 +10,7 @@ import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { CACHE_FOLDERS, type Caches } from '#agent/bundle/caches.ts';
 import { watchRoom } from '#agent/bundle/disk-room.ts';
 import { sharedObjects } from '#agent/bundle/object-cache.ts';
-import { uploadFile } from '#agent/bundle/upload-file.ts';
+import { uploadOutput } from '#agent/bundle/upload-file.ts';
 import { changeLimits, readLimits } from '#agent/control/limits-file.ts';
 import type { LimitsWatch } from '#agent/control/limits-watch.ts';
 import { LocalControl } from '#agent/control/local-control.ts';
@@ -122,7 +122,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     let engines: ModelEngines | undefined = undefined;
     const readVitals = async (): Promise<Vitals> => ({ ...(await sensors.read(environments)), ...(await readRoom()), ...engines?.vitals });
     const { limits, watch, isWatched } = await watchMachine(options, folder.root, host, control, readVitals);
-    const epochs = await openEpochs(folder.root);
+    const epochs = await openEpochs(folder.root, log);
     tracing = tracingOfProcess();
     const system = createAgentSystem(options, host, tracing);
     const grid = gridConnection(membership, key, host, log);
@@ -157,7 +157,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         jobData,
         peerService,
         workFolder: folder.work,
-        upload: (file, put, signal, pace) => uploadFile(file, put, { ...grid.transfer(), signal, pace }),
+        upload: (file, put, signal, pace, output) => uploadOutput(file, output, put, { ...grid.transfer(), signal, pace }),
         bulk,
         onUpdate: (order, report) =>
           options.updates?.receive(order, report, { ...grid.transfer(), pace: bulk.pace('an update', UPDATE_RULE) }),
@@ -256,8 +256,7 @@ async function openCaches(
   const jobData = await JobData.open({
     folder: at('holdings'),
     now,
-    // The holdings know which modules are in use.
-    caches: { bundles, environments, modules: sharedObjects({ folder: folder.cache, now }, () => Promise.resolve(false)) },
+    caches: { bundles, environments, modules: sharedObjects(folder.cache) },
     journal,
     cool,
   });

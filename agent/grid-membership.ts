@@ -57,12 +57,12 @@ export async function join(
     return current;
   }
   if (url === undefined)
-    throw new GridError('BAD_URL', 'this machine belongs to no grid yet', {
+    throw new GridError('BAD_URL', `this machine belongs to no grid yet: ${folder} has no grid.json`, {
       path: '--url',
       fix: 'give the address of the grid: --url http://HOST:7070',
     });
   if (token === undefined) {
-    throw new GridError('BAD_TOKEN', 'this machine is not enrolled yet', {
+    throw new GridError('BAD_TOKEN', `this machine is not enrolled yet: ${folder} has no grid.json`, {
       path: '--token',
       fix: 'create a token with `corpgrid tokens create` and pass it with --token',
     });

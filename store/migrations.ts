@@ -63,6 +63,7 @@ import { Buckets } from './migrations/2026-12-31-buckets.ts';
 import { Exec } from './migrations/2026-12-31-exec.ts';
 import { RetiredDevices } from './migrations/2026-12-31-retired-devices.ts';
 import { ModelTrials } from './migrations/2027-01-01-model-trials.ts';
+import { FileChecks } from './migrations/2027-01-01-file-checks.ts';
 import { TokenIssuers } from './migrations/2027-01-01-token-issuers.ts';
 import { ClockAndFailover } from './migrations/2027-01-01-clock-and-failover.ts';
 import { JobLimits } from './migrations/2027-01-01-job-limits.ts';
@@ -137,4 +138,5 @@ export const migrations = [
   { name: '2027-01-01-job-limits', class: JobLimits },
   { name: '2027-01-01-clock-and-failover', class: ClockAndFailover },
   { name: '2027-01-01-model-trials', class: ModelTrials },
+  { name: '2027-01-01-file-checks', class: FileChecks },
 ];

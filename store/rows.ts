@@ -127,6 +127,8 @@ export interface DeviceRow {
   /** The sorted names of its pools; absent if there are none. */
   readonly pools?: readonly string[];
   readonly sleep?: SleepNote;
+  /** When its agent was last updated from a level below FILE_CHECKS_LEVEL, in ms since 1970. */
+  readonly checksFilesSince?: number;
 }
 
 /** What the grid must remember of a device while it sleeps. Its session writes it, and the waker adds `tries` and `bar`. */

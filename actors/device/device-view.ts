@@ -97,6 +97,7 @@ export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
       v.limits,
       v.suspended?.length,
       isDiskFull(v),
+      v.cannotWrite,
     ]);
   return shown(a) !== shown(b);
 }
@@ -137,6 +138,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(session.vitals.endsAt !== undefined && { endsAt: session.vitals.endsAt }),
     ...(suspended > 0 && { suspended }),
     ...(isDiskFull(session.vitals) ? { diskFull: true } : {}),
+    ...(session.vitals.cannotWrite !== undefined && { cannotWrite: session.vitals.cannotWrite }),
     ...((owner === 'present' || owner === 'unknown') && outsideHours !== true && { inUse: true }),
     ...(isMeteredOut(session.vitals) && { metered: true }),
     ...(bar && { whyNoModels: MODEL_BARS[bar] }),

@@ -9,6 +9,7 @@ import { isListed } from '#runtime/errors.ts';
 import { checkNeeds, withFailedNeeds, withInputs } from './job-needs.ts';
 import type { JobContext, JobRecord } from './job-record.ts';
 import type { JobServices } from './job.store.ts';
+import { uncheckedFilesWarning } from './legacy/unchecked-files.ts';
 import { receiveSources } from './sources/receive-sources.ts';
 import { findReusable } from './reuse.ts';
 
@@ -131,6 +132,8 @@ export function createJobStart({
 
   async function reuseResults(): Promise<boolean> {
     const reused = await findReusable(services, job.row, (index) => job.shards.get(index) === 'pending', context.clock.wall());
+    const warning = await uncheckedFilesWarning(services.store, reused);
+    if (warning !== null) job.warn('reuse', warning);
     const spec = { ...job.row.spec, reusedShards: reused.length };
     if (!(await services.store.reuseShards(job.row.id, epoch, spec, reused))) return false;
     for (const { index } of reused) job.shards.set(index, 'provisional');

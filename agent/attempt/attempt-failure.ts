@@ -1,4 +1,5 @@
 import { NoRoomError } from '#agent/bundle/disk-room.ts';
+import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
 import { AddressError, OutageError, TransferError } from '#agent/bundle/transfer.ts';
 import type { DriverResult } from '#agent/drivers/driver.ts';
 import type { FailureCause, Fault } from '#contract/agent/attempt-report.ts';
@@ -7,7 +8,7 @@ import { EnvironmentError } from '#runtime/environments/manifest.ts';
 
 const MAX_REASON = 2_000;
 /** Other system errors, such as a name that is too long, can be the job's doing, and would recur on every machine. */
-const MACHINE_ERRORS: ReadonlySet<unknown> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM']);
+const MACHINE_ERRORS: ReadonlySet<unknown> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM', 'ENOENT']);
 
 export interface AttemptFailure {
   readonly reason: string;
@@ -31,7 +32,7 @@ export class DriverFailure extends Error {
 
 function isMachineFault(error: Error): boolean {
   // Any other transfer that the store refused would be refused on every machine.
-  if (error instanceof NoRoomError || error instanceof AddressError || error instanceof OutageError) return true;
+  if ([NoRoomError, DamagedFileError, AddressError, OutageError].some((kind) => error instanceof kind)) return true;
   return [error, error.cause].some((each) => each instanceof Error && 'code' in each && MACHINE_ERRORS.has(each.code));
 }
 

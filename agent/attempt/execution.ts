@@ -1,9 +1,11 @@
+import { mkdirSync } from 'node:fs';
 import { mkdir, open } from 'node:fs/promises';
 import path from 'node:path';
 
 import { type BuildCache, openBuildCache } from '#agent/bundle/build-cache.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
+import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';
 import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import type {
@@ -25,6 +27,7 @@ import { maxCheckpointBytes } from '#contract/jobs/spec/limits.ts';
 import type { Body } from '#contract/primitives.ts';
 
 import type { AttemptFiles } from './attempt-files.ts';
+import { runChecked } from './checked-run.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
 import { keepWorkerFiles, withPreparedProcess } from './prepare-process.ts';
 
@@ -106,9 +109,9 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
   }
 
   async function run(process?: PreparedProcess): Promise<DriverResult> {
-    // The module is fetched last, because the cache protects it only for a while and the inputs may take long.
     const cache = { folder: args.cacheFolder, now: around.now };
-    const modulePath = process?.argv === undefined ? await cachedObject(command.module, cache, transfer) : '';
+    using cached = process?.argv === undefined ? await cachedObject(command.module, cache, transfer) : undefined;
+    const modulePath = cached?.file ?? '';
     const module = { ...command.module, file: modulePath, args: command.args };
     const request = {
       job,
@@ -129,10 +132,14 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
       buildCache,
       started,
     };
-    return runWithCheckpoints(request, args, around);
+    const runner: JobRunner = { run: (each) => runChecked(args.runner, each, { module: cached?.snapshot, input }) };
+    return await runWithCheckpoints(request, { ...args, runner }, around);
   }
 
+  // A disk cleaner may have removed it.
+  mkdirSync(path.dirname(folder), { recursive: true, mode: 0o700 });
   if (!files.isPiped) await files.writeInput(command, transfer, bundles);
+  const input = files.isPiped ? undefined : await FileSnapshot.take(inputPath);
   return order === undefined ? runInTurn() : withPreparedProcess(order, place, runInTurn);
 }
 

@@ -1,7 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { Tree } from '#agent/bundle/bundle-cache.ts';
 import type { Layer } from '#agent/drivers/driver.ts';
 import { FILE_TIMES_NAME, FileTimes } from '#contract/jobs/file-times.ts';
 
@@ -13,10 +12,10 @@ export interface JobTimes {
   readonly received: Layer['timeOf'];
 }
 
-const known = new WeakMap<Tree, JobTimes>();
+const known = new WeakMap<object, JobTimes>();
 
 /** Reads the extracted `fileTimes` of a job, once for all its attempts. @throws if the list is malformed */
-export async function readJobTimes(tree: Tree): Promise<JobTimes> {
+export async function readJobTimes(tree: Pick<Layer, 'folder' | 'entries'>): Promise<JobTimes> {
   const cached = known.get(tree);
   if (cached !== undefined) return cached;
   const isFile = tree.entries.some((entry) => entry.type === 'file' && entry.path === FILE_TIMES_NAME);

@@ -4,6 +4,7 @@ import path from 'node:path';
 import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import { type BundleCache, fetchTree, type Tree } from '#agent/bundle/bundle-cache.ts';
 import { isListed } from '#agent/bundle/fetch-listed.ts';
+import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { Environment, Layer, PreparedProcess } from '#agent/drivers/driver.ts';
 import { stampOf } from '#agent/drivers/process/overlay-layers.ts';
@@ -123,7 +124,12 @@ async function withOwnTrees<T>(
   use: (trees: readonly Tree[]) => Promise<T>,
 ): Promise<T> {
   const target = path.join(folder, 'files');
-  if (fileSet !== undefined) return use([await fetchTree({ body: fileSet, listed: null }, target, transfer)]);
+  async function useTree(place: string, entries: Tree['entries']): Promise<T> {
+    // A sandbox links to these files while it runs, so with their hashes they would be read again after every shard.
+    const expected = entries.map((entry) => ({ ...entry, sha256: undefined }));
+    return use([{ folder: place, entries, snapshot: await FileSnapshot.take(place, expected) }]);
+  }
+  if (fileSet !== undefined) return useTree(target, await fetchTree({ body: fileSet, listed: null }, target, transfer));
   if (file === undefined) return use([]);
   const { path: name, executable, body } = file;
   const problem = pathProblem(name) ?? (process.platform === 'win32' ? windowsNamesProblem([name]) : null);
@@ -131,7 +137,5 @@ async function withOwnTrees<T>(
   const location = path.join(target, name);
   await mkdir(path.dirname(location), { recursive: true, mode: 0o755 });
   const entries = [{ type: 'file', path: name, size: body.size, sha256: body.sha256, executable }] as const;
-  return bundles.withFile({ folder: target, name, mode: executable ? 0o755 : 0o644 }, body, transfer, (place) =>
-    use([{ folder: place, entries }]),
-  );
+  return bundles.withFile({ folder: target, name, mode: executable ? 0o755 : 0o644 }, body, transfer, (place) => useTree(place, entries));
 }

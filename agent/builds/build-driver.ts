@@ -1,6 +1,7 @@
 import { mkdtemp, realpath } from 'node:fs/promises';
 import path from 'node:path';
 
+import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
 import { completeOutput, type Outcome } from '#agent/drivers/complete-output.ts';
 import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driver.ts';
 import { oneLine } from '#agent/drivers/one-line.ts';
@@ -79,7 +80,7 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
       if (error instanceof BuildFailure) return { ok: false, reason: oneLine(error.message), machineFailed: error.isMachineFault };
       if (error instanceof SettingsError)
         return { ok: false, reason: oneLine(`on the builder, ${error.message}. Fix: an admin must correct it`) };
-      if (error instanceof Error && 'syscall' in error) throw error;
+      if (error instanceof DamagedFileError || (error instanceof Error && 'syscall' in error)) throw error;
       return { ok: false, reason: oneLine(`a package manager printed what this agent cannot read: ${String(error)}`) };
     } finally {
       removals = removals.then(() => removeLargeTree(folder)).catch(() => undefined);

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { link } from 'node:fs/promises';
 
+import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import type { LockedCondaPackage } from '#contract/environments/environment-lock.ts';
 
@@ -42,6 +43,10 @@ export async function installInterpreter(workspace: BuildWorkspace, packages: re
     await workspace.run({ ...step, argv: ['/bin/sh', '-c', `${COMPILE}; exec /bin/tar -cf - .`], keepAs: key });
   } else {
     workspace.note('copying the interpreter of an earlier build');
-    await workspace.run({ ...step, argv: ['/bin/tar', '-xmof', '-', '-C', ENVIRONMENT_PATH], inputPath });
+    const snapshot = await FileSnapshot.take(inputPath);
+    await workspace.run({ ...step, argv: ['/bin/tar', '-xmof', '-', '-C', ENVIRONMENT_PATH], inputPath }).finally(async () => {
+      const damage = await snapshot.damage();
+      if (damage !== null) throw damage;
+    });
   }
 }

@@ -6,14 +6,16 @@ import { type DataScope, scopeText } from '#contract/agent/erasure-link.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 
 import { hashFile } from './fetch-object.ts';
-import { isIntact, makeRoom, type ObjectCache, OF_BUILD } from './object-cache.ts';
+import { loadObject, makeRoom, type ObjectCache, objectIndex } from './object-cache.ts';
 import type { Transfer } from './transfer.ts';
+
+const OF_BUILD = '.build-';
 
 export type BuildCache = ReturnType<typeof openBuildCache>;
 
 /**
  * What a builder keeps for one tenant and its pools: downloads, interpreters and finished archives. They are files of the object cache,
- * which no sandbox can write. A file's name ends in its SHA-256, which is checked before each use.
+ * which no sandbox can write. A file's name ends in its SHA-256.
  *
  * @param hold records an entry as data of the job, so that it is erased and expires with that
  */
@@ -23,11 +25,11 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
   /** The path of the intact file with this key, if there is one. */
   async function find(key: string): Promise<string | undefined> {
     const start = entryOf(key) + OF_BUILD;
-    const name = (await readdir(cache.folder)).find((each) => each.startsWith(start));
+    const name = (await readdir(cache.folder).catch(() => [])).find((each) => each.startsWith(start));
     if (name === undefined) return undefined;
     hold(entryOf(key));
     const file = path.join(cache.folder, name);
-    return (await isIntact(file, name.slice(start.length), new Date(cache.now()), transfer).catch(() => false)) ? file : undefined;
+    return (await loadObject({ file, sha256: name.slice(start.length) }, cache, transfer).catch(() => null)) ? file : undefined;
   }
 
   async function keep(key: string, file: string, sha256?: string): Promise<void> {
@@ -41,6 +43,7 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
   async function* keeping(sha256: string, bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     const [partial, hash] = [path.join(cache.folder, `${entryOf(sha256)}.${process.hrtime.bigint()}`), createHash('sha256')];
     hold(entryOf(sha256));
+    using _pin = objectIndex.pin(partial);
     // The last chunk waits until the file is kept, because its reader leaves at once.
     let last: Uint8Array = new Uint8Array();
     try {

@@ -3,7 +3,7 @@ import { createReadStream } from 'node:fs';
 import { link, mkdir, open, readdir, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { onDisk, sharedResult, uncached } from '#agent/bulk/paced.ts';
+import { onDisk, uncached } from '#agent/bulk/paced.ts';
 import type { LocalFile } from '#agent/peers/shared-object.ts';
 import type { Body } from '#contract/primitives.ts';
 import { copyOf } from '#runtime/chunks/fetch-chunks.ts';
@@ -13,11 +13,14 @@ import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
 import { diskOf, isOutOfSpace } from '#runtime/os/disk-space.ts';
 import { rename } from '#runtime/os/rename.ts';
 
+import { CacheIndex } from './cache-index.ts';
 import type { Admit, CacheEntry, SharedCache } from './caches.ts';
 import { hasRoom, requireRoom } from './disk-room.ts';
 import { evictUntilFits } from './evict.ts';
 import { type Listed, listedOf, receive, useOf, type Wanted } from './fetch-listed.ts';
 import { appendObject, downloadTo } from './fetch-object.ts';
+import { FileSnapshot } from './file-snapshot.ts';
+import { FolderWatch } from './folder-watch.ts';
 import { adoptFolder, KEPT, keptFile, overlapOf, readNote, writeNote } from './kept-object.ts';
 import { type Transfer, TransferError } from './transfer.ts';
 
@@ -25,6 +28,7 @@ import { type Transfer, TransferError } from './transfer.ts';
 export interface Tree {
   readonly folder: string;
   readonly entries: readonly Entry[];
+  readonly snapshot: FileSnapshot;
 }
 
 export interface BundleCacheOptions {
@@ -58,11 +62,9 @@ interface Cached {
   role: Role;
   readonly size: number;
   usedAt: number;
-  users: number;
   /** One for each user that mounts its files, which then have these modification times. All are equal. */
   readonly stamps: string[];
-  /** Null until this process has downloaded or verified it. */
-  tree: Promise<Tree> | null;
+  readonly watch: FolderWatch;
   /** Its chunk list, once that has been read. */
   note?: Promise<Listed | null> | undefined;
   /** Aborted when its files go, so that peers no longer get them. */
@@ -87,7 +89,7 @@ export async function fetchTree(
   target: string,
   transfer: Transfer,
   onListing?: (entries: readonly Entry[]) => Promise<void>,
-): Promise<Tree> {
+): Promise<readonly Entry[]> {
   await requireRoom(wanted.body.size, () => diskOf(path.dirname(target)));
   await mkdir(target, { mode: 0o755 });
   return receive(wanted, transfer, async (received) => {
@@ -96,7 +98,7 @@ export async function fetchTree(
     // This view has no `return`, so a failed extraction leaves the download open.
     const view = { [Symbol.asyncIterator]: () => ({ next: () => bytes.next() }) };
     try {
-      return { folder: target, entries: await extractFileSet(view, target, onListing, (file) => files.push(file)) };
+      return await extractFileSet(view, target, onListing, (file) => files.push(file));
     } catch (error) {
       // Only the hash of the whole shows whether the store has damaged the set. The download throws at its end if so.
       if (error instanceof FileSetError) while ((await bytes.next()).done !== true);
@@ -117,6 +119,7 @@ function mayResume(error: unknown): boolean {
 export class BundleCache implements SharedCache {
   readonly #options: BundleCacheOptions;
   readonly #cached = new Map<string, Cached>();
+  readonly #index = new CacheIndex<Tree>(({ snapshot }) => snapshot.isIntact());
   #opened: Promise<void> | null = null;
   #discarded = 0;
   /** Renamed folders that are not removed yet. */
@@ -139,12 +142,11 @@ export class BundleCache implements SharedCache {
   ): Promise<T> {
     if (bodies.length === 0) return use([]);
     await this.#openOnce();
-    const held: Cached[] = [];
+    const pins: Disposable[] = [];
     const stamped: Cached[] = [];
     const hold = (body: Body, copy: number): Cached => {
       const cached = this.#entryOf(`${body.sha256}-${body.size}${copy === 0 ? '' : `.${copy}`}`, body.size, 'tree');
-      cached.users += 1;
-      held.push(cached);
+      pins.push(this.#index.pin(cached.name));
       return cached;
     };
     const wanted = bodies.map((body) => ({ body, first: hold(body, 0) }));
@@ -166,7 +168,7 @@ export class BundleCache implements SharedCache {
       }
       return await use(trees);
     } finally {
-      for (const cached of held) cached.users -= 1;
+      for (const pin of pins) pin[Symbol.dispose]();
       for (const cached of stamped) cached.stamps.pop();
     }
   }
@@ -188,13 +190,9 @@ export class BundleCache implements SharedCache {
   ): Promise<T> {
     const cached = await this.#download(path.join(file.folder, file.name), body, transfer, file.mode);
     if (cached === undefined || !isStored(cached) || process.platform !== 'linux') return use(file.folder);
-    cached.users += 1;
-    try {
-      // An overlay would show the cache's hard link, and programs such as gzip refuse a file that has one.
-      return await use(await adoptFolder(this.#placeOf(cached), file.folder, file.name));
-    } finally {
-      cached.users -= 1;
-    }
+    using _pin = this.#index.pin(cached.name);
+    // An overlay would show the cache's hard link, and programs such as gzip refuse a file that has one.
+    return await use(await adoptFolder(this.#placeOf(cached), file.folder, file.name));
   }
 
   async #download(target: string, body: Body, transfer: Transfer, mode?: number): Promise<Cached | undefined> {
@@ -215,15 +213,15 @@ export class BundleCache implements SharedCache {
   }
 
   #entryOf(name: string, size: number, role: Role, state: State = 'absent'): Cached {
-    const cached = this.#cached.get(name) ?? { name, size, role, state, usedAt: 0, users: 0, stamps: [], tree: null };
+    const watch = new FolderWatch(path.join(this.#options.folder, name, KEPT.files));
+    const cached = this.#cached.get(name) ?? { name, size, role, state, usedAt: 0, stamps: [], watch };
     this.#cached.set(name, cached);
     return cached;
   }
 
-  /** The caller is its first user. */
   #newSource({ sha256, size }: Body, role: Role, state: State): Cached {
     const cached = this.#entryOf(`${sha256}-${size}.kept-${process.hrtime.bigint()}`, size, role, state);
-    return Object.assign(cached, { users: 1, usedAt: this.#options.now() });
+    return Object.assign(cached, { usedAt: this.#options.now() });
   }
 
   #placeOf({ name }: Cached): string {
@@ -247,7 +245,7 @@ export class BundleCache implements SharedCache {
   async entries(): Promise<CacheEntry[]> {
     await this.#openOnce();
     const evict = async (cached: Cached): Promise<void> => {
-      if (cached.users === 0 && this.#cached.get(cached.name) === cached) await this.#evict(cached);
+      if (this.#cached.get(cached.name) === cached) await this.#evict(cached);
     };
     return Array.from(this.#cached.values(), (cached) => ({
       name: objectOf(cached.name),
@@ -277,22 +275,15 @@ export class BundleCache implements SharedCache {
   }
 
   async #treeOf(body: Body, cached: Cached, transfer: Transfer): Promise<Tree> {
-    using _need = transfer.pace?.bulk.need(transfer.pace, cached);
-    // Another attempt's download ends when that attempt is stopped. This one then starts its own.
-    for (let shared = cached.tree; shared !== null; shared = cached.tree) {
-      // That download may wait for the machine's user, and an erasure waits for this attempt.
-      const tree = await sharedResult(shared, transfer.signal);
-      if (tree !== null) return this.#touch(cached, tree);
-      transfer.signal.throwIfAborted();
-      if (cached.tree === shared) cached.tree = null;
-    }
-    cached.tree = this.#load(cached, body, transfer);
-    const tree = await cached.tree;
-    cached.state = 'complete';
-    return this.#touch(cached, tree);
-  }
-
-  async #touch(cached: Cached, tree: Tree): Promise<Tree> {
+    const tree = await this.#index.load(cached.name, transfer, async (isDamaged) => {
+      const place = this.#placeOf(cached);
+      const verified = isDamaged ? null : await verifiedEntries(place, body.sha256, transfer).catch(() => null);
+      const entries = verified ?? (await this.#fetch(cached, body, transfer));
+      cached.state = 'complete';
+      cached.watch.close();
+      const folder = path.join(place, KEPT.files);
+      return { folder, entries, snapshot: await FileSnapshot.take(folder, entries, () => [cached.watch]) };
+    });
     const now = this.#options.now();
     if (Math.abs(now - cached.usedAt) < TOUCH_EVERY_MS) return tree;
     cached.usedAt = now;
@@ -300,10 +291,8 @@ export class BundleCache implements SharedCache {
     return tree;
   }
 
-  async #load(wanted: Cached, body: Body, transfer: Transfer): Promise<Tree> {
+  async #fetch(wanted: Cached, body: Body, transfer: Transfer): Promise<readonly Entry[]> {
     const place = this.#placeOf(wanted);
-    const verified = await verifiedTree(place, body.sha256, transfer).catch(() => null);
-    if (verified !== null) return verified;
     transfer.signal.throwIfAborted();
     const listed = await listedOf(body, transfer);
     await this.#setAside(wanted, body, listed !== null);
@@ -312,10 +301,10 @@ export class BundleCache implements SharedCache {
     try {
       wanted.state = 'downloading';
       const source = { body, listed, copies, file: this.#fileOf(wanted) };
-      const tree = await fetchTree(source, path.join(place, KEPT.files), transfer, (entries) => writeFile(early, encodeListing(entries)));
+      const entries = await fetchTree(source, path.join(place, KEPT.files), transfer, (all) => writeFile(early, encodeListing(all)));
       await rename(early, path.join(place, KEPT.listing));
       if (listed !== null) await this.#supersede(wanted);
-      return tree;
+      return entries;
     } catch (error) {
       await this.#setAside(wanted, body, mayResume(error));
       throw error;
@@ -329,6 +318,7 @@ export class BundleCache implements SharedCache {
     const [kept, fits] = [path.join(this.#placeOf(cached), KEPT.object), body.size <= this.#options.maxBytes];
     let stays = false;
     try {
+      using _pin = this.#index.pin(cached.name);
       const copies = await this.#prepare(cached, listed, fits);
       await requireRoom(body.size, () => diskOf(this.#options.folder));
       await using handle = await open(own?.target ?? kept, 'wx', own?.mode ?? 0o600);
@@ -346,7 +336,6 @@ export class BundleCache implements SharedCache {
       stays &&= mayResume(error);
       throw error;
     } finally {
-      cached.users = 0;
       if (!stays) await this.#evict(cached);
     }
   }
@@ -358,6 +347,7 @@ export class BundleCache implements SharedCache {
     for (const { cached } of bases) Object.assign(cached, { usedAt: now(), role: cached.role === 'spare' ? 'source' : cached.role });
     if (trims) await this.#trim(bases.map(({ cached }) => cached));
     await admit?.(wanted.size);
+    await mkdir(folder, { recursive: true, mode: 0o700 });
     await this.#evictUntil(async () => hasRoom(wanted.size, await diskOf(folder)));
     await mkdir(this.#placeOf(wanted), { mode: 0o755 });
     if (listed !== null) await writeNote(this.#placeOf(wanted), listed);
@@ -380,13 +370,14 @@ export class BundleCache implements SharedCache {
     forget(cached);
     if (!keeps || (await readNote(place, body.size)) === null) return rm(place, { recursive: true, force: true });
     const rest = this.#newSource(body, 'spare', 'unchecked');
-    await rename(place, this.#placeOf(rest)).finally(() => (rest.users = 0));
+    using _pin = this.#index.pin(rest.name);
+    await rename(place, this.#placeOf(rest));
   }
 
   /** A download has ended, so the earlier ones of its object and its bases are no longer needed. */
   async #supersede(done: Cached): Promise<void> {
     for (const cached of this.#cached.values()) {
-      const isEarlier = cached.role !== 'tree' && objectOf(cached.name) === objectOf(done.name) && cached.users === 0;
+      const isEarlier = cached.role !== 'tree' && objectOf(cached.name) === objectOf(done.name);
       if (isEarlier && isStored(cached)) await this.#evict(cached);
     }
     await this.#trim([]);
@@ -399,40 +390,39 @@ export class BundleCache implements SharedCache {
   }
 
   #evictUntil(fits: () => boolean | Promise<boolean>, spared: readonly Cached[] = []): Promise<boolean> {
-    const idle = (): Cached[] => [...this.#cached.values()].filter((cached) => cached.users === 0 && !spared.includes(cached));
+    const idle = (): Cached[] => [...this.#cached.values()].filter((cached) => !spared.includes(cached));
     return evictUntilFits({ idle, fits, evict: (cached) => this.#evict(cached) });
   }
 
-  async #evict(cached: Cached): Promise<void> {
-    const { folder } = this.#options;
-    // The bundle counts as loading until its folder is renamed, so an attempt that needs it now waits and then downloads it again.
-    const discarded = path.join(folder, `discarded-${(this.#discarded += 1)}`);
-    const moved = rename(path.join(folder, cached.name), discarded).then(
-      () => true,
-      (error: NodeJS.ErrnoException) => error.code === 'ENOENT',
-    );
-    const evicted = moved.then(() => Promise.reject(new Error('the bundle was evicted')));
-    forget(cached);
-    cached.tree = evicted;
-    await evicted.catch(() => {});
-    // The entry stays until its files are gone, because an erasure relies on that.
-    if (!(await moved)) return void (cached.state = 'unchecked');
-    for (const each of this.#discards.add(discarded)) {
-      await rm(each, { recursive: true, force: true });
-      this.#discards.delete(each);
-    }
-    if (cached.users === 0 && cached.tree === evicted) this.#cached.delete(cached.name);
+  /** Does nothing if the entry is in use. */
+  #evict(cached: Cached): Promise<unknown> {
+    return this.#index.remove(cached.name, async () => {
+      const discarded = path.join(this.#options.folder, `discarded-${(this.#discarded += 1)}`);
+      forget(cached);
+      const isMoved = await rename(this.#placeOf(cached), discarded).then(
+        () => true,
+        (error: NodeJS.ErrnoException) => error.code === 'ENOENT',
+      );
+      // The entry stays until its files are gone, because an erasure relies on that.
+      if (!isMoved) return void (cached.state = 'unchecked');
+      for (const each of this.#discards.add(discarded)) {
+        await rm(each, { recursive: true, force: true });
+        this.#discards.delete(each);
+      }
+      if (!this.#index.isPinned(cached.name)) this.#cached.delete(cached.name);
+    });
   }
 }
 
 /** The entry's files are about to go. */
 function forget(cached: Cached): void {
   cached.removal?.abort();
+  cached.watch.close();
   Object.assign(cached, { state: 'absent', note: undefined, removal: undefined });
 }
 
-/** The cached tree if it still gives the bundle's bytes, or null. */
-async function verifiedTree(place: string, sha256: string, transfer: Transfer): Promise<Tree | null> {
+/** The entries of the cached tree if it still gives the bundle's bytes, or null. */
+async function verifiedEntries(place: string, sha256: string, transfer: Transfer): Promise<readonly Entry[] | null> {
   const folder = path.join(place, KEPT.files);
   const entries = await readFileSet(createReadStream(path.join(place, KEPT.listing)), (listing) => listing.entries);
   const hash = createHash('sha256');
@@ -442,5 +432,5 @@ async function verifiedTree(place: string, sha256: string, transfer: Transfer): 
     return path.join(folder, entry.path);
   });
   for await (const chunk of onDisk(transfer, bytes, files)) hash.update(chunk);
-  return hash.digest('hex') === sha256 ? { folder, entries } : null;
+  return hash.digest('hex') === sha256 ? entries : null;
 }

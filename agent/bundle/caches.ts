@@ -16,7 +16,7 @@ export interface CacheEntry {
   /** Wall clock, ms. */
   readonly usedAt: number;
   /** Does nothing if the entry is in use. */
-  evict(): Promise<void>;
+  evict(): Promise<unknown>;
 }
 
 /** What one cache offers to the limit that all share. */

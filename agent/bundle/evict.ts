@@ -4,7 +4,7 @@ export interface EvictableCache<Entry extends { readonly usedAt: number }> {
   idle(): readonly Entry[];
   fits(): boolean | Promise<boolean>;
   /** Called at most once for each entry, in the same tick as `idle`. */
-  evict(entry: Entry): Promise<void>;
+  evict(entry: Entry): Promise<unknown>;
 }
 
 /** Evicts idle entries, least recently used first, until the cache fits its limit. Returns false if it still does not. */

@@ -10,10 +10,12 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { Try, withRetries } from '#runtime/net/resumable.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
+import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
 import { hashFile } from './fetch-object.ts';
+import { DamagedFileError } from './file-snapshot.ts';
 import { openOutput } from './output-parts.ts';
-import { expectOk, retryPolicy, type Transfer } from './transfer.ts';
+import { AddressError, expectOk, OutageError, retryPolicy, type Transfer } from './transfer.ts';
 
 /**
  * The timeout for the response to an upload. A store writes the object to disk first, which takes long for gigabytes and looks like a dead
@@ -49,6 +51,16 @@ export async function uploadFile(file: string, put: SignedRequest, transfer: Tra
     yield await upload(file, put, { ...transfer, signal });
   });
   while ((await tries.next()).done !== true);
+}
+
+/** Like `uploadFile`, for a result that has waited on the disk. @throws DamagedFileError if the file no longer has the signed bytes */
+export async function uploadOutput(file: string, output: ObjectRef, put: SignedRequest, transfer: Transfer): Promise<void> {
+  if ((await stat(file).catch(nullIfMissing))?.size !== output.size) throw new DamagedFileError(file);
+  await uploadFile(file, put, transfer).catch(async (error: unknown) => {
+    if (transfer.signal.aborted || error instanceof OutageError || error instanceof AddressError) throw error;
+    const found = await describeUpload(file, transfer).catch(nullIfMissing);
+    throw found?.sha256 === output.sha256 ? error : new DamagedFileError(file);
+  });
 }
 
 async function upload(file: string, put: SignedRequest, transfer: Transfer): Promise<void> {

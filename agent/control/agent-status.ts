@@ -3,6 +3,7 @@ import type { LoadedModel } from '#agent/models/model-usage.ts';
 import type { RunningShard, SessionActivity } from '#agent/session/session.protocol.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isMeteredOut } from '#contract/agent/vitals.ts';
+import { cannotWriteText } from '#contract/api/device-status.ts';
 
 import type { Contribution } from './contribution.ts';
 
@@ -68,6 +69,7 @@ export function stateOf(
   if (power === 'battery') return is('paused', 'it runs on battery power');
   if (isMeteredOut(vitals)) return is('paused', 'its network is metered; `corpgrid agent set --metered allow` permits work on it');
   if (isTooHot) return is('paused', 'it is too hot, and cools down');
+  if (vitals.cannotWrite !== undefined) return is('paused', cannotWriteText(vitals.cannotWrite));
   if (isDiskFull(vitals)) return is('paused', 'its disk is full');
   if (power === 'unknown') return is('available', 'its power source is unknown, so it gets only jobs that may run on battery');
   return is('available', 'it waits for work');

@@ -100,11 +100,7 @@ export class LocalControl {
   start(session: SessionRef, limits: LimitsWatch, ending?: Ending): void {
     const { host, folder } = this.#options;
     this.#checkEnd = ending && watchEnding(ending, host.clock);
-    const modules = { folder: path.join(folder, CACHE_FOLDERS.modules), now: () => host.clock.wall() };
-    this.caches.add(
-      'modules',
-      sharedObjects(modules, async () => (await this.#look(session)).shards.length > 0),
-    );
+    this.caches.add('modules', sharedObjects(path.join(folder, CACHE_FOLDERS.modules)));
     this.caches.limitBytes = ceilingsOf(limits.sets).diskMiB * MIB;
     const every = (ms: number, work: () => Promise<void>): void =>
       void this.#polls.push(

@@ -1,5 +1,6 @@
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import type { BuildCache } from '#agent/bundle/build-cache.ts';
+import type { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import type { ProxyOptions } from '#agent/network/proxy.ts';
 import type { MachineGpus } from '#agent/sandbox/gpu-access.ts';
 import type { EnvironmentTree, ProcessTree, TreeFiles, TreeOptions, TreeUsage } from '#agent/sandbox/process-tree.ts';
@@ -84,6 +85,10 @@ export interface PreparedAttempt {
   job?: string | undefined;
   /** The module or the program. Empty if `process.argv` is given. */
   modulePath: string;
+  /** Changes when the module, the environment or a shared layer was fetched again. What is kept warm must then not be reused. */
+  filesVersion?: string;
+  /** A worker's reply to a call is sent only if this resolves to true. */
+  areFilesIntact?: () => Promise<boolean>;
   /** The arguments after the program's name. */
   args: string[];
   /** The file whose bytes are the standard input. */
@@ -114,7 +119,7 @@ export interface PreparedAttempt {
 }
 
 /** An installed environment. Its folder is never reused for another tree. */
-export type Environment = EnvironmentTree & Description;
+export type Environment = EnvironmentTree & Description & { readonly snapshot?: FileSnapshot };
 
 export interface PreparedProcess {
   /** The command, in place of the module and `args`. A program name without a slash is looked up in the sandbox's PATH. */
@@ -210,6 +215,8 @@ export interface Layer {
   readonly folder: string;
   /** What the folder contains, sorted by path. */
   readonly entries: readonly Entry[];
+  /** The driver sets times through this, so that they do not count as damage. */
+  readonly snapshot?: FileSnapshot;
   /** The layer belongs to this attempt alone. Other layers are the same for all attempts of the job. */
   readonly isOwn: boolean;
   /** It is one of the job's `inputs`. */
@@ -249,7 +256,7 @@ export interface DriverCheckpoints {
   /** Called when the process has started, with a function that requests a checkpoint at once. */
   started?: (makeOne: () => void) => void;
   /** Called for each checkpoint that is complete in the folder. The previous one is not written to again. */
-  made: (file: string, steps: number) => void;
+  made: (file: string, steps: number) => unknown;
 }
 
 /** What a driver measured. A field is left out if it is not known. */

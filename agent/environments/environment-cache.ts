@@ -4,9 +4,12 @@ import path from 'node:path';
 
 import type { Pace } from '#agent/bulk/bulk-work.ts';
 import { evictionOf } from '#agent/bulk/paced.ts';
+import { CacheIndex } from '#agent/bundle/cache-index.ts';
 import type { Admit, CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
 import { hasRoom, NoRoomError } from '#agent/bundle/disk-room.ts';
 import { evictUntilFits } from '#agent/bundle/evict.ts';
+import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
+import { FolderWatch } from '#agent/bundle/folder-watch.ts';
 import type { Environment } from '#agent/drivers/driver.ts';
 import { MAX_REPORTED_ENVIRONMENTS, type Vitals } from '#contract/agent/vitals.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
@@ -78,6 +81,7 @@ interface Store {
   readonly folder: string;
   /** One installation at a time, so that no file is downloaded twice. */
   readonly installing: Lock;
+  readonly watch: FolderWatch;
   fileBytes: number;
   /** What the running download will add. */
   reservedBytes: number;
@@ -95,8 +99,12 @@ interface Tree {
   /** Set if its attempt was stopped. Copies may overtake each attempt of a slow machine in less time than it takes to link a new tree. */
   progress?: Progress | null;
   usedAt: number;
-  /** Null unless it may be mounted. */
-  environment: Environment | null;
+  readonly watch: FolderWatch;
+}
+
+interface Installed {
+  readonly tree: Tree;
+  readonly environment: Environment & { readonly snapshot: FileSnapshot };
 }
 
 const TREE_NAME = /^([0-9a-f]{32})-(\d+)-/;
@@ -105,14 +113,14 @@ const FIX = 'give the agent more with --environments-disk, or use a smaller envi
 const filesOf = ({ folder }: Store): string => path.join(folder, 'files');
 const treesOf = ({ folder }: Store): string => path.join(folder, 'trees');
 const partialOf = ({ folder }: Tree): string => path.join(folder, 'partial');
+const watchIn = (folder: string): FolderWatch => new FolderWatch(path.join(folder, 'root'));
 const mib = (bytes: number): string => `${Math.ceil(bytes / MIB)} MiB`;
 
 export class EnvironmentCache implements SharedCache {
   readonly #options: EnvironmentCacheOptions;
   readonly #stores = new Map<string, Store>();
   readonly #trees = new Set<Tree>();
-  /** By key: the number of attempts that use the environment or wait for it. */
-  readonly #users = new Map<string, number>();
+  readonly #index = new CacheIndex<Installed>((installed) => this.#isIntact(installed));
   /** Held while stored files are linked or deleted, and while space is reserved. Never during a download. */
   readonly #space = new Lock();
 
@@ -129,7 +137,7 @@ export class EnvironmentCache implements SharedCache {
         const [, key, ownBytes] = TREE_NAME.exec(name) ?? [];
         if (key === undefined) continue;
         const folder = path.join(treesOf(store), name);
-        const tree = { key, store, folder, ownBytes: Number(ownBytes), usedAt: (await stat(folder)).mtimeMs, environment: null };
+        const tree = { key, store, folder, ownBytes: Number(ownBytes), usedAt: (await stat(folder)).mtimeMs, watch: watchIn(folder) };
         await rm(partialOf(tree), { recursive: true, force: true });
         this.#trees.add(tree);
       }
@@ -152,14 +160,8 @@ export class EnvironmentCache implements SharedCache {
   async with<T>(wanted: WantedEnvironment, use: (environment: Environment) => Promise<T>): Promise<T> {
     const key = cacheKeyOf(wanted.tenant, wanted.id);
     const store = this.#storeAt(cacheKeyOf(wanted.tenant, ''));
-    this.#users.set(key, (this.#users.get(key) ?? 0) + 1);
-    try {
-      return await use((await this.#installed(key)) ?? (await this.#installInTurn(wanted, key, store)));
-    } finally {
-      const users = (this.#users.get(key) ?? 1) - 1;
-      if (users === 0) this.#users.delete(key);
-      else this.#users.set(key, users);
-    }
+    using _pin = this.#index.pin(key);
+    return await use((await this.#load(wanted, key, store)).environment);
   }
 
   async bytes(): Promise<number> {
@@ -169,11 +171,16 @@ export class EnvironmentCache implements SharedCache {
   }
 
   entries(): Promise<CacheEntry[]> {
-    const isIdle = (tree: Tree): boolean => this.#trees.has(tree) && !this.#users.has(tree.key);
-    const evict = (tree: Tree): Promise<void> => this.#onThread(async (thread) => (isIdle(tree) ? this.#evict(tree, thread) : undefined));
-    return Promise.resolve(
-      [...this.#trees].filter(isIdle).map((tree) => ({ name: tree.key, usedAt: tree.usedAt, evict: () => evict(tree) })),
-    );
+    const evict = (tree: Tree): Promise<void> => this.#onThread((thread) => this.#evictUnused(tree, thread));
+    return Promise.resolve(this.#idle().map((tree) => ({ name: tree.key, usedAt: tree.usedAt, evict: () => evict(tree) })));
+  }
+
+  #idle(): Tree[] {
+    return [...this.#trees].filter(({ key }) => !this.#index.isPinned(key));
+  }
+
+  async #evictUnused(tree: Tree, thread: DiskThread): Promise<void> {
+    if (this.#trees.has(tree)) await this.#index.remove(tree.key, () => this.#evict(tree, thread));
   }
 
   #onThread(task: (thread: DiskThread) => Promise<void>): Promise<void> {
@@ -204,22 +211,22 @@ export class EnvironmentCache implements SharedCache {
 
   #storeAt(name: string): Store {
     const folder = path.join(this.#options.folder, name);
-    const store = this.#stores.get(name) ?? { folder, installing: new Lock(), fileBytes: 0, reservedBytes: 0, isExact: false };
+    const watch = new FolderWatch(path.join(folder, 'files'));
+    const store = this.#stores.get(name) ?? { folder, watch, installing: new Lock(), fileBytes: 0, reservedBytes: 0, isExact: false };
     this.#stores.set(name, store);
     return store;
   }
 
-  async #installed(key: string): Promise<Environment | null> {
-    const tree = [...this.#trees].find((each) => each.key === key && each.environment !== null);
-    if (tree === undefined) return null;
-    try {
-      await this.#touch(tree);
-    } catch {
-      // The machine's owner has deleted it.
-      tree.environment = null;
-      tree.store.isExact = false;
-    }
-    return tree.environment;
+  #isIntact({ tree, environment }: Installed): Promise<boolean> {
+    return this.#touch(tree).then(
+      () => environment.snapshot.isIntact(),
+      () => false,
+    );
+  }
+
+  /** A file can be changed through each of its hard links. */
+  #watchesOf(store: Store): FolderWatch[] {
+    return [store, ...[...this.#trees].filter((tree) => tree.store === store)].map(({ watch }) => watch);
   }
 
   /** The folder's time keeps the order of eviction across restarts. */
@@ -241,12 +248,13 @@ export class EnvironmentCache implements SharedCache {
     return link;
   }
 
-  async #installInTurn(wanted: WantedEnvironment, key: string, store: Store): Promise<Environment> {
-    using _need = wanted.pace?.bulk.need(wanted.pace, store);
-    return await store.installing.run(async () => (await this.#installed(key)) ?? this.#install(wanted, key, store), wanted.signal);
+  async #load(wanted: WantedEnvironment, key: string, store: Store): Promise<Installed> {
+    const { pace, signal = new AbortController().signal } = wanted;
+    using _need = pace?.bulk.need(pace, store);
+    return await this.#index.load(key, { signal }, () => store.installing.run(() => this.#install(wanted, key, store), signal));
   }
 
-  async #install({ id, archive, pace, signal }: WantedEnvironment, key: string, store: Store): Promise<Environment> {
+  async #install({ id, archive, pace, signal }: WantedEnvironment, key: string, store: Store): Promise<Installed> {
     const touched: string[] = [];
     using _operation = pace?.bulk.begin(pace, 'disk');
     await using eviction = evictionOf(pace, touched);
@@ -290,10 +298,13 @@ export class EnvironmentCache implements SharedCache {
         if (signal?.aborted === true) tree.progress = await thread.call('progress');
         throw error;
       }
-      await thread.call('finish');
+      const entries = await thread.call('finish');
       const root = this.#options.relocates === true ? await this.#relocate(tree, place.root, thread) : place.root;
       await this.#touch(tree);
-      return (tree.environment = { ...description, folder: root, store: store.folder });
+      // Their folders may be new.
+      for (const { watch } of [tree, store]) watch.close();
+      const snapshot = await FileSnapshot.take(place.root, entries, this.#watchesOf.bind(this, store));
+      return { tree, environment: { ...description, folder: root, store: store.folder, snapshot } };
     } catch (error) {
       if (tree?.progress) store.reservedBytes -= tree.progress.missingBytes;
       else if (tree !== undefined) store.isExact = false;
@@ -327,7 +338,7 @@ export class EnvironmentCache implements SharedCache {
     for (const folder of [filesOf(store), treesOf(store)]) await mkdir(folder, { recursive: true, mode: 0o700 });
     // A new name each time, because an idle sandbox may still have an evicted tree mounted.
     const folder = await mkdtemp(path.join(treesOf(store), `${key}-${ownBytes}-`));
-    const tree = { key, store, folder, ownBytes, usedAt: this.#options.now(), environment: null };
+    const tree = { key, store, folder, ownBytes, usedAt: this.#options.now(), watch: watchIn(folder) };
     this.#trees.add(tree);
     return tree;
   }
@@ -342,9 +353,9 @@ export class EnvironmentCache implements SharedCache {
     await this.#measure(thread);
     let problem = '';
     const fits = await evictUntilFits({
-      idle: () => [...this.#trees].filter(({ key }) => !this.#users.has(key)),
+      idle: () => this.#idle(),
       fits: async () => (problem = await this.#shortage(bytes)) === '',
-      evict: (tree) => this.#evict(tree, thread),
+      evict: (tree) => this.#evictUnused(tree, thread),
     });
     if (!fits) throw new NoRoomError(problem);
   }
@@ -365,10 +376,11 @@ export class EnvironmentCache implements SharedCache {
   }
 
   async #evict(tree: Tree, thread: DiskThread): Promise<void> {
-    tree.environment = tree.progress = null;
+    tree.progress = null;
     await tree.standIn?.remove().catch(() => undefined);
     await thread.call('remove', tree.folder);
     this.#trees.delete(tree);
+    tree.watch.close();
     await this.#sweep(tree.store, thread);
   }
 

@@ -112,8 +112,6 @@ export class TreeBuilder {
   #hasFailed = false;
   /** The number of contents that `verifySome` has handled. */
   #verified = 0;
-  /** The files that earlier builders have put into the tree. */
-  #earlier: readonly string[] = [];
 
   /** Writes nothing. @throws EnvironmentError */
   plan(head: ArchiveHead, id: string): Plan {
@@ -153,7 +151,8 @@ export class TreeBuilder {
     for (const { size, files } of this.#contents) {
       for (const file of files) {
         const stored = `${place.store}/${file.name}`;
-        file.isMissing = fs.lstatSync(stored, { throwIfNoEntry: false })?.size !== size;
+        const found = fs.lstatSync(stored, { throwIfNoEntry: false });
+        file.isMissing = found?.size !== size || (process.platform !== 'win32' && (found.mode & 0o777) !== modeOf(file.executable));
         if (file.isMissing) missingBytes += onDisk(size);
         else this.#link(stored, file);
       }
@@ -165,7 +164,6 @@ export class TreeBuilder {
   resume(place: TreePlace, { missing, missingBytes }: Progress): number {
     [this.#place, this.#verified] = [place, this.#contents.length];
     for (const { files } of this.#contents) for (const file of files) file.isMissing = missing.has(file.name);
-    this.#earlier = this.#contents.flatMap(({ files }) => files.flatMap(({ isMissing, paths }) => (isMissing ? [] : paths)));
     return missingBytes;
   }
 
@@ -214,17 +212,16 @@ export class TreeBuilder {
     }
   }
 
-  /** Symbolic links come last, so nothing is created through one, even where the file system ignores letter case. */
-  finish(): void {
+  /** Symbolic links come last, so nothing is created through one, even where the file system ignores letter case. Returns the tree's entries. */
+  finish(): readonly Entry[] {
     if (this.#wanted.length > 0) throw new Error('a pack of the environment was left out');
     const { root } = this.#place;
-    const lost = this.#earlier.find((path) => !fs.existsSync(`${root}/${path}`));
-    if (lost !== undefined) throw new Error(`${root}/${lost} was deleted during the installation; the next attempt installs it again`);
     for (const entry of this.#entries) {
       if (entry.type === 'file' && entry.size === 0) finishFile(fs.openSync(`${root}/${entry.path}`, 'wx', 0o600), entry.executable);
     }
     for (const entry of this.#entries) if (entry.type === 'link') fs.symlinkSync(entry.target, `${root}/${entry.path}`);
     for (const folder of this.#folders()) fs.utimesSync(folder, FILE_TIME, FILE_TIME);
+    return this.#entries;
   }
 
   /** In place of `finish`. Null if a pack was written only in part. */

@@ -3,6 +3,7 @@ import { GridError } from '#runtime/errors.ts';
 import { type ComputeDevice, type DeviceChoices, PROCESSOR } from './compute-device.ts';
 import type { StartEngine } from './engine.ts';
 import { EngineSession, type GenerationHandle } from './engine-session.ts';
+import { guardFiles } from './file-guard.ts';
 import { hostEnvironment } from './host-environment.ts';
 import { defaultThreads, type HostLimits, type InferenceHostOptions, LIMITS } from './host-options.ts';
 import { type ComputeCommand, type GenerateCommand, shortReason, type ToHost } from './host-protocol.ts';
@@ -108,7 +109,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       // A known, unchanged file is not read, so nothing has checked the signal yet.
       signal.throwIfAborted();
       own = new EngineSession({ options: { ...options, onState }, limits, running, onGone: () => (session = undefined) }, (events) =>
-        (loadedOn.server ?? startEngine)(events, loadedOn.visible),
+        (loadedOn.server ?? startEngine)(guardFiles(events, files), loadedOn.visible),
       );
     } catch (error) {
       if (signal.aborted) options.onState('unloaded', 0);

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
+import { type BigIntStats, createReadStream, statSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
 
@@ -27,11 +27,24 @@ export interface LoadedAdapter {
   readonly scale: number;
 }
 
+const identityIn = ({ dev, ino, size, mtimeNs, ctimeNs }: BigIntStats): string => [dev, ino, size, mtimeNs, ctimeNs].join(':');
+
+/** Empty if there is no such file. */
+export function currentIdentity(path: string): string {
+  try {
+    return identityIn(statSync(path, { bigint: true }));
+  } catch {
+    return '';
+  }
+}
+
+export const isUnchanged = ({ path, identity }: Pick<CheckedFile, 'path' | 'identity'>): boolean => currentIdentity(path) === identity;
+
 /** @throws GridError MODEL_FAILED when there is no such file. */
 export async function fileIdentity(path: string): Promise<{ identity: string; size: number }> {
   try {
-    const { dev, ino, size, mtimeNs, ctimeNs } = await stat(path, { bigint: true });
-    return { identity: [dev, ino, size, mtimeNs, ctimeNs].join(':'), size: Number(size) };
+    const stats = await stat(path, { bigint: true });
+    return { identity: identityIn(stats), size: Number(stats.size) };
   } catch (cause) {
     throw new GridError('MODEL_FAILED', `The model file ${path} cannot be read.`, {
       fix: 'Check that it exists and that the agent may read it.',

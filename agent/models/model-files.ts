@@ -4,11 +4,12 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
+import { CacheIndex } from '#agent/bundle/cache-index.ts';
 import type { Admit, CacheEntry, SharedCache } from '#agent/bundle/caches.ts';
 import { evictUntilFits } from '#agent/bundle/evict.ts';
 import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import { checkAdapterFile, checkProjectorFile } from '#agent/inference/gguf-header.ts';
-import { type CheckedFile, inspectFile, inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
+import { type CheckedFile, inspectFile, inspectModelFile, isUnchanged, type ModelFile } from '#agent/inference/model-file.ts';
 import { writeDurably } from '#agent/session/durable-file.ts';
 import type { AdapterDelivery, FileDelivery, ModelDelivery, ProjectorDelivery } from '#contract/agent/agent-link.ts';
 import type { SliceDelivery } from '#contract/gguf/range-table.ts';
@@ -53,10 +54,11 @@ type Progress = (received: number) => void;
  */
 export class ModelFiles implements SharedCache {
   readonly #options: ModelFilesOptions;
-  /** Downloads in progress, by hash. */
-  readonly #models = new Map<string, Promise<ModelFile>>();
-  readonly #companions = new Map<string, Promise<CheckedFile>>();
-  readonly #slices = new Map<string, Promise<SliceFile>>();
+  /** By hash. */
+  readonly #models = new CacheIndex<ModelFile>(isUnchanged);
+  readonly #companions = new CacheIndex<CheckedFile>(isUnchanged);
+  /** Each load checks a slice against its note. */
+  readonly #slices = new CacheIndex<SliceFile>(() => false);
   /** The final sizes of the downloads in progress, by hash. */
   readonly #reserved = new Map<string, number>();
   /** Serializes the reservations of disk space. */
@@ -133,9 +135,11 @@ export class ModelFiles implements SharedCache {
     const here = await this.list();
     const base = adapter?.base ?? sha256;
     const wanted = { name, keep: deliveredHashes(sha256, order), transfer };
+    const ownFile = own.find((known) => known.sha256 === base);
+    const ownNow = ownFile && (await inspectModelFile(ownFile.path, ownFile, transfer.signal).catch(() => undefined));
     const file =
-      [...own, ...here.map((model) => model.file)].find((known) => known.sha256 === base) ??
-      (await shared(this.#models, base, () => this.#download(base, order, { ...wanted, inspect: inspectModelFile, onProgress })));
+      [ownNow, ...here.map((model) => model.file)].find((known) => known?.sha256 === base) ??
+      (await this.#models.load(base, transfer, () => this.#download(base, order, { ...wanted, inspect: inspectModelFile, onProgress })));
     const model: OfferedModel = {
       name,
       contextSize,
@@ -159,7 +163,7 @@ export class ModelFiles implements SharedCache {
   fetchSlice(delivery: SliceDelivery, transfer: Transfer, onProgress: (received: number, size: number) => void): Promise<SliceFile> {
     const key = sliceKeyOf(delivery);
     const target = this.#placeOf(key);
-    return shared(this.#slices, key, async () => {
+    return this.#slices.load(key, transfer, async () => {
       await mkdir(this.#options.folder, { recursive: true, mode: 0o700 });
       const cached = await cachedSlice(target, delivery);
       if (cached !== null) return cached;
@@ -180,7 +184,9 @@ export class ModelFiles implements SharedCache {
     const { sha256 } = order;
     return (
       here.flatMap(filesOf).find((known) => known.sha256 === sha256) ??
-      shared(this.#companions, sha256, () => this.#download(sha256, order, { ...wanted, inspect: inspectFile, onProgress() {} }))
+      this.#companions.load(sha256, wanted.transfer, () =>
+        this.#download(sha256, order, { ...wanted, inspect: inspectFile, onProgress() {} }),
+      )
     );
   }
 
@@ -254,7 +260,7 @@ export class ModelFiles implements SharedCache {
 
   async entries(): Promise<CacheEntry[]> {
     const evict = async (sha256: string): Promise<void> => {
-      if (!this.#options.inUse().has(sha256) && !this.#slices.has(sha256)) await this.#delete(sha256);
+      if (!this.#options.inUse().has(sha256) && !this.#slices.isPinned(sha256)) await this.#delete(sha256);
     };
     return (await this.#stored(await this.#uses())).map(({ sha256, usedAt }) => ({ usedAt, evict: () => evict(sha256) }));
   }
@@ -264,8 +270,8 @@ export class ModelFiles implements SharedCache {
     const { quotaBytes, inUse } = this.#options;
     const files = (await this.#stored(await this.#uses())).filter(({ sha256 }) => sha256 !== wanted);
     let taken = [...files.map(({ size }) => size), ...this.#reserved.values()].reduce((sum, size) => sum + size, bytes);
-    const busy = new Set([...keep, ...inUse(), ...this.#slices.keys()]);
-    const idle = files.filter((f) => !busy.has(f.sha256));
+    const busy = new Set([...keep, ...inUse()]);
+    const idle = files.filter((f) => !busy.has(f.sha256) && !this.#slices.isPinned(f.sha256));
     const reclaimable = idle.reduce((sum, f) => sum + f.size, 0);
     // Check before deleting anything, so that no file is evicted needlessly.
     if (taken - reclaimable > quotaBytes)
@@ -296,13 +302,4 @@ interface Wanted<T> {
   readonly transfer: Transfer;
   readonly inspect: (path: string, known: undefined, signal: AbortSignal) => Promise<T>;
   readonly onProgress: Progress;
-}
-
-/** Shares one download between concurrent callers. */
-function shared<T>(inFlight: Map<string, Promise<T>>, key: string, make: () => Promise<T>): Promise<T> {
-  const known = inFlight.get(key);
-  if (known !== undefined) return known;
-  const made = make().finally(() => inFlight.delete(key));
-  inFlight.set(key, made);
-  return made;
 }

@@ -75,7 +75,7 @@ export class ModelLoads {
     const offer = same
       .map((o) => (file !== undefined && file.projector === undefined ? { ...o, projector: undefined } : o))
       .find(hasProjector);
-    if (offer !== undefined && (known?.inference.ready === true || isHere(offer)))
+    if (offer !== undefined && (known?.inference.ready === true || isHere(offer, file !== undefined)))
       return this.#start(model, known ?? served.add(model, offer, order), order);
     if (file !== undefined) return this.#fetchFiles(order, file);
     served.tellState(model, 'failed', 0, 'this machine does not have the file any more');
@@ -138,6 +138,8 @@ export class ModelLoads {
       this.#pending.delete(model);
       if (result.ok) {
         log.info({ model, bytes: file.size }, 'model fetched');
+        // Its host expects the files that were replaced.
+        if (served.all.get(model)?.inference.absent === true) served.remove(model);
         const at = this.#offered.findIndex((o) => identityOf(o) === sha256);
         this.#offered.splice(at < 0 ? this.#offered.length : at, 1, result.value);
       } else log.warn({ model, error: result.error }, 'model not fetched');

@@ -182,15 +182,12 @@ export class ModelStages {
     const { signal } = held.abort;
     const { model: name, contextSize, sequences, kvCache } = spec;
     let reportedAt = Number.NEGATIVE_INFINITY;
-    const fetch = (): ReturnType<ModelFiles['fetchSlice']> =>
-      files.fetchSlice(delivery, transfer(signal), (received, size) => {
-        if (host.clock.now() - reportedAt < PROGRESS_EVERY_MS) return;
-        reportedAt = host.clock.now();
-        this.#tell(held, { state: 'downloading', memoryBytes: 0, progress: Math.min(1, received / size) });
-      });
     await this.#leaving.get(name);
-    // The first try may join a download of the same slice that was just aborted.
-    const slice = await fetch().catch((error: unknown) => (error === UNLOADED && !signal.aborted ? fetch() : Promise.reject(error)));
+    const slice = await files.fetchSlice(delivery, transfer(signal), (received, size) => {
+      if (host.clock.now() - reportedAt < PROGRESS_EVERY_MS) return;
+      reportedAt = host.clock.now();
+      this.#tell(held, { state: 'downloading', memoryBytes: 0, progress: Math.min(1, received / size) });
+    });
     stock.used({ table: delivery.table.sha256, ...delivery.layers });
     await files.used(held.slice, new Date(host.clock.wall()));
     const { plan = this.#args.gpus } = (await this.#args.engines?.builtIn(gpus, { signal })) ?? {};

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 
 import type { StartEngine } from '#agent/inference/engine.ts';
-import type { CheckedFile, LoadedAdapter, ModelFile } from '#agent/inference/model-file.ts';
+import { type CheckedFile, isUnchanged, type LoadedAdapter, type ModelFile } from '#agent/inference/model-file.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import { type AdapterPart, modelIdentityOf } from '#contract/inference/adapted-model.ts';
@@ -73,7 +73,7 @@ export function hashesOf(offer: Offer): string[] {
   return 'engine' in offer ? [] : filesOf(offer).map(({ sha256 }) => sha256);
 }
 
-/** False if one of its files was evicted. */
-export function isHere(offer: Offer): boolean {
-  return 'engine' in offer || filesOf(offer).every((file) => existsSync(file.path));
+/** False if one of its files was evicted, or has changed and can be fetched again. */
+export function isHere(offer: Offer, canFetch: boolean): boolean {
+  return 'engine' in offer || filesOf(offer).every((file) => (canFetch ? isUnchanged(file) : existsSync(file.path)));
 }

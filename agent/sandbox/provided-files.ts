@@ -1,4 +1,4 @@
-import { copyFile, link, rm } from 'node:fs/promises';
+import { copyFile, link, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
 
 export async function linkOrCopy(from: string, to: string): Promise<void> {
@@ -6,22 +6,26 @@ export async function linkOrCopy(from: string, to: string): Promise<void> {
 }
 
 /**
- * Returns a function that makes `folder` hold exactly the given files, by name. A file that it already holds under that name stays.
+ * Returns a function that makes `folder` hold exactly the given files, by name. A file that it already holds from the same source stays.
  *
  * @param place creates a file from its source
  */
 export function fileProvider(folder: string, place = linkOrCopy): (files: ReadonlyMap<string, string>) => Promise<void> {
-  const held = new Set<string>();
+  const held = new Map<string, string>();
   return async (files) => {
-    for (const name of held) {
+    for (const name of held.keys()) {
       if (files.has(name)) continue;
-      await rm(path.join(folder, name));
+      await rm(path.join(folder, name), { force: true });
       held.delete(name);
     }
     for (const [name, source] of files) {
-      if (held.has(name)) continue;
+      // A source that was damaged has been fetched again.
+      const { ino, mtimeMs } = await stat(source);
+      const version = `${ino} ${mtimeMs}`;
+      if (held.get(name) === version) continue;
+      if (held.delete(name)) await rm(path.join(folder, name), { force: true });
       await place(source, path.join(folder, name));
-      held.add(name);
+      held.set(name, version);
     }
   };
 }

@@ -4,6 +4,7 @@ import { chmod, mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
+import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import { DPKG_STATUS, installedPackages, settingsOf } from '#runtime/os/debian-packages.ts';
 import { type PackagedSetting, readUnchanged, type UnchangedSetting } from '#runtime/os/packaged-settings.ts';
 import { rename } from '#runtime/os/rename.ts';
@@ -31,8 +32,8 @@ export class PublicSettings {
   readonly #root: string;
   #latest: Promise<unknown> = Promise.resolve();
   #packaged: { readonly stamp: string; readonly settings: PackagedSetting[]; readonly paths: string[] } | undefined;
-  #verified: { readonly stamp: string; readonly view: SettingsView } | undefined;
-  /** The digests of the copies, by path. */
+  #verified: { readonly stamp: string; readonly view: SettingsView; readonly snapshot: FileSnapshot } | undefined;
+  /** The digests of the copies, by path. Empty if a copy may be damaged. */
   readonly #copied = new Map<string, string>();
 
   /** `folder` is replaced by the copy. `root` holds the system. */
@@ -41,7 +42,7 @@ export class PublicSettings {
     this.#root = root;
   }
 
-  /** Costs one `lstat` for each setting, unless something has changed. */
+  /** Costs one `lstat` for each setting and for its copy, unless something has changed. */
   current(): Promise<SettingsView> {
     const view = this.#latest.then(() => this.#refresh());
     this.#latest = view.catch(() => undefined);
@@ -75,19 +76,20 @@ export class PublicSettings {
       this.#packaged = { stamp: databases, settings, paths: [...paths] };
     }
     const stamp = databases + this.#stampOf(this.#packaged.paths);
-    if (this.#verified?.stamp !== stamp) this.#verified = { stamp, view: await this.#verify(this.#packaged.settings) };
-    return this.#verified.view;
+    if ((await this.#verified?.snapshot.isIntact()) !== true) for (const file of this.#copied.keys()) this.#copied.set(file, '');
+    else if (this.#verified?.stamp === stamp) return this.#verified.view;
+    const view = await this.#verify(this.#packaged.settings);
+    const copies = ['/etc', ...view.files].map((file) => ({ path: file.slice(1) }));
+    this.#verified = { stamp, view, snapshot: await FileSnapshot.take(this.#folder, copies) };
+    return view;
   }
 
   /** Updates the copy in place, because running sandboxes have mounted it. */
   async #verify(settings: readonly PackagedSetting[]): Promise<SettingsView> {
     const copy = path.join(this.#folder, 'etc');
-    if (this.#verified === undefined) {
-      this.#copied.clear();
-      await rm(this.#folder, { recursive: true, force: true });
-      await this.#makeFolder('/etc');
-      linkTimeZone(copy);
-    }
+    if (this.#verified === undefined) await rm(this.#folder, { recursive: true, force: true });
+    await this.#makeFolder('/etc');
+    if (lstatSync(path.join(copy, 'localtime'), { throwIfNoEntry: false }) === undefined) linkTimeZone(copy);
     const files = new Set<string>();
     for (const setting of settings) {
       const unchanged = readUnchanged(setting, this.#root);

@@ -2,6 +2,8 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
+import { parseJson } from '#contract/json-value.ts';
+import type { Log } from '#runtime/observe/log.ts';
 import { readIfPresent } from '#runtime/os/missing-file.ts';
 
 import { writeDurably } from './durable-file.ts';
@@ -15,10 +17,13 @@ export interface Epochs {
   all(): Record<string, number>;
 }
 
-export async function openEpochs(folder: string): Promise<Epochs> {
+export async function openEpochs(folder: string, log?: Log): Promise<Epochs> {
   const file = path.join(folder, 'epochs.json');
   const text = (await readIfPresent(file)) ?? '{}';
-  const highest = new Map(Object.entries(Stored.parse(JSON.parse(text))));
+  const { data: stored } = Stored.safeParse(parseJson(text));
+  // A new agent has no epochs either, and the database refuses the writes of a replaced coordinator in any case.
+  if (stored === undefined) log?.warn({ file }, 'this file is damaged; the agent replaces it when it gets its next shard');
+  const highest = new Map(Object.entries(stored ?? {}));
   let writing = Promise.resolve();
   /** Whether `highest` has changes that no write has picked up yet. */
   let unwritten = false;

@@ -1,3 +1,4 @@
+import { mkdirSync } from 'node:fs';
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -151,6 +152,7 @@ class DiskJournal implements Journal {
     this.#acknowledged.delete(key);
     try {
       if (output !== undefined) {
+        mkdirSync(this.#outputs, { recursive: true, mode: 0o700 });
         // Move the output first, because the attempt's folder may be removed at any time. Without its vote it is ignored.
         const moves = new Map(partsOf(output, vote.output.size).map(({ part, offset }) => [partPath(file, offset), part])).set(
           file,

@@ -1,3 +1,4 @@
+import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
 import { AddressError, TransferError } from '#agent/bundle/transfer.ts';
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
@@ -26,8 +27,8 @@ export interface OutboxOptions {
   readonly upload: (file: string, put: SignedRequest, signal: AbortSignal, vote: VoteMessage) => Promise<void>;
   /** The form in which a vote of the journal is sent. */
   readonly outgoing?: (vote: VoteMessage) => VoteMessage;
-  /** Called when the store has finally refused the vote's output. */
-  readonly refused: (vote: VoteMessage, error: TransferError) => void;
+  /** Called when the store has finally refused the vote's output, or its file is damaged. */
+  readonly refused: (vote: VoteMessage, error: TransferError | DamagedFileError) => void;
 }
 
 /** Sends the journal's results to the grid. */
@@ -143,7 +144,7 @@ export function createOutbox(options: OutboxOptions): Outbox {
         const { error } = result;
         // The URL may have expired during a sleep, a pause or a slow upload. If a new one is refused at once, the refusal is final.
         const mayHaveExpired = error instanceof AddressError && (!unaddressed.has(key) || now() - since >= RESEND_MS);
-        if (error instanceof TransferError && !mayHaveExpired) return refused(vote, error);
+        if (error instanceof DamagedFileError || (error instanceof TransferError && !mayHaveExpired)) return refused(vote, error);
         if (mayHaveExpired) unaddressed.add(key);
         else unaddressed.delete(key);
         // The output is offered again a minute after the last offer.

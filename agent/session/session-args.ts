@@ -13,7 +13,7 @@ import type { AgentHello, Capabilities, FromAgent, ToAgent } from '#contract/age
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { WakeOrder } from '#contract/agent/wake.ts';
-import type { SignedRequest } from '#contract/primitives.ts';
+import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { ActorDefinition } from '#runtime/actor/actor.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import type { LinkClient, LinkClientOptions } from '#runtime/link/client.ts';
@@ -48,7 +48,7 @@ export interface SessionArgs {
   readonly peerService?: PeerService | undefined;
   readonly workFolder: string;
   /** Uploads a file with a presigned request. */
-  readonly upload: (file: string, put: SignedRequest, signal: AbortSignal, pace?: Pace) => Promise<void>;
+  readonly upload: (file: string, put: SignedRequest, signal: AbortSignal, pace: Pace | undefined, output: ObjectRef) => Promise<void>;
   readonly bulk?: BulkWork | undefined;
   /** The agent may never run here again, so it delivers its results before it stops. */
   readonly isLastRun?: boolean;

@@ -2,6 +2,7 @@ import type { AttemptFailure } from '#agent/attempt/attempt-failure.ts';
 import type { FinishedAttempt, OnlyReport } from '#agent/attempt/attempt.protocol.ts';
 import { shardWords } from '#agent/bulk/bulk-work.ts';
 import { resultRule, type SpeedRule } from '#agent/bulk/speed-rules.ts';
+import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import type { AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
@@ -47,16 +48,23 @@ export class SessionResults {
       journal,
       log,
       upload: (file, put, signal, vote) =>
-        upload(file, put, signal, bulk?.pace(`the result of ${shardWords(vote)}`, this.#rules.get(vote) ?? resultRule(), vote.fence)),
+        upload(
+          file,
+          put,
+          signal,
+          bulk?.pace(`the result of ${shardWords(vote)}`, this.#rules.get(vote) ?? resultRule(), vote.fence),
+          vote.output,
+        ),
       now: () => context.clock.now(),
       after: (ms, run) => context.after(ms, run),
       pipe: (work, then) => context.pipe(work, then),
       send: uplink.send,
       isConnected: () => uplink.isConnected,
       outgoing: (vote) => this.#outgoing(vote),
-      refused: (vote, { message: reason, failure: cause }) => {
+      refused: (vote, error) => {
+        const reason = error.message.slice(0, REASON_LIMIT);
         log.warn({ job: vote.job, shard: vote.shard, fence: fenceText(vote.fence), reason }, 'the object store refused an output');
-        this.#lost(vote, { reason: reason.slice(0, REASON_LIMIT), cause });
+        this.#lost(vote, error instanceof DamagedFileError ? { reason, fault: 'machine' } : { reason, cause: error.failure });
         this.settle(vote.fence);
       },
     });

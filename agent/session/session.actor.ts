@@ -134,7 +134,8 @@ export const sessionActor = defineActor({
       },
       refused({ reason, final }) {
         uplink.isConnected = false;
-        args.log.warn({ reason, final }, 'the grid refuses this device');
+        const cause = reason === 'wrong-server' ? ': another grid answers at its address, or grid.json in its state folder is damaged' : '';
+        args.log.warn({ reason, final }, `the grid refuses this device${cause}`);
         if (final) args.onRefused(reason);
       },
       checkpoint: (message) => attempts.checkpoint(message),

@@ -1,4 +1,4 @@
-import { constants } from 'node:fs';
+import { constants, statSync } from 'node:fs';
 import { type FileHandle, open, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -164,9 +164,11 @@ export class VoteLog {
 
   async #write(bodies: readonly (LoggedVote | Mark)[]): Promise<void> {
     const records = bodies.map(encode);
-    const wasClean = this.#isClean;
-    this.#isClean = false;
     try {
+      // Another program has removed or shortened the file. Records behind the gap could not be read again.
+      if ((statSync(this.#file, { throwIfNoEntry: false })?.size ?? 0) < this.#end) await this.#compact();
+      const wasClean = this.#isClean;
+      this.#isClean = false;
       const handle = this.#handle ?? (await this.#open());
       try {
         if (!wasClean) await handle.truncate(this.#end);
@@ -225,7 +227,8 @@ export class VoteLog {
 
   async #compact(): Promise<void> {
     await this.#close();
-    const bytes = await readFile(this.#file);
+    const bytes = (await readFile(this.#file).catch(nullIfMissing)) ?? Buffer.alloc(0);
+    for (const [key, { end }] of this.#places) if (end > bytes.length) this.#apply({ key, state: 'removed' }, 0);
     const records: Uint8Array[] = [];
     const places = new Map<string, Place>();
     let size = 0;

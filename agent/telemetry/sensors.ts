@@ -16,6 +16,7 @@ import { watchOwner } from './owner.ts';
 import { watchSessions } from './sessions.ts';
 import { readVitals } from './vitals.ts';
 import { openWindowsSensors } from './windows.ts';
+import { writeProbe } from './write-probe.ts';
 import { watchWindowsHost } from './wsl.ts';
 
 const METERED_HOLDS_MS = 20_000;
@@ -66,11 +67,17 @@ export function openSensors({ clock, folder, root, gpus, whileInUse, isLocal, lo
   const readMetered = async (): Promise<boolean> => wsl?.read()?.isMetered ?? isMetered(platform, root);
   const metered = inBackground(holdReading(clock, readMetered, () => METERED_HOLDS_MS));
   const judgeHeat = heatJudge(clock);
+  const probeWriting = writeProbe(clock, folder);
   let memoryFreeBytes = 0;
   const readMachine = async (): Promise<Omit<Vitals, 'owner'>> => {
     if (platform === 'darwin') memoryFreeBytes = await readFreeMemory({ platform });
     const vitals = await readVitals({ folder: folder.work, platform, root: root ?? '/', judgeHeat, readGpus: () => gpus.read(), windows });
-    return { ...vitals, ...(isLocal === true && { worksOnBattery: true }), ...((await metered()) && { metered: true }) };
+    return {
+      ...vitals,
+      ...(await probeWriting()),
+      ...(isLocal === true && { worksOnBattery: true }),
+      ...((await metered()) && { metered: true }),
+    };
   };
   // On a Mac these readings start two programs, so they are also cached while it runs on battery.
   const held = holdReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));

@@ -62,6 +62,9 @@ const LEVELS: readonly (readonly string[])[] = [
   [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, CHAT_REVISION_2, MODEL_TRIALS],
 ];
 
+/** From this level on, an agent delivers no result after one of its cached files was damaged. */
+export const FILE_CHECKS_LEVEL = 2;
+
 export const PROTOCOL_LEVEL = LEVELS.length;
 
 /** The features that an agent of this level has besides those that it lists. An agent that states no level has level 0. */

@@ -22,6 +22,7 @@ export const DEVICE_STATUSES = [
   'asleep',
   'waking',
   'does not wake',
+  'cannot write',
 ] as const;
 export type DeviceStatus = (typeof DEVICE_STATUSES)[number];
 
@@ -29,11 +30,12 @@ type StatusFields = Pick<
   DeviceSummary,
   'state' | 'running' | 'completions' | 'drained' | 'paused' | 'outsideHours' | 'diskFull' | 'inUse' | 'power' | 'worksOnBattery' | 'tooHot'
 > &
-  Pick<DeviceSummary, 'metered' | 'sleep'>;
+  Pick<DeviceSummary, 'metered' | 'sleep' | 'cannotWrite'>;
 
 export function statusOf(device: StatusFields): DeviceStatus {
   if (device.drained === true) return 'drained';
   if (device.state !== 'present') return device.sleep ?? device.state;
+  if (device.cannotWrite !== undefined) return 'cannot write';
   if (device.paused !== undefined) return 'paused';
   if (device.outsideHours !== undefined) return 'outside hours';
   if (device.tooHot === true) return 'too hot';
@@ -42,6 +44,10 @@ export function statusOf(device: StatusFields): DeviceStatus {
   if (device.metered === true) return 'metered';
   if (device.diskFull === true) return 'disk full';
   return device.running + (device.completions ?? 0) > 0 ? 'busy' : 'idle';
+}
+
+export function cannotWriteText(reason: string): string {
+  return `the agent cannot write to its state folder (${reason}), and takes no jobs: check that disk and the folder's permissions`;
 }
 
 /** The history of availability does not record why a device was absent. */

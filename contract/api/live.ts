@@ -256,6 +256,8 @@ export const DeviceSummary = z.strictObject({
   limits: LimitSets.optional(),
   /** The disk of its agent's state folder is full: it takes no jobs. */
   diskFull: z.literal(true).optional(),
+  /** Why its agent cannot write to its state folder. `diskFull` is then set too. */
+  cannotWrite: z.string().optional(),
   /** The latest jobs of the last 24 hours in which it failed what other devices completed. Events omit it. */
   faults: z.array(DeviceFault).optional(),
   /** It takes no new work, because its network is metered. */

@@ -95,7 +95,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   ownerAny: 'are in use, and their user or their pool forbids `constraints.owner: any`',
   metered: 'are on a metered network: their user can permit work with `corpgrid agent set --metered allow`',
   temperature: 'are too hot',
-  diskFull: 'report “disk full” for their state folder, which the agent’s log names',
+  diskFull: 'report “disk full” or “cannot write” for their state folder, which the agent’s log names',
   quarantine: 'are in quarantine for wrong results',
   backoff: 'are in backoff after failing this job, or several jobs with its module',
   barred: 'are running this shard, have voted on it, or are grouped with a device that has',

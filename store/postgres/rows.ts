@@ -116,12 +116,20 @@ export function attemptRow(r: AttemptRecord): AttemptRow {
 }
 
 export const DEVICE_COLUMNS = sql`d.id, d.name, d.public_key as "publicKey", d.state, d.session_epoch as "sessionEpoch", d.capabilities,
-  d.last_seen_at as "lastSeenAt", d.enrolled_at as "enrolledAt", d.principal, d.trusted, d.builder, d.retired, d.pools, d.sleep`;
+  d.last_seen_at as "lastSeenAt", d.enrolled_at as "enrolledAt", d.principal, d.trusted, d.builder, d.retired, d.pools, d.sleep,
+  d.checks_files_since as "checksFilesSince"`;
 
 export type DeviceRecord = Omit<Selected<DeviceRow>, 'builder' | 'retired'> & { builder: boolean; retired: boolean };
 
-export function deviceRow({ builder, retired, sleep, pools, ...row }: DeviceRecord): DeviceRow {
-  return { ...row, ...(builder && { builder }), ...(retired && { retired }), ...(sleep && { sleep }), ...poolsField(pools) };
+export function deviceRow({ builder, retired, sleep, pools, checksFilesSince, ...row }: DeviceRecord): DeviceRow {
+  return {
+    ...row,
+    ...(builder && { builder }),
+    ...(retired && { retired }),
+    ...(sleep && { sleep }),
+    ...(checksFilesSince && { checksFilesSince }),
+    ...poolsField(pools),
+  };
 }
 
 /** A list of states as SQL text, so that it matches the predicate of a partial index (a parameter would not). */

@@ -48,9 +48,13 @@ async function setAttributes(layer: Layer, owner: number | undefined): Promise<v
   let count = 0;
   for (const entry of planLayers([layer]).entries.values()) {
     const location = `${layer.folder}/${entry.path}`;
-    if (owner !== undefined) lchownSync(location, owner, owner);
-    if (entry.kind !== 'link') chmodSync(location, entry.kind === 'folder' || entry.executable ? 0o755 : 0o644);
-    lutimesSync(location, secondsOf(entry.time), secondsOf(entry.time));
+    const apply = (): void => {
+      if (owner !== undefined) lchownSync(location, owner, owner);
+      if (entry.kind !== 'link') chmodSync(location, entry.kind === 'folder' || entry.executable ? 0o755 : 0o644);
+      lutimesSync(location, secondsOf(entry.time), secondsOf(entry.time));
+    };
+    if (layer.snapshot === undefined) apply();
+    else layer.snapshot.change(entry.path, apply);
     if ((count += 1) % BATCH === 0) await yieldToLoop();
   }
   chmodSync(layer.folder, 0o755);

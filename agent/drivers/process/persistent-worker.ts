@@ -48,7 +48,14 @@ export async function runInWorker(host: DriverHost, pool: SandboxPool, needs: Sa
   if (process?.worker === undefined) throw new TypeError('the attempt has no worker');
   const { seat, keepFiles } = process.worker;
   // These may change while a job runs: a secret is replaced, or a link to a shared folder.
-  const key = JSON.stringify([process.env, process.sharedFolders, gpus?.devices, process.record !== undefined, process.exactCores]);
+  const key = JSON.stringify([
+    process.env,
+    process.sharedFolders,
+    gpus?.devices,
+    process.record !== undefined,
+    process.exactCores,
+    request.filesVersion,
+  ]);
   if (seat.worker instanceof PersistentWorker && seat.worker.isIdle && seat.worker.key === key) return seat.worker.serve(request);
   await seat.worker?.close();
   const layers = process.layers.filter(({ isOwn }) => !isOwn);
@@ -183,6 +190,7 @@ class PersistentWorker implements KeptWorker {
       const reply = await this.#request(shard, header, input);
       if (reply?.type !== 'result' || shard.callResult === null) return reply;
       shard.rest();
+      if ((await shard.request.areFilesIntact?.()) === false) return { type: 'error', message: 'its files are damaged' };
       calls.reply(Buffer.concat(shard.callResult), shard.seconds - repliedSeconds);
       [served, repliedSeconds] = [served + 1, shard.seconds];
     }

@@ -1,4 +1,4 @@
-import { chmod, stat } from 'node:fs/promises';
+import { chmod } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 
 import type { GpuAccess, ProcessTree } from '#agent/sandbox/process-tree.ts';
@@ -168,7 +168,7 @@ export function createSandboxPool({
       const own = planLayers(layers.filter(({ isOwn }) => isOwn));
       const ownComeLast = layers.every(({ isOwn }, n) => isOwn || layers[n - 1]?.isOwn !== true);
       const common = layers.filter(({ isOwn }) => !isOwn);
-      const key = await keyOf(needs);
+      const key = keyOf(needs);
       const findWarm = (): Opened | undefined => [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
       const shared = findWarm()?.shared ?? planLayers(common);
       if (!canAdd(own, shared, ownComeLast)) return leaseOf(await open(needs, layers, planLayers(layers), null), planLayers([]), false);
@@ -189,12 +189,19 @@ export function createSandboxPool({
 }
 
 /** Everything that is fixed when a sandbox starts. */
-async function keyOf({ request, limits, gpus, checkpointFolder }: SandboxNeeds): Promise<string | null> {
-  const { job, modulePath, process } = request;
+function keyOf({ request, limits, gpus, checkpointFolder }: SandboxNeeds): string | null {
+  const { job, modulePath, filesVersion, process } = request;
   if (job === undefined || checkpointFolder !== undefined) return null;
-  const shared = (process?.layers ?? []).filter(({ isOwn }) => !isOwn);
-  // A cache may have removed a layer and extracted it again, while the sandbox still has the old folder mounted.
-  const layers = await Promise.all(shared.map(async ({ folder }) => [folder, (await stat(folder)).ino]));
+  const layers = (process?.layers ?? []).flatMap(({ isOwn, folder }) => (isOwn ? [] : folder));
   const bounds = [limits.memoryMiB, limits.processes, process?.cores];
-  return JSON.stringify([job, modulePath, bounds, gpus?.devices, process?.environment?.folder, layers, process?.network?.hosts]);
+  return JSON.stringify([
+    job,
+    modulePath,
+    filesVersion,
+    bounds,
+    gpus?.devices,
+    process?.environment?.folder,
+    layers,
+    process?.network?.hosts,
+  ]);
 }

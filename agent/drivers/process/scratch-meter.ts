@@ -18,7 +18,7 @@ const MIN_WALK_INTERVAL_MS = 1000;
 const REST = { routine: 100, suspicious: 4 };
 /** A program that has created more files than this counts as writing. */
 const FEW_FILES = 256;
-/** A program that writes to a disk with less free space is ended, so that the machine stays usable. */
+/** A program that writes to a disk with less free space is ended, so that the machine stays usable. If it started with little, it may take half. */
 const MIN_FREE = { bytes: 256 * MIB, files: 1024 };
 
 interface Amount {
@@ -88,7 +88,7 @@ export function createScratchMeter(
     maxBytes: max.bytes,
     async check(when, outputBytes) {
       const free = freeOf(disk);
-      const isLow = free.bytes < MIN_FREE.bytes || free.files < MIN_FREE.files;
+      const isLow = (['bytes', 'files'] as const).some((unit) => free[unit] < Math.min(MIN_FREE[unit], freeAtStart[unit] / 2));
       const isSuspicious = (['bytes', 'files'] as const).some((unit) => last.used[unit] + last.free[unit] - free[unit] > max[unit]);
       const restMs = isLow || isSuspicious ? last.tookMs * REST.suspicious : Math.max(MIN_WALK_INTERVAL_MS, last.tookMs * REST.routine);
       const isDue = clock.now() - last.at >= restMs;

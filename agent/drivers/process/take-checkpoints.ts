@@ -99,7 +99,8 @@ export function takeCheckpoints(
       if (!(await until(MAX_FREEZE_MS, () => tree.isFrozen()))) throw new Error('the program could not be suspended');
       saved = await store.fingerprint();
       const made = await store.save(stopping.signal);
-      if (made !== null) order.made(made.file, made.step);
+      // A stopping attempt counts as saved when this returns, so the checkpoint must have reached its uploader.
+      if (made !== null) await order.made(made.file, made.step);
     } finally {
       release();
     }

@@ -47,7 +47,7 @@ async function runModule(place: Place, pool: RunnerPool, request: PreparedAttemp
   const settings = { modulePath, memoryMiB: limits.memoryMiB, processMiB: limits.memoryMiB + PROCESS_OVERHEAD_MIB };
   const start = (): Runner => startRunner(place, childCommand(CHILD, settings, attempt), limits);
 
-  const key = job === undefined || input === null ? null : JSON.stringify([job, settings]);
+  const key = job === undefined || input === null ? null : JSON.stringify([job, settings, request.filesVersion]);
   const runner = key === null ? start() : pool.acquire(key, start);
   let isKept = false;
   try {

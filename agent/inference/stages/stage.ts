@@ -2,9 +2,11 @@ import type { SliceFile } from '#agent/models/slice-files.ts';
 import type { GpuAccess, Sandbox } from '#agent/sandbox/sandbox.ts';
 
 import type { StartEngine } from '../engine.ts';
+import { guardFiles } from '../file-guard.ts';
 import { hostEnvironment } from '../host-environment.ts';
 import { type InferenceHostOptions, LIMITS } from '../host-options.ts';
 import { createInferenceHost, type InferenceHost } from '../inference-host.ts';
+import { currentIdentity } from '../model-file.ts';
 import { type StageProcess, startStageProcess } from './stage-process.ts';
 import type { RouteFailure } from './stage-protocol.ts';
 
@@ -63,7 +65,10 @@ export function stageEngine(options: EngineOptions): StageRing & { readonly star
   return {
     start(events, visible) {
       const environment = hostEnvironment(options.environment ?? process.env, visible);
-      return (current = startStageProcess({ ...options, gpus, isDedicated, environment, limits }, events));
+      const { path } = options.slice;
+      const guarded = guardFiles(events, [{ path, identity: currentIdentity(path) }]);
+      const onFrame = (frame: Uint8Array): void => (guarded.mayDeliver() ? options.onFrame(frame) : undefined);
+      return (current = startStageProcess({ ...options, gpus, isDedicated, environment, limits, onFrame }, guarded));
     },
     receive: (frame) => current?.receive(frame),
     reroute: (route, stages) =>

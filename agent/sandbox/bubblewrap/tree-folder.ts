@@ -131,7 +131,7 @@ async function populate(
 
   const provide = fileProvider(at('in'), async (source, target) => {
     await linkOrCopy(source, target);
-    if (switchesUser) await chmod(target, ((await stat(target)).mode & 0o100) === 0 ? 0o644 : 0o755);
+    if (switchesUser) await makeReadable(target);
   });
 
   return {
@@ -147,7 +147,7 @@ async function populate(
       if (hasInput) await linkOrCopy(stdinPath, at('in', 'stdin'));
       for (const [file, name] of names) await linkOrCopy(path.join(file.layer, file.path), at('in', name));
       if (stdoutPath !== undefined) await link(stdoutPath, at('out', 'stdout'));
-      if (switchesUser) for (const name of linked) await chmod(at('in', name), 0o644);
+      if (switchesUser) for (const name of linked) await makeReadable(at('in', name));
       if (switchesUser && stdoutPath !== undefined) await chmod(stdoutPath, 0o666);
       return {
         stdin: hasInput ? '/corpgrid/in/stdin' : '/corpgrid/in/empty',
@@ -162,6 +162,10 @@ async function populate(
   };
 }
 
+async function makeReadable(file: string): Promise<void> {
+  await chmod(file, ((await stat(file)).mode & 0o100) === 0 ? 0o644 : 0o755);
+}
+
 async function giveToJob(folder: string): Promise<void> {
   for (const name of ['', ...(await readdir(folder, { recursive: true }))]) await lchown(path.join(folder, name), JOB_USER, JOB_USER);
 }
@@ -171,7 +175,7 @@ async function letJobRead(layer: string): Promise<void> {
   if (((await stat(layer)).mode & 0o005) === 0o005) return;
   for (const entry of await readdir(layer, { recursive: true, withFileTypes: true })) {
     const location = path.join(entry.parentPath, entry.name);
-    if (!entry.isSymbolicLink()) await chmod(location, ((await stat(location)).mode & 0o100) === 0 ? 0o644 : 0o755);
+    if (!entry.isSymbolicLink()) await makeReadable(location);
   }
   await chmod(layer, 0o755);
 }

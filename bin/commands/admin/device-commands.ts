@@ -9,7 +9,7 @@ import { onOneLine, print, printJson, printTable } from '#bin/terminal/print.ts'
 import { resourceLines, unlessUnavailable } from '#bin/terminal/resource-lines.ts';
 import { MAX_GRACE_SECONDS } from '#contract/agent/agent-link.ts';
 import { reachWords } from '#contract/api/words/coordinator-words.ts';
-import { statusOf } from '#contract/api/device-status.ts';
+import { cannotWriteText, statusOf } from '#contract/api/device-status.ts';
 import { gpusInSum } from '#contract/api/words/gpu-words.ts';
 import type { DeviceSummary, DeviceTrust, GpuSummary } from '#contract/api/live.ts';
 import { gib } from '#contract/gib.ts';
@@ -52,6 +52,7 @@ function printDevices(devices: readonly DeviceSummary[]): void {
     const subject = alike.length === 1 ? `${alike[0]?.name} has` : `${alike.length} devices have`;
     if (text) print(onOneLine(`${subject} the sandbox grade ${text}; ${FULL_SANDBOX_HINT}`));
   }
+  for (const { name, cannotWrite } of devices) if (cannotWrite !== undefined) print(onOneLine(`${name}: ${cannotWriteText(cannotWrite)}`));
   printFaults(devices);
   for (const [why, alike] of groupBy(devices, (d) => d.whyNotWoken)) {
     const names = alike

@@ -13,6 +13,7 @@ export const STATUS_GLYPHS: Readonly<Record<DeviceStatus, CellKind>> = {
   'outside hours': 'retrying',
   metered: 'retrying',
   'disk full': 'retrying',
+  'cannot write': 'retrying',
   draining: 'draining',
   drained: 'draining',
   asleep: 'waiting',

@@ -197,3 +197,11 @@ it('inputs that an older agent would turn into links wait for a newer agent, and
     for (const { id } of waiting) expect(await grid.jobService.summary(id, null)).toMatchObject({ state: 'done' });
     await grid.close();
   }));
+
+scenario('says so when it reuses the result of an agent that does not notice damaged files', async (grid) => {
+  await grid.addDevice('current', { site: 'new', level: 2 });
+  await grid.addDevice('older', { site: 'old', level: 1 });
+  const warningAt = async (site: string) => (await grid.run('1-2', { constraints: { sites: [site] } })).summary.warning ?? '';
+  expect([await warningAt('new'), await warningAt('new'), await warningAt('old')]).toEqual(['', '', '']);
+  expect(await warningAt('old')).toContain('2 of the reused results came from an agent of version 0.2.0 or older');
+});

@@ -164,7 +164,7 @@ it('the check of a cached module waits for the user, unless permitted work needs
   const folder = await temporaryFolder('bulk');
   const cached = path.join(folder, file.body.sha256);
   await writeFile(cached, DATA);
-  const find = (more: object) => cachedObject(file.body, { folder, now: () => 1 }, file.transfer(more));
+  const find = (more: object) => cachedObject(file.body, { folder, now: () => 1 }, file.transfer(more)).then((found) => found.file);
   const waiting = find(inputs());
   await waitUntil('it waits', () => bulk.describe().length > 0);
   expect(bulk.describe()).toEqual([{ what: 'inputs', activity: 'disk', speed: 'waiting' }]);

@@ -6,7 +6,7 @@ import { expect, it } from 'vitest';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { Caches } from '#agent/bundle/caches.ts';
 import { NoRoomError } from '#agent/bundle/disk-room.ts';
-import { sharedObjects } from '#agent/bundle/object-cache.ts';
+import { objectIndex, sharedObjects } from '#agent/bundle/object-cache.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { fileSetOf } from '#tests/support/file-sets.ts';
@@ -73,15 +73,12 @@ it('empties the caches of everything that is not in use', async () => {
   const { caches, use, held } = await scene();
   const folder = await temporaryFolder('modules');
   await writeFile(path.join(folder, 'module'), 'wasm');
-  let hasAttempts = true;
-  caches.add(
-    'modules',
-    sharedObjects({ folder, now: Date.now }, async () => hasAttempts),
-  );
+  const pin = objectIndex.pin(path.join(folder, 'module'));
+  caches.add('modules', sharedObjects(folder));
   await use('a');
   await use('b', () => caches.empty());
   expect([await held(), await caches.usage()]).toEqual(['b', { bundles: SIZE, modules: 4, models: 0, environments: 0 }]);
-  hasAttempts = false;
+  pin[Symbol.dispose]();
   await caches.empty();
   expect(await caches.bytes()).toBe(0);
   await use('a');

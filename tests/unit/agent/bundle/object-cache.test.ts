@@ -1,5 +1,4 @@
-import { utimesSync } from 'node:fs';
-import { readdir, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises';
+import { readdir, readFile, rm, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { beforeEach, describe, expect, it } from 'vitest';
@@ -26,7 +25,11 @@ describe('the cache of modules', () => {
     const bytes = Buffer.from(text);
     return { sha256: sha256Hex(bytes), size: bytes.length, bytes };
   }
-  const use = (text: string): Promise<string> => cachedObject(body(text), cache, { signal: new AbortController().signal } as Transfer);
+  const hold = (text: string) => cachedObject(body(text), cache, { signal: new AbortController().signal } as Transfer);
+  async function use(text: string): Promise<string> {
+    using held = await hold(text);
+    return held.file;
+  }
   const kept = async (): Promise<string[]> => {
     const files = (await readdir(cache.folder)).map((name) => readFile(path.join(cache.folder, name), 'utf8'));
     return (await Promise.all(files)).sort();
@@ -40,21 +43,14 @@ describe('the cache of modules', () => {
     expect(await kept()).toEqual(['aaaa', 'cccc']);
   });
 
-  it('keeps a module that may be about to be opened, even above its limit', async () => {
-    for (const text of ['aaaa', 'bbbb', 'cccc']) await use(text);
+  it('keeps a module that is in use, even above its limit', async () => {
+    for (const text of ['aaaa', 'bbbb', 'cccc']) await hold(text);
     expect(await kept()).toEqual(['aaaa', 'bbbb', 'cccc']);
   });
 
   it('keeps a module that was handed out during eviction', async () => {
-    const old = await use('aaaaaaaa');
-    now += HOUR;
-    let asked = 0;
-    const clock = (): number => {
-      // The second use falls between the scan of the files and their deletion.
-      if (++asked === 2) utimesSync(old, new Date(now), new Date(now));
-      return now;
-    };
-    await cachedObject(body('bbbb'), { ...cache, now: clock }, {} as Transfer);
+    await use('aaaaaaaa');
+    await Promise.all([use('bbbb'), hold('aaaaaaaa')]);
     expect(await kept()).toEqual(['aaaaaaaa', 'bbbb']);
   });
 
@@ -71,16 +67,10 @@ describe('the cache of modules', () => {
     expect(await readFile(await use('aaaa'), 'utf8')).toBe('aaaa');
   });
 
-  it('checks a file once a second', async () => {
-    const file = await use('aaaa');
-    await use('aaaa');
-    const checkedAt = now;
-    now += 999;
-    await use('aaaa');
-    expect((await stat(file)).mtimeMs).toBe(checkedAt);
-    now += 1;
-    await use('aaaa');
-    expect((await stat(file)).mtimeMs).toBe(now);
+  it('verifies an unchanged file only once', async () => {
+    const first = await hold('aaaa');
+    now += HOUR;
+    expect((await hold('aaaa')).snapshot).toBe(first.snapshot);
   });
 
   it.each([

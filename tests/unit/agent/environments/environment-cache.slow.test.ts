@@ -222,7 +222,7 @@ describe('the cache of environments', { timeout: 60_000 }, () => {
     const archive = await scene.pack({ a: 'is deleted', ...packages(20) });
     await expect(scene.use(breaking(archive, 9 * MIB, attempt), String, 'a', attempt.signal)).rejects.toThrow('stopped');
     rmSync(globSync(`${scene.folder}/*/trees/*/root/a`).join());
-    await expect(scene.treeOf(archive)).rejects.toThrow('/root/a was deleted');
+    await expect(scene.treeOf(archive)).rejects.toThrow('/root/a was changed or removed');
     expect(await scene.treeOf(archive)).toEqual(describeTree(archive.folder));
   });
 

@@ -19,6 +19,7 @@
     const { state, paused, outsideHours, lastSeenAt } = device;
     if (state === 'revoked') return 'It was revoked, and can no longer connect.';
     if (device.retired) return 'It was temporary, and has retired. Its results stay valid.';
+    if (device.cannotWrite) return `Its agent cannot write to its state folder (${device.cannotWrite}). Check that disk and the folder's permissions.`;
     if (device.whyNotWoken) return `The grid cannot wake it: ${device.whyNotWoken}.`;
     if (device.sleep) return device.sleep === 'waking' ? 'The grid is waking it.' : 'It is asleep. The grid wakes it when work needs it.';
     if (!connected) return lastSeenAt === null ? 'It has never connected.' : `It is not connected, and was last seen ${ago(lastSeenAt, now.current)}.`;

@@ -38,6 +38,7 @@ const LONG_WAIT_SECONDS = 120;
 const DEVICE_PROBLEMS: Partial<Record<DeviceStatus, string>> = {
   'too hot': 'Work resumes below 85 °C. Check the cooling.',
   'disk full': 'Free space in the state folder of the agent.',
+  'cannot write': 'Check the disk and the permissions of the state folder of the agent.',
   'does not wake': 'Check its power and cable, and enable wake-on-LAN in its firmware and network adapter.',
   drained: 'A drained device can be switched off. It gets no work until it is undrained.',
 };

@@ -1,0 +1,48 @@
+import { rm } from 'node:fs/promises';
+
+import type { DamagedFileError, FileSnapshot } from '#agent/bundle/file-snapshot.ts';
+import type { DriverCheckpoints, DriverResult, JobRunner } from '#agent/drivers/driver.ts';
+
+/** After a run of this length, comparing every file adds little to its time. */
+const THOROUGH_AFTER_SECONDS = 10;
+
+/** The snapshots of the files that a request names by their paths. */
+interface OtherFiles {
+  readonly module: FileSnapshot | undefined;
+  readonly input: FileSnapshot | undefined;
+}
+
+/** Runs a request so that no result, checkpoint or reply leaves the machine after one of its files was damaged. */
+export async function runChecked(
+  runner: JobRunner,
+  request: Parameters<JobRunner['run']>[0],
+  { module, input }: OtherFiles,
+): Promise<DriverResult> {
+  const { layers = [], environment } = request.process ?? {};
+  const shared = [module, environment?.snapshot, ...layers.flatMap(({ isOwn, snapshot }) => (isOwn ? [] : snapshot))];
+  const all = new Set([...shared, input, ...layers.map(({ snapshot }) => snapshot)]);
+
+  async function findDamage(isThorough: boolean): Promise<DamagedFileError | undefined> {
+    const found = await Promise.all(Array.from(all, async (snapshot) => snapshot?.damage(isThorough)));
+    return found.find((damage) => damage instanceof Error);
+  }
+
+  let checking: Promise<unknown> = Promise.resolve();
+  function checked(checkpoints: DriverCheckpoints): Pick<typeof request, 'checkpoints' | 'signal'> {
+    const abort = new AbortController();
+    const made: DriverCheckpoints['made'] = (file, steps) => {
+      checking = checking.then(() => findDamage(false)).then((damage) => (damage ? abort.abort() : checkpoints.made(file, steps)));
+      return checking;
+    };
+    return { checkpoints: { ...checkpoints, made }, signal: AbortSignal.any([request.signal, abort.signal]) };
+  }
+
+  const areFilesIntact = async (): Promise<boolean> => (await findDamage(false)) === undefined;
+  const filesVersion = shared.map((snapshot) => snapshot?.id).join();
+  const result = await runner.run({ ...request, filesVersion, areFilesIntact, ...(request.checkpoints && checked(request.checkpoints)) });
+  await checking;
+  const damage = request.signal.aborted ? undefined : await findDamage((result.seconds ?? 0) >= THOROUGH_AFTER_SECONDS);
+  if (damage === undefined) return result;
+  await rm(request.outputPath, { force: true });
+  return { ok: false, reason: damage.message, machineFailed: true };
+}

@@ -1,0 +1,152 @@
+import { lstatSync, type Stats } from 'node:fs';
+import path from 'node:path';
+import { setImmediate as yieldToLoop } from 'node:timers/promises';
+
+import { oneAtATime } from '#runtime/one-at-a-time.ts';
+
+import { hashFile } from './fetch-object.ts';
+import { FolderWatch } from './folder-watch.ts';
+
+/** Fewer paths are compared at each check. More are watched, and compared after an event. */
+const MIN_WATCHED_PATHS = 64;
+/** A write through a memory map or from another machine causes no event, so watched paths are also compared in the background. */
+const RESCAN_MS = 60_000;
+/** The agent's other work runs after this many paths. */
+const BATCH = 256;
+const READ_AND_EXECUTE = 0o555;
+
+/** A file in the agent's state folder is not as the agent left it. That is a fault of the machine. */
+export class DamagedFileError extends Error {
+  constructor(file: string) {
+    super(`${file} was changed or removed on its machine: exclude the agent's state folder from virus scanners and disk cleaners`);
+  }
+}
+
+interface Expected {
+  /** Relative to the snapshot's root, which is ''. */
+  readonly path: string;
+  readonly size?: number;
+  /** Without it, a change that keeps the size and the modification time goes unnoticed. */
+  readonly sha256?: string | undefined;
+}
+
+type Recorded = Pick<Stats, 'ino' | 'size' | 'mode' | 'nlink' | 'mtimeMs' | 'ctimeMs'> & Pick<Expected, 'sha256'>;
+
+let lastId = 0;
+
+/** The attributes of a verified file or tree, by which later damage is noticed without reading it (decision 0099). */
+export class FileSnapshot {
+  /** Files that were fetched again have another one. */
+  readonly id = (lastId += 1);
+  readonly #root: string;
+  readonly #watches: () => readonly FolderWatch[];
+  readonly #recorded = new Map<string, Recorded>();
+  readonly #inTurn = oneAtATime();
+  #nextScan: Promise<void> | undefined;
+  #scannedVersion: string | null = null;
+  #scannedAt = performance.now();
+  #damage: DamagedFileError | null = null;
+
+  private constructor(root: string, watches: () => readonly FolderWatch[]) {
+    this.#root = root;
+    this.#watches = watches;
+  }
+
+  /**
+   * Records `root`, the entries and the folders between them.
+   *
+   * @param watches all folders through which the files can be changed
+   * @throws DamagedFileError if one is missing, or has another size
+   */
+  static async take(root: string, entries: readonly Expected[] = [], watches = (): readonly FolderWatch[] => []): Promise<FileSnapshot> {
+    const snapshot = new FileSnapshot(root, entries.length < MIN_WATCHED_PATHS ? () => [] : watches);
+    snapshot.#scannedVersion = await FolderWatch.versionOf(snapshot.#watches());
+    snapshot.#add({ path: '' });
+    for (const [n, entry] of entries.entries()) {
+      snapshot.#add(entry);
+      if ((n + 1) % BATCH === 0) await yieldToLoop();
+    }
+    return snapshot;
+  }
+
+  /** The first damage that was found, now or earlier. Never rejects. @param isThorough compares the paths even without an event */
+  async damage(isThorough = false): Promise<DamagedFileError | null> {
+    if (this.#damage !== null) return this.#damage;
+    const version = await FolderWatch.versionOf(this.#watches());
+    // The move of a folder above the root causes no event.
+    if (isThorough || version === null || version !== this.#scannedVersion || this.#compare('') !== 'same') await this.#scan(version);
+    else if (performance.now() - this.#scannedAt > RESCAN_MS) void this.#scan(version);
+    return this.#damage;
+  }
+
+  async isIntact(): Promise<boolean> {
+    return (await this.damage()) === null;
+  }
+
+  /** Lets the agent set the times, the mode or the owner of a path, without hiding earlier damage. */
+  change(name: string, apply: () => void): void {
+    const state = this.#compare(name);
+    if (state === 'damaged') throw this.#found(name);
+    apply();
+    const now = this.#read(name);
+    if (now !== undefined) this.#recorded.set(name, state === 'same' ? now : { ...now, ctimeMs: 0 });
+  }
+
+  #add({ path: name, size, sha256 }: Expected): void {
+    const now = this.#read(name, sha256);
+    if (now === undefined || now.size !== (size ?? now.size)) throw this.#found(name);
+    this.#recorded.set(name, now);
+    const parent = name.slice(0, Math.max(0, name.lastIndexOf('/')));
+    if (!this.#recorded.has(parent)) this.#add({ path: parent });
+  }
+
+  #read(name: string, sha256 = this.#recorded.get(name)?.sha256): Recorded | undefined {
+    try {
+      const { ino, size, mode, nlink, mtimeMs, ctimeMs } = lstatSync(name === '' ? this.#root : `${this.#root}/${name}`);
+      return { ino, size, mode, nlink, mtimeMs, ctimeMs, sha256 };
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** `touched`: only the hash tells a write that restored the modification time from a new attribute, such as a scanner's mark. */
+  #compare(name: string, now = this.#read(name)): 'same' | 'touched' | 'damaged' {
+    const known = this.#recorded.get(name);
+    if (known === undefined || now?.ino !== known.ino || now.size !== known.size || now.mtimeMs !== known.mtimeMs) return 'damaged';
+    if ((known.mode & ~now.mode & READ_AND_EXECUTE) !== 0) return 'damaged';
+    if (now.ctimeMs === known.ctimeMs) return 'same';
+    // The agent itself links to cached files, and on Windows grants sandboxes access to them.
+    if (known.sha256 !== undefined && now.size > 0 && now.nlink === known.nlink && process.platform !== 'win32') return 'touched';
+    this.#recorded.set(name, now);
+    return 'same';
+  }
+
+  /** A running scan may have passed a path before it was damaged, so callers share the next one. */
+  #scan(version: string | null): Promise<void> {
+    this.#scannedAt = performance.now();
+    return (this.#nextScan ??= this.#inTurn(async () => {
+      this.#nextScan = undefined;
+      let count = 0;
+      // A file comes before its folder, which changes when the file is removed.
+      for (const name of [...this.#recorded.keys()].sort().reverse()) {
+        const state = this.#compare(name);
+        if (state === 'damaged' || (state === 'touched' && !(await this.#hasItsHash(name)))) return void this.#found(name);
+        if ((count += 1) % BATCH === 0) await yieldToLoop();
+      }
+      this.#scannedVersion = version;
+    }));
+  }
+
+  async #hasItsHash(name: string): Promise<boolean> {
+    const known = this.#recorded.get(name);
+    const now = this.#read(name);
+    if (known === undefined || now === undefined) return false;
+    if ((await hashFile(path.join(this.#root, name)).catch(() => null)) !== known.sha256) return false;
+    known.ctimeMs = now.ctimeMs;
+    return true;
+  }
+
+  #found(name: string): DamagedFileError {
+    return (this.#damage ??= new DamagedFileError(path.join(this.#root, name)));
+  }
+}

@@ -1,0 +1,30 @@
+import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
+
+import type { EngineEvents } from './engine.ts';
+import type { FromHost } from './host-protocol.ts';
+import { type CheckedFile, isUnchanged } from './model-file.ts';
+
+const RESULTS: ReadonlySet<FromHost['type']> = new Set(['tokens', 'values', 'ending', 'ended', 'defect'] as const);
+
+/**
+ * An engine maps its files into memory, so a change of one changes its results. The returned events pass on no result after such a change,
+ * and end the engine without blaming a request. `mayDeliver` does the same for results that take another way.
+ */
+export function guardFiles(
+  events: EngineEvents,
+  files: readonly Pick<CheckedFile, 'path' | 'identity'>[],
+): EngineEvents & { mayDeliver(): boolean } {
+  function mayDeliver(): boolean {
+    const changed = files.find((file) => !isUnchanged(file));
+    if (changed !== undefined) events.onNonsense(new DamagedFileError(changed.path).message);
+    return changed === undefined;
+  }
+  return {
+    ...events,
+    mayDeliver,
+    onMessage(message) {
+      if (!RESULTS.has(message.type) || mayDeliver()) events.onMessage(message);
+    },
+    onExit: (reason, crashed) => events.onExit(reason, mayDeliver() && crashed),
+  };
+}
