@@ -1,9 +1,9 @@
-import { ROOM_WAIT_MS } from '#actors/quorum/output-room.ts';
 import type { Services } from '#actors/services.ts';
+import { OFFER_AGAIN_MS } from '#contract/data/uploads.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import { diskFullError, diskOf, MIN_DATABASE_BYTES, objectReserve } from '#runtime/os/disk-space.ts';
+import { diskFullError, diskOf, FREE_SPACE_FIX, MIN_DATABASE_BYTES, objectReserve } from '#runtime/os/disk-space.ts';
 
 export interface DataDisk {
   readonly dataFolder: string;
@@ -20,8 +20,8 @@ export function watchDataDisk({ dataFolder, hasDatabase, hasObjects }: DataDisk)
   async function read(): Promise<GridError | null> {
     const disk = hasDatabase || hasObjects ? await diskOf(dataFolder).catch(() => null) : null;
     if (disk === null) return null;
-    const needed = Math.max(MIN_DATABASE_BYTES, hasObjects ? objectReserve(disk.total) : 0);
-    return disk.free < needed ? diskFullError(dataFolder, disk.free) : null;
+    const needed = hasObjects ? objectReserve(disk.total) : MIN_DATABASE_BYTES;
+    return disk.free < needed ? diskFullError(dataFolder, disk.free, { fix: FREE_SPACE_FIX }) : null;
   }
 
   return () => (reading ??= read().finally(() => (reading = undefined)));
@@ -35,7 +35,7 @@ export function watchUnstoredOutputs(
 ): (job: string) => Promise<GridError | null> {
   return async (job) => {
     const output = unstoredOutputs?.get(job);
-    if (output === undefined || clock.now() - output.at > ROOM_WAIT_MS) return null;
+    if (output === undefined || clock.now() - output.at > OFFER_AGAIN_MS) return null;
     if ((await objects.hasRoom?.(output.bytes).catch(() => true)) !== false) return null;
     return new GridError('UNREACHABLE', `disk full: an output of ${Math.ceil(output.bytes / MIB)} MiB does not fit into ${dataFolder}`);
   };

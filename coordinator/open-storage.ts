@@ -1,16 +1,19 @@
+import { rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import { CLUSTER_TIMEOUT_MS, connectionName, createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
 import { createLedger } from '#runtime/database/ledger.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { migrate, openOrm } from '#runtime/database/orm.ts';
-import { shareKey } from '#runtime/identity/keys.ts';
+import { isKeyDamaged, shareKey } from '#runtime/identity/keys.ts';
 import type { Change, Outcome } from '#store/changes.ts';
 import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
+import { hasGridKey } from '#store/postgres/cluster-secret.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import { trackStore } from '#store/tracked-store.ts';
 
+import { guardDatabaseDisk } from './guard-database-disk.ts';
 import { openObjects } from './open-objects.ts';
 import { openPresence } from './open-presence.ts';
 import { DATABASE_TRIES, createRetrying } from './outage-retry.ts';
@@ -31,11 +34,17 @@ export async function openStorage(startup: Startup) {
   const orm = await openOrm({ ...connection, entities, migrations, onLost: (callback) => database.onLost(callback) });
   shutdown.add('orm', () => orm.close());
   await migrate(orm, { log, host });
-  const { store, idle } = trackStore(createPostgresStore(orm));
+  const postgres = createPostgresStore(orm);
+  const { store, idle } = trackStore(database.kind === 'embedded' ? guardDatabaseDisk(postgres, orm, startup) : postgres);
   shutdown.add('store', idle);
   // All coordinators share one grid key, which agents and receipts rely on.
   let seed: Uint8Array = new Uint8Array();
-  const key = await shareKey(path.join(dataFolder, 'keys'), 'grid', async (offered) => (seed = await store.gridKeySeed(offered)));
+  const keys = path.join(dataFolder, 'keys');
+  if (isKeyDamaged(keys, 'grid') && (await hasGridKey(orm.em.fork().getKysely<unknown>()))) {
+    log.warn({ file: path.join(keys, 'grid.key') }, 'the key file is damaged, and is written again from the database');
+    await rm(path.join(keys, 'grid.key'));
+  }
+  const key = await shareKey(keys, 'grid', async (offered) => (seed = await store.gridKeySeed(offered)));
   const tls = await openTls(startup, seed, host.clock.wall());
   const renewCertificate = tls && ((): Promise<boolean> => renewTls(startup, seed, host.clock.wall(), tls));
   // A separate connection pool, so that a lease renewal never waits behind other queries.

@@ -64,6 +64,7 @@ import { Exec } from './migrations/2026-12-31-exec.ts';
 import { RetiredDevices } from './migrations/2026-12-31-retired-devices.ts';
 import { ModelTrials } from './migrations/2027-01-01-model-trials.ts';
 import { FileChecks } from './migrations/2027-01-01-file-checks.ts';
+import { ReleasedObjects } from './migrations/2027-01-01-released-objects.ts';
 import { TokenIssuers } from './migrations/2027-01-01-token-issuers.ts';
 import { ClockAndFailover } from './migrations/2027-01-01-clock-and-failover.ts';
 import { JobLimits } from './migrations/2027-01-01-job-limits.ts';
@@ -139,4 +140,5 @@ export const migrations = [
   { name: '2027-01-01-clock-and-failover', class: ClockAndFailover },
   { name: '2027-01-01-model-trials', class: ModelTrials },
   { name: '2027-01-01-file-checks', class: FileChecks },
+  { name: '2027-01-01-released-objects', class: ReleasedObjects },
 ];

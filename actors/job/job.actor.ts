@@ -75,6 +75,7 @@ function handlersOf(
       if (isUnfounded) shards.attempt({ ...event, event: 'failed' });
       else shards.attempt(faults.ended(event) ? { ...event, doubtedOn: event.device } : event);
     },
+    outputWaits: (fence) => void shards.outputWaits(fence),
     doubted: (attempt) => faults.doubted(attempt),
     checkpoint: (event) => void shards.checkpoint(event),
     failedFiles: (event) => void shards.failedFiles(event),

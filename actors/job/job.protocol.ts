@@ -97,6 +97,8 @@ export const JobProtocol = protocol('job', {
   /** The receiver of the job's votes. A restarted job has a new one. */
   quorum: ask<void, QuorumRef>(),
   attempt: tell<AttemptEvent>(),
+  /** The attempt has finished, and the object store has no room for its output. */
+  outputWaits: tell<Fence>(),
   leaseEvent: tell<LeaseEvent>(),
   checkpoint: tell<CheckpointEvent>(),
   failedFiles: tell<FailedFilesEvent>(),

@@ -1,45 +1,31 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
 import type { OutputOffer } from '#actors/job/job-events.ts';
 import type { Services } from '#actors/services.ts';
-import { fenceText, MIB } from '#contract/primitives.ts';
+import { MIB } from '#contract/primitives.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
-import type { Log } from '#runtime/observe/log.ts';
 
-/** How long an output waits for room in the object store. Meanwhile it keeps its machine from uploading other outputs. */
-export const ROOM_WAIT_MS = 3 * 60_000;
 const MAX_REMEMBERED = 10_000;
 
-/** Reports the outputs that do not fit the object store, and fails their attempts after a while. Agents repeat an offer every minute. */
+/** Reports the outputs of a job that do not fit the object store. They wait on their agents, which repeat the offer every minute. */
 export class OutputRoom {
-  readonly #owner: Pick<JobRef, 'warn' | 'attempt'>;
-  readonly #log: Pick<Log, 'warn'>;
-  readonly #unstored: Services['unstoredOutputs'];
-  /** When each output first found no room, by fence. */
-  readonly #since = new Map<string, number>();
+  readonly #owner: Pick<JobRef, 'warn' | 'outputWaits'>;
+  readonly #services: Pick<Services, 'log' | 'unstoredOutputs'>;
+  #hasWarned = false;
 
-  constructor(owner: Pick<JobRef, 'warn' | 'attempt'>, log: Pick<Log, 'warn'>, unstored?: Services['unstoredOutputs']) {
-    this.#unstored = unstored;
+  constructor(owner: Pick<JobRef, 'warn' | 'outputWaits'>, services: Pick<Services, 'log' | 'unstoredOutputs'>) {
     this.#owner = owner;
-    this.#log = log;
+    this.#services = services;
   }
 
-  /** Returns whether the attempt has failed. `now` is monotonic, in ms. */
-  lacking({ job, index, fence, output, from }: OutputOffer, now: number): boolean {
-    const key = fenceText(fence);
+  /** `now` is monotonic, in ms. */
+  lacking({ job, index, fence, output }: OutputOffer, now: number): void {
+    const { log, unstoredOutputs } = this.#services;
+    if (unstoredOutputs !== undefined) evictOldest(unstoredOutputs.set(job, { bytes: output.size, at: now }), MAX_REMEMBERED);
+    this.#owner.outputWaits(fence);
+    if (this.#hasWarned) return;
+    this.#hasWarned = true;
     const problem = `the coordinator's disk has no room for an output of ${Math.ceil(output.size / MIB)} MiB`;
-    if (this.#unstored !== undefined) evictOldest(this.#unstored.set(job, { bytes: output.size, at: now }), MAX_REMEMBERED);
-    const since = this.#since.get(key);
-    if (since === undefined) {
-      this.#since.set(key, now);
-      evictOldest(this.#since, MAX_REMEMBERED);
-      this.#log.warn({ job, shard: index, bytes: output.size }, `disk full: ${problem}`);
-      this.#owner.warn(`shard ${index} had to wait: ${problem}. It fails unless space is freed within ${ROOM_WAIT_MS / 60_000} minutes`);
-    }
-    if (now - (since ?? now) < ROOM_WAIT_MS) return false;
-    this.#since.delete(key);
-    const reason = `${problem}: free space in its data folder, for example by deleting old jobs`;
-    this.#owner.attempt({ job, index, fence, event: 'failed', reason });
-    from.voteSettled({ fence, outcome: 'refused', reason });
-    return true;
+    log.warn({ job, shard: index, bytes: output.size }, `disk full: ${problem}`);
+    this.#owner.warn(`shard ${index} had to wait: ${problem}. Its device keeps the output until an admin frees space`);
   }
 }

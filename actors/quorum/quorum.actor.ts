@@ -74,7 +74,7 @@ export const quorumActor = defineActor({
     const scope = { context, services, job, epoch, owner, rule, trust, ballots, turns, leaves, outputs, isAudited };
     const counter = createVoteCounter(scope, () => intake.judgeReady());
     const intake: VoteIntake = createVoteIntake(scope, counter, claims, args.signatureRefusal);
-    const room = new OutputRoom(owner, services.log, services.unstoredOutputs);
+    const room = new OutputRoom(owner, services);
     context.every(RECHECK_MS, recheck);
 
     function offered(offer: OutputOffer): void {
@@ -84,7 +84,8 @@ export const quorumActor = defineActor({
       context.pipe(outputs.leaveToUpload(output, offer.takesChunks === true), (result) => {
         if (!result.ok) throw result.error;
         const { hasRoom, ...leave } = result.value;
-        if (hasRoom || !room.lacking(offer, context.clock.now())) from.upload({ fence, ...leave });
+        if (!hasRoom) room.lacking(offer, context.clock.now());
+        from.upload({ fence, ...leave });
       });
     }
 

@@ -5,6 +5,7 @@ import { allowsCopies, isInteractive, isSuspendedTooLong } from '#actors/service
 import { type Plan, planJob, type PlannedAttempt } from '#actors/services/scheduling/plan.ts';
 import { resultTimeoutMs } from '#contract/agent/agent-link.ts';
 import { transferAllowanceMs } from '#contract/data/job-sizes.ts';
+import { OFFER_AGAIN_MS } from '#contract/data/uploads.ts';
 import type { Context, Timer } from '#runtime/actor/actor.ts';
 import { OVERTAKEN } from '#store/history.ts';
 import { isVerified, quorumOf } from '#contract/jobs/spec/trust.ts';
@@ -89,9 +90,14 @@ export class JobPacer {
     past.savedMs = Math.max(past.savedMs, progressMs(attempt, this.#context.clock.now()));
   }
 
+  /** The wait counts neither towards the deadline nor as a sample, and a copy of the attempt would not help. */
+  outputWaits(attempt: LiveAttempt): void {
+    attempt.unstoredMs = ranMs(attempt.clock, this.#context.clock.now());
+  }
+
   voted(attempt: LiveAttempt): void {
     const { index, stored } = attempt;
-    if (stored === undefined) return;
+    if (stored === undefined || attempt.unstoredMs !== undefined) return;
     this.#votes.set(index, [
       ...(this.#votes.get(index) ?? []),
       { device: stored.device, ms: progressMs(attempt, this.#context.clock.now()) },
@@ -138,14 +144,16 @@ export class JobPacer {
       const currentMs = Math.min(now - clock.since, countedMs);
       const suspension = clock.suspension && { ...shifted(clock.suspension, clock.since - now), waitedMs: currentMs };
       if (state !== 'leased') continue;
-      if (ran >= this.deadlineMs) this.#effects.suspect(attempt);
+      const deadlineMs = this.deadlineMs + (attempt.unstoredMs === undefined ? 0 : attempt.unstoredMs + OFFER_AGAIN_MS);
+      if (ran >= deadlineMs) this.#effects.suspect(attempt);
       else if (isSuspendedTooLong(suspension?.waitedMs ?? 0, countedMs, ran))
         this.#effects.release(attempt, 'it was suspended for too long');
       else {
-        deadlineInMs = Math.min(deadlineInMs, suspension === undefined ? this.deadlineMs - ran : REVIEW.maxMs);
+        deadlineInMs = Math.min(deadlineInMs, suspension === undefined ? deadlineMs - ran : REVIEW.maxMs);
         oldestMs = Math.max(oldestMs, ran + suspended);
         waitedMs = Math.min(waitedMs, suspension?.waitedMs ?? Infinity);
-        if (stored !== undefined) planned.push({ ...stored, fence, index, hasUser, progressMs: progressMs(attempt, now), suspension });
+        if (stored !== undefined && attempt.unstoredMs === undefined)
+          planned.push({ ...stored, fence, index, hasUser, progressMs: progressMs(attempt, now), suspension });
       }
     }
     this.#wasPaused = this.#args.isPaused();

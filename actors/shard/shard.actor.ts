@@ -55,6 +55,10 @@ export const shardActor = defineActor({
       },
       held: (reports) => attempts.held(reports),
       attempt: (event) => attempts.reported(event),
+      outputWaits(fence) {
+        const attempt = live.get(fence);
+        if (attempt !== undefined) attempts.pacer.outputWaits(attempt);
+      },
       recall: ({ fences, why }) => attempts.recall(fences, why),
       checkpoint(event) {
         const attempt = live.get(event.message.fence);

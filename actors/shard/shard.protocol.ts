@@ -10,6 +10,8 @@ export const ShardProtocol = protocol('shard', {
   held: tell<AttemptReport[]>(),
   recall: tell<AttemptRecall>(),
   attempt: tell<AttemptEvent>(),
+  /** The attempt has finished, and the object store has no room for its output. */
+  outputWaits: tell<Fence>(),
   /** From a device that runs an attempt of it. */
   checkpoint: tell<CheckpointEvent>(),
   failedFiles: tell<FailedFilesEvent>(),

@@ -37,6 +37,8 @@ export interface LiveAttempt {
   readonly wasDisplaced?: boolean;
   /** Its suspended time until the end of its job's last pause. That is no reason to move or release it. */
   excusedMs?: number;
+  /** Its run time when its output last found no room in the object store. */
+  unstoredMs?: number;
   /** The hash of the declared outputs that it may upload after a failure. */
   failedFiles?: string;
 }

@@ -19,6 +19,8 @@ export interface SweepReport {
   /** The number and total size of unreferenced objects. */
   readonly objects: number;
   readonly bytes: number;
+  /** The size of the unreferenced objects that stay, because they were needed recently. Absent if there are none. */
+  readonly sparedBytes?: number;
   /** Checkpoints of finished jobs. */
   readonly checkpoints: number;
   /** Abandoned uploads. A dry run does not count them. */

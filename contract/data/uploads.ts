@@ -34,3 +34,6 @@ export type ObjectOffer =
       /** The URL of a chunked upload. Absent up to `CHUNKED_ABOVE_BYTES`, and from a released coordinator. */
       readonly chunked?: string;
     };
+
+/** Within this time a connected agent repeats the offer of an output that it could not upload. */
+export const OFFER_AGAIN_MS = 3 * 60_000;

@@ -133,6 +133,7 @@ export function joinRoutes(
       throw new GridError('FORBIDDEN', 'the request is not signed by an enrolled device', { path: 'signature' });
     }
     const known = await engines();
+    await cache.removeDamaged(wanted.packages);
     const missing = [...new Set(wanted.packages)].filter((sha512) => cache.find(sha512) === null);
     const packages = missing.flatMap((sha512) => known.get(sha512) ?? []);
     if (packages.length < missing.length) {

@@ -17,7 +17,7 @@ import {
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 
 /**
@@ -39,6 +39,10 @@ export interface KeyPair {
 /** DER of a PKCS#8 private key for Ed25519 up to the seed's 32 bytes (RFC 8410). */
 const PKCS8_PREFIX = Buffer.from('302e020100300506032b657004220420', 'hex');
 const NAME = /^[a-z0-9][a-z0-9-]*$/;
+const DAMAGE_FIXES: Readonly<Record<string, string>> = {
+  'grid.key': 'Restore it from a backup, or start the coordinator, which writes it again from its database.',
+  'secrets.key': 'Put your copy of it back; or remove it, and set all secrets again.',
+};
 const POSIX = process.getuid !== undefined;
 
 /** Generates a key. `random` returns that many unpredictable bytes; tests inject it to get the same key twice. */
@@ -114,8 +118,15 @@ export async function shareKey(folder: string, name: string, agree: (secret: Uin
   const key = loadOrCreateKey(folder, name, { random: () => agreed });
   if (key.publicKey === keyPairOf(privateKeyFromSeed(agreed)).publicKey) return key;
   throw new GridError('CONFLICT', `the key ${file} is not that of the grid in this database`, {
-    fix: 'To join that grid, start with an empty data folder. To keep your own grid, set DATABASE_URL to its database.',
+    fix: 'To join that grid, start with an empty data folder. To keep your own grid, set DATABASE_URL to its database. If the file is damaged, move it away: the database has a copy.',
   });
+}
+
+/** Whether the key's file exists, and holds no key. */
+export function isKeyDamaged(folder: string, name: string): boolean {
+  const file = join(folder, `${name}.key`);
+  const pem = ifPossible(() => readFileSync(file));
+  return pem !== undefined && ifPossible(() => parse(pem, file)) === undefined;
 }
 
 function makeFolder(folder: string, uid: number | undefined): void {
@@ -157,7 +168,8 @@ function read(file: string, uid: number | undefined): KeyObject | null {
 }
 
 function parse(pem: Buffer, file: string): KeyObject {
-  const fix = 'Restore it from a backup; or remove it to start with a new identity, which has to be enrolled again.';
+  const fix =
+    DAMAGE_FIXES[basename(file)] ?? 'Restore it from a backup; or remove it to start with a new identity, which has to be enrolled again.';
   let key: KeyObject;
   try {
     key = createPrivateKey(pem);

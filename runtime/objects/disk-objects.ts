@@ -1,11 +1,11 @@
 import { createHash, randomUUID } from 'node:crypto';
-import { link, mkdir, open, readdir, rm, stat, statfs } from 'node:fs/promises';
+import { link, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { dirname, join } from 'node:path';
 
 import { GridError } from '#runtime/errors.ts';
 import { writeChunks } from '#runtime/files/write-chunks.ts';
-import { objectReserve } from '#runtime/os/disk-space.ts';
+import { diskOf, FREE_SPACE_FIX, isShort, objectReserve } from '#runtime/os/disk-space.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { isMissing, nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
@@ -43,7 +43,7 @@ export interface DiskObjectsOptions extends UrlSignerOptions {
   readonly maxSize?: number;
   /**
    * The bytes to leave free on the disk, because the database may share it and stops when it is full. Default: 1 GiB, or 2% of a smaller
-   * disk.
+   * disk, but at least 32 MiB.
    */
   readonly reserveBytes?: number;
 }
@@ -85,9 +85,13 @@ export async function openDiskObjects({
   const folderOf = (sha256: string): string => dirname(fileOf(sha256));
   const stagedFileOf = (area: string, sha256: string): string => join(staged, `${area}-${checkedName(sha256)}`);
 
+  /** The size of the largest object that did not fit. */
+  let refusedBytes = 0;
   async function hasRoom(bytes: number): Promise<boolean> {
-    const { bavail, blocks, bsize } = await statfs(uploads);
-    return bavail * bsize - bytes >= (reserveBytes ?? objectReserve(blocks * bsize));
+    const { free, total } = await diskOf(uploads);
+    const fits = free - bytes >= (reserveBytes ?? objectReserve(total));
+    if (!fits) refusedBytes = Math.max(refusedBytes, bytes);
+    return fits;
   }
 
   /** @throws GridError UNREACHABLE if writing this many bytes would use up the reserve */
@@ -188,6 +192,7 @@ export async function openDiskObjects({
     },
 
     hasRoom,
+    isShort: async () => isShort(await diskOf(uploads)) || !(await hasRoom(refusedBytes)),
     endUploads: async (before) =>
       (await removeOlder(uploads, before)) + (await removeOlder(staged, before)) + (await removeOlder(partial, before)),
 
@@ -300,7 +305,7 @@ function explained(error: unknown, folder: string): unknown {
 
 function noSpace(folder: string, cause?: unknown): GridError {
   return new GridError('UNREACHABLE', `disk full: the object store in ${folder} has no space left`, {
-    fix: `Free disk space below ${folder}.`,
+    fix: FREE_SPACE_FIX,
     cause,
   });
 }

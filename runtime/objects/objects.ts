@@ -41,6 +41,8 @@ export interface Objects {
   presignPut(ref: ObjectRef, ttlSeconds: number, stageFor?: string): Promise<SignedRequest>;
   /** Whether an upload of this size would fit now. Absent if the store cannot tell. */
   hasRoom?(bytes: number): Promise<boolean>;
+  /** Whether little space is left, or too little for an object that was refused. Absent if the store cannot tell. */
+  isShort?(): Promise<boolean>;
   /** The tenant's staged upload of this object, or null. */
   headStaged(tenant: string, sha256: string): Promise<ObjectRef | null>;
   /** Moves the tenant's staged uploads into the store, durably, and replaces stored copies. Hashes that are not staged are ignored. */

@@ -9,6 +9,9 @@ const MIB = 1024 ** 2;
 /** Two WAL segments: with less, PostgreSQL may fail at any commit. */
 export const MIN_DATABASE_BYTES = 32 * MIB;
 
+export const FREE_SPACE_FIX =
+  'free space on the coordinator’s disk: delete finished jobs with `corpgrid delete JOB`, and then run `corpgrid objects sweep` as an admin';
+
 /** Sizes in bytes. */
 export interface Disk {
   readonly free: number;
@@ -23,7 +26,12 @@ export async function diskOf(folder: string): Promise<Disk> {
 
 /** Bytes that the object store leaves free on a disk of this size. */
 export function objectReserve(total: number): number {
-  return Math.min(1024 * MIB, total / 50);
+  return Math.max(MIN_DATABASE_BYTES, Math.min(1024 * MIB, total / 50));
+}
+
+/** Whether the disk will soon be full: less than 10% is free, or 5 GiB of a large disk. */
+export function isShort({ free, total }: Disk): boolean {
+  return free < 5 * objectReserve(total);
 }
 
 /** Whether an error, or one of its causes, is the system's report of a full disk or quota. */
@@ -37,20 +45,20 @@ export function isOutOfSpace(error: unknown): boolean {
 }
 
 /** @param free bytes that are left; undefined: unknown */
-export function diskFullError(folder: string, free: number | undefined, cause?: unknown): GridError {
+export function diskFullError(folder: string, free: number | undefined, detail: { cause?: unknown; fix?: string } = {}): GridError {
   const left = free === undefined ? 'no space is left' : `only ${Math.floor(free / MIB)} MiB are free`;
-  return new GridError('UNREACHABLE', `disk full: ${left} in ${folder}`, { fix: 'free space on that disk', cause });
+  return new GridError('UNREACHABLE', `disk full: ${left} in ${folder}`, { fix: 'free space on that disk', ...detail });
 }
 
 /** The error to report for a failed start in `folder`: "disk full" when that explains it, otherwise `failure` itself. */
 export async function startFailure(failure: unknown, folder: string): Promise<unknown> {
   // PostgreSQL's programs report it as text, and remove what they had written.
   if (isOutOfSpace(failure) || (failure instanceof Error && /no space left on device/i.test(failure.message))) {
-    return diskFullError(folder, undefined, failure);
+    return diskFullError(folder, undefined, { cause: failure });
   }
   if (Refusal.is(failure) && (failure.code !== 'DATABASE' || failure.path === 'DATABASE_URL')) return failure;
   const disk = await diskOf(folder)
     .catch(() => diskOf(path.dirname(folder)))
     .catch(() => null);
-  return disk !== null && disk.free < MIN_DATABASE_BYTES ? diskFullError(folder, disk.free, failure) : failure;
+  return disk !== null && disk.free < MIN_DATABASE_BYTES ? diskFullError(folder, disk.free, { cause: failure }) : failure;
 }

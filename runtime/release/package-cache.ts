@@ -1,12 +1,13 @@
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
-import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { promisify } from 'node:util';
 
 import { GridError, messageOf } from '#runtime/errors.ts';
+import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
 import { NPM_DEFAULTS } from '#runtime/programs/programs.js';
 
@@ -22,6 +23,8 @@ export class PackageCache {
   readonly #closed = new AbortController();
   /** Downloads in progress, by digest. */
   readonly #running = new Map<string, Promise<void>>();
+  /** The change time of each file when it was found intact, by digest. */
+  readonly #verified = new Map<string, number>();
 
   constructor(folder: string) {
     this.#folder = folder;
@@ -33,8 +36,20 @@ export class PackageCache {
     return existsSync(file) ? file : null;
   }
 
+  /** Removes those of these packages whose file is damaged, so that they are downloaded again. It reads only files that have changed. */
+  async removeDamaged(digests: readonly string[]): Promise<void> {
+    for (const digest of digests) {
+      const file = this.#fileOf(digest);
+      const changedAt = (await stat(file).catch(nullIfMissing))?.ctimeMs;
+      if (changedAt === undefined || this.#verified.get(digest) === changedAt) continue;
+      if ((await hashOf(file, digest.length === 64 ? 'sha256' : 'sha512')) === digest) this.#verified.set(digest, changedAt);
+      else await rm(file, { force: true });
+    }
+  }
+
   /** Resolves when all these packages are cached. @throws GridError UNREACHABLE if they cannot be downloaded */
   async fetch(packages: readonly EnginePackage[]): Promise<void> {
+    await this.removeDamaged(packages.map(digestOf));
     const missing = packages.filter((one) => !this.#running.has(digestOf(one)) && this.find(digestOf(one)) === null);
     if (missing.length > 0) {
       const download = this.#download(missing).finally(() => missing.forEach((one) => this.#running.delete(digestOf(one))));
@@ -61,9 +76,8 @@ export class PackageCache {
       for (const one of wanted) if ('url' in one) await this.#fetchArchive(one, path.join(temporary, 'archive'));
       if (packages.length > 0) await this.#pack([...new Set(packages.map(({ name, version }) => `${name}@${version}`))], temporary);
       for (const name of await readdir(temporary)) {
-        const hash = createHash('sha512');
-        await pipeline(createReadStream(path.join(temporary, name)), hash);
-        await rename(path.join(temporary, name), this.#fileOf(hash.digest('hex')));
+        const file = path.join(temporary, name);
+        await rename(file, this.#fileOf(await hashOf(file, 'sha512')));
       }
       const wrong = packages.find(({ sha512 }) => this.find(sha512) === null);
       if (wrong !== undefined)
@@ -78,9 +92,7 @@ export class PackageCache {
       const response = await fetch(addressOf(archive), { signal: this.#closed.signal });
       await writeFile(file, response.body ?? '');
       if (!response.ok) throw new Error(`status ${response.status}`);
-      const hash = createHash('sha256');
-      await pipeline(createReadStream(file), hash);
-      if (hash.digest('hex') !== archive.sha256) throw new Error('it does not match its pinned hash');
+      if ((await hashOf(file, 'sha256')) !== archive.sha256) throw new Error('it does not match its pinned hash');
       await rename(file, this.#fileOf(archive.sha256));
     } catch (cause) {
       throw new GridError('UNREACHABLE', `the coordinator cannot download ${addressOf(archive)}: ${messageOf(cause)}`, { cause });
@@ -99,4 +111,10 @@ export class PackageCache {
       });
     });
   }
+}
+
+async function hashOf(file: string, algorithm: string): Promise<string> {
+  const hash = createHash(algorithm);
+  await pipeline(createReadStream(file), hash);
+  return hash.digest('hex');
 }

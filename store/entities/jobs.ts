@@ -18,7 +18,13 @@ import type { JobTally } from '../job-tally.ts';
 export const StoredObject = defineEntity({
   name: 'StoredObject',
   tableName: 'objects',
-  properties: { sha256: p.text().primary(), size: p.bigint('number'), recordedAt: p.bigint('number') },
+  properties: {
+    sha256: p.text().primary(),
+    size: p.bigint('number'),
+    recordedAt: p.bigint('number'),
+    /** When a job that is now deleted last recorded it, at the latest. */
+    releasedAt: p.bigint('number').nullable(),
+  },
 });
 
 /** A tenant that may name an object, because it uploaded or produced it; or the devices that uploaded it for a tenant and its pools. */

@@ -2,6 +2,12 @@ import { sql } from 'kysely';
 
 import type { Database } from './transaction.ts';
 
+export const GRID_KEY = 'grid-key';
+
+export async function hasGridKey(db: Database): Promise<boolean> {
+  return (await readSeed(db, GRID_KEY)) !== undefined;
+}
+
 /** Stores the first caller's seed under the name, and returns that seed to every caller. */
 export async function clusterSecret(db: Database, name: string, makeSeed: () => Uint8Array): Promise<Uint8Array> {
   const kept = await readSeed(db, name);

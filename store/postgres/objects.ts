@@ -38,6 +38,36 @@ export const WANTED = sql`
   union all select built->'archive'->>'sha256' from environments where built is not null
 `;
 
+/** See `Unwanted`. */
+function isIdle(before: number, releasedBefore: number | undefined) {
+  if (releasedBefore === undefined) return sql`recorded_at < ${before}`;
+  return sql`(recorded_at < ${before} or recorded_at <= released_at or (released_at is not null and recorded_at < ${releasedBefore}))`;
+}
+
+/** For jobs that are about to be deleted. A job records its inputs before it is submitted, unless it receives them from its sources. */
+export function releaseObjectsOf(jobs: readonly string[]) {
+  const ids = sql`any(${[...jobs]}::uuid[])`;
+  return sql`
+    with specs as materialized (
+      select spec, case when spec -> 'received' is null then submitted_at else finished_at end as at from jobs where id = ${ids}
+    ), used (sha256, at) as (
+      select word, at from specs, unnest(string_to_array(spec::text, '"')) word where length(word) = 64
+      union all select sha256, finished_at from (
+        select sha256, job_id from shard_attempts where state = 'voted' and bytes is null
+        union all select sha256, job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
+        union all select sha256, job_id from (${REUSED_OBJECTS}) r
+        union all select sha256, job_id from (${APPENDED_OBJECTS}) i
+        union all select sha256, job_id from checkpoints
+        union all select failed_files->>'sha256', job_id from attempt_reports where failed_files is not null
+      ) later join jobs j on j.id = job_id where job_id = ${ids}
+    ), locked as materialized (
+      select sha256, at from objects o join (select sha256, max(at) as at from used group by sha256) u using (sha256)
+      order by sha256 for no key update of o
+    )
+    update objects o set released_at = greatest(released_at, at) from locked where o.sha256 = locked.sha256
+  `;
+}
+
 /** Sorts by hash, so that concurrent callers with the same objects cannot deadlock. */
 function sorted(objects: readonly ObjectRef[]): readonly ObjectRef[] {
   return [...new Map(objects.map((object) => [object.sha256, object])).values()].sort((a, b) => (a.sha256 < b.sha256 ? -1 : 1));
@@ -84,26 +114,26 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
       `.execute(db);
       return rows.length;
     },
-    async unwantedObjects(before) {
+    async unwantedObjects(before, releasedBefore) {
       const { rows } = await sql<{ objects: number; bytes: number }>`
         with wanted as materialized (${WANTED})
         select count(*)::int as objects, coalesce(sum(size), 0)::float8 as bytes from objects o
-        where recorded_at < ${before} and not exists (select from wanted w where w.sha256 = o.sha256)
+        where ${isIdle(before, releasedBefore)} and not exists (select from wanted w where w.sha256 = o.sha256)
       `.execute(db);
       return rows[0] ?? { objects: 0, bytes: 0 };
     },
-    async findUnwanted(before, limit) {
+    async findUnwanted(before, limit, releasedBefore) {
       const { rows } = await sql<{ sha256: string }>`
         with wanted as materialized (${WANTED})
         select sha256 from objects o
-        where recorded_at < ${before} and not exists (select from wanted w where w.sha256 = o.sha256) limit ${limit}
+        where ${isIdle(before, releasedBefore)} and not exists (select from wanted w where w.sha256 = o.sha256) limit ${limit}
       `.execute(db);
       return rows.map(({ sha256 }) => sha256);
     },
-    sweepObjects: ({ before, among }, remove) =>
+    sweepObjects: ({ before, releasedBefore, among }, remove) =>
       inTransaction(db, async (tx) => {
         const locked = await sql<{ sha256: string }>`
-          select sha256 from objects where sha256 = any(${[...among]}::text[]) and recorded_at < ${before} order by sha256 for update skip locked
+          select sha256 from objects where sha256 = any(${[...among]}::text[]) and ${isIdle(before, releasedBefore)} order by sha256 for update skip locked
         `.execute(tx);
         // A new statement sees what was committed before the locks were granted.
         const gone = await unwantedAmong(

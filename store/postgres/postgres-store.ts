@@ -11,7 +11,7 @@ import { checkpointMethods } from './jobs/checkpoints.ts';
 import { claim } from './claims/claim.ts';
 import { clockMethods } from './clock-record.ts';
 import { FenceNumbers } from './claims/fence-numbers.ts';
-import { clusterSecret } from './cluster-secret.ts';
+import { clusterSecret, GRID_KEY } from './cluster-secret.ts';
 import { countInterruptions, grownShards } from './jobs/interruptions.ts';
 import { jobRowMethods } from './jobs/job-rows.ts';
 import { commit } from './shards/commit.ts';
@@ -71,7 +71,7 @@ export function createPostgresStore(orm: MikroORM): Store {
   const fenceNumbers = new FenceNumbers();
   return {
     clusterSecret: () => clusterSecret(db, 'object-urls', () => randomBytes(32)),
-    gridKeySeed: (offered) => clusterSecret(db, 'grid-key', () => offered),
+    gridKeySeed: (offered) => clusterSecret(db, GRID_KEY, () => offered),
 
     ...apiKeyMethods(db, orm),
     ...accessLogMethods(db),

@@ -48,6 +48,10 @@ function printSwept({ dryRun, objects, bytes, checkpoints, uploads, adopted, ...
   if (jobs + answers + usage + batches > 0)
     print(`${would} as expired: ${jobs} jobs, ${answers} completions, ${usage} usage records and ${batches} batches`);
   print(`${would} ${objects} objects (${(bytes / MIB).toFixed(1)} MiB) and ${checkpoints} checkpoints of finished jobs`);
+  if (old.sparedBytes !== undefined) {
+    const rule = 'for two days after their last use; a sweep frees those of deleted jobs earlier when the disk is short';
+    print(`${(old.sparedBytes / MIB).toFixed(1)} MiB of unused objects stay ${rule}`);
+  }
   if (!dryRun) print(`aborted ${uploads} stale uploads; registered ${adopted} untracked objects`);
   if (old.heldMs === undefined) return;
   const hours = Math.round(old.heldMs / 3_600_000);

@@ -7,13 +7,15 @@ import { readIfPresent } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
 import type { DatabaseLog } from '../database-log.ts';
 import { type Binaries, findBinaries } from './binaries.ts';
-import { type ClusterFolder, MAJOR, ROLE } from './cluster-folder.ts';
+import { type ClusterFolder, DATABASE, MAJOR, ROLE } from './cluster-folder.ts';
 import { type ClusterState, newClusterState, readClusterState, writeClusterState } from './cluster-state.ts';
 import { readPostmasterPid } from './postmaster-pid.ts';
 import { mayBeRunning } from './processes.ts';
 import { chooseRunAs, fileOwner, NOBODY, type RunAs, type RunMode } from './run-as.ts';
 import { runProgram } from './run-program.ts';
 import { copyCluster, chownTree, mayEnter, RELOCATION_FOLDER, relocateBinaries, relocatedPlace } from './relocation.ts';
+
+export const RESTORE_ADVICE = 'restore a backup with `corpgrid db restore DIR --data NEW_FOLDER`';
 
 /** A cluster on which a server can be started. */
 export interface Cluster {
@@ -46,7 +48,12 @@ export async function prepareCluster(folder: ClusterFolder, options: ClusterOpti
   const runAs = await chooseRunAs(options.modes);
   const original = options.binaries ?? (await findBinaries());
   const binaries = runAs.way === 'nobody' ? await relocateBinaries(original, relocationFolder) : original;
-  const stored = await readClusterState(folder.state);
+  const stored = await readClusterState(folder.state).catch((error: unknown) => {
+    // Only the place of a relocated cluster cannot be chosen again.
+    if (!(error instanceof GridError) || !existsSync(folder.data)) throw error;
+    options.log?.warn({ file: folder.state }, 'Replacing a damaged state file of the database.');
+    return null;
+  });
   const before = stored ?? newClusterState();
   // Perhaps a disk is not mounted, or the container is new. An empty database in its place would look like total data loss.
   if (stored !== null && !existsSync(before.place ?? folder.data)) throw gone(before.place ?? folder.data, folder);
@@ -68,7 +75,8 @@ export async function prepareCluster(folder: ClusterFolder, options: ClusterOpti
   // Written last: until the state file names the new place, the old one is authoritative.
   if (stored === null || stored.place !== state.place) await writeClusterState(folder.state, state);
   if (moving) await rm(folder.data, { recursive: true, force: true });
-  return { folder, binaries, runAs, data, password: await readSecret(data, folder), state };
+  const password = await readSecret({ binaries, runAs, data, secret: folder.secret }, options.log);
+  return { folder, binaries, runAs, data, password, state };
 }
 
 async function placeOf(folder: ClusterFolder, state: ClusterState, runAs: RunAs, relocationFolder: string): Promise<string | null> {
@@ -120,10 +128,10 @@ async function refuseOtherVersion(data: string, folder: ClusterFolder): Promise<
   const isFolder = (await stat(data)).isDirectory();
   const version = isFolder ? (await readIfPresent(path.join(data, 'PG_VERSION')))?.trim() : undefined;
   if (version === MAJOR) return;
-  const what = version === undefined ? 'are not a PostgreSQL cluster' : `belong to PostgreSQL ${version}`;
+  const what = !version ? 'are not a PostgreSQL cluster' : `belong to PostgreSQL ${version}`;
   throw new GridError('DATABASE', `The files in ${data} ${what}; this CorpGrid needs those of PostgreSQL ${MAJOR}.`, {
     path: data,
-    fix: `Start the CorpGrid that wrote them to export them, or ${startOverAdvice(data, folder)}.`,
+    fix: `Start the CorpGrid that wrote them to export them, or ${startOverAdvice(data, folder)}. If only their file PG_VERSION is damaged, write ${MAJOR} into it.`,
   });
 }
 
@@ -155,14 +163,22 @@ async function syncFiles(binaries: Binaries, runAs: RunAs, data: string): Promis
     throw new GridError('DATABASE', `The moved database could not be written to disk: ${result.stderr.trim()}`, { path: data });
 }
 
-async function readSecret(data: string, folder: ClusterFolder): Promise<string> {
-  const file = folder.secret;
+/** The owner of the cluster's files can replace a lost password, in single-user mode. */
+async function readSecret({ binaries, runAs, data, secret: file }: NewCluster, log: DatabaseLog | undefined): Promise<string> {
   const secret = (await readIfPresent(file))?.trim();
   if (secret !== undefined && secret !== '') return secret;
-  throw new GridError('DATABASE', `The password of the embedded PostgreSQL is missing: ${file}.`, {
-    path: file,
-    fix: `Put the file back, or ${startOverAdvice(data, folder)}.`,
-  });
+  const password = randomBytes(24).toString('hex');
+  const command = [...runAs.prefix, binaries.postgres, '--single', '-D', data, '-c', 'exit_on_error=on', DATABASE];
+  const result = await runProgram(command, runAs.ids, `alter role ${ROLE} password '${password}'\n`);
+  if (result.status !== 0) {
+    throw new GridError('DATABASE', `The password of the embedded PostgreSQL is missing: ${file}.\n${result.stderr.trim()}`, {
+      path: file,
+      fix: `Put the file back, or ${RESTORE_ADVICE}.`,
+    });
+  }
+  await writeFile(file, Buffer.from(password), { mode: 0o600, flush: true });
+  log?.warn({ file }, 'The password of the database was missing; a new one is set.');
+  return password;
 }
 
 function gone(data: string, folder: ClusterFolder): GridError {
@@ -173,6 +189,6 @@ function gone(data: string, folder: ClusterFolder): GridError {
 }
 
 /** The advice for starting over. The state file must be removed too. */
-export function startOverAdvice(data: string, folder: ClusterFolder): string {
+function startOverAdvice(data: string, folder: ClusterFolder): string {
   return `move ${data} and ${folder.state} away to start with an empty database`;
 }

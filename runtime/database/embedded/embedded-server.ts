@@ -3,6 +3,7 @@ import { mkdir } from 'node:fs/promises';
 import { type BackoffOptions, backoffMs } from '#runtime/actor/backoff.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
+import { adjustReserve } from '#runtime/os/disk-reserve.ts';
 import { claimFolder } from '#runtime/os/folder-owner.ts';
 
 import type { DatabaseLog } from '../database-log.ts';
@@ -13,7 +14,7 @@ import { type Cluster, type ClusterOptions, prepareCluster } from './cluster.ts'
 import { choosePort, isFree } from './free-port.ts';
 import { connectToOwn, serverUrl } from './identity.ts';
 import { parentDeathGuard } from './run-as.ts';
-import { stopLeftovers, findRunning, type RunningServer } from './running-server.ts';
+import { stopLeftovers, findRunning, removeDamagedLock, type RunningServer } from './running-server.ts';
 import { type LaunchOptions, launchServer, type ServerProcess } from './server-process.ts';
 
 /**
@@ -51,6 +52,7 @@ export async function startEmbedded(options: EmbeddedOptions): Promise<EmbeddedS
   const { dataFolder, log, host } = options;
   const folder = clusterFolder(dataFolder);
   await mkdir(folder.root, { recursive: true, mode: 0o700 });
+  await adjustReserve(folder.root, 'urgent');
   const release = await claimFolder(folder.owner, (who) => inUse(folder.root, who));
   try {
     const cluster = await prepareCluster(folder, options);
@@ -122,6 +124,7 @@ function superviseServer({ cluster, first, guard, host, log, release }: Supervis
   const startAgain = async (): Promise<void> => {
     try {
       await stopLeftovers(cluster.data, host, log);
+      await removeDamagedLock(cluster.data, port, log);
       run(await launchServer({ cluster, port, host, guard }));
       log.info({ pid: current?.pid, port }, 'PostgreSQL is ready again.');
     } catch (error) {

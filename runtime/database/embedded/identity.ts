@@ -2,7 +2,7 @@ import { realpath } from 'node:fs/promises';
 import { GridError } from '#runtime/errors.ts';
 import { REQUIRE_SCRAM } from '../require-scram.ts';
 import { connectSql, type SqlClient } from '../sql-client.ts';
-import { startOverAdvice, type Cluster } from './cluster.ts';
+import type { Cluster } from './cluster.ts';
 import { DATABASE, ROLE } from './cluster-folder.ts';
 
 /** What is needed to recognise a cluster's server. */
@@ -50,7 +50,7 @@ function isPasswordRefusal(error: unknown): boolean {
 function passwordRefused(cluster: KnownCluster, port: number, cause: unknown): GridError {
   return new GridError('DATABASE', `The PostgreSQL on 127.0.0.1:${port} does not accept the password in ${cluster.folder.secret}.`, {
     path: cluster.folder.secret,
-    fix: `Put the right file back, or ${startOverAdvice(cluster.data, cluster.folder)}.`,
+    fix: 'Put the right file back, or delete it: the next start then sets a new password.',
     cause,
   });
 }

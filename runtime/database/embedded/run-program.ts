@@ -14,10 +14,10 @@ export interface ProgramOptions {
 }
 
 /** Runs a short program to completion. Never rejects. */
-export function runProgram(command: readonly string[], options: ProgramOptions = {}): Promise<ProgramResult> {
+export function runProgram(command: readonly string[], options: ProgramOptions = {}, input?: string): Promise<ProgramResult> {
   const [program = '', ...args] = command;
   return new Promise((resolve) => {
-    execFile(program, args, { ...options, env: serverEnvironment(), windowsHide: true }, (error, _stdout, stderr) => {
+    const child = execFile(program, args, { ...options, env: serverEnvironment(), windowsHide: true }, (error, _stdout, stderr) => {
       const code = error?.code;
       resolve({
         status: error === null ? 0 : typeof code === 'number' ? code : null,
@@ -25,6 +25,7 @@ export function runProgram(command: readonly string[], options: ProgramOptions =
         code: typeof code === 'string' ? code : null,
       });
     });
+    if (input !== undefined) child.stdin?.on('error', () => {}).end(input);
   });
 }
 

@@ -4,9 +4,10 @@ import { once } from 'node:events';
 import type { Host } from '#runtime/actor/host.ts';
 import { pause, settlesWithin } from '#runtime/actor/pause.ts';
 import { GridError } from '#runtime/errors.ts';
+import { diskOf } from '#runtime/os/disk-space.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 
-import type { Cluster } from './cluster.ts';
+import { type Cluster, RESTORE_ADVICE } from './cluster.ts';
 import { readPostmasterPid } from './postmaster-pid.ts';
 import { signal } from './processes.ts';
 import { runProgram, serverEnvironment } from './run-program.ts';
@@ -48,7 +49,8 @@ export async function launchServer({ cluster, port, host, guard }: LaunchOptions
   const { binaries, data, folder, state, runAs } = cluster;
   const log = await openServerLog(folder.log);
   try {
-    const [program = '', ...args] = [...runAs.prefix, ...guard, binaries.postgres, '-D', data, ...serverSettings(port, state.token)];
+    const settings = serverSettings(port, state.token, (await diskOf(data)).total);
+    const [program = '', ...args] = [...runAs.prefix, ...guard, binaries.postgres, '-D', data, ...settings];
     const child = spawn(program, args, {
       ...runAs.ids,
       env: serverEnvironment(),
@@ -84,7 +86,7 @@ export async function launchWithPgCtl({ cluster, port, host }: Omit<LaunchOption
   const log = await openServerLog(folder.log);
   // pg_ctl redirects the output through cmd.exe, which cannot open a file that is open for writing.
   await log.close();
-  const settings = serverSettings(port, state.token).map((word) => `"${word}"`);
+  const settings = serverSettings(port, state.token, (await diskOf(data)).total).map((word) => `"${word}"`);
   const start = ['start', '-s', '-w', '-t', String(READY_MS / 1_000), '-D', data, '-l', folder.log, '-o', settings.join(' ')];
   const [program = '', ...args] = [...runAs.prefix, binaries.pgCtl, ...start];
   const child = spawn(program, args, { ...runAs.ids, env: serverEnvironment(), stdio: ['ignore', 'ignore', 'pipe'], windowsHide: true });
@@ -101,7 +103,7 @@ export async function launchWithPgCtl({ cluster, port, host }: Omit<LaunchOption
 function failed(cluster: Cluster, how: string, tail: string): GridError {
   return new GridError('DATABASE', `PostgreSQL did not start: ${how}.${tail === '' ? '' : `\n${tail}`}`, {
     path: cluster.folder.log,
-    fix: `See the log ${cluster.folder.log} for details, or set DATABASE_URL to a PostgreSQL 15 or newer.`,
+    fix: `See the log ${cluster.folder.log} for details, or set DATABASE_URL to a PostgreSQL 15 or newer. If its files are damaged, ${RESTORE_ADVICE}.`,
   });
 }
 

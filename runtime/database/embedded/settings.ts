@@ -1,3 +1,5 @@
+import { objectReserve } from '#runtime/os/disk-space.ts';
+
 /**
  * Keeps shared memory out of /dev/shm. logind deletes a user's files there at logout (RemoveIPC), and no connection could then be opened
  * until the server restarts. Dynamic shared memory is preallocated in the main segment, and overflows to files in the data folder.
@@ -8,7 +10,8 @@ const SHARED_MEMORY = { dynamic_shared_memory_type: 'mmap', min_dynamic_shared_m
  * The embedded server's settings. They are passed on the command line, so they override its configuration files. They are sized for a
  * laptop that also does other work, and keep PostgreSQL's default durability (fsync, checksums).
  */
-export function serverSettings(port: number, token: string): readonly string[] {
+export function serverSettings(port: number, token: string, diskBytes = Infinity): readonly string[] {
+  const walMiB = Math.min(512, Math.floor(objectReserve(diskBytes) / 1024 ** 2));
   const settings: Record<string, string | number> = {
     port,
     // Identifies the server; see `identity.ts`.
@@ -17,7 +20,9 @@ export function serverSettings(port: number, token: string): readonly string[] {
     unix_socket_directories: '',
     max_connections: 50,
     shared_buffers: '64MB',
-    max_wal_size: '512MB',
+    // The log must fit into the space that the object store leaves free.
+    max_wal_size: `${walMiB}MB`,
+    min_wal_size: `${Math.min(80, walMiB)}MB`,
     fsync: 'on',
     synchronous_commit: 'on',
     full_page_writes: 'on',

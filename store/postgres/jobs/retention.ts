@@ -4,6 +4,7 @@ import { retentionEvent } from '../../erasure-events.ts';
 import type { FinishedJobs, RetentionMethods, InferenceRecords } from '../../retention.ts';
 import { insertAuditEvents } from '../access-log.ts';
 import { orderErasures } from '../devices/erasures.ts';
+import { releaseObjectsOf } from '../objects.ts';
 import { isJobId } from '../rows.ts';
 import { releaseUploadsOf } from '../tenant-storage.ts';
 import { type Database, inTransaction } from '../transaction.ts';
@@ -71,6 +72,7 @@ function deleteJobs(db: Database, which: FinishedJobs, at: number): Promise<read
     if (locked.rows.length === 0) return [];
     while (await sumEntries(tx));
     tx.send(releaseUploadsOf(locked.rows.map(({ id }) => id)));
+    tx.send(releaseObjectsOf(locked.rows.map(({ id }) => id)));
     // A new statement sees the jobs that were created before the locks were granted.
     const { rows } = await sql<{ id: string; tenant: string; submitted_at: number }>`
       with needs as materialized (${NEEDED}),

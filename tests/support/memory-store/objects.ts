@@ -4,8 +4,8 @@ import { storedInputsOf } from '#store/appended-shards.ts';
 import { SINGLE_USER_TIME, type ObjectMethods } from '#store/objects.ts';
 import type { ObjectOwnerMethods } from '#store/object-owners.ts';
 import { FINAL } from './jobs.ts';
-import type { Tables } from './tables.ts';
-import type { Connection } from './transaction.ts';
+import type { MemoryJob, Tables } from './tables.ts';
+import type { Connection, Transaction } from './transaction.ts';
 
 type Objects = Pick<
   ObjectMethods,
@@ -22,14 +22,32 @@ type Objects = Pick<
   | 'endSweep'
 >;
 
+/** Each with the time at which the job last records it. */
+function objectsOf({ row, votes, reused, appended, reports }: MemoryJob): ReadonlyMap<string, number> {
+  const all = new Map<string, number>();
+  const end = row.finishedAt ?? Infinity;
+  for (const hash of JSON.stringify(row.spec).match(/[0-9a-f]{64}/g) ?? []) all.set(hash, 'received' in row.spec ? end : row.submittedAt);
+  for (const { output, bytes, refusal } of [...votes, ...reused]) if (bytes === null && refusal === null) all.set(output.sha256, end);
+  for (const sha256 of appended.flatMap(storedInputsOf)) all.set(sha256, end);
+  for (const { failedFiles } of reports.values()) if (failedFiles !== undefined) all.set(failedFiles.sha256, end);
+  return all;
+}
+
+export function releaseObjectsOf(tx: Transaction, tables: Tables, job: MemoryJob): void {
+  for (const [sha256, at] of objectsOf(job)) {
+    const row = tables.objects.get(sha256);
+    if (row !== undefined) tx.put(tables.objects, sha256, { ...row, releasedAt: Math.max(at, row.releasedAt ?? at) });
+  }
+}
+
+function isIdle({ recordedAt, releasedAt }: { recordedAt: number; releasedAt?: number }, before: number, releasedBefore?: number): boolean {
+  if (recordedAt < before) return true;
+  return releasedBefore !== undefined && releasedAt !== undefined && (recordedAt <= releasedAt || recordedAt < releasedBefore);
+}
+
 export function wanted(tables: Tables): ReadonlySet<string> {
   const all = new Set<string>();
-  for (const { row, votes, reused, appended, reports } of tables.jobs.values()) {
-    for (const hash of JSON.stringify(row.spec).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
-    for (const { output, bytes, refusal } of [...votes, ...reused]) if (bytes === null && refusal === null) all.add(output.sha256);
-    for (const sha256 of appended.flatMap(storedInputsOf)) all.add(sha256);
-    for (const { failedFiles } of reports.values()) if (failedFiles !== undefined) all.add(failedFiles.sha256);
-  }
+  for (const job of tables.jobs.values()) for (const sha256 of objectsOf(job).keys()) all.add(sha256);
   for (const { row } of tables.deployments.values())
     for (const hash of JSON.stringify(row.versions).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
   for (const { steps } of tables.schedules.values()) for (const hash of JSON.stringify(steps).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
@@ -54,10 +72,10 @@ function sorted(objects: readonly ObjectRef[]): readonly ObjectRef[] {
 }
 
 export function objectMethods(connection: Connection, tables: Tables): Objects & ObjectOwnerMethods {
-  function unwanted(before: number): ObjectRef[] {
+  function unwanted(before: number, releasedBefore?: number): ObjectRef[] {
     const keep = wanted(tables);
     return [...tables.objects]
-      .filter(([sha256, row]) => row.recordedAt < before && !keep.has(sha256))
+      .filter(([sha256, row]) => isIdle(row, before, releasedBefore) && !keep.has(sha256))
       .map(([sha256, { size }]) => ({ sha256, size }))
       .sort((a, b) => (a.sha256 < b.sha256 ? -1 : 1));
   }
@@ -68,7 +86,7 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
       for (const { sha256, size } of sorted(objects)) {
         await tx.lock('object', [sha256], 'update');
         const known = tables.objects.get(sha256);
-        tx.put(tables.objects, sha256, { size: known?.size ?? size, recordedAt: Math.max(at, known?.recordedAt ?? at) });
+        tx.put(tables.objects, sha256, { ...known, size: known?.size ?? size, recordedAt: Math.max(at, known?.recordedAt ?? at) });
         if (owner !== undefined && !tables.objectOwners.get(sha256)?.has(owner)) tx.put(tables.ownedSizes, `${owner} ${sha256}`, size);
         if (owner !== undefined) tx.put(tables.objectOwners, sha256, new Set(tables.objectOwners.get(sha256)).add(owner));
       }
@@ -93,27 +111,27 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
         }
         return adopted;
       }),
-    unwantedObjects: (before) =>
+    unwantedObjects: (before, releasedBefore) =>
       connection.read('unwantedObjects', () => {
-        const found = unwanted(before);
+        const found = unwanted(before, releasedBefore);
         return { objects: found.length, bytes: found.reduce((sum, { size }) => sum + size, 0) };
       }),
-    findUnwanted: (before, limit) =>
+    findUnwanted: (before, limit, releasedBefore) =>
       connection.read('findUnwanted', () =>
-        unwanted(before)
+        unwanted(before, releasedBefore)
           .slice(0, limit)
           .map(({ sha256 }) => sha256),
       ),
-    sweepObjects: ({ before, among }, remove) =>
+    sweepObjects: ({ before, releasedBefore, among }, remove) =>
       connection.transaction('sweepObjects', async (tx) => {
         await tx.statement();
         const locked = new Set<string>();
         for (const sha256 of among.toSorted()) {
           const row = tables.objects.get(sha256);
-          if (row !== undefined && row.recordedAt < before && tx.tryLock('object', sha256, 'update')) locked.add(sha256);
+          if (row !== undefined && isIdle(row, before, releasedBefore) && tx.tryLock('object', sha256, 'update')) locked.add(sha256);
         }
         await tx.statement();
-        const gone = unwanted(before).filter(({ sha256 }) => locked.has(sha256));
+        const gone = unwanted(before, releasedBefore).filter(({ sha256 }) => locked.has(sha256));
         if (gone.length === 0) return [];
         await remove(gone);
         await tx.statement();

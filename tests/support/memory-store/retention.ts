@@ -7,6 +7,7 @@ import type { JobRow } from '#store/rows.ts';
 import { insertAuditEvents } from './access-log.ts';
 import { orderErasure } from './erasures.ts';
 import { FINAL } from './jobs.ts';
+import { releaseObjectsOf } from './objects.ts';
 import { attemptsOfShard, type MemoryJob, type Tables } from './tables.ts';
 import { releaseUploadsOf } from './tenant-storage.ts';
 import type { Connection, Transaction } from './transaction.ts';
@@ -43,6 +44,7 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
         const gone = idle().filter((job) => locked.has(job));
         for (const job of gone) {
           releaseUploadsOf(tx, tables, job);
+          releaseObjectsOf(tx, tables, job);
           tx.remove(tables.jobs, job.row.id);
           tx.remove(tables.manifests, job.row.id);
           tx.put(tables.deletedJobs, job.row.id, job);

@@ -160,7 +160,7 @@ export interface Tables {
   readonly manifests: Map<string, ManifestRow>;
   /** In the order of sealing. */
   readonly manifestLog: { readonly job: string; readonly leaf: Uint8Array }[];
-  readonly objects: Map<string, { readonly size: number; readonly recordedAt: number }>;
+  readonly objects: Map<string, { readonly size: number; readonly recordedAt: number; readonly releasedAt?: number }>;
   /** The tenants that own each object. */
   readonly objectOwners: Map<string, ReadonlySet<string>>;
   /** By object, and then by owner. */

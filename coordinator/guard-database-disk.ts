@@ -1,0 +1,61 @@
+import type { MikroORM } from '@mikro-orm/postgresql';
+
+import { oneAtATime } from '#runtime/one-at-a-time.ts';
+import { adjustReserve } from '#runtime/os/disk-reserve.ts';
+import { diskFullError, diskOf, isShort, MIN_DATABASE_BYTES, objectReserve } from '#runtime/os/disk-space.ts';
+import type { Store } from '#store/store.ts';
+
+import type { Startup } from './startup.ts';
+
+const CHECK_MS = 1_000;
+
+/**
+ * The store of an embedded database, which shares its disk. While that is nearly full, no shard starts and logs wait in memory, so that
+ * the remaining space and the reserve serve the results of running shards, and the commands that free space.
+ */
+export function guardDatabaseDisk(store: Store, orm: MikroORM, { dataFolder, host, shutdown }: Startup): Store {
+  const inTurn = oneAtATime();
+  let isFull = false;
+  let timer = host.scheduler.after(0, check);
+  shutdown.add('disk reserve', () => {
+    timer.cancel();
+    return inTurn(async () => {});
+  });
+
+  function check(): void {
+    timer = host.scheduler.after(CHECK_MS, check);
+    void inTurn(() => adjustReserve(dataFolder, 'routine').then(measure));
+  }
+
+  async function measure(): Promise<void> {
+    const disk = await diskOf(dataFolder).catch(() => null);
+    isFull = disk !== null && disk.free < Math.max(MIN_DATABASE_BYTES, objectReserve(disk.total) / 2);
+  }
+
+  function withReserve<Args extends unknown[], Result>(method: (...args: Args) => Promise<Result>): typeof method {
+    return async (...args) => {
+      if (isFull) await inTurn(() => adjustReserve(dataFolder, 'urgent'));
+      return method(...args);
+    };
+  }
+
+  return {
+    ...store,
+    claim: (request) => (isFull ? Promise.resolve([]) : store.claim(request)),
+    async recordAttemptReports(reports) {
+      await measure();
+      if (isFull) throw diskFullError(dataFolder, undefined);
+      return store.recordAttemptReports(reports);
+    },
+    moveJob: withReserve(store.moveJob.bind(store)),
+    deleteJobs: withReserve(store.deleteJobs.bind(store)),
+    clearDeleted: withReserve(store.clearDeleted.bind(store)),
+    sweepObjects: withReserve(store.sweepObjects.bind(store)),
+    async endSweep(...args) {
+      await store.endSweep(...args);
+      if (!isShort(await diskOf(dataFolder))) return;
+      // These return the space of deleted logs, and of the write-ahead log, to the file system.
+      for (const statement of ['vacuum attempt_logs', 'checkpoint']) await orm.em.getConnection().execute(statement);
+    },
+  };
+}
