@@ -8,6 +8,7 @@ import { isExposed, listenUrl } from '#runtime/listen-url.ts';
 
 import { enterCluster } from './enter-cluster.ts';
 import { openGateway } from './open-gateway.ts';
+import { openBackups, readMaintenance } from './open-maintenance.ts';
 import { openStorage } from './open-storage.ts';
 import { createOperator, type Operator } from './operator.ts';
 import { startActors, type GatewayHooks } from './start-actors.ts';
@@ -40,9 +41,10 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
   try {
     const storage = await openStorage(startup);
     const { tls, services } = storage;
+    const backups = await openBackups(startup, storage);
     let hooks: GatewayHooks | undefined;
     const actors = await startActors(startup, storage, () => hooks);
-    const { gateway, audience } = await openGateway(startup, storage, actors);
+    const { gateway, audience } = await openGateway(startup, storage, actors, () => readMaintenance(startup, storage, backups));
     const address = (): string => options.advertise ?? listenUrl(listen, gateway.port, hostname(), tls === undefined ? 'http' : 'https');
     hooks = { audience, revive: gateway.revive, address };
 
@@ -55,6 +57,7 @@ export async function startCoordinator(options: CoordinatorOptions): Promise<Coo
     const operator = createOperator({ tenants, store: services.store, clock: startup.host.clock });
     // Done last: the key is shown only once, and would be lost if a later step failed.
     const firstKey = await operator.createFirstKey();
+    backups?.start();
 
     return {
       port: gateway.port,

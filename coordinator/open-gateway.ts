@@ -8,6 +8,7 @@ import { PoolService } from '#actors/services/pools/pool-service.ts';
 import { withEnvironmentNotes } from '#actors/job/evidence/environment-notes.ts';
 import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { schedulesActor } from '#actors/schedule/schedules.actor.ts';
+import type { Maintenance } from '#contract/api/maintenance.ts';
 import { createGateway } from '#gateway/gateway.ts';
 
 import { certificateActor } from './certificate.actor.ts';
@@ -25,7 +26,12 @@ import { explainingRefusals } from './demand/explain-refusals.ts';
 import { PoolDemand } from './demand/pool-demand.ts';
 
 /** Creates the gateway, the services behind its routes, and the actor that submits as they do. It does not listen yet. */
-export async function openGateway(startup: Startup, { database, serveObject, tls, renewCertificate }: Storage, actors: Actors) {
+export async function openGateway(
+  startup: Startup,
+  { database, serveObject, tls, renewCertificate }: Storage,
+  actors: Actors,
+  maintenance: () => Promise<Maintenance>,
+) {
   const { dataFolder, host, log, shutdown } = startup;
   const { services, cluster, grid, jobs: stored, diskFull, forGateway } = actors;
   const { store } = services;
@@ -54,6 +60,7 @@ export async function openGateway(startup: Startup, { database, serveObject, tls
     placement: grid.placement,
     jobs,
     diskFull,
+    maintenance,
     deployments: new DeploymentService(services, deploymentRoutes(cluster), host.clock),
     devices: grid.devices,
     deviceService,

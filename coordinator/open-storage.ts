@@ -70,5 +70,5 @@ export async function openStorage(startup: Startup) {
   shutdown.add('database retries', () => over.abort());
   const retrying = createRetrying({ host, log, over: over.signal });
   const services = { store, ledger, objects, presence, key, log, retrying };
-  return { services, database, tls, renewCertificate, membership: membership.store, serveObject: serve };
+  return { services, database, orm, tls, renewCertificate, membership: membership.store, serveObject: serve };
 }

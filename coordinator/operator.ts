@@ -49,6 +49,10 @@ export function createOperator({ tenants, store, clock }: { tenants: TenantRef; 
 
 /** The audit entry of a key that a command created directly in the database. */
 export function localKeyEvent(action: string, { id, name, role, createdAt }: ApiKeyRow): NewAuditEvent {
-  const nobody = { tenant: null, keyId: null, actor: null, role: null, address: null };
-  return { ...nobody, at: createdAt, action, target: id, status: 201, requestId: randomUUID(), details: { name, role } };
+  return localEvent({ at: createdAt, action, target: id, details: { name, role } });
+}
+
+/** The audit entry of a command that needs no key. */
+export function localEvent(event: Pick<NewAuditEvent, 'at' | 'action' | 'target' | 'details'>): NewAuditEvent {
+  return { ...event, tenant: null, keyId: null, actor: null, role: null, address: null, status: 201, requestId: randomUUID() };
 }

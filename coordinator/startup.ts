@@ -11,6 +11,8 @@ import type { TlsOption } from './tls.ts';
 
 export interface CoordinatorOptions {
   readonly dataFolder: string;
+  /** Where daily backups go; undefined for none. */
+  readonly backupFolder?: string | undefined;
   /** Where other coordinators reach this one; undefined: where it listens. */
   readonly advertise?: string | undefined;
   /** Undefined: the embedded PostgreSQL in the data folder. */

@@ -70,3 +70,24 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has {{ $value }} queued actor messages.'
           description: '`corpgrid actors` shows which mailboxes are long.'
+      - alert: CorpGridDiskShort
+        expr: corpgrid_disk_free_bytes / corpgrid_disk_bytes < 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Less than 10% of the disk of {{ $labels.instance }} is free.
+          description: Delete finished jobs and run `corpgrid objects sweep`, or enlarge the disk.
+      - alert: CorpGridBackupOverdue
+        expr: corpgrid_backup_age_seconds > 2 * 86400 or corpgrid_backup_failed == 1
+        for: 2h
+        labels: { severity: warning }
+        annotations:
+          summary: The last backup of {{ $labels.instance }} has failed, or is over two days old.
+          description: '`corpgrid doctor` gives the cause.'
+      - alert: CorpGridCertificateEnds
+        expr: corpgrid_certificate_remaining_seconds < 14 * 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The TLS certificate of {{ $labels.instance }} ends within 14 days.
+          description: Renew the certificate in the file of --tls-cert.

@@ -20,6 +20,7 @@ import type { KnownKeys } from '#actors/tenant/known-keys.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import type { ActorCrash } from '#contract/api/actor-summary.ts';
 import type { CurrentUsage } from '#contract/api/current-usage.ts';
+import type { Maintenance } from '#contract/api/maintenance.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { System } from '#runtime/actor/system.ts';
 import type { Cluster } from '#runtime/cluster/cluster.ts';
@@ -77,6 +78,7 @@ export interface GatewayArgs {
   readonly acceptPeer?: (socket: SocketLike) => void;
   /** The error to report while the disk of the data folder is full; null while it is not. */
   readonly diskFull: () => Promise<GridError | null>;
+  readonly maintenance: () => Promise<Maintenance>;
   /** Undefined: plain HTTP. */
   readonly tls?: ServerTls | undefined;
   readonly publicUrl?: string | undefined;

@@ -1,7 +1,7 @@
 import path from 'node:path';
 
 import { checkAgent } from '#bin/doctor/agent.ts';
-import { checkCoordinators } from '#bin/doctor/coordinators.ts';
+import { checkCoordinators, checkMaintenance } from '#bin/doctor/coordinators.ts';
 import { runCheck } from '#bin/doctor/finding.ts';
 import { checkGrids } from '#bin/doctor/grid.ts';
 import { checkJobAccess } from '#bin/doctor/job-access.ts';
@@ -57,6 +57,7 @@ export async function runDoctor(options: DoctorOptions): Promise<void> {
     checkJobAccess(),
     checkGrids(urls),
     checkCoordinators(connection),
+    checkMaintenance(connection),
   ]);
   reportFindings(findings.flat(), options);
 }

@@ -1,8 +1,9 @@
 import { CLUSTER_FIX, reachWords } from '#contract/api/words/coordinator-words.ts';
+import { maintenanceLines } from '#contract/api/words/maintenance-words.ts';
 import type { Connection } from '#sdk/client/credentials.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 
-import { fail, type Finding, ok } from './finding.ts';
+import { fail, type Finding, ok, warn } from './finding.ts';
 
 const WITHIN_MS = 5_000;
 
@@ -18,4 +19,12 @@ export async function checkCoordinators({ url, key, pin }: Connection & { readon
     const fix = one.lacksStorage ? `repair what ${one.address}/readyz names; it rejoins by itself` : CLUSTER_FIX;
     return { check: 'coordinator', ...(misses === '' && one.state !== 'standby' ? ok(detail) : fail(detail, fix)) };
   });
+}
+
+/** None without an admin key, or from a coordinator of version 0.2.0 or older. */
+export async function checkMaintenance({ url, key, pin }: Connection & { readonly url: string }): Promise<Finding[]> {
+  const lines = await createGridClient({ url, key, pin })
+    .maintenance(AbortSignal.timeout(WITHIN_MS))
+    .then(maintenanceLines, () => []);
+  return lines.map(({ subject, text, fix }) => ({ check: subject.toLowerCase(), ...(fix === undefined ? ok(text) : warn(text, fix)) }));
 }

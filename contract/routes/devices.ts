@@ -6,6 +6,7 @@ import { ClusterReport } from '../api/cluster-report.ts';
 import { CoordinatorSummary } from '../api/coordinators.ts';
 import { DeviceActivity, DeviceAvailability, ResourceUse } from '../api/history.ts';
 import { DeviceSummary, DeviceTrust } from '../api/live.ts';
+import { Maintenance } from '../api/maintenance.ts';
 import { DeviceChange } from '../api/pools.ts';
 import { TrustReport } from '../api/trust-report.ts';
 import { Sha256 } from '../primitives.ts';
@@ -23,6 +24,7 @@ const OfApp = z.strictObject({ app: Sha256 });
 // prettier-ignore
 export const DEVICE_ROUTES = {
   'GET /api/cluster': { id: 'getCluster', summary: 'Get the capacity and load of the grid', roles: VIEWERS, response: ClusterReport },
+  'GET /api/maintenance': { id: 'getMaintenance', summary: 'Get this coordinator’s last backup, disk space and certificate end', roles: ADMINS, response: Maintenance, onStandby: true },
   'GET /api/coordinators': { id: 'listCoordinators', summary: 'List the coordinators, and which reach each other', roles: VIEWERS, response: z.array(CoordinatorSummary), onStandby: true },
   'GET /api/devices': { id: 'listDevices', summary: 'List devices', roles: VIEWERS, response: z.array(DeviceSummary) },
   'GET /api/devices/:id': { id: 'getDevice', summary: 'Get a device', roles: VIEWERS, params: ByDevice, response: DeviceSummary },

@@ -24,6 +24,7 @@ export const ACTIONS: ReadonlyMap<string, Partial<Action>> = new Map<string, Par
   ...SOCKET_READS.map((event) => [`socket ${event}`, { roles: VIEWERS, audit: false }] as const),
   ['retention deleted job', { audit: ['jobs', 'delete/deleted the job {job} at the end of its retention period'] }],
   ['erasure confirmed', { audit: ['jobs', 'finish/finished the erasure of {job} from all devices'] }],
+  ['corpgrid db restore', { audit: ['settings', 'restore/restored the grid from a backup'] }],
   ['corpgrid up', { audit: ['access', 'create/created the key {key} with corpgrid up'] }],
   ['corpgrid keys recover', { audit: ['access', 'create/created the key {key} with corpgrid keys recover'] }],
 ]);

@@ -13,7 +13,7 @@ import type { Readiness } from './readiness.ts';
 
 export type MetricsSource = Pick<
   GatewayArgs,
-  'actors' | 'currentUsage' | 'demand' | 'pools' | 'deviceService' | 'host' | 'models' | 'services' | 'version'
+  'actors' | 'currentUsage' | 'demand' | 'pools' | 'deviceService' | 'host' | 'maintenance' | 'models' | 'services' | 'version'
 >;
 
 const OPEN_JOB_STATES = ['queued', 'running', 'paused', 'sealing'] as const;
@@ -159,6 +159,26 @@ async function deploymentMetrics({ services: { store } }: MetricsSource, scope: 
   ];
 }
 
+async function maintenanceMetrics({ maintenance }: MetricsSource): Promise<Metric[]> {
+  const { at, disk, backup, certificateEndsAt } = await maintenance();
+  const lastAt = backup?.lastAt ?? null;
+  return [
+    gauge('disk_free_bytes', 'Free space on the disk of the data folder of this coordinator.', disk.freeBytes),
+    gauge('disk_bytes', 'The size of that disk of this coordinator.', disk.totalBytes),
+    gauge('backup_age_seconds', 'The age of the last backup of this coordinator, if any.', lastAt === null ? [] : (at - lastAt) / 1_000),
+    gauge(
+      'backup_failed',
+      '1 if the last backup of this coordinator failed or lacks objects.',
+      backup ? Number(backup.problem !== null) : [],
+    ),
+    gauge(
+      'certificate_remaining_seconds',
+      'The time until the TLS certificate of this coordinator ends, if it has one.',
+      certificateEndsAt === null ? [] : (certificateEndsAt - at) / 1_000,
+    ),
+  ];
+}
+
 function allActors(report: ActorReport): ActorReport[] {
   return [report, ...report.children.flatMap(allActors)];
 }
@@ -191,6 +211,7 @@ function coordinatorMetrics({ actors, version }: MetricsSource): Metric[] {
 export async function gridMetrics(source: MetricsSource, { missing }: Readiness, tenant: string | undefined): Promise<Metric[]> {
   const parts = ['database', 'objects', 'cluster', 'presence', 'disk'] as const;
   const read = await Promise.allSettled([
+    maintenanceMetrics(source),
     jobMetrics(source),
     deviceMetrics(source),
     modelMetrics(source),

@@ -5,7 +5,7 @@ import { gridMetrics } from './grid-metrics.ts';
 import { PROMETHEUS_TEXT, prometheusText } from './prometheus-text.ts';
 import { createReadiness } from './readiness.ts';
 
-/** Monitoring endpoints (docs/operate/monitoring.md). Only the metrics need a key, and they contain only totals. */
+/** Monitoring endpoints (docs/operate/monitoring.md). The probes need no key, and the metrics contain only totals. */
 export function healthRoutes(serve: Serve, args: GatewayArgs): void {
   const readiness = createReadiness(args);
   if (args.cluster !== undefined)
@@ -22,6 +22,8 @@ export function healthRoutes(serve: Serve, args: GatewayArgs): void {
       .header('cache-control', 'no-store')
       .send({ status: isReady ? 'ready' : 'not ready', missing });
   });
+
+  serve('GET /api/maintenance', () => args.maintenance());
 
   serve('GET /metrics', async ({ by, reply }) => {
     return reply.type(PROMETHEUS_TEXT).send(prometheusText(await gridMetrics(args, await readiness(), reportScope(by))));

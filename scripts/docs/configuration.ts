@@ -90,6 +90,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
       default: '365',
       flag: '--keep-events',
     },
+    CORPGRID_BACKUP: { meaning: 'The folder of daily [backups](../operate/backup.md). Unset: none are made', flag: '--backup' },
     CORPGRID_KEEP_DAYS: {
       meaning: 'Days after which finished work is [deleted](../operate/retention.md). Unset: never',
       flag: '--keep-days',

@@ -9,7 +9,7 @@ import { createGunzip, createGzip } from 'node:zlib';
 import { z } from 'zod';
 
 import { parseJson } from '#contract/json-value.ts';
-import { PublicKey, Sha256 } from '#contract/primitives.ts';
+import { OBJECT_LIMIT, PublicKey, Sha256 } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { syncFolder } from '#runtime/os/sync-folder.ts';
 
@@ -38,6 +38,9 @@ export const DumpHeader = z.strictObject({
   objects: z.enum(['included', 'listed']),
 });
 export type DumpHeader = z.infer<typeof DumpHeader>;
+
+/** A model file may be larger than the objects of jobs. */
+export const ObjectLine = z.strictObject({ sha256: Sha256, size: z.number().int().min(0).max(OBJECT_LIMIT) });
 
 const End = z.strictObject({ lines: z.number().int().nonnegative(), sha256: Sha256 });
 
@@ -126,6 +129,12 @@ export async function checkDump(file: string, signal?: AbortSignal): Promise<Dum
   if (header === null) throw foreign(file);
   if (end === null) throw damaged(file, 'its end is missing');
   return header;
+}
+
+/** Reads only the header. @throws GridError BAD_EXPORT */
+export async function readHeader(file: string): Promise<DumpHeader> {
+  for await (const text of linesOf(file)) return headerOf(file, text);
+  throw foreign(file);
 }
 
 /** The lines between the header and the end of a file that `checkDump` has verified. */

@@ -1,9 +1,12 @@
-import { sql } from 'kysely';
+import { type RawBuilder, sql } from 'kysely';
 import { z } from 'zod';
 
+import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { entities } from '../entities.ts';
+import { SINGLE_USER_TIME } from '../objects.ts';
+import { WANTED } from '../postgres/objects.ts';
 import type { Database, Queryable } from '../postgres/transaction.ts';
 import { parseLine, type DumpLine, type DumpWriter } from './dump-file.ts';
 
@@ -20,18 +23,55 @@ const SequenceLine = z.strictObject({ name: z.string(), value: z.number().int().
 
 export type OnTable = (table: string, rows: number) => void;
 
-/** Writes a consistent snapshot, even of a running grid. Returns the number of rows. */
-export async function dumpTables(db: Database, writer: Pick<DumpWriter, 'put'>, onTable: OnTable): Promise<number> {
+interface Snapshot {
+  readonly rows: number;
+  /** The objects that the rows refer to. A job continues without a checkpoint, which its successor may replace at any time. */
+  readonly needed: readonly { readonly sha256: string; readonly isCheckpoint: boolean }[];
+}
+
+const PRIVATE = sql`between ${sql.lit(PRIVATE_JOB_IDS[0])} and ${sql.lit(PRIVATE_JOB_IDS[1])}`;
+
+/** Leaves out private jobs, which hold recordings and their transcripts, and end with their request. */
+function rowFilter(table: string, jobTables: readonly string[]): RawBuilder<unknown> {
+  if (table === 'jobs') return sql`where id not ${PRIVATE}`;
+  if (table === 'chunk_attempts') return sql`where chunk not in (select first_id from shard_chunks where job_id ${PRIVATE})`;
+  return jobTables.includes(table) ? sql`where (job_id ${PRIVATE}) is not true` : sql``;
+}
+
+async function tablesOfJobs(tx: Queryable): Promise<string[]> {
+  const { rows } = await sql<{ name: string }>`
+    select table_name as name from information_schema.columns where table_schema = current_schema() and column_name = 'job_id'
+  `.execute(tx);
+  return rows.map(({ name }) => name);
+}
+
+async function neededObjects(tx: Queryable): Promise<Snapshot['needed']> {
+  // In `WANTED`, these take the place of the tables with their names.
+  const ofJobs = ['shard_attempts', 'shard_chunks', 'attempt_reports']
+    .map((name) => sql.table(name))
+    .map((table) => sql`${table} as (select * from ${table} where job_id in (select id from jobs))`);
+  const { rows } = await sql<Snapshot['needed'][number]>`
+    with jobs as not materialized (select * from jobs where id not ${PRIVATE}), ${sql.join(ofJobs)}, wanted as materialized (${WANTED})
+    select sha256, recorded_at = ${SINGLE_USER_TIME} as "isCheckpoint" from objects where sha256 in (select sha256 from wanted)
+  `.execute(tx);
+  return rows;
+}
+
+/** Writes a consistent snapshot, even of a running grid. */
+export async function dumpTables(db: Database, writer: Pick<DumpWriter, 'put'>, onTable: OnTable): Promise<Snapshot> {
   let total = 0;
-  await db
+  const needed = await db
     .transaction()
     .setIsolationLevel('repeatable read')
     .setAccessMode('read only')
     .execute(async (tx) => {
+      const jobTables = await tablesOfJobs(tx);
       for (const table of TABLES) {
         let rows = 0;
         await writer.put('T', JSON.stringify(table));
-        await sql`declare dumped no scroll cursor for select row_to_json(t)::text as row from ${sql.table(table)} t`.execute(tx);
+        await sql`
+          declare dumped no scroll cursor for select row_to_json(t)::text as row from ${sql.table(table)} t ${rowFilter(table, jobTables)}
+        `.execute(tx);
         for (;;) {
           const batch = await sql<{ row: string }>`fetch ${sql.lit(ROWS_FETCHED)} from dumped`.execute(tx);
           // A json column keeps its whitespace. Line breaks inside strings are escaped, so replacing raw ones is safe.
@@ -44,10 +84,11 @@ export async function dumpTables(db: Database, writer: Pick<DumpWriter, 'put'>, 
         onTable(table, rows);
         total += rows;
       }
+      return neededObjects(tx);
     });
   // Sequences ignore snapshots. Reading them after the rows ensures that they are past every exported id.
   for (const { name, value } of await sequences(db)) if (value !== null) await writer.put('S', JSON.stringify({ name, value }));
-  return total;
+  return { rows: total, needed };
 }
 
 /** Loads the rows of an export into freshly migrated tables, in one transaction. */

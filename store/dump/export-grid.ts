@@ -18,6 +18,8 @@ export interface ExportOptions {
   readonly key: { readonly publicKey: string; readonly pem: string };
   /** False lists only the hashes, for a new installation that will use the same object store. */
   readonly withObjects: boolean;
+  /** For a backup: copies an object to another store. The file then lists the copies, and only objects that its rows refer to. */
+  readonly copy?: (sha256: string) => Promise<ObjectOutcome>;
   readonly at: number;
   readonly onTable: OnTable;
   readonly onObjects: (count: number, bytes: number) => void;
@@ -32,13 +34,16 @@ export interface ExportReport extends ObjectFaults {
   readonly bytes: number;
 }
 
+/** An object's size, or why it was left out. */
+export type ObjectOutcome = number | 'damaged' | 'missing';
+
+const MAX_SNAPSHOTS = 5;
 /** The number of bytes in one base64 line. */
 const PIECE = 3 * 256 * 1024;
 
 /** Writes the whole grid into one file. A failed export leaves no file. */
 export async function exportGrid(options: ExportOptions): Promise<ExportReport> {
-  const { orm, file, key, withObjects, at, onTable, onObjects, signal } = options;
-  const db = orm.em.fork().getKysely<unknown>();
+  const { orm, key, withObjects, at } = options;
   await refuseNewer(orm);
   const schema = (await orm.migrator.getExecuted()).map(({ name }) => name);
   if (schema.length === 0 || (await orm.migrator.getPending()).length > 0) {
@@ -58,18 +63,31 @@ export async function exportGrid(options: ExportOptions): Promise<ExportReport> 
     schema,
     objects: withObjects ? 'included' : 'listed',
   };
+  for (let snapshots = 0; snapshots < MAX_SNAPSHOTS; snapshots++) {
+    const report = await exportSnapshot(options, header);
+    if (report !== null) return report;
+  }
+  throw new GridError('CONFLICT', 'objects were repeatedly deleted while they were copied', { fix: 'try again when the sweep has ended' });
+}
+
+/** Returns null, and leaves no file, if a sweep has meanwhile deleted an object that the snapshot needs. A sweep therefore never waits. */
+async function exportSnapshot(options: ExportOptions, header: DumpHeader): Promise<ExportReport | null> {
+  const { orm, file, key, copy, onTable, onObjects, signal } = options;
+  const db = orm.em.fork().getKysely<unknown>();
   const writer = await writeDump(file, header, signal);
   try {
     await writer.put('K', JSON.stringify(key.pem));
-    const rows = await dumpTables(db, writer, onTable);
+    const { rows, needed } = await dumpTables(db, writer, onTable);
+    const lacking = new Set(needed.flatMap(({ sha256, isCheckpoint }) => (isCheckpoint ? [] : sha256)));
     let count = 0;
     let bytes = 0;
     const inventory = objectInventoryMethods(db);
     const faults = new Map<string, 'damaged' | 'missing'>();
-    for await (const page of pagesOfObjects(inventory)) {
+    for await (const page of copy === undefined ? pagesOfObjects(inventory) : [needed]) {
       for (const { sha256 } of page) {
         const outcome = await dumpObject(options, sha256, writer);
         if (typeof outcome === 'number') {
+          lacking.delete(sha256);
           count += 1;
           bytes += outcome;
           onObjects(count, bytes);
@@ -77,6 +95,8 @@ export async function exportGrid(options: ExportOptions): Promise<ExportReport> 
       }
     }
     const described = await describeFaults(inventory, faults);
+    for (const { sha256 } of [...described.damaged, ...described.missing]) lacking.delete(sha256);
+    if (lacking.size > 0) return null;
     await writer.end();
     return { rows, objects: count, bytes, ...described };
   } finally {
@@ -84,12 +104,16 @@ export async function exportGrid(options: ExportOptions): Promise<ExportReport> 
   }
 }
 
-/** Returns the object's size, or why it was left out. */
 async function dumpObject(
-  { objects, withObjects, signal }: ExportOptions,
+  { objects, withObjects, copy, signal }: ExportOptions,
   sha256: string,
   writer: DumpWriter,
-): Promise<number | 'damaged' | 'missing'> {
+): Promise<ObjectOutcome> {
+  if (copy !== undefined) {
+    const outcome = await copy(sha256);
+    if (typeof outcome === 'number') await writer.put('O', JSON.stringify({ sha256, size: outcome }));
+    return outcome;
+  }
   const ref = await objects.head(sha256);
   if (ref === null) return healthOfAbsent(objects, sha256);
   if (!withObjects) {

@@ -2,23 +2,21 @@ import type { MikroORM } from '@mikro-orm/postgresql';
 import { z } from 'zod';
 
 import type { ObjectFault } from '#contract/api/object-faults.ts';
-import { OBJECT_LIMIT, Sha256 } from '#contract/primitives.ts';
 import { UNFINISHED_IMPORT } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Objects } from '#runtime/objects/objects.ts';
+import type { ObjectReader, Objects } from '#runtime/objects/objects.ts';
 
 import { ClusterNode } from '../entities/cluster.ts';
-import { parseLine, readDump, type DumpHeader, type DumpLine } from './dump-file.ts';
+import { ObjectLine, parseLine, readDump, type DumpHeader, type DumpLine } from './dump-file.ts';
 import { loadTables, type OnTable } from './dump-tables.ts';
-
-/** A model file may be larger than the objects of jobs. */
-const ObjectLine = z.strictObject({ sha256: Sha256, size: z.number().int().min(0).max(OBJECT_LIMIT) });
 
 export interface ImportOptions {
   readonly orm: MikroORM;
   /** Called after the tables are loaded, because they hold the object store's secret. */
   readonly openObjects: () => Promise<Pick<Objects, 'put' | 'head' | 'delete'>>;
   readonly file: string;
+  /** For a backup: the store with the objects that the file lists. */
+  readonly copies?: ObjectReader | undefined;
   /** The result of `checkDump`. */
   readonly header: DumpHeader;
   readonly onTable: OnTable;
@@ -31,7 +29,7 @@ export interface ImportReport {
   readonly rows: number;
   readonly objects: number;
   readonly bytes: number;
-  /** Objects that were left out because they were already damaged when they were exported. */
+  /** Objects that were left out because they are damaged in the export or the backup. */
   readonly damaged: readonly ObjectFault[];
   /** The grid's private key. */
   readonly pem: string;
@@ -88,7 +86,7 @@ async function refuseForeignSchema(orm: MikroORM, { schema }: DumpHeader): Promi
 
 async function loadObjects(
   objects: Pick<Objects, 'put' | 'head'>,
-  { file, header, onObjects, signal }: ImportOptions,
+  { file, copies, header, onObjects, signal }: ImportOptions,
   stored: string[],
 ): Promise<Omit<ImportReport, 'rows'>> {
   let pem = '';
@@ -104,7 +102,7 @@ async function loadObjects(
     if (kind !== 'O') continue;
     const ref = parseLine(ObjectLine, json);
     const isThere = (await objects.head(ref.sha256)) !== null;
-    if (header.objects === 'listed' && !isThere) {
+    if (header.objects === 'listed' && !isThere && copies === undefined) {
       throw new GridError(
         'OBJECT_MISSING',
         `object ${ref.sha256} is only listed in the export, and not in the store of this installation`,
@@ -113,12 +111,12 @@ async function loadObjects(
         },
       );
     }
-    if (header.objects === 'included') {
+    if (header.objects === 'included' || !isThere) {
       if (!isThere) stored.push(ref.sha256);
       try {
-        await objects.put(bytesOf(), ref);
+        await objects.put(copies === undefined ? bytesOf() : copyOf(copies, ref.sha256), ref);
       } catch (error) {
-        if (!(error instanceof GridError) || error.code !== 'HASH_MISMATCH') throw error;
+        if (!(error instanceof GridError) || !['HASH_MISMATCH', 'TOO_LARGE'].includes(error.code)) throw error;
         damaged.push({ sha256: ref.sha256, usedBy: [] });
         continue;
       }
@@ -134,4 +132,9 @@ async function loadObjects(
     for (; line.done !== true && line.value.kind === 'B'; line = (await lines.next()) as IteratorResult<DumpLine, undefined>)
       yield Buffer.from(line.value.json.slice(1, -1), 'base64');
   }
+}
+
+/** A missing copy is empty, and so fails its hash check. */
+async function* copyOf(copies: ObjectReader, sha256: string): AsyncGenerator<Uint8Array> {
+  yield* (await copies.open(sha256))?.stream ?? [];
 }

@@ -75,6 +75,7 @@ export async function startGridInTime(): Promise<GridInTime> {
     args: { services, auditShare: 0, coin: auditCoin, randomId: randomUUID, generate },
   });
   const gateway = await createGateway({
+    maintenance: async () => ({ at: 0, disk: { freeBytes: 1, totalBytes: 1, isShort: false }, backup: null, certificateEndsAt: null }),
     diskFull: async () => null,
     ...grid,
     services,

@@ -1,4 +1,5 @@
 import type { Services } from '#actors/services.ts';
+import { SHORTENED_LOG_FIX } from '#contract/api/words/log-words.ts';
 import { toHex } from '#contract/hex.ts';
 import { type LogGrowth, type LogProof, signHead, type SignedHead } from '#contract/receipts/manifest-log.ts';
 import { consistencyProof } from '#contract/receipts/merkle-consistency.ts';
@@ -58,7 +59,7 @@ export class SealedLog {
     if (from > grown.size) {
       throw new GridError('CONFLICT', `the log has ${grown.size} manifests, not ${from}`, {
         path: 'from',
-        fix: 'either this is another grid, or its log was truncated: keep your saved head as evidence',
+        fix: `either this is another grid, or its log was truncated: ${SHORTENED_LOG_FIX}`,
       });
     }
     const log = this.#sign(grown, at);

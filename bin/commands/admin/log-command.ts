@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import type { Command } from 'commander';
 
 import { EXIT, print, printJson } from '#bin/terminal/print.ts';
+import { SHORTENED_LOG_FIX } from '#contract/api/words/log-words.ts';
 import { SignedKeyList } from '#contract/receipts/former-keys.ts';
 import { growthProblem, headProblem, LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -62,6 +63,7 @@ export function logCommand(program: Command): void {
         print(`${log.head.size} sealed jobs, root ${log.head.root}, signed by ${log.head.gridKey}`);
         if (problem !== null) print(`NOT consistent: ${problem}`);
         else if (kept !== null) print(`contains all ${kept.head.size} entries of the saved head`);
+        if (problem !== null && kept !== null) print(`fix: ${SHORTENED_LOG_FIX}`);
       }
       if (problem !== null) process.exitCode = EXIT.failed;
       // The write is atomic: a truncated file would look like a truncated log.

@@ -7,10 +7,10 @@ import { DATA_FOLDER } from '../settings.ts';
 export function dbCommands(program: Command): void {
   const db = program
     .command('db')
-    .description('export or import the whole grid as one file; requires access to the coordinator’s data folder');
-  const withData = (command: Command): Command =>
+    .description('back up, restore, export or import the whole grid; requires access to the coordinator’s data folder');
+  const withData = (command: Command, argument = '<file>'): Command =>
     command
-      .argument('<file>')
+      .argument(argument)
       .option('--data <dir>', 'data folder of the coordinator', DATA_FOLDER)
       .option('--json', 'print one JSON document');
   // Imported on demand, so that other commands do not load a database driver.
@@ -24,6 +24,18 @@ export function dbCommands(program: Command): void {
     async (file: string, options: DbOptions) => {
       const { runImport } = await import('./run-import.ts');
       await interruptible((signal) => runImport(file, options, signal));
+    },
+  );
+  withData(db.command('backup').description('add a backup to a folder now, as `corpgrid up --backup` does daily'), '<dir>').action(
+    async (folder: string, options: DbOptions) => {
+      const { runBackup } = await import('./run-export.ts');
+      await interruptible((signal) => runBackup(folder, options, signal));
+    },
+  );
+  withData(db.command('restore').description('restore the newest backup of a folder, or one of its .export files'), '<dir>').action(
+    async (folder: string, options: DbOptions) => {
+      const { runRestore } = await import('./run-import.ts');
+      await interruptible((signal) => runRestore(folder, options, signal));
     },
   );
 }

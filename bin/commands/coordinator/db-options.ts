@@ -1,4 +1,4 @@
-/** The flags of `corpgrid db export` and `corpgrid db import`. */
+/** The flags of the commands of `corpgrid db`. */
 export interface DbOptions {
   readonly data: string;
   readonly listObjects?: boolean;

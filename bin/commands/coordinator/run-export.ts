@@ -13,10 +13,12 @@ import type { ObjectReader } from '#runtime/objects/objects.ts';
 import { openS3Objects } from '#runtime/objects/s3-objects.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { createLog } from '#runtime/observe/log.ts';
-import { exportGrid } from '#store/dump/export-grid.ts';
+import { backUpGrid } from '#store/dump/back-up-grid.ts';
+import { exportGrid, type ExportOptions } from '#store/dump/export-grid.ts';
 import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
 
+import { backupFolderOf, secretsKeyAdvice } from './backup-options.ts';
 import type { DbOptions } from './db-options.ts';
 import { findDatabase } from './find-database.ts';
 import { failOnFaults, hasFaults, printFaults } from '../admin/report-faults.ts';
@@ -25,7 +27,35 @@ const MIB = 1024 ** 2;
 
 export async function runExport(name: string, options: DbOptions, signal: AbortSignal): Promise<void> {
   const file = path.resolve(name);
+  if (existsSync(file)) throw new GridError('CONFLICT', `${file} already exists`, { fix: 'choose another name' });
+  const { report, gridKey, hasSecrets } = await readGrid(path.resolve(options.data), (source) =>
+    exportGrid({ ...source, file, withObjects: options.listObjects !== true, signal }),
+  );
+  failOnFaults(report);
+  if (options.json === true) return printJson({ file, gridKey, ...report });
+  const what = options.listObjects === true ? 'names of ' : '';
+  print(`${file}: ${report.rows} rows, ${what}${report.objects} objects (${(report.bytes / MIB).toFixed(1)} MiB)`);
+  print('Keep this file secret: it contains the private key of the grid.');
+  if (hasSecrets) print('Secrets stay encrypted in it. Keep their key too: CORPGRID_SECRETS_KEY, or else keys/secrets.key.');
+  printFaults(report);
+  if (hasFaults(report)) print('These objects are not in the file. An import restores everything else.');
+}
+
+export async function runBackup(name: string, options: DbOptions, signal: AbortSignal): Promise<void> {
   const dataFolder = path.resolve(options.data);
+  const folder = backupFolderOf(name, dataFolder);
+  const { report, gridKey, hasSecrets } = await readGrid(dataFolder, (source) => backUpGrid({ ...source, folder, signal }));
+  if (report === null) throw new GridError('CONFLICT', 'a backup of this grid is running', { fix: 'try again when it has ended' });
+  failOnFaults(report);
+  if (options.json === true) return printJson({ gridKey, ...report });
+  print(`${report.file}: ${report.rows} rows, ${report.objects} objects (${(report.copiedBytes / MIB).toFixed(1)} MiB new)`);
+  if (hasSecrets) print(secretsKeyAdvice(dataFolder));
+  printFaults(report);
+  if (hasFaults(report)) print('These objects are not in the backup. Everything else can be restored.');
+}
+
+/** Opens the database and the objects of a grid, which may be running. */
+async function readGrid<Report>(dataFolder: string, use: (source: Omit<ExportOptions, 'file' | 'withObjects'>) => Promise<Report>) {
   const keys = path.join(dataFolder, 'keys');
   if (!existsSync(path.join(keys, 'grid.key'))) {
     throw new GridError('NOT_FOUND', `there is no grid in ${dataFolder}`, {
@@ -33,7 +63,6 @@ export async function runExport(name: string, options: DbOptions, signal: AbortS
       fix: 'name the data folder of its coordinator',
     });
   }
-  if (existsSync(file)) throw new GridError('CONFLICT', `${file} already exists`, { fix: 'choose another name' });
   const key = { publicKey: loadOrCreateKey(keys, 'grid').publicKey, pem: await readFile(path.join(keys, 'grid.key'), 'utf8') };
   const log = createLog('export', 'warn');
   const progress = createProgress();
@@ -46,29 +75,18 @@ export async function runExport(name: string, options: DbOptions, signal: AbortS
     ends.push(() => orm.close(true));
     const { objects, close } = await readObjects(dataFolder);
     ends.push(close);
-    const report = await exportGrid({
+    const report = await use({
       orm,
       objects,
-      file,
       key,
-      withObjects: options.listObjects !== true,
       at: Date.now(),
       onTable(table, rows) {
         if (table === 'secrets') secrets = rows;
         progress.update(`${table}: ${rows} rows`);
       },
       onObjects: (count) => progress.update(`${count} objects`),
-      signal,
     });
-    progress.end();
-    failOnFaults(report);
-    if (options.json === true) return printJson({ file, gridKey: key.publicKey, ...report });
-    const what = options.listObjects === true ? 'names of' : '';
-    print(`${file}: ${report.rows} rows, ${what} ${report.objects} objects (${(report.bytes / MIB).toFixed(1)} MiB)`.replace('  ', ' '));
-    print('Keep this file secret: it contains the private key of the grid.');
-    if (secrets > 0) print('Secrets stay encrypted in it. Keep their key too: CORPGRID_SECRETS_KEY, or else keys/secrets.key.');
-    printFaults(report);
-    if (hasFaults(report)) print('These objects are not in the file. An import restores everything else.');
+    return { report, gridKey: key.publicKey, hasSecrets: secrets > 0 };
   } finally {
     progress.end();
     for (const end of ends.toReversed()) await end();

@@ -1,21 +1,25 @@
 import { createPrivateKey } from 'node:crypto';
 import { existsSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import path from 'node:path';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { createProgress } from '#bin/terminal/progress.ts';
-import { print, printJson } from '#bin/terminal/print.ts';
+import { note, print, printJson, timeText } from '#bin/terminal/print.ts';
 import { openObjects } from '#coordinator/open-objects.ts';
+import { localEvent } from '#coordinator/operator.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { openOrm } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
+import { diskReader } from '#runtime/objects/disk-reader.ts';
 import { s3SettingsOf } from '#runtime/objects/s3-settings.ts';
 import { createLog } from '#runtime/observe/log.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
+import { BACKUP_OBJECTS, listBackups } from '#store/dump/backup-folder.ts';
 import { checkDump } from '#store/dump/dump-file.ts';
-import { importGrid, type ImportReport } from '#store/dump/import-grid.ts';
+import { importGrid, type ImportOptions, type ImportReport } from '#store/dump/import-grid.ts';
 import { entities } from '#store/entities.ts';
 import { migrations } from '#store/migrations.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
@@ -23,6 +27,18 @@ import { createPostgresStore } from '#store/postgres/postgres-store.ts';
 import type { DbOptions } from './db-options.ts';
 import { failOnFaults, hasFaults, printFaults } from '../admin/report-faults.ts';
 import { beginIn } from './start-folder.ts';
+
+export async function runRestore(name: string, options: DbOptions, signal: AbortSignal): Promise<void> {
+  if ((await stat(name)).isFile()) return runImport(name, options, signal);
+  const [newest, previous] = await listBackups(name);
+  if (newest === undefined)
+    throw new GridError('NOT_FOUND', `there is no complete backup in ${name}`, { fix: 'give the folder of `corpgrid up --backup`' });
+  await runImport(newest.file, options, signal).catch((error: unknown) => {
+    if (previous === undefined || !(error instanceof GridError) || error.code !== 'BAD_EXPORT') throw error;
+    const fix = `restore the previous backup: \`corpgrid db restore ${shellWord(previous.file)} --data ${shellWord(options.data)}\``;
+    throw new GridError('BAD_EXPORT', error.message, { fix });
+  });
+}
 
 /** Validates the whole file before changing anything. If the import fails, a folder that was created for it is removed. */
 export async function runImport(name: string, options: DbOptions, signal: AbortSignal): Promise<void> {
@@ -33,21 +49,27 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
     throw new GridError('CONFLICT', `${dataFolder} already contains a grid`, { path: '--data', fix: 'import into a new folder' });
   }
   const header = await checkDump(file, signal);
+  const copiesFolder = path.join(path.dirname(file), BACKUP_OBJECTS);
+  const copies = header.objects === 'listed' && existsSync(copiesFolder) ? diskReader(copiesFolder) : undefined;
   const folder = await beginIn(dataFolder);
   const progress = createProgress();
   try {
-    const { pem, ...report } = await load(file, { dataFolder, header, progress, signal });
+    const { pem, secrets, ...report } = await load(file, { dataFolder, header, copies, progress, signal });
     const seed = createPrivateKey(pem).export({ format: 'der', type: 'pkcs8' }).subarray(-32);
     loadOrCreateKey(keys, 'grid', { random: () => seed });
     await folder.keep();
     progress.end();
     const faults = { damaged: report.damaged, missing: [] };
     failOnFaults(faults);
+    note(`The grid is back in its state of ${timeText(header.at)}. Later revocations and deletions are undone: repeat them.`);
+    if (secrets > 0) note(`Secrets need their key: put secrets.key into ${keys}, or set CORPGRID_SECRETS_KEY as before.`);
     if (options.json === true) return printJson({ data: dataFolder, gridKey: header.gridKey, ...report });
     print(`${dataFolder}: ${report.rows} rows, ${report.objects} objects of the grid ${header.gridKey}`);
     printFaults(faults);
-    if (hasFaults(faults)) print('These objects were damaged before the export. Everything else was imported.');
-    print(`Stop the old coordinator permanently, then start this one: ${CLI} up --data ${shellWord(options.data)}`);
+    const cause = copies === undefined ? 'were damaged before the export' : 'are damaged or missing in the backup';
+    if (hasFaults(faults)) print(`These objects ${cause}. Everything else was imported.`);
+    const backup = copies === undefined ? '' : ` --backup ${shellWord(path.dirname(file))}`;
+    print(`Stop the old coordinator permanently, then start this one: ${CLI} up --data ${shellWord(options.data)}${backup}`);
   } catch (error) {
     await folder.discard();
     throw error;
@@ -59,30 +81,41 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
 interface Loading {
   readonly dataFolder: string;
   readonly header: Awaited<ReturnType<typeof checkDump>>;
+  readonly copies: ImportOptions['copies'];
   readonly progress: ReturnType<typeof createProgress>;
   readonly signal: AbortSignal;
 }
 
-async function load(file: string, { dataFolder, header, progress, signal }: Loading): Promise<ImportReport> {
+async function load(file: string, { dataFolder, header, copies, progress, signal }: Loading): Promise<ImportReport & { secrets: number }> {
   const log = createLog('import', 'warn');
   const database = await openDatabase({ dataFolder, url: process.env['DATABASE_URL'], writable: true, log });
   const orm = await openOrm({ url: database.url, entities, migrations, log });
   let close = (): void => {};
+  let secrets = 0;
   try {
-    return await importGrid({
+    const report = await importGrid({
       orm,
       file,
       header,
+      copies,
       async openObjects() {
         const s3 = s3SettingsOf(process.env);
         const opened = await openObjects({ s3, dataFolder, store: createPostgresStore(orm), clock: realHost().clock, log });
         close = opened.close;
         return opened.objects;
       },
-      onTable: (table, rows) => progress.update(`${table}: ${rows} rows`),
+      onTable(table, rows) {
+        if (table === 'secrets') secrets = rows;
+        progress.update(`${table}: ${rows} rows`);
+      },
       onObjects: (count) => progress.update(`${count} objects`),
       signal,
     });
+    const details = { file: path.basename(file), madeAt: timeText(header.at) };
+    await createPostgresStore(orm).recordAuditEvents([
+      localEvent({ at: Date.now(), action: 'corpgrid db restore', target: null, details }),
+    ]);
+    return { ...report, secrets };
   } finally {
     close();
     await orm.close(true);

@@ -22,6 +22,7 @@ import { checkGridUrl } from '#sdk/client/grid-client.ts';
 import { ensureUiBuilt } from '../../launcher/build-ui.ts';
 import { limitHeapGrowth } from '../../launcher/heap-flags.ts';
 import { type AccessOptions, parseHosts } from '../access-options.ts';
+import { backupFolderOf, secretsKeyAdvice } from './backup-options.ts';
 import { accessArguments, findLocalSandbox, softwareArguments, startLocalAgent } from './local-agent.ts';
 import { operatorName, storeOperatorKey } from './operator-credentials.ts';
 import { DEFAULT_URL, parseLevel, parseWhole, ROOT, version } from '../settings.ts';
@@ -35,6 +36,7 @@ export interface UpOptions extends TlsFlags, AccessOptions {
   readonly port: string;
   readonly advertise?: string;
   readonly trustProxy?: string;
+  readonly backup?: string;
   readonly keepDays?: string;
   readonly keepEvents?: string;
   readonly keepAnswers?: string;
@@ -51,6 +53,8 @@ export interface UpOptions extends TlsFlags, AccessOptions {
 export async function runUp(options: UpOptions): Promise<void> {
   const log = logFor('coordinator', parseLevel(options.log));
   const dataFolder = path.resolve(options.data);
+  const backup = options.backup ?? (process.env['CORPGRID_BACKUP'] || undefined);
+  const backupFolder = backup === undefined ? undefined : backupFolderOf(backup, dataFolder);
   const s3 = s3SettingsOf(process.env);
   const port = parseWhole(options.port, '--port', 0, 65_535);
   const proxies = options.trustProxy ?? process.env['CORPGRID_TRUST_PROXY'];
@@ -84,6 +88,7 @@ export async function runUp(options: UpOptions): Promise<void> {
     if (options.ui && IS_CLONE) await ensureUiBuilt((line) => void process.stderr.write(`${line}\n`));
     return startCoordinator({
       dataFolder,
+      backupFolder,
       databaseUrl: process.env['DATABASE_URL'],
       redisUrl: process.env['REDIS_URL'],
       modelHubUrl: process.env['HF_ENDPOINT'],
@@ -123,6 +128,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   await folder.keep();
   const sandbox = await searching;
   if (sandbox?.notice !== undefined) note(sandbox.notice);
+  if (backupFolder !== undefined) note(secretsKeyAdvice(dataFolder));
   const url = listenUrl(options.listen, coordinator.port, undefined, tls === undefined ? 'http' : 'https');
   const stored = await storeKey(coordinator, url, dataFolder);
   const firstKey = options.hideKey === true ? null : coordinator.firstKey;

@@ -25,6 +25,7 @@ export function upCommand(program: Command): void {
       '--trust-proxy <addresses>',
       'believe X-Forwarded-For from these reverse proxies, such as 127.0.0.1,10.0.4.0/24 (or CORPGRID_TRUST_PROXY)',
     )
+    .option('--backup <dir>', 'make a backup in this folder every day, and keep the last seven (or CORPGRID_BACKUP)')
     .option('--keep-days <n>', 'delete finished work after this many days (or CORPGRID_KEEP_DAYS; default: keep everything)')
     .option(
       '--keep-answers <minutes>',

@@ -6,6 +6,7 @@ import type { BodyOf, RouteCalls } from './transport.ts';
 export function deviceRoutes({ call }: RouteCalls) {
   return {
     cluster: () => call('GET /api/cluster'),
+    maintenance: (signal?: AbortSignal) => call('GET /api/maintenance', { signal }),
     coordinators: (signal?: AbortSignal) => call('GET /api/coordinators', { signal }),
     devices: () => call('GET /api/devices'),
     device: (id: string) => call('GET /api/devices/:id', { params: { id } }),

@@ -157,6 +157,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/log/keys': { access: 'anyKey' },
 
   'GET /api/cluster': { access: 'anyKey' },
+  'GET /api/maintenance': { access: 'admin' },
   'GET /api/coordinators': { access: 'anyKey' },
   'GET /api/devices': { access: 'anyKey' },
   'GET /api/devices/:id': { access: 'anyKey', of: the.worker },
