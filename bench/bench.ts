@@ -44,6 +44,7 @@ import { soak } from './soak.ts';
 import { soakWeek } from './soak/week.ts';
 import { split } from './split.ts';
 import { start } from './start.ts';
+import { backup } from './storage/backup.ts';
 import { transcription } from './transcription.ts';
 import { trust } from './trust.ts';
 import { ui } from './ui.ts';
@@ -56,6 +57,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   agents,
   array,
   audit,
+  backup,
   bridge,
   cli,
   commands,

@@ -71,11 +71,11 @@ groups:
           summary: '{{ $labels.instance }} has {{ $value }} queued actor messages.'
           description: '`corpgrid actors` shows which mailboxes are long.'
       - alert: CorpGridDiskShort
-        expr: corpgrid_disk_free_bytes / corpgrid_disk_bytes < 0.1
+        expr: corpgrid_disk_free_bytes / corpgrid_disk_bytes < 0.1 and corpgrid_disk_free_bytes < 5 * 2 ^ 30
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: Less than 10% of the disk of {{ $labels.instance }} is free.
+          summary: The disk of {{ $labels.instance }} is nearly full.
           description: Delete finished jobs and run `corpgrid objects sweep`, or enlarge the disk.
       - alert: CorpGridBackupOverdue
         expr: corpgrid_backup_age_seconds > 2 * 86400 or corpgrid_backup_failed == 1

@@ -35,6 +35,27 @@ export function storeRetentionContract(open: OpenStore): void {
       expect(await store.clearDeleted(100, [A])).toBe(true);
     });
 
+    it('releases their objects for an early sweep, except those that a job or an upload still needs', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      await scene.enrolled('a');
+      const inputs = ['own', 'shared', 'named again'].map((name) => object(name));
+      await store.recordObjects([...inputs, object('uploaded')], 900);
+      await scene.runningJob({ shards: { inputs } }, { id: A });
+      await store.recordObjects([object('output'), object('named again')], 5_000);
+      await scene.one(scene.vote(await scene.lease('a'), 'accept', { output: object('output'), bytes: null }));
+      await scene.move(['running'], 'cancelled', A);
+      await scene.queuedJob({ shards: { inputs: [object('shared')] } }, { id: B });
+      await store.deleteJobs({ ids: [A] }, ENDED);
+      await clear(scene);
+      expect(await store.findUnwanted(1, 9)).toEqual([]);
+      expect(await store.unwantedObjects(1, 1)).toMatchObject({ objects: 2 });
+      const among = await store.findUnwanted(1, 9, 5_001);
+      expect(among).toHaveLength(3);
+      const gone = await store.sweepObjects({ before: 1, releasedBefore: 5_000, among }, async () => {});
+      expect(new Set(gone)).toEqual(new Set([object('own'), object('output')]));
+    });
+
     it('removes all dependent rows, and keeps other jobs, the manifest log and reputations', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;

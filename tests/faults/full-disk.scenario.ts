@@ -74,16 +74,33 @@ try {
   ofOutput.state = (await untilOver(grid.client, large)).state;
 
   await roomy.stop();
+  const waiting = await submitPicture(grid.client, PICTURE);
+  fill(disk);
+  const exported = await grid.corpgrid('db', 'export', path.join(state, 'grid.export'), '--data', data);
   await grid.coordinator.stop();
   fill(disk);
+  await grid.restartCoordinator();
+  const withoutSpace = [exported];
+  for (const command of [
+    ['cancel', waiting],
+    ['delete', large],
+    ['objects', 'sweep'],
+  ])
+    withoutSpace.push(await grid.corpgrid(...command));
+  const freed = { withoutSpace, readyz: (await readyz()).status };
   fill(state);
+  const toFullDisk = await grid.corpgrid('db', 'export', path.join(state, 'second.export'), '--data', data);
+
+  await grid.coordinator.stop();
+  rmSync(path.join(data, 'reserve'));
+  fill(disk);
   const up = (folder: string): ReturnType<typeof runCorpgrid> => runCorpgrid(['up', '--no-ui', '--port', '0', '--data', folder]);
   const starts = {
     existing: await up(data),
     fresh: await up(path.join(grid.folder, 'fresh')),
     agent: await runCorpgrid(['agent', '--state', state]),
   };
-  process.stdout.write(JSON.stringify({ folder: grid.folder, ofAgent, ofCoordinator, afterwards, ofOutput, starts }));
+  process.stdout.write(JSON.stringify({ folder: grid.folder, ofAgent, ofCoordinator, afterwards, ofOutput, freed, toFullDisk, starts }));
 } finally {
   execFileSync('umount', ['--lazy', state]);
   await grid.end();

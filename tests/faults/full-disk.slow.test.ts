@@ -10,7 +10,7 @@ it('a full disk is reported as "disk full" with its folder, and work resumes onc
   const namespace = process.getuid?.() === 0 ? ['--mount'] : ['--user', '--map-root-user', '--mount'];
   const scenario = [process.execPath, path.join(import.meta.dirname, 'full-disk.scenario.ts'), await temporaryFolder('full-disk')];
   const { stdout } = await promisify(execFile)('unshare', [...namespace, ...scenario]);
-  const { folder, ofAgent, ofCoordinator, afterwards, ofOutput, starts } = JSON.parse(stdout);
+  const { folder, ofAgent, ofCoordinator, afterwards, ofOutput, freed, toFullDisk, starts } = JSON.parse(stdout);
   const full = (name: string): unknown => expect.stringMatching(new RegExp(`disk full.*${path.join(folder, name)}`));
   const refused = (name: string): unknown => ({ code: 3, stdout: expect.any(String), stderr: full(name) });
 
@@ -29,6 +29,8 @@ it('a full disk is reported as "disk full" with its folder, and work resumes onc
   expect(afterwards).toEqual({ state: 'done', readyz: 200, attempts: 1 });
   expect(ofOutput).toEqual({ why: full('data'), readyz: 200, state: 'done' });
   expect(ofOutput.why).toContain('an output of 80 MiB');
+  expect(freed).toMatchObject({ withoutSpace: [{ code: 0 }, { code: 0 }, { code: 0 }, { code: 0 }], readyz: 200 });
+  expect(toFullDisk.stderr).toContain('disk full');
   expect(starts).toEqual({ existing: refused('data'), fresh: refused('fresh'), agent: refused('desk') });
-  expect(JSON.stringify(starts)).not.toMatch(/\\n +at /);
+  expect(JSON.stringify([starts, toFullDisk])).not.toMatch(/\\n +at /);
 }, 240_000);

@@ -96,15 +96,12 @@ it('a wrong password file is named in the error, and nothing is left running', a
   const right = await readFile(secret, 'utf8');
   await writeFile(secret, 'something else');
   await expect(openDatabase({ dataFolder, log: logRecord() })).rejects.toMatchObject({ code: 'DATABASE', path: secret });
-  await writeFile(secret, '');
-  await expect(openDatabase({ dataFolder, log: logRecord() })).rejects.toMatchObject({
-    code: 'DATABASE',
-    path: secret,
-    message: expect.stringContaining('missing'),
-  });
   expect(await postgresIn(path.join(dataFolder, 'pg18'))).toEqual([]);
   await writeFile(secret, right);
+  await (await open(dataFolder)).close();
+  await writeFile(secret, '');
   await open(dataFolder);
+  expect(await readFile(secret, 'utf8')).toMatch(/^[0-9a-f]{48}$/);
 });
 
 it('a missing database, as on an unmounted disk, is not replaced by an empty one', async () => {

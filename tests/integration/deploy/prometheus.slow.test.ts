@@ -9,6 +9,7 @@ import { realHost } from '#runtime/host.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 import { startDaemon } from '#tests/support/daemon.ts';
 import { startGrid } from '#tests/support/grid.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const RULES = path.join(ROOT, 'deploy/prometheus-alerts.yaml');
 const { groups } = parse(readFileSync(RULES, 'utf8')) as { groups: { rules: { alert: string }[] }[] };
@@ -17,7 +18,7 @@ const { panels } = JSON.parse(readFileSync(path.join(ROOT, 'deploy/grafana-dashb
 };
 
 it('Prometheus scrapes a grid, and evaluates every query of the dashboard and every alert rule', async () => {
-  const grid = await startGrid({ more: ['--tls', 'auto'] });
+  const grid = await startGrid({ more: ['--tls', 'auto', '--backup', await temporaryFolder('backups')] });
   onTestFinished(() => grid.end());
   const agent = await grid.startAgent('desk');
   await grid.client.post('/api/pools', { name: 'lab', tenants: ['default'] });

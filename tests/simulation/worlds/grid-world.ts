@@ -316,6 +316,7 @@ export async function raise(
         databaseClock: calendar.host.clock,
         objects: {
           ...objects,
+          hasRoom: async () => !weather.diskFull,
           async open(sha256) {
             await pause(coordinator.process.host, host.random() * READ_MS);
             return objects.open(sha256);

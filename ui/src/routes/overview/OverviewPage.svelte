@@ -1,8 +1,9 @@
 <script lang="ts">
   import { onDestroy } from 'svelte';
 
+  import { maintenanceLines } from '#contract/api/words/maintenance-words.ts';
 
-  import { useNow, useSession } from '../../app/context.ts';
+  import { useMay, useNow, useSession } from '../../app/context.ts';
   import { modelHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { tolerantStorage } from '../../app/storage.ts';
@@ -20,12 +21,14 @@
   import CurrentUsage from './CurrentUsage.svelte';
   import FirstRun from './FirstRun.svelte';
   import History from './History.svelte';
+  import Maintenance from './Maintenance.svelte';
   import OpenJobs from './OpenJobs.svelte';
 
   const session = useSession();
   const map = reactive(clusterMapOf(session));
   const jobs = reactive(session.jobs.view);
   const now = useNow();
+  const may = useMay();
 
   const REFRESH_MS = 5_000;
   const GUIDE_HIDDEN = 'corpgrid.guide-hidden';
@@ -34,6 +37,8 @@
 
   const models = usePolled(session.http.models, () => [], REFRESH_MS);
   const deployments = usePolled(session.http.deployments, () => [], 3 * REFRESH_MS);
+  const coordinator = usePolled(session.http.maintenance, () => (may('GET /api/maintenance') ? [] : null), 3 * REFRESH_MS);
+  const maintenance = $derived(coordinator.value === null ? [] : maintenanceLines(coordinator.value));
   let missing = $state.raw<GridState['missing']>([]);
   const readiness = poll(session.timing, {
     // Its status is 503 when a dependency is missing, which `session.http` would turn into an error.
@@ -67,7 +72,7 @@
 
   const open = $derived(splitOpenJobs(rows));
   const serving = $derived((models.value ?? []).map(({ name, replicas }) => ({ name, ready: replicas.filter(({ state }) => state === 'ready') })).filter(({ ready }) => ready.length > 0));
-  const items = $derived(attentionItems({ totals, cells, jobs: rows, models: models.value ?? [], deployments: deployments.value ?? [], missing, now: now.current }));
+  const items = $derived(attentionItems({ totals, cells, jobs: rows, models: models.value ?? [], deployments: deployments.value ?? [], missing, maintenance, now: now.current }));
 </script>
 
 <div class="page">
@@ -97,6 +102,7 @@
       </div>
       <History />
     {/if}
+    {#if maintenance.length > 0}<Maintenance lines={maintenance} />{/if}
   {/if}
 </div>
 

@@ -4,6 +4,7 @@ import { DEVICE_STATUSES, type DeviceStatus, type FleetTotals } from '#contract/
 import { roughDuration } from '#contract/api/interruptions.ts';
 import { failureOfJob, jobStatus, jobStatusNote, waitedSeconds } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import type { MaintenanceLine } from '#contract/api/words/maintenance-words.ts';
 import { groupBy } from '#contract/group-by.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 
@@ -27,6 +28,8 @@ export interface GridState {
   readonly deployments: readonly Pick<DeploymentSummary, 'name' | 'tenant' | 'setAside'>[];
   /** From `GET /readyz`. */
   readonly missing: readonly { readonly part: string; readonly message: string }[];
+  /** Only admins get them. */
+  readonly maintenance?: readonly MaintenanceLine[];
   readonly now: number;
 }
 
@@ -139,6 +142,12 @@ function deploymentItems({ deployments }: GridState): AttentionItem[] {
   });
 }
 
+function maintenanceItems({ maintenance = [] }: GridState): AttentionItem[] {
+  return maintenance.flatMap(({ subject, text, fix }): AttentionItem[] =>
+    fix === undefined ? [] : [{ key: subject, tone: 'warn', title: subject, detail: `${text}. Fix: ${fix}.`, href: null }],
+  );
+}
+
 /** Faults first. */
 export function attentionItems(grid: GridState): AttentionItem[] {
   const coordinator = grid.missing.map(({ part, message }): AttentionItem => {
@@ -146,6 +155,7 @@ export function attentionItems(grid: GridState): AttentionItem[] {
   });
   const items = [
     ...coordinator,
+    ...maintenanceItems(grid),
     ...deviceItems(grid),
     ...modelItems(grid),
     ...deploymentItems(grid),

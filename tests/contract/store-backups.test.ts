@@ -1,0 +1,84 @@
+import { readdir, readFile, stat } from 'node:fs/promises';
+import path from 'node:path';
+import { gunzipSync } from 'node:zlib';
+
+import { expect, it } from 'vitest';
+
+import { privateJobId } from '#contract/jobs/private-job.ts';
+import { createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
+import { diskReader, objectFile } from '#runtime/objects/disk-reader.ts';
+import { backUpGrid, type BackupOptions, KEPT_BACKUPS } from '#store/dump/back-up-grid.ts';
+import { BACKUP_OBJECTS } from '#store/dump/backup-folder.ts';
+import { createPostgresStore } from '#store/postgres/postgres-store.ts';
+import { damage, DAMAGES } from '#tests/support/damage.ts';
+import { memoryObjects } from '#tests/support/memory-objects.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+import { calm, KEY, opened, usePostgres } from './store-exports.ts';
+import { jobId, Scene } from './store-scene.ts';
+
+usePostgres();
+
+async function setUp() {
+  const orm = await opened('fresh');
+  const store = createPostgresStore(orm);
+  const scene = await Scene.open(async () => ({
+    store,
+    cluster: createPostgresClusterStore(orm.em.fork().getKysely()),
+    close: async () => {},
+  }));
+  const objects = memoryObjects();
+  const folder = await temporaryFolder('backups');
+  async function addJob(id: string) {
+    const input = objects.keep(Buffer.from(id));
+    await store.recordObjects([input], 1);
+    await scene.runningJob({ shards: { inputs: [input] } }, { id });
+    async function remove(): Promise<void> {
+      await scene.move(['running'], 'cancelled', id);
+      await store.deleteJobs({ ids: [id] }, 1);
+      await store.sweepObjects({ before: 2, among: [input.sha256] }, async () => void (await objects.delete(input.sha256)));
+    }
+    return { ...input, remove, isCopied: async () => (await diskReader(path.join(folder, BACKUP_OBJECTS)).head(input.sha256)) !== null };
+  }
+  const backUp = (more: Partial<BackupOptions> = {}) => backUpGrid({ orm, objects, folder, key: KEY, at: 99, ...calm, ...more });
+  return { objects, folder, addJob, backUp };
+}
+
+const textOf = async (file = ''): Promise<string> => gunzipSync(await readFile(file)).toString();
+
+it('backups copy only new or damaged objects, leave out recordings, and expire by count', async () => {
+  const { folder, addJob, backUp } = await setUp();
+  const kept = await addJob(jobId(1));
+  const deleted = await addJob(jobId(2));
+  const recording = await addJob(privateJobId(jobId(3)));
+  const first = await backUp({ at: 2 ** 45 });
+  expect(first).toMatchObject({ objects: 2, copiedBytes: 2 * kept.size });
+  expect(await textOf(first?.file)).not.toContain(privateJobId(jobId(3)));
+  expect(await recording.isCopied()).toBe(false);
+  expect((await stat(folder)).mode & 0o777).toBe(0o700);
+
+  await deleted.remove();
+  for (let n = 0; n < KEPT_BACKUPS; n++) {
+    expect(await deleted.isCopied()).toBe(true);
+    const kind = DAMAGES[n];
+    if (kind !== undefined) await damage(objectFile(path.join(folder, BACKUP_OBJECTS), kept.sha256), kind);
+    expect(await backUp()).toMatchObject({ objects: 1, copiedBytes: kind === undefined ? 0 : kept.size });
+  }
+  expect([await kept.isCopied(), await deleted.isCopied()]).toEqual([true, false]);
+  expect(await readdir(folder)).toHaveLength(KEPT_BACKUPS + 1);
+  await expect(backUp({ key: { ...KEY, publicKey: 'cd'.repeat(32) } })).rejects.toThrow('another grid');
+  await expect(backUp({ folder: path.join(folder, BACKUP_OBJECTS) })).rejects.toThrow('other files');
+});
+
+it('a backup excludes a second one, and has no job whose objects a sweep deleted meanwhile', async () => {
+  const { objects, addJob, backUp } = await setUp();
+  const job = await addJob(jobId(1));
+  async function open(sha256: string) {
+    expect(await backUp()).toBeNull();
+    await job.remove();
+    return objects.open(sha256);
+  }
+  const report = await backUp({ objects: { ...objects, open } });
+  expect(report).toMatchObject({ objects: 0, missing: [] });
+  expect(await textOf(report?.file)).not.toContain(job.sha256);
+});

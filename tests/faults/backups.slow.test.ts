@@ -1,0 +1,48 @@
+import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { watch } from 'node:fs';
+import { readdir, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { expect, it } from 'vitest';
+
+import { damage } from '#tests/support/damage.ts';
+import { CORPGRID } from '#tests/support/run-corpgrid.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
+
+import { startAgents, startTestGrid } from './grid-under-test.ts';
+
+it('a backup that is killed halfway leaves the previous one restorable', async () => {
+  const backups = await temporaryFolder('backups');
+  const grid = await startTestGrid({ more: ['--backup', backups] });
+  const at = (name: string): string => path.join(grid.folder, name);
+  const backUp = ['db', 'backup', backups, '--data', at('data')];
+  const restore = (name: string) => grid.corpgrid('db', 'restore', backups, '--data', at(name));
+  await waitUntil('the first backup is made', async () => typeof (await grid.client.maintenance()).backup?.lastAt === 'number');
+  await startAgents(grid, ['desk']);
+  const { stdout: numbers } = await grid.corpgrid('run', '--name', 'old', '--no-workdir', '--', 'seq', '9999');
+  expect(await grid.corpgrid(...backUp)).toMatchObject({ code: 0 });
+  await writeFile(at('large'), randomBytes(100 * 1024 ** 2));
+  expect(await grid.corpgrid('run', '--no-workdir', '--input', at('large'), '--', 'true')).toMatchObject({ code: 0 });
+  await grid.corpgrid('log', '--kept', at('head'));
+
+  const drafts = path.join(backups, 'backup-objects/tmp');
+  const killed = spawn(process.execPath, [CORPGRID, ...backUp], { stdio: 'ignore', detached: true });
+  const watcher = watch(drafts).once('change', () => process.kill(-Number(killed.pid), 'SIGKILL'));
+  expect(await once(killed, 'exit').finally(() => watcher.close())).toEqual([null, 'SIGKILL']);
+  expect(await restore('restored')).toMatchObject({ code: 0, stderr: expect.stringContaining('revocations and deletions are undone') });
+
+  expect(await grid.corpgrid(...backUp)).toMatchObject({ code: 0, stdout: expect.stringContaining('backup-000003') });
+  expect([await readdir(drafts), (await readdir(backups)).length]).toEqual([[], 4]);
+  await damage(path.join(backups, 'backup-000003.export'), 'cut short');
+  expect(await restore('other')).toMatchObject({ code: 2, stderr: expect.stringMatching(/is damaged.*restore \S+backup-000002/s) });
+
+  await grid.coordinator.stop();
+  await grid.joinCoordinator({ folder: 'restored', port: new URL(grid.url).port });
+  expect((await grid.corpgrid('logs', 'old', '--stdout')).stdout).toContain(numbers.slice(-5));
+  expect(await grid.client.verifyObjects(false)).toMatchObject({ objects: 1, damaged: [], missing: [] });
+  expect((await grid.corpgrid('events')).stdout).toContain('restore');
+  expect((await grid.corpgrid('log', '--kept', at('head'))).stderr).toContain('A restore from a backup');
+}, 240_000);
