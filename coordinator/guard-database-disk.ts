@@ -32,11 +32,8 @@ export function guardDatabaseDisk(store: Store, orm: MikroORM, { dataFolder, hos
     isFull = disk !== null && disk.free < Math.max(MIN_DATABASE_BYTES, objectReserve(disk.total) / 2);
   }
 
-  function withReserve<Args extends unknown[], Result>(method: (...args: Args) => Promise<Result>): typeof method {
-    return async (...args) => {
-      if (isFull) await inTurn(() => adjustReserve(dataFolder, 'urgent'));
-      return method(...args);
-    };
+  async function makeRoom(): Promise<void> {
+    if (isFull) await inTurn(() => adjustReserve(dataFolder, 'deletion'));
   }
 
   return {
@@ -47,10 +44,16 @@ export function guardDatabaseDisk(store: Store, orm: MikroORM, { dataFolder, hos
       if (isFull) throw diskFullError(dataFolder, undefined);
       return store.recordAttemptReports(reports);
     },
-    moveJob: withReserve(store.moveJob.bind(store)),
-    deleteJobs: withReserve(store.deleteJobs.bind(store)),
-    clearDeleted: withReserve(store.clearDeleted.bind(store)),
-    sweepObjects: withReserve(store.sweepObjects.bind(store)),
+    async moveJob(job, epoch, from, to, ...rest) {
+      if (to === 'cancelled') await makeRoom();
+      return store.moveJob(job, epoch, from, to, ...rest);
+    },
+    deleteJobs: (...args) => makeRoom().then(() => store.deleteJobs(...args)),
+    // A sweep calls it before each batch.
+    async takeSweep(holder, now) {
+      if (now.early) await makeRoom();
+      return store.takeSweep(holder, now);
+    },
     async endSweep(...args) {
       await store.endSweep(...args);
       if (!isShort(await diskOf(dataFolder))) return;

@@ -85,9 +85,9 @@ groups:
           summary: The last backup of {{ $labels.instance }} has failed, or is over two days old.
           description: '`corpgrid doctor` gives the cause.'
       - alert: CorpGridCertificateEnds
-        expr: corpgrid_certificate_remaining_seconds < 14 * 86400
+        expr: corpgrid_certificate_remaining_seconds < 28 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: The TLS certificate of {{ $labels.instance }} ends within 14 days.
+          summary: The TLS certificate of {{ $labels.instance }} ends within 28 days.
           description: Renew the certificate in the file of --tls-cert.

@@ -25,6 +25,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     paced: ignore,
     disturbed: ignore,
     doubted: ignore,
+    outputWaits: ignore,
     leaseEvent: ignore,
     appendForCalls: ignore,
     checkpoint: ignore,

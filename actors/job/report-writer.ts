@@ -37,6 +37,7 @@ export function createReportWriter({ services, now, after, pipe }: ReportWriterO
   const waiting: NewAttemptReport[] = [];
   let waitingBytes = 0;
   let isPlanned = false;
+  let isFailing = false;
   let last = Promise.resolve(true);
 
   /** Removes the failed files that a device has named but not uploaded. */
@@ -63,9 +64,11 @@ export function createReportWriter({ services, now, after, pipe }: ReportWriterO
       try {
         await services.store.recordAttemptReports(await withUploadedFiles(waiting.slice(0, end)));
       } catch (error) {
-        services.log.warn({ error, waiting: waiting.length }, 'attempt logs are not stored yet');
+        if (!isFailing) services.log.warn({ error, waiting: waiting.length }, 'attempt logs are not stored yet');
+        isFailing = true;
         return false;
       }
+      isFailing = false;
       waiting.splice(0, end);
       waitingBytes -= bytes;
       left -= end;

@@ -73,7 +73,7 @@ export const retentionActor = defineActor({
 
     async function preview(): Promise<SweepReport> {
       await clockWatch.check().catch(() => {});
-      return previewSweep({ store, at: context.clock.wall(), agedAt: clockWatch.retentionTime(), keepMs });
+      return previewSweep({ store, objects, at: context.clock.wall(), agedAt: clockWatch.retentionTime(), keepMs });
     }
 
     async function held(shouldContinue: () => Promise<boolean>): Promise<SweepReport> {

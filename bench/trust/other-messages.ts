@@ -12,6 +12,7 @@ const UNHEARD = {
   paced: ignore,
   disturbed: ignore,
   doubted: ignore,
+  outputWaits: ignore,
   warn: ignore,
   shardWarned: ignore,
   grew: ignore,

@@ -13,18 +13,19 @@ const WORKING_BYTES = 20 * MIB;
 /**
  * The file `reserve` holds disk space for the embedded database. This gives up as much of it as the database lacks. It never rejects.
  *
- * Another program may take whatever becomes free, so a `routine` call leaves a third for a start or a deletion. It also refills the file.
+ * Another program may take whatever becomes free, so each need leaves a part for the next. A `routine` call also refills the file.
  */
-export async function adjustReserve(dataFolder: string, need: 'routine' | 'urgent'): Promise<void> {
+export async function adjustReserve(dataFolder: string, need: 'routine' | 'deletion' | 'start'): Promise<void> {
   const file = path.join(dataFolder, 'reserve');
   try {
     const { free, total } = await diskOf(dataFolder);
     const size = (await stat(file).catch(nullIfMissing))?.size ?? 0;
     const fullSize = Math.min(MAX_RESERVE_BYTES, total / 8);
     const affordable = Math.min(fullSize, size + free - WORKING_BYTES);
-    const kept = Math.floor(Math.max(affordable, need === 'urgent' ? 0 : fullSize / 3));
+    const floors = { routine: Math.max(WORKING_BYTES, fullSize / 2), deletion: WORKING_BYTES, start: 0 };
+    const kept = Math.floor(Math.max(affordable, floors[need]));
     if (kept < size) await truncate(file, kept);
-    if (need === 'urgent' || affordable - size < MIB) return;
+    if (need !== 'routine' || affordable - size < MIB) return;
     // A file system that compresses would not allocate zeros.
     const block = randomBytes(MIB);
     for (let end = size + MIB; end <= affordable; end += MIB) await appendFile(file, block, { mode: 0o600 });

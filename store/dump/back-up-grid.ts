@@ -103,7 +103,8 @@ async function addBackup(options: BackupOptions, copies: Objects): Promise<Backu
 async function expire(folder: string, copies: Objects, signal: AbortSignal | undefined): Promise<void> {
   const backups = await listBackups(folder);
   for (const { file } of backups.slice(KEPT_BACKUPS)) await rm(file);
-  const unlisted = new Set(await Array.fromAsync(copies.list(), ({ sha256 }) => sha256));
+  const unlisted = new Set<string>();
+  for await (const { sha256 } of copies.list()) unlisted.add(sha256);
   async function keepObjectsOf(file: string): Promise<void> {
     for await (const { kind, json } of readDump(file, signal)) if (kind === 'O') unlisted.delete(parseLine(ObjectLine, json).sha256);
   }

@@ -20,9 +20,10 @@ it('a finished shard waits for a full disk beyond its time limit, and does not r
     await grid.addDevice('spare', (command) => (commands.push(command), null));
     const command = commands[0] ?? expect.unreachable();
     const { bytes: _inline, ...vote } = device.vote(command, OUTPUT);
-    for (let minute = 0; minute < 120; minute++) {
-      device.send({ type: 'offer', fence: command.fence, job: JOB, shard: 0, output: vote.output });
-      await host.advance(60_000);
+    for (let second = 0; second < 1_200; second++) {
+      for (const each of grid.devices) each.send({ type: 'beat', load: 0, memoryFreeBytes: 1e9, running: 0 });
+      if (second % 60 === 0) device.send({ type: 'offer', fence: command.fence, job: JOB, shard: 0, output: vote.output });
+      await host.advance(1_000);
     }
     hasRoom = true;
     grid.objects.upload(OUTPUT, device.permits.at(-1)?.put ?? expect.unreachable());

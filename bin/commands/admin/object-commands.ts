@@ -48,7 +48,7 @@ function printSwept({ dryRun, objects, bytes, checkpoints, uploads, adopted, ...
   if (jobs + answers + usage + batches > 0)
     print(`${would} as expired: ${jobs} jobs, ${answers} completions, ${usage} usage records and ${batches} batches`);
   print(`${would} ${objects} objects (${(bytes / MIB).toFixed(1)} MiB) and ${checkpoints} checkpoints of finished jobs`);
-  if (old.sparedBytes !== undefined) {
+  if (old.sparedBytes !== undefined && old.sparedBytes >= MIB) {
     const rule = 'for two days after their last use; a sweep frees those of deleted jobs earlier when the disk is short';
     print(`${(old.sparedBytes / MIB).toFixed(1)} MiB of unused objects stay ${rule}`);
   }

@@ -5,7 +5,7 @@ import type { Maintenance } from '../maintenance.ts';
 const DAY_MS = 86_400_000;
 /** As in deploy/prometheus-alerts.yaml. */
 const MAX_BACKUP_AGE_MS = 2 * DAY_MS;
-const MIN_CERTIFICATE_MS = 14 * DAY_MS;
+const MIN_CERTIFICATE_MS = 28 * DAY_MS;
 
 export interface MaintenanceLine {
   readonly subject: string;

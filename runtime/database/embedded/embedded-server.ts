@@ -52,7 +52,7 @@ export async function startEmbedded(options: EmbeddedOptions): Promise<EmbeddedS
   const { dataFolder, log, host } = options;
   const folder = clusterFolder(dataFolder);
   await mkdir(folder.root, { recursive: true, mode: 0o700 });
-  await adjustReserve(folder.root, 'urgent');
+  await adjustReserve(folder.root, 'start');
   const release = await claimFolder(folder.owner, (who) => inUse(folder.root, who));
   try {
     const cluster = await prepareCluster(folder, options);
