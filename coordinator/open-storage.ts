@@ -34,13 +34,14 @@ export async function openStorage(startup: Startup) {
   const orm = await openOrm({ ...connection, entities, migrations, onLost: (callback) => database.onLost(callback) });
   shutdown.add('orm', () => orm.close());
   await migrate(orm, { log, host });
+  const db = orm.em.fork().getKysely<unknown>();
   const postgres = createPostgresStore(orm);
-  const { store, idle } = trackStore(database.kind === 'embedded' ? guardDatabaseDisk(postgres, orm, startup) : postgres);
+  const { store, idle } = trackStore(database.kind === 'embedded' ? guardDatabaseDisk(postgres, db, startup) : postgres);
   shutdown.add('store', idle);
   // All coordinators share one grid key, which agents and receipts rely on.
   let seed: Uint8Array = new Uint8Array();
   const keys = path.join(dataFolder, 'keys');
-  if (isKeyDamaged(keys, 'grid') && (await hasGridKey(orm.em.fork().getKysely<unknown>()))) {
+  if (isKeyDamaged(keys, 'grid') && (await hasGridKey(db))) {
     log.warn({ file: path.join(keys, 'grid.key') }, 'the key file is damaged, and is written again from the database');
     await rm(path.join(keys, 'grid.key'));
   }

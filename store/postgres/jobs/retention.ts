@@ -31,6 +31,8 @@ const MAX_JOBS_PER_PASS = 100;
 /** The number of keys that one full table scan returns. These queries have no index. */
 const MAX_KEYS_PER_SCAN = 100_000;
 const MAX_BATCH_ROWS = 2_000;
+/** Limits a batch of logs by size too, because their deletion writes as many bytes to the write-ahead log. */
+const LOG_BYTES_PER_ROW = 64 * 1024;
 /** A batch may have fifty thousand results. */
 const MAX_BATCHES_PER_DELETE = 5;
 
@@ -96,7 +98,16 @@ async function clearShards(db: Database, limit: number, only: readonly string[] 
   `.execute(db);
   if (rows.length === 0) return false;
   const jobs = rows.map(({ job_id: id }) => id);
-  for (const table of ['attempt_logs', 'attempt_reports', 'reused_shards', 'appended_shards'].map((name) => sql.table(name))) {
+  const logs = await sql`
+    delete from attempt_logs where ctid = any(array(
+      select place from (
+        select ctid as place, sum(octet_length(bytes)) over (rows unbounded preceding) - octet_length(bytes) as earlier
+        from attempt_logs where job_id = any(${jobs}::uuid[]) limit ${limit}
+      ) chunks where earlier < ${limit * LOG_BYTES_PER_ROW}
+    ))
+  `.execute(db);
+  if ((logs.numAffectedRows ?? 0n) > 0) return true;
+  for (const table of ['attempt_reports', 'reused_shards', 'appended_shards'].map((name) => sql.table(name))) {
     const reports = await sql`
       delete from ${table} where ctid = any(array(select ctid from ${table} where job_id = any(${jobs}::uuid[]) limit ${limit}))
     `.execute(db);

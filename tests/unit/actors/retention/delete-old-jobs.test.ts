@@ -78,7 +78,7 @@ describe('a sweep', () => {
   it('keeps everything by default, and purges what users have deleted', async () => {
     const store = await withJobs([9_000, 9_000]);
     await store.deleteJobs({ ids: [jobId(0)] }, 0);
-    expect(await previewSweep({ store, at: NOW })).toMatchObject({ jobs: 0 });
+    expect(await previewSweep({ store, objects: memoryObjects(), at: NOW })).toMatchObject({ jobs: 0 });
     expect(await sweep({ store, at: NOW, objects: memoryObjects(), shouldContinue })).toMatchObject({ jobs: 0, answers: 0 });
     expect((await store.listJobs({ tenant: null, limit: 9 }, NOW)).map(({ id }) => id)).toEqual([jobId(1)]);
     expect(await store.clearDeleted(1)).toBe(false);

@@ -85,7 +85,16 @@ describe('a sweep', () => {
     const young = await keepBytes({ store, objects }, BYTES, NOW - UNWANTED_MS);
     const report = await sweep({ store, objects, at: NOW, shouldContinue });
     const nothing = { jobs: 0, environments: 0, answers: 0, usage: 0, batches: 0 };
-    expect(report).toEqual({ dryRun: false, ...nothing, objects: 2_100, bytes: 4_200, checkpoints: 0, uploads: 0, adopted: 0 });
+    expect(report).toEqual({
+      dryRun: false,
+      ...nothing,
+      sparedBytes: 3,
+      objects: 2_100,
+      bytes: 4_200,
+      checkpoints: 0,
+      uploads: 0,
+      adopted: 0,
+    });
     const left: ObjectRef[] = [];
     for await (const object of objects.list()) left.push(object);
     expect(left).toEqual([young]);
