@@ -130,9 +130,11 @@ async function dumpObject(
     throw error;
   }
   if (opened === null) return healthOfAbsent(objects, sha256);
+  // After a failed write, an open file would cause a warning of the garbage collector.
+  await using stream = opened.stream;
   await writer.put('O', JSON.stringify({ sha256, size: opened.size }));
   let rest = Buffer.alloc(0);
-  for await (const chunk of opened.stream as AsyncIterable<Buffer>) {
+  for await (const chunk of stream as AsyncIterable<Buffer>) {
     rest = Buffer.concat([rest, chunk]);
     for (; rest.length >= PIECE; rest = rest.subarray(PIECE)) await writer.put('B', `"${rest.toString('base64', 0, PIECE)}"`);
   }

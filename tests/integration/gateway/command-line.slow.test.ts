@@ -382,7 +382,10 @@ describe('the command line', () => {
     const dry = await run(['objects', 'sweep', '--dry-run', '--json']);
     expect([dry.code, JSON.parse(dry.stdout)]).toEqual([0, { dryRun: true, ...nothing, uploads: 0, adopted: 0 }]);
     const swept = await run(['objects', 'sweep', '--json']);
-    expect([swept.code, JSON.parse(swept.stdout)]).toEqual([0, { dryRun: false, ...nothing, uploads: 0, adopted: 0 }]);
+    expect([swept.code, JSON.parse(swept.stdout)]).toEqual([
+      0,
+      { dryRun: false, ...nothing, sparedBytes: expect.any(Number), uploads: 0, adopted: 0 },
+    ]);
     expect((await run(['objects', 'sweep'])).stdout).toMatch(/^deleted 0 objects \(0\.0 MiB\) and 0 checkpoints of finished jobs\n/);
     expect(await kept()).toEqual(before);
     const { key } = (await grid.client.post('/api/keys', { name: 'ann', tenant: 'physics' })) as { key: string };

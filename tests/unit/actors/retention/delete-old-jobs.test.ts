@@ -68,7 +68,7 @@ describe('a sweep', () => {
   it('deletes jobs past their retention period, over several batches, and previews them', async () => {
     const store = await withJobs([...Array.from({ length: 450 }, () => 31), 30, 1]);
     const places = { store, at: NOW, keepMs: 30 * DAY };
-    expect(await previewSweep(places)).toMatchObject({ dryRun: true, jobs: 450 });
+    expect(await previewSweep({ ...places, objects: memoryObjects() })).toMatchObject({ dryRun: true, jobs: 450 });
     expect(await store.listJobs({ tenant: null, limit: 1_000 }, NOW)).toHaveLength(452);
     expect(await sweep({ ...places, objects: memoryObjects(), shouldContinue })).toMatchObject({ dryRun: false, jobs: 450 });
     expect(await store.listJobs({ tenant: null, limit: 1_000 }, NOW)).toHaveLength(2);
