@@ -19,7 +19,7 @@ export interface SweepReport {
   /** The number and total size of unreferenced objects. */
   readonly objects: number;
   readonly bytes: number;
-  /** The size of the unreferenced objects that stay, because they were needed recently. Absent if there are none. */
+  /** The size of the unreferenced objects that stay, because they were needed recently. A dry run does not count them. */
   readonly sparedBytes?: number;
   /** Checkpoints of finished jobs. */
   readonly checkpoints: number;
