@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { readdir, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
-import { addAbortSignal } from 'node:stream';
+import { addAbortSignal, type Readable } from 'node:stream';
 
 import { sql } from 'kysely';
 
@@ -75,13 +75,13 @@ async function addBackup(options: BackupOptions, copies: Objects): Promise<Backu
     const isDue = (Number.parseInt(sha256.slice(0, 2), 16) + number) % RECHECK_EVERY === 0;
     if (kept !== null && ((kept.ctimeMs < verifiedAt && !isDue) || (await copies.verify(sha256)))) return kept.size;
     if (kept !== null) await copies.delete(sha256);
+    let stream: Readable | undefined;
     try {
       const opened = await objects.open(sha256);
       if (opened === null) return await healthOfAbsent(objects, sha256);
-      await using stream = opened.stream;
       const { size } = opened;
       // `put` reports an error of the stream when it reads.
-      stream.on('error', () => {});
+      stream = opened.stream.on('error', () => {});
       if ((await copies.hasRoom?.(size)) === false) throw diskFullError(folder, undefined);
       await copies.put(signal === undefined ? stream : addAbortSignal(signal, stream), { sha256, size });
       if (!(await copies.verify(sha256)))
@@ -92,6 +92,8 @@ async function addBackup(options: BackupOptions, copies: Objects): Promise<Backu
       signal?.throwIfAborted();
       if (error instanceof DamagedObject || (error instanceof GridError && error.code === 'HASH_MISMATCH')) return 'damaged';
       throw error;
+    } finally {
+      stream?.destroy();
     }
   }
 

@@ -130,9 +130,12 @@ async function dumpObject(
     throw error;
   }
   if (opened === null) return healthOfAbsent(objects, sha256);
-  // After a failed write, an open file would cause a warning of the garbage collector.
-  await using stream = opened.stream;
-  await writer.put('O', JSON.stringify({ sha256, size: opened.size }));
+  const { stream } = opened;
+  await writer.put('O', JSON.stringify({ sha256, size: opened.size })).catch((error: unknown) => {
+    // The garbage collector would report the open file.
+    stream.destroy();
+    throw error;
+  });
   let rest = Buffer.alloc(0);
   for await (const chunk of stream as AsyncIterable<Buffer>) {
     rest = Buffer.concat([rest, chunk]);

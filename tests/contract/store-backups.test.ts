@@ -1,5 +1,6 @@
 import { readdir, readFile, stat } from 'node:fs/promises';
 import path from 'node:path';
+import { Readable } from 'node:stream';
 import { gunzipSync } from 'node:zlib';
 
 import { expect, it } from 'vitest';
@@ -7,6 +8,7 @@ import { expect, it } from 'vitest';
 import { privateJobId } from '#contract/jobs/private-job.ts';
 import { createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
 import { diskReader, objectFile } from '#runtime/objects/disk-reader.ts';
+import { MAX_BUFFERED_BYTES, withVerifiedReads } from '#runtime/objects/verified-reads.ts';
 import { backUpGrid, type BackupOptions, KEPT_BACKUPS } from '#store/dump/back-up-grid.ts';
 import { BACKUP_OBJECTS } from '#store/dump/backup-folder.ts';
 import { createPostgresStore } from '#store/postgres/postgres-store.ts';
@@ -81,4 +83,13 @@ it('a backup excludes a second one, and has no job whose objects a sweep deleted
   const report = await backUp({ objects: { ...objects, open } });
   expect(report).toMatchObject({ objects: 0, missing: [] });
   expect(await textOf(report?.file)).not.toContain(job.sha256);
+});
+
+it('a backup names a large object that is damaged in the store', async () => {
+  const { objects, addJob, backUp } = await setUp();
+  const { sha256 } = await addJob(jobId(1));
+  const bytes = Buffer.alloc(MAX_BUFFERED_BYTES + 1);
+  const damaged = { ...objects, open: async () => ({ size: bytes.length, stream: Readable.from([bytes]) }) };
+  for (const source of [damaged, withVerifiedReads(damaged, { error() {} })])
+    expect(await backUp({ objects: source })).toMatchObject({ objects: 0, damaged: [{ sha256 }] });
 });

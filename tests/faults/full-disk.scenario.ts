@@ -77,6 +77,8 @@ try {
   const waiting = await submitPicture(grid.client, PICTURE);
   fill(disk);
   const exported = await grid.corpgrid('db', 'export', path.join(state, 'grid.export'), '--data', data);
+  fill(state);
+  const toFullDisk = await grid.corpgrid('db', 'export', path.join(state, 'second.export'), '--data', data);
   await grid.coordinator.stop();
   fill(disk);
   await grid.restartCoordinator();
@@ -88,8 +90,6 @@ try {
   ])
     withoutSpace.push(await grid.corpgrid(...command));
   const freed = { withoutSpace, readyz: (await readyz()).status };
-  fill(state);
-  const toFullDisk = await grid.corpgrid('db', 'export', path.join(state, 'second.export'), '--data', data);
 
   await grid.coordinator.stop();
   rmSync(path.join(data, 'reserve'));

@@ -91,6 +91,21 @@ it('two coordinators behind nginx record the client’s address, and work goes o
   await grid.restartCoordinator();
 });
 
+it('two coordinators share a folder of backups, which restores the objects of S3 onto a disk', async () => {
+  const environment = await sharedServers(await temporaryFolder('servers'));
+  const backups = await temporaryFolder('backups');
+  const grid = await startTestGrid({ environment, more: ['--backup', backups] });
+  await grid.joinCoordinator({ folder: 'second' });
+  await expect.poll(async () => (await grid.client.maintenance()).backup?.lastAt, { timeout: 30_000 }).toBeTypeOf('number');
+  await grid.corpgrid('submit', '--no-wait', path.join(ROOT, 'examples/word-count/job.yaml'));
+  const db = async (verb: string, data: string, env = {}) =>
+    JSON.parse((await runCorpgrid(['db', verb, backups, '--json', '--data', path.join(grid.folder, data)], env)).stdout);
+  const made = await db('backup', 'second', environment);
+  expect(made.file).toContain('backup-000002');
+  expect(made.copiedBytes).toBeGreaterThan(0);
+  expect(await db('restore', 'restored')).toMatchObject({ bytes: made.copiedBytes, damaged: [] });
+}, 180_000);
+
 it('the documented backup restores jobs, secrets, devices and the pin into an empty folder', async () => {
   const grid = await startTestGrid({ more: ['--tls', 'auto'] });
   const [data, restored, backup] = ['data', 'restored', 'backup'].map((name) => path.join(grid.folder, name));
