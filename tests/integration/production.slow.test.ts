@@ -97,7 +97,7 @@ it('two coordinators share a folder of backups, which restores the objects of S3
   const grid = await startTestGrid({ environment, more: ['--backup', backups] });
   await grid.joinCoordinator({ folder: 'second' });
   await expect.poll(async () => (await grid.client.maintenance()).backup?.lastAt, { timeout: 30_000 }).toBeTypeOf('number');
-  await grid.corpgrid('submit', '--no-wait', path.join(ROOT, 'examples/word-count/job.yaml'));
+  await grid.corpgrid('run', '--no-wait', '--no-workdir', '--input', path.join(ROOT, 'README.md'), '--', 'true');
   const db = async (verb: string, data: string, env = {}) =>
     JSON.parse((await runCorpgrid(['db', verb, backups, '--json', '--data', path.join(grid.folder, data)], env)).stdout);
   const made = await db('backup', 'second', environment);
