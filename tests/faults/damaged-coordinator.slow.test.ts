@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -7,6 +6,7 @@ import { expect, it } from 'vitest';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { damage, DAMAGES } from '#tests/support/damage.ts';
 import type { Grid } from '#tests/support/grid.ts';
+import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { startAgents, startTestGrid } from './grid-under-test.ts';
@@ -26,19 +26,23 @@ const REPAIRED = [
   'usage/a.jsonl',
 ];
 const NAMED = ['pg18/PG_VERSION', 'pg18.secret', 'keys/grid.key', 'keys/secrets.key'];
+/** PostgreSQL restarts within a minute if its lock file is damaged, and would need its version file then. */
+const AFTER_CRASH = ['pg18/PG_VERSION'];
 
 /** Submits a job whose input and output are objects of its own. */
 async function submit(grid: Grid, label: string, ...more: string[]) {
-  const input = path.join(grid.folder, 'in.txt');
-  await writeFile(input, label + NUMBERS);
-  const sent = await grid.corpgrid('run', '--no-wait', '--json', '--no-workdir', '--input', input, ...more, '--', 'cat', input, input);
+  await writeFile(path.join(grid.folder, 'in.txt'), label + NUMBERS);
+  const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, ...(grid.pin && { CORPGRID_PIN: grid.pin }) };
+  const run = ['run', '--no-wait', '--json', '--no-workdir', '--input', 'in.txt', ...more, '--', 'cat', 'in.txt', 'in.txt'];
+  const sent = await runCorpgrid(run, env, grid.folder);
   const { id } = JSON.parse(sent.stdout || '{}') as { id?: string };
   const ended = () => waitUntil('the job ends', async () => (await grid.client.job(id ?? '')).finishedAt !== null, 90_000);
   async function outcome(named: RegExp): Promise<'right' | 'named'> {
     const out = path.join(grid.folder, `out-${id}`);
     const { code, stdout, stderr } = id === undefined ? sent : await ended().then(() => grid.corpgrid('results', id, '--out', out));
     if (code !== 0) {
-      expect(stdout + stderr, label).toMatch(named);
+      const job = id === undefined ? undefined : await grid.client.job(id);
+      expect.soft(job?.state === 'failed' ? job.reasons[0]?.reason : stdout + stderr, label).toMatch(named);
       return 'named';
     }
     const texts = await Promise.all((await filesIn(out)).map((file) => readFile(file, 'utf8')));
@@ -65,13 +69,14 @@ it.for(DAMAGES)('state files are repaired or named: %s', { timeout: 240_000 }, a
   const intact = new Map(await Promise.all(NAMED.map(async (name) => [name, await readFile(at(name))] as const)));
 
   const during = await submit(grid, 'during', '--secret', 'TOKEN');
-  for (const name of [...REPAIRED, ...NAMED]) await damage(at(name), kind, random);
+  for (const name of [...REPAIRED, ...NAMED]) if (!AFTER_CRASH.includes(name)) await damage(at(name), kind, random);
   expect(await during.outcome(/^$/)).toBe('right');
 
   // PostgreSQL removes its lock file when it stops, unless the machine crashes.
-  const lock = existsSync(at('pg18/postmaster.pid')) ? await readFile(at('pg18/postmaster.pid')) : null;
+  const lock = await readFile(at('pg18/postmaster.pid')).catch(() => null);
   await grid.coordinator.stop();
   if (lock !== null) await writeFile(at('pg18/postmaster.pid'), lock);
+  for (const name of AFTER_CRASH) await damage(at(name), kind, random);
   const named: string[] = [];
   for (;;) {
     const failure = await grid.restartCoordinator().catch((error: Error) => error.message.replace(/^.*\ncorpgrid: /s, ''));
