@@ -1,3 +1,4 @@
+import { lacksObject } from '#contract/agent/legacy/failure-texts.ts';
 import { inputLabel } from '#contract/api/shard-reports.ts';
 import { headlineOf } from '#contract/jobs/failure-words.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
@@ -12,6 +13,8 @@ import type { ShardCommands } from './attempts/shard-commands.ts';
 type Inputs = Pick<ShardCommands, 'inputOf' | 'removeDamagedInput'>;
 
 /** The reason of a failed job, for people and as fields. */
+const LOST_OBJECT = '; its copy in the store is missing or damaged: submit the job again to upload it';
+
 export interface Explained {
   readonly reason: string;
   readonly failure: JobFailure;
@@ -22,7 +25,7 @@ async function explained(
   shard: number,
   lead: string,
   attempt: Pick<AttemptRow, 'reason' | 'failure'>,
-  advice = '',
+  advice = lacksObject(attempt.reason ?? '') ? LOST_OBJECT : '',
 ): Promise<Explained> {
   const label = inputLabel(await inputs.inputOf(shard));
   const reason = `${lead}${attempt.reason}${advice}${label === '' ? '' : ` (input: ${label})`}`;
@@ -34,7 +37,7 @@ async function explained(
 export async function shardFailure(inputs: Inputs, failed: FailedShard): Promise<Explained> {
   const { index, attempts, reason, damagedObject } = failed;
   const wasDamaged = await inputs.removeDamagedInput(index, damagedObject);
-  const advice = wasDamaged ? '; its copy in the store was damaged and has been removed: submit the job again to upload it' : '';
+  const advice = wasDamaged ? '; its copy in the store was damaged and has been removed: submit the job again to upload it' : undefined;
   if (attempts === undefined) return explained(inputs, index, `shard ${index}: `, { reason, failure: { cause: 'other', message: reason } });
   const count = attempts === 1 ? 'its attempt failed' : `${attempts} attempts failed, the last one`;
   return explained(inputs, index, `shard ${index}: ${count}: `, failed, advice);

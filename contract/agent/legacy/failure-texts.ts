@@ -33,3 +33,8 @@ export function causeInText(reason: string): FailureCause {
   const object = /\bobject ([0-9a-f]{64}) has other bytes than promised/.exec(reason)?.[1];
   return object === undefined ? { code: 'other' } : { code: 'damaged-object', object };
 }
+
+/** Whether the store lacked an object of the attempt, or delivered other bytes. */
+export function lacksObject(reason: string): boolean {
+  return /\bobject [0-9a-f]{64}(: the store answered 4(04|16)| has other bytes than promised)/.test(reason);
+}
