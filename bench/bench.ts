@@ -27,6 +27,7 @@ import { functionCalls } from './functions/calls.ts';
 import { firstCall } from './functions/first-call.ts';
 import { grammar } from './grammar.ts';
 import { inference } from './inference.ts';
+import { encoderCpu } from './inference/encoder-cpu.ts';
 import { kernels } from './kernels.ts';
 import { leases } from './leases.ts';
 import { link } from './link.ts';
@@ -68,6 +69,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   dispatch,
   downloads,
   drafts,
+  'encoder-cpu': encoderCpu,
   environments,
   bring,
   failover,

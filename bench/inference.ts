@@ -8,6 +8,7 @@ import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded, 
 import { type Completion, withValidText } from './inference/completions-client.ts';
 import { type Contender, llamaServer, ourGrid, SEQUENCES } from './inference/contenders.ts';
 import { embeddings } from './inference/embeddings.ts';
+import { encoderCpu } from './inference/encoder-cpu.ts';
 import { type TrainedModel, trainedModel } from './inference/trained-model.ts';
 
 /** The minimum ratio of the grid's speed to llama-server's. */
@@ -37,11 +38,12 @@ export const inference: Benchmark = {
   async run(options) {
     const text = await completions(LLAMA_SERVER, options);
     const vectors = options.quick ? undefined : await embeddings(LLAMA_SERVER, options);
+    const cpu = options.quick ? undefined : await encoderCpu.run(options);
     return {
-      figures: { ...text.figures, ...vectors?.figures },
-      ratios: { ...text.ratios, ...vectors?.ratios },
-      targets: { ...text.targets, ...vectors?.targets },
-      absent: LLAMA_SERVER === undefined ? { 'llama-server': 'set CORPGRID_LLAMA_SERVER' } : {},
+      figures: { ...text.figures, ...vectors?.figures, ...cpu?.figures },
+      ratios: { ...text.ratios, ...vectors?.ratios, ...cpu?.ratios },
+      targets: { ...text.targets, ...vectors?.targets, ...cpu?.targets },
+      absent: { ...(LLAMA_SERVER === undefined && { 'llama-server': 'set CORPGRID_LLAMA_SERVER' }), ...cpu?.absent },
     };
   },
 };

@@ -326,10 +326,13 @@ const MODELS: readonly Tool[] = [
   },
   {
     name: 'transformers',
-    check: hasPackages('CORPGRID_REFERENCE_PYTHON', 'torch sentence-transformers'),
+    check: hasPackages('CORPGRID_REFERENCE_PYTHON', 'torch sentence-transformers onnx'),
     files: [/CORPGRID_REFERENCE_PYTHON/],
     variable: ['CORPGRID_REFERENCE_PYTHON', 'bin/python'],
-    recipe: { conda: 'python=3.12.15 pip=26.2.1 pytorch-cpu=2.13.0 transformers=4.57.6 sentence-transformers=5.3.0' },
+    recipe: {
+      conda: 'python=3.12.15 pip=26.2.1 pytorch-cpu=2.13.0 transformers=4.57.6 sentence-transformers=5.3.0',
+      script: 'bin/pip install onnx==1.24.0',
+    },
   },
   {
     name: 'lm-eval',

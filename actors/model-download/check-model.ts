@@ -2,6 +2,7 @@ import { ENGINE_ARCHITECTURES } from '#contract/gguf/engine-architectures.ts';
 import { BadGguf, type ByteSource } from '#contract/gguf/gguf-bytes.ts';
 import { GGUF_LIMITS, type GgufFrame, readGgufFrame, textOf } from '#contract/gguf/gguf-frame.ts';
 import { type GgufHeader, parseGgufHeader } from '#contract/gguf/gguf-header.ts';
+import { ONNX } from '#contract/gguf/gguf-onnx.ts';
 import { checkPartNumber, type GgufPart, joinGgufParts } from '#contract/gguf/gguf-split.ts';
 import { WHISPER } from '#contract/gguf/gguf-whisper.ts';
 import { type ByteFile, readRange } from '#contract/gguf/gguf-writer.ts';
@@ -75,7 +76,7 @@ function readPart(source: ByteSource, index: number, count: number): GgufFrame {
 }
 
 function checkArchitecture(architecture: string): void {
-  if (ENGINE_ARCHITECTURES.has(architecture) || architecture === WHISPER) return;
+  if (ENGINE_ARCHITECTURES.has(architecture) || architecture === WHISPER || architecture === ONNX) return;
   throw new GridError('BAD_MODEL', `the inference engine does not support the architecture ${JSON.stringify(architecture.slice(0, 64))}`, {
     path: 'metadata.general.architecture',
     fix: 'update CorpGrid, or serve the file with a newer llama.cpp (`corpgrid agent --llama-server PATH --models FILE`) or another server (`corpgrid agent --upstream URL`)',

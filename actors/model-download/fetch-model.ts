@@ -5,6 +5,7 @@ import { removeTree } from '#runtime/os/remove-tree.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { badModelOf } from './check-model.ts';
+import { withEngine } from './choose-engine.ts';
 import { downloadModel, type ModelDownload, storeFile } from './download-model.ts';
 import type { HttpSession } from './http-session.ts';
 import { type RemoteFile, resolveSource } from './hub-repository.ts';
@@ -12,7 +13,7 @@ import { checkContext, type ModelRegistry, type Recommended } from './model-regi
 import type { ModelSource } from './model-source.ts';
 import { deletePartialFiles } from './partial-files.ts';
 import { cancelled } from './pulls.ts';
-import { type ConversionPlace, inspectSafetensors, type SafetensorsRepository } from './safetensors-pull.ts';
+import { type ConversionPlace, type Inspected, type SafetensorsRepository } from './safetensors-pull.ts';
 
 /** What one pull works with, and how it reports its progress. */
 export interface RunningPull {
@@ -31,7 +32,7 @@ type StoredFiles = Recommended & { readonly file: ObjectRef; readonly projector?
 /** Downloads, converts if necessary, and registers a model and its projector. */
 export async function fetchModel(pull: RunningPull, wanted: NamedPull, source: ModelSource): Promise<StoredModelRow> {
   const { session, update } = pull;
-  const found = await resolveSource(session, source, wanted.asProjector);
+  const found = await resolveSource(session, source, wanted);
   if ('files' in found) return register(pull, wanted, fetchConverted(pull, wanted, found));
   const { projector, ...remote } = found;
   const row = await fetchFile(pull, wanted, remote);
@@ -78,12 +79,11 @@ async function fetchConverted(
   const { session, progress, registry, update } = pull;
   if (base !== undefined) throw new GridError('BAD_REQUEST', `${repository.repository} holds a model, not an adapter`, { path: 'base' });
   const place = { ...pull.place, onStep: (step: string) => update({ state: 'checking', step }) };
-  try {
-    const model = await inspectSafetensors(session, repository, place);
+  async function convert(model: Inspected, engineNote?: string): Promise<StoredFiles> {
     checkContext(model.header, contextSize ?? null);
     if (asProjector && model.projector === undefined)
       throw new GridError('BAD_MODEL', `${repository.repository} is not a vision model`, { fix: 'give the projector’s file' });
-    update({ state: 'downloading', step: undefined, workBytes: model.workBytes });
+    update({ state: 'downloading', step: undefined, workBytes: model.workBytes, engineNote });
     await model.downloadWeights(progress);
     const store = async (isProjector: boolean, expected?: string): Promise<ObjectRef> => {
       const file = await model.convert(isProjector);
@@ -93,6 +93,9 @@ async function fetchConverted(
     const files = { file: await store(asProjector, sha256), sampling: model.header.sampling };
     if (asProjector || !withProjector || model.projector === undefined) return files;
     return { ...files, projector: await store(true).catch(badModelOf) };
+  }
+  try {
+    return await withEngine(session, { ...repository, sha256, machines: registry.machines }, place, convert);
   } finally {
     // A retry uses only the downloads.
     await removeTree(place.workFolder);

@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import { ONNX_FILES } from '#contract/gguf/gguf-onnx.ts';
+import type { PullModel } from '#contract/inference/models.ts';
 import { Quantization } from '#contract/inference/quantization.ts';
 import { isWeightFile } from '#contract/inference/safetensors-folder.ts';
 import { parseJson } from '#contract/json-value.ts';
@@ -39,21 +41,23 @@ export interface RemoteFile {
 
 /**
  * What to download. From a repository, that is a GGUF model with its projector if it has one, or with `asProjector` only the projector.
- * If it has no such GGUF model, it is the repository's safetensors.
+ * If it has no such GGUF model, it is the repository's safetensors or its ONNX graph.
  *
  * @throws GridError BAD_REQUEST when the repository is not accessible or has no matching file; MODEL_FAILED when the hub fails
  */
 export async function resolveSource(
   session: HttpSession,
   source: ModelSource,
-  asProjector = false,
+  { asProjector = false, engine }: Pick<PullModel, 'asProjector' | 'engine'> = {},
 ): Promise<(RemoteFile & { readonly projector?: RemoteFile }) | SafetensorsRepository> {
+  if ('url' in source && engine === 'onnx')
+    throw new GridError('BAD_REQUEST', 'a GGUF file determines its own engine', { path: 'engine', fix: 'give hf:OWNER/REPOSITORY' });
   if ('url' in source) return { url: source.url };
   const { hubUrl, repository, revision, quantization } = source;
   const remote = (file: string): RemoteFile => ({ url: resolveUrl(hubUrl, repository, revision, file), file });
   const entries = await listFiles(session, source);
   const paths = entries.map(({ path }) => path);
-  if (!hasModelFile(paths, quantization) && paths.some(isWeightFile)) {
+  if (engine === 'onnx' || (!hasModelFile(paths, quantization) && (paths.some(isWeightFile) || paths.includes(ONNX_FILES.graph)))) {
     // The hashes of the listing also ensure that all weights belong to one commit.
     const remoteOf = ({ path, size, oid, lfs }: Entry): Remote => ({
       url: remote(path).url,
@@ -62,7 +66,7 @@ export async function resolveSource(
       ...(lfs && { sha256: lfs.oid }),
     });
     const files = new Map(entries.filter(({ size }) => size > 0).map((entry) => [entry.path, remoteOf(entry)]));
-    return { repository, files, quantize: conversionType(source) };
+    return { repository, files, engine, quantize: conversionType(source) };
   }
   const model = chooseModelFile(repository, paths, quantization);
   const projector = chooseProjector(paths, model);

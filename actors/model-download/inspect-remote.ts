@@ -1,6 +1,8 @@
+import type { PullModel } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { checkModel, joinFiles } from './check-model.ts';
+import { type ChoiceInputs, withEngine } from './choose-engine.ts';
 import { fileNameOf, probeParts } from './download-model.ts';
 import { probe } from './download.ts';
 import type { HttpSession } from './http-session.ts';
@@ -8,7 +10,7 @@ import { resolveSource } from './hub-repository.ts';
 import type { RemoteModel } from './model-download.protocol.ts';
 import type { ModelSource } from './model-source.ts';
 import { remoteFile } from './remote-file.ts';
-import { type ConversionPlace, inspectSafetensors } from './safetensors-pull.ts';
+import type { ConversionPlace } from './safetensors-pull.ts';
 
 const TIMEOUT_SECONDS = 45;
 
@@ -20,7 +22,7 @@ const TIMEOUT_SECONDS = 45;
 export async function inspectRemoteModel(
   session: HttpSession,
   source: ModelSource,
-  withProjector: boolean,
+  { withProjector = true, engine, machines }: Pick<PullModel, 'withProjector' | 'engine'> & ChoiceInputs,
   place: Omit<ConversionPlace, 'onStep'>,
 ): Promise<Omit<RemoteModel, 'missingDiskBytes'>> {
   const late = new AbortController();
@@ -28,10 +30,11 @@ export async function inspectRemoteModel(
   const timer = session.after(TIMEOUT_SECONDS * 1_000, () => late.abort(timedOut(step)));
   const timed = { ...session, signal: AbortSignal.any([session.signal, late.signal]) };
   try {
-    const found = await resolveSource(timed, source);
+    const found = await resolveSource(timed, source, { engine });
     if ('files' in found) {
       const onStep = (next: string): void => void (step = next);
-      const { header, projector, size, workBytes } = await inspectSafetensors(timed, found, { ...place, onStep });
+      const chosen = await withEngine(timed, { ...found, machines }, { ...place, onStep }, async (model) => model);
+      const { header, projector, size, workBytes } = chosen;
       return { name: source.name, file: null, header, projector: withProjector ? projector : undefined, size, workBytes };
     }
     const { url, file = null, projector: beside } = found;

@@ -1,4 +1,5 @@
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import type { PullEngine } from '#contract/inference/models.ts';
 import type { Quantization } from '#contract/inference/quantization.ts';
 
 export interface Conversion {
@@ -6,6 +7,8 @@ export interface Conversion {
   readonly source: string;
   /** Left out: the weights keep their type. */
   readonly quantize: Quantization | undefined;
+  /** With `onnx`, the result holds the folder's ONNX graph instead of its safetensors. */
+  readonly engine?: PullEngine | undefined;
   /** An existing folder for intermediate files and the result. The caller removes it. */
   readonly workFolder: string;
   /** `convert` makes the projector of a vision model instead of the model. */

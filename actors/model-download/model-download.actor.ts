@@ -1,5 +1,6 @@
 import { answerWhenDone } from '#actors/answer-when-done.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
+import { ONNX } from '#contract/gguf/gguf-onnx.ts';
 import type { PreviewModel } from '#contract/inference/model-fit.ts';
 import type { PullModel, PullReport } from '#contract/inference/models.ts';
 import { type Context, defineActor } from '#runtime/actor/actor.ts';
@@ -72,7 +73,7 @@ export const modelDownloadActor = defineActor({
       return { converter, partOf: (index) => partialFile(folder, name, index), workFolder: workFolder(folder, name) };
     }
 
-    async function inspect({ source: text, quantize, withProjector = true }: PreviewModel): Promise<RemoteModel> {
+    async function inspect({ source: text, quantize, ...wanted }: PreviewModel): Promise<RemoteModel> {
       if (previews.size >= MAX_PREVIEWS)
         throw new GridError('BUSY', `a coordinator previews at most ${MAX_PREVIEWS} model pulls at once`, { fix: 'try again in a moment' });
       const source = withQuantization(parseModelSource(text, hub.url), quantize);
@@ -80,7 +81,12 @@ export const modelDownloadActor = defineActor({
       const name = `preview ${randomId()}`;
       previews.add(name);
       try {
-        const model = await inspectRemoteModel(sessionOf(stopping.signal), source, withProjector, placeOf(name));
+        const model = await inspectRemoteModel(
+          sessionOf(stopping.signal),
+          source,
+          { ...wanted, machines: registry.machines },
+          placeOf(name),
+        );
         const downloads = [...pulls.running, { ...model, received: 0 }];
         return { ...model, missingDiskBytes: missingSpace(await freeBytes(), downloads) };
       } finally {
@@ -178,7 +184,8 @@ function refreshUntilDone(context: Context<typeof ModelDownloadProtocol>, refres
 }
 
 /** Whether the stored model is the requested one, as far as that is known without the file. */
-function isWanted(known: StoredModelRow, { sha256, scale = 1 }: PullModel, base: StoredModelRow | null): boolean {
+function isWanted(known: StoredModelRow, { sha256, scale = 1, engine }: PullModel, base: StoredModelRow | null): boolean {
+  if (engine !== undefined && (engine === 'onnx') !== (known.header.architecture === ONNX)) return false;
   if (base === null) return known.adapter === null && (sha256 ?? known.sha256) === known.sha256;
   const { adapter } = known;
   return adapter !== null && known.sha256 === base.sha256 && adapter.scale === scale && (sha256 ?? adapter.sha256) === adapter.sha256;

@@ -1,6 +1,6 @@
 import { chooseContext } from '#actors/model-pool/choose-context.ts';
 import { contextOf } from '#actors/model-pool/model-need.ts';
-import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
+import type { ModelsRef, ServingMachine } from '#actors/model-pool/model-pool.protocol.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { deleteAll } from '#actors/retention/sweep.ts';
 import { keepBytes, wantObject } from '#actors/retention/want-object.ts';
@@ -227,6 +227,8 @@ export class ModelRegistry {
     return row;
   }
 
+  readonly machines = (): Promise<readonly ServingMachine[]> => this.#models().machines(undefined, ASK);
+
   readonly storeObject = async (bytes: AsyncIterable<Uint8Array>, ref: ObjectRef): Promise<void> => {
     await this.#services.store.recordObjects([ref], this.#clock.wall());
     await this.#services.objects.put(bytes, ref);
@@ -253,7 +255,7 @@ export class ModelRegistry {
   async #defaultContext(name: string, files: ModelParts, base: StoredModelRow | null): Promise<number> {
     if (base !== null) return contextOf(base);
     const { header, sha256 } = files;
-    const [machines, served] = await Promise.all([this.#models().machines(undefined, ASK), this.#models().find(name, ASK)]);
+    const [machines, served] = await Promise.all([this.machines(), this.#models().find(name, ASK)]);
     const offered = served?.model.sha256 === sha256 ? Math.min(served.model.contextSize, header.contextLength ?? 0) : 0;
     return Math.max(chooseContext(files, DEFAULT_SETTINGS, machines), offered);
   }

@@ -1,6 +1,7 @@
 import { chmod, link, mkdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
+import { ONNX_FILES } from '#contract/gguf/gguf-onnx.ts';
 import { type ByteFile, readRange } from '#contract/gguf/gguf-writer.ts';
 import type { Quantization } from '#contract/inference/quantization.ts';
 import { descriptionFilesOf, isTokenizerFile, WEIGHT_INDEX, weightFilesOf } from '#contract/inference/safetensors-folder.ts';
@@ -21,7 +22,7 @@ import { remoteFile } from './remote-file.ts';
  * model which cannot work is refused before its weights are downloaded.
  */
 
-export interface SafetensorsRepository {
+export interface SafetensorsRepository extends Pick<Conversion, 'engine'> {
   readonly repository: string;
   /** All its files, by path. */
   readonly files: ReadonlyMap<string, Remote>;
@@ -85,15 +86,15 @@ export async function inspectSafetensors(session: HttpSession, wanted: Safetenso
   }
 
   await fetchAll(descriptions, 0);
-  const weights = filesAt(weightFilesOf(paths, await readIndex(folder)));
+  const weights = filesAt(wanted.engine === 'onnx' ? [ONNX_FILES.graph] : weightFilesOf(paths, await readIndex(folder)));
   const size = totalSize(weights.map(([, remote]) => remote));
   if (size > OBJECT_LIMIT || weights.length > MAX_FILES)
     throw new GridError('TOO_LARGE', `a model can have at most 1 TiB, in ${MAX_FILES} files`, { path: 'source' });
   await mapBounded(weights, PARALLEL_READS, async ([name, remote]) => {
-    const start = await headerOf(remoteFile(session, remote));
+    const start = wanted.engine === 'onnx' ? '' : await headerOf(remoteFile(session, remote));
     await replaceFile(path.join(folder, name), (file) => writeFile(file, start).then(() => truncate(file, remote.size)));
   });
-  const conversion: Conversion = { source: folder, quantize: wanted.quantize, workFolder };
+  const conversion: Conversion = { source: folder, quantize: wanted.quantize, engine: wanted.engine, workFolder };
   const events = { signal: session.signal, onStep };
   return {
     ...(await converter.inspect(conversion, events)),

@@ -24,7 +24,7 @@ export function modelFit(
   const devices: DeviceFit[] = [];
   for (const machine of machines.filter((one) => permits(settings, one))) {
     const { device, name, memoryBytes, gpuBytes } = machine;
-    const fit = fitKindOf(machine, minBytes);
+    const fit = fitKindOf(machine, minBytes, need.isOnnx);
     counts[fit] += 1;
     if (device !== undefined && name !== undefined) devices.push({ device, name, fit, memoryBytes, gpuBytes });
   }

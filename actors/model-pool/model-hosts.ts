@@ -1,3 +1,4 @@
+import { ONNX } from '#contract/gguf/gguf-onnx.ts';
 import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import { deviceMayHave, NO_RULES, type WorkScope } from '#contract/pools/pool-rules.ts';
 import { insideText } from '#contract/pools/pool-words.ts';
@@ -45,9 +46,13 @@ export class ModelHosts {
     if (need !== undefined) this.#needs.set(device, need);
   }
 
-  /** Whether the device is within the model's limits. */
+  /** Whether the device is within the model's limits, and has its engine. */
   permits(device: string): boolean {
-    return permits(this.settings, this.serving.get(device) ?? {});
+    return permits(this.settings, this.serving.get(device) ?? {}) && !this.lacksEngine(device);
+  }
+
+  lacksEngine(device: string): boolean {
+    return this.#isOnnx && this.serving.get(device)?.runsOnnx === false;
   }
 
   mayHave(device: string, scope: RequestScope): boolean {
@@ -145,8 +150,12 @@ export class ModelHosts {
     };
   }
 
-  get situation(): Pick<PoolSituation, 'model' | 'serving' | 'needsBytes'> {
-    return { model: this.model.name, serving: this.serving, needsBytes: this.stored === null ? null : this.minBytes };
+  get situation(): Pick<PoolSituation, 'model' | 'serving' | 'needsBytes' | 'isOnnx'> {
+    return { model: this.model.name, serving: this.serving, isOnnx: this.#isOnnx, needsBytes: this.stored === null ? null : this.minBytes };
+  }
+
+  get #isOnnx(): boolean {
+    return this.stored?.header.architecture === ONNX;
   }
 
   get #need(): ModelNeed {
@@ -155,7 +164,7 @@ export class ModelHosts {
 
   get #fitting(): ServingDevice[] {
     const { minBytes } = this;
-    return [...this.serving.values()].filter((one) => permits(this.settings, one) && fitKindOf(one, minBytes) !== 'none');
+    return [...this.serving.values()].filter((one) => permits(this.settings, one) && fitKindOf(one, minBytes, this.#isOnnx) !== 'none');
   }
 
   get #imageSupport(): ImageSupport {
@@ -163,6 +172,6 @@ export class ModelHosts {
   }
 
   #gpusHold(device: string): boolean {
-    return (this.serving.get(device)?.gpuBytes ?? 0) >= minBytesOf(this.needAt(device));
+    return !this.#isOnnx && (this.serving.get(device)?.gpuBytes ?? 0) >= minBytesOf(this.needAt(device));
   }
 }

@@ -1,4 +1,5 @@
 import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
+import { ONNX } from '#contract/gguf/gguf-onnx.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import { checkpointLimitsOf, estimateModelMemory, type KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
@@ -25,6 +26,8 @@ export interface ModelNeed {
   readonly layers?: number | undefined;
   /** How `needsBytes` depends on the settings. Only for a stored model. */
   readonly sizing?: ModelSizing | undefined;
+  /** It needs ONNX Runtime, which uses no GPU. */
+  readonly isOnnx?: true;
 }
 
 /** What determines the memory of a model that the grid stores, or would store. */
@@ -62,7 +65,12 @@ export function needOf(
     checkpointBytes,
   };
   const needsBytes = bytesOf(count, kvCache) + (adapter?.size ?? 0) + projectorMemory(stored.projector);
-  return { needsBytes, layers: header.layout?.layers.length ?? header.attention?.layers, sizing };
+  return {
+    needsBytes,
+    layers: header.layout?.layers.length ?? header.attention?.layers,
+    sizing,
+    ...(header.architecture === ONNX && { isOnnx: true }),
+  };
 }
 
 /** The context of a model that an older version stored without one; a model that was trained on fewer tokens gets fewer. */

@@ -39,6 +39,9 @@ export interface ServingDevice extends Partial<Membership> {
   /** Its agent has version 0.2.0 or older. */
   readonly lacksChatRevision?: boolean;
   readonly runsTrials?: boolean;
+  readonly runsOnnx?: boolean;
+  /** Also true for a GPU that shares the main memory. */
+  readonly hasModelGpu?: boolean;
   /** The device accepts no new work. */
   readonly draining: boolean;
   /** The device prefers no load (battery, heat or its owner): it gets a model only when no other device can. */
@@ -83,6 +86,7 @@ export interface StageHost extends StageCapacity, Pick<ServingDevice, 'device' |
 
 /** The memory of a serving device. Coordinators of an older version leave out the optional fields. */
 export type ServingMachine = MachineMemory &
+  Pick<ServingDevice, 'runsOnnx' | 'hasModelGpu'> &
   Partial<Pick<ServingDevice, 'device' | 'name' | 'offloadBytes' | 'site' | 'trusted' | 'pools' | 'backends' | 'avoided' | 'draining'>>;
 
 /** The measurements of one attempt at a completion. */

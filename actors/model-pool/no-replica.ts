@@ -14,6 +14,7 @@ export interface PoolSituation {
   readonly serving: ReadonlyMap<string, ServingDevice>;
   /** Null if the grid does not store the model. */
   readonly needsBytes: number | null;
+  readonly isOnnx?: boolean;
   readonly hasQuarantine: boolean;
   /** Whether the model's limits permit the device. */
   readonly permits: (device: string) => boolean;
@@ -89,6 +90,8 @@ function pausesOf({ serving, permits }: PoolSituation): string {
 function whyNone(situation: PoolSituation): string {
   const { serving, replicas, needsBytes, hasQuarantine, pools } = situation;
   if (isRuledOut(situation)) {
+    if (situation.isOnnx && ![...serving.values()].some(({ runsOnnx }) => runsOnnx))
+      return 'no connected agent has ONNX Runtime; update the agents, or pull the model under another name with --engine llama.cpp';
     if (situation.bases) return `no connected device is within both its own limits and those of its base ${situation.bases.join(' and ')}`;
     return pools === undefined
       ? 'its settings limit it to trusted devices or to sites, and none of those is connected'

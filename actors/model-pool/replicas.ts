@@ -430,6 +430,7 @@ export class Replicas {
   #whyBarred(device: string): string {
     const bar = this.#barOf(device);
     if (bar !== undefined) return MODEL_BARS[bar];
+    if (this.#hosts.lacksEngine(device)) return 'its agent is too old for ONNX Runtime, or its platform lacks it';
     const isSplit = this.#hosts.settings.split !== undefined || this.#heads.has(device);
     return isSplit ? 'it is split over several machines; unload it first' : 'its settings limit it to other devices';
   }

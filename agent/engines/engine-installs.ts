@@ -13,6 +13,7 @@ import { type EngineName, ENGINES, installCommand, isEngineInstalled } from './e
 const DISK_MIB: Readonly<Partial<Record<EngineName, number>>> = {
   cuda: 560,
   vulkan: 100,
+  onnx: 250,
   'cuda-12': 550,
   'cuda-13': 540,
   'llama-server': 130,
@@ -68,7 +69,7 @@ export class EngineInstalls {
   async need(engine: EngineName, { signal, onProgress }: Waiter, isOptional = false): Promise<void> {
     const { bulk } = this.#args;
     const { end } = this.#installs.get(engine) ?? {};
-    if (end && (engine === 'cpu' || bulk.host.clock.now() - end.at > RETRY_MS)) this.#installs.delete(engine);
+    if (end && (engine === 'cpu' || engine === 'onnx' || bulk.host.clock.now() - end.at > RETRY_MS)) this.#installs.delete(engine);
     while (!isEngineInstalled(engine)) {
       const install = this.#installs.get(engine) ?? this.#start(engine);
       if (install.end) throw install.end.error;

@@ -13,7 +13,7 @@ export const CUDA_RUNTIMES = ['cuda-12', 'cuda-13'] as const;
 /** In the order of preference. On Linux, the first is tested, the second is the newest, and the third is large and slow on a CPU. */
 export const SERVERS = ['llama-server', 'llama-server-new', 'llama-server-mkl'] as const;
 const FROM_ARCHIVES = [...SERVERS, ...CUDA_RUNTIMES] as const;
-export const ENGINES = ['cpu', 'cuda', 'vulkan', 'webgpu', ...FROM_ARCHIVES] as const;
+export const ENGINES = ['cpu', 'cuda', 'vulkan', 'webgpu', ...FROM_ARCHIVES, 'onnx'] as const;
 export type EngineName = (typeof ENGINES)[number];
 
 export const SERVER_PROGRAM = process.platform === 'win32' ? 'llama-server.exe' : 'llama-server';

@@ -34,8 +34,14 @@ const TRIAL_MS = 120_000;
 const STALE_MS = 24 * 3_600_000;
 const MAX_PARALLEL_DOWNLOADS = 4;
 const DRAFT = '.installing-';
-/** Never loaded: source maps, and node-llama-cpp's ARM binaries, whose packages also declare x64. */
-const UNUSED = ['**/*.{js,ts}.map', ...(process.arch === 'x64' ? ['@node-llama-cpp/{linux,win}-arm64/bins'] : [])];
+/** Never loaded: source maps, the binaries of other platforms, and node-llama-cpp's ARM binaries, whose packages also declare x64. */
+const UNUSED = [
+  '**/*.{js,ts}.map',
+  `onnxruntime-node/bin/*/!(${process.platform})`,
+  `onnxruntime-node/bin/*/*/!(${process.arch})`,
+  `tokenizers/tokenizers.!(${process.platform}-*).node`,
+  ...(process.arch === 'x64' ? ['@node-llama-cpp/{linux,win}-arm64/bins'] : []),
+];
 const RECURSIVELY = { recursive: true, force: true, maxRetries: 5 };
 
 /**

@@ -4,7 +4,7 @@ import type { FromHost, ToHost } from './host-protocol.ts';
  * The interface through which `createInferenceHost` drives an inference engine, which is a local process or a remote server. The engine
  * receives one `load` and then generations, and reports on them with the messages of host-protocol.ts.
  *
- * `forkHost` implements it with node-llama-cpp in a child process. `serveEngine` implements it for llama-server and upstream servers.
+ * `forkHost` implements it with node-llama-cpp or ONNX Runtime in a child process, and `serveEngine` for llama-server and upstream servers.
  */
 export interface EngineProcess {
   /** Undefined if the engine is not a local process. */

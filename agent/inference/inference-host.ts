@@ -1,3 +1,4 @@
+import { ONNX } from '#contract/gguf/gguf-onnx.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { type ComputeDevice, type DeviceChoices, PROCESSOR } from './compute-device.ts';
@@ -79,6 +80,7 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
         loadedOn.engine === false ? { ...environment, ...SERIAL_POOL, ...ONLY_CPU } : environment,
         events,
         options.isDedicated,
+        options.file?.header.architecture === ONNX,
       );
     });
 

@@ -11,6 +11,7 @@ import { DIFFERS } from '#agent/inference/llama-server/vocabulary-check.ts';
 import { type Offload, planOffload } from '#agent/inference/offload.ts';
 import type { LoadServer } from '#agent/inference/vision-host.ts';
 import { replaceFile } from '#agent/session/durable-file.ts';
+import { ONNX } from '#contract/gguf/gguf-onnx.ts';
 import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import { estimateModelMemory, type ModelUse } from '#contract/gguf/memory-estimate.ts';
 import { ENGINE_REFUSES } from '#contract/inference/model-trial.ts';
@@ -39,7 +40,7 @@ export interface StepsArgs {
   readonly plansFile?: string | undefined;
   /** The plan that the agent has advertised. */
   readonly gpus: GpuPlan;
-  readonly engines?: Pick<ModelEngines, 'builtIn' | 'server'> | undefined;
+  readonly engines?: Pick<ModelEngines, 'builtIn' | 'server' | 'onnx'> | undefined;
   /** The main memory that one more model may take. */
   readonly freeBytes: () => number;
   /** What the loaded models take of Metal's working set. */
@@ -79,6 +80,10 @@ export class LoadSteps {
   async *of(load: Load): DeviceChoices {
     const { engines, gpus: plan } = this.#args;
     const { offer, order } = load;
+    if (offer.file.header.architecture === ONNX) {
+      await engines?.onnx(load);
+      return void (yield PROCESSOR);
+    }
     if (engines === undefined || load.hasGivenServer) return void (yield* this.#on({ plan }, load, []));
     const notes: string[] = [];
     const hasExperts = offer.file.header.layout?.layers.some(({ expertBytes }) => expertBytes > 0) === true;

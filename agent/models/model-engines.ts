@@ -77,6 +77,10 @@ export class ModelEngines {
     return { name, plan, tryEngine, server: llamaServer({ ...this.#args, program, file, vocabulary }) };
   }
 
+  onnx(waiter: Waiter): Promise<void> {
+    return this.#args.installs.need('onnx', waiter);
+  }
+
   close(): Promise<void> {
     return this.#args.installs.close();
   }

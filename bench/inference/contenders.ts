@@ -8,6 +8,7 @@ import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import { untilLoaded } from '#bench/failover-stream/failover-stream-fleet.ts';
 import { startGrid } from '#tests/support/grid.ts';
+import { pidOf } from '#tests/support/process-list.ts';
 
 import { BAN, complete, type Completion, MODEL } from './completions-client.ts';
 
@@ -76,7 +77,7 @@ export async function llamaServer(
   program: string,
   { contextSize, sequences, cachesPrompts } = { ...SHAPE, cachesPrompts: false },
   more: readonly string[] = [],
-): Promise<Served> {
+): Promise<Served & { readonly pid: number }> {
   if (!existsSync(program)) throw new Error(`there is no ${program}`);
   const port = await freePort();
   const options: Readonly<Record<string, string | number>> = {
@@ -112,7 +113,7 @@ export async function llamaServer(
     if (why === null) await ended(child);
     throw new Error(`llama-server did not start: ${why ?? 'it was silent for a minute'}`);
   }
-  return { url, key: 'none', generate: (completion) => complete(url, 'none', completion), end: () => ended(child) };
+  return { url, pid: pidOf(child), key: 'none', generate: (completion) => complete(url, 'none', completion), end: () => ended(child) };
 }
 
 async function healthy(url: string): Promise<boolean> {

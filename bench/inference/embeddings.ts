@@ -34,9 +34,7 @@ export async function embeddings(program: string | undefined, { note }: Benchmar
   if (program !== undefined)
     contenders.push(['server', started(await llamaServer(model, program, { ...SHAPE, cachesPrompts: false }, ['--embeddings']))]);
 
-  const random = randomFrom(3);
-  const text = (words: number): string =>
-    Array.from({ length: Math.round(words * (0.5 + random())) }, () => WORDS[Math.floor(random() * WORDS.length)]).join(' ');
+  const textsOf = randomTexts();
   const findings = {
     figures: {} as Record<string, number>,
     ratios: {} as Record<string, number>,
@@ -46,7 +44,7 @@ export async function embeddings(program: string | undefined, { note }: Benchmar
     const rounds: Record<string, number>[] = [];
     // Round 0 is the warm-up.
     for (let round = 0; round <= ROUNDS; round++) {
-      const input = Array.from({ length: texts }, () => text(words));
+      const input = textsOf(texts, words);
       const speeds: Record<string, number> = {};
       for (const [name, served] of round % 2 === 0 ? contenders : contenders.toReversed())
         speeds[name] = rounded(await speedOf(served, input));
@@ -60,6 +58,14 @@ export async function embeddings(program: string | undefined, { note }: Benchmar
       findings.ratios[`gridToServer${batch}`] = rounded(median(rounds.map(({ grid = 0, server = 0 }) => grid / server)));
   }
   return findings;
+}
+
+/** Returns a seeded source of texts. */
+export function randomTexts(): (count: number, words: number) => string[] {
+  const random = randomFrom(3);
+  const text = (words: number): string =>
+    Array.from({ length: Math.round(words * (0.5 + random())) }, () => WORDS[Math.floor(random() * WORDS.length)]).join(' ');
+  return (count, words) => Array.from({ length: count }, () => text(words));
 }
 
 /** Tokens per second, from the request to the parsed response. */

@@ -95,7 +95,7 @@ async function joinParts({ source, workFolder }: Conversion): Promise<string> {
   return file.size === (await stat(source)).size ? source : save(file, workFolder);
 }
 
-async function save(file: ByteFile, workFolder: string): Promise<string> {
+export async function save(file: ByteFile, workFolder: string): Promise<string> {
   const saved = path.join(workFolder, 'model.gguf');
   await pipeline(file.read(0, file.size), createWriteStream(saved));
   return saved;

@@ -46,6 +46,9 @@ export const TUNNELS = 'tunnels';
 /** The agent checks a loaded model on the order `tryModel`. */
 export const MODEL_TRIALS = 'model-trials';
 
+/** The agent runs models of the architecture `onnx`, if ONNX Runtime exists for its platform. */
+export const ONNX_MODELS = 'onnx-models';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -59,7 +62,7 @@ const LEVELS: readonly (readonly string[])[] = [
     PLAIN_RESULTS,
     PLACEMENT_REPORTS,
   ],
-  [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, CHAT_REVISION_2, MODEL_TRIALS],
+  [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, CHAT_REVISION_2, MODEL_TRIALS, ONNX_MODELS],
 ];
 
 /** From this level on, an agent delivers no result after one of its cached files was damaged. */

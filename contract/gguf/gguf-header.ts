@@ -2,6 +2,7 @@ import type { SamplingDefaults } from '../inference/sampling-defaults.ts';
 import { BadGguf, type ByteSource } from './gguf-bytes.ts';
 import { hasEncoderSettings } from './gguf-encoder.ts';
 import { architectureOf, GGUF_TYPE, type GgufFrame, readGgufFrame, textOf } from './gguf-frame.ts';
+import { ONNX } from './gguf-onnx.ts';
 import { type ModelPurpose, purposeOf } from './gguf-purpose.ts';
 import { type GgufSummary, summaryOf } from './gguf-summary.ts';
 import { WHISPER, whisperSizesOf } from './gguf-whisper.ts';
@@ -98,7 +99,7 @@ export function parseGgufHeader(source: ByteSource): GgufHeader {
     architecture,
     name: textOf(frame, 'general.name'),
     contextLength: whole('context_length'),
-    vocabularySize: checkVocabulary(frame),
+    vocabularySize: (architecture === ONNX ? whole('vocab_size') : null) ?? checkVocabulary(frame),
     hasChatTemplate: (textOf(frame, 'tokenizer.chat_template') ?? '') !== '',
     purpose: purposeOf(frame),
     ...(hasEncoderSettings(frame) && { hasEncoderSettings: true }),

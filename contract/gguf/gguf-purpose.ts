@@ -1,4 +1,5 @@
 import { architectureOf, type GgufFrame } from './gguf-frame.ts';
+import { ONNX, ONNX_POOLING, onnxPoolingOf } from './gguf-onnx.ts';
 import { WHISPER } from './gguf-whisper.ts';
 
 /** A model's purpose: generating text, embedding text, scoring documents for a query, or transcribing speech. */
@@ -11,6 +12,7 @@ const READERS: ReadonlySet<string> = new Set(['gemma-embedding', 'wavtokenizer-d
 export function purposeOf(frame: GgufFrame): ModelPurpose {
   const architecture = architectureOf(frame);
   if (architecture === WHISPER) return 'speech';
+  if (architecture === ONNX) return onnxPoolingOf(frame) === ONNX_POOLING.rank ? 'scores' : 'vectors';
   if (frame.tensors.some(({ name }) => name === 'cls.weight' || name === 'cls.output.weight')) return 'scores';
   const pooling = frame.entries.get(`${architecture}.pooling_type`);
   const readsOnly = frame.entries.get(`${architecture}.attention.causal`) === false || READERS.has(architecture);

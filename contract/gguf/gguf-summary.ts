@@ -1,4 +1,5 @@
 import { type GgufFrame, textOf } from './gguf-frame.ts';
+import { ONNX_FILES } from './gguf-onnx.ts';
 
 /** What model lists show about a file. The grid bases no decision on it. */
 export interface GgufSummary {
@@ -17,6 +18,9 @@ const FILE_TYPES = (
 const REASONING = /think>|<thought>|\[THINK\]|START_THINKING|enable_thinking|reasoning_(?:content|effort)/;
 
 export function summaryOf(frame: GgufFrame): GgufSummary {
+  const graph = frame.tensors.find(({ name }) => name === ONNX_FILES.graph);
+  // Nearly all of a graph's bytes are 32-bit weights.
+  if (graph !== undefined) return { parameters: Math.round(graph.size / 4), fileType: 'F32', hasReasoning: false };
   const fileType = FILE_TYPES[Number(frame.entries.get('general.file_type'))] ?? '-';
   return {
     parameters: frame.tensors.reduce((sum, { dimensions }) => sum + dimensions.reduce((product, length) => product * length, 1), 0),

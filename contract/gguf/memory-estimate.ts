@@ -1,4 +1,5 @@
 import type { GgufHeader } from './gguf-header.ts';
+import { ONNX, ONNX_BATCH_TOKENS } from './gguf-onnx.ts';
 import type { LayerLayout, ModelLayout } from './model-layout.ts';
 
 /** What llama.cpp allocates for a model, computed from its header without the engine (decision 0039). */
@@ -81,8 +82,16 @@ export function memoryPartsOf(header: SizeFacts, given: ModelUse): MemoryParts {
 /** The memory of a loaded model in bytes, including its process. The ledger replaces it with the engine's own figure after the load. */
 export function estimateModelMemory(header: GgufHeader, use: ModelUse): number {
   if (header.purpose === 'speech') return estimateSpeechMemory(header.weightBytes);
+  if (header.architecture === ONNX) return estimateOnnxMemory(header, use);
   const { weights, cache, compute } = memoryPartsOf(header, use);
   return weights + cache + compute + use.sequences * checkpointLimitsOf(header, use).bytes + ENGINE_BYTES;
+}
+
+/** ONNX Runtime copies the weights while it loads them, and holds the attention scores of all heads. A tokenizer takes up to 1 KiB per token. */
+function estimateOnnxMemory({ weightBytes, vocabularySize, attention }: GgufHeader, { contextSize }: ModelUse): number {
+  const { heads = 0, width = 0 } = attention ?? {};
+  const values = Math.max(contextSize, ONNX_BATCH_TOKENS) * (3 * heads * contextSize + 24 * width);
+  return 2 * weightBytes + values * FLOAT_BYTES + vocabularySize * 1024 + ENGINE_BYTES;
 }
 
 /** The memory of one worker of transcriptions: the weights, the caches and buffers of five beams, and Node and ffmpeg. */

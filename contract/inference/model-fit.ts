@@ -17,7 +17,7 @@ export const FitQuery = z.strictObject({
   kvCache: KvCache.optional(),
 });
 
-export const PreviewModel = PullModel.pick({ source: true, contextSize: true, withProjector: true, quantize: true });
+export const PreviewModel = PullModel.pick({ source: true, contextSize: true, withProjector: true, quantize: true, engine: true });
 export type PreviewModel = z.infer<typeof PreviewModel>;
 
 export interface DeviceFit {

@@ -33,6 +33,9 @@ const Adapting = { base: ModelName.optional(), scale: AdapterScale.optional() };
 /** The file is no model: it becomes the projector of the stored model `name`, in place of any earlier one. */
 const AsProjector = { asProjector: z.boolean().optional() };
 
+export const PullEngine = z.enum(['onnx', 'llama.cpp']);
+export type PullEngine = z.infer<typeof PullEngine>;
+
 export const PullModel = z.strictObject({
   /** `hf:OWNER/REPOSITORY[:QUANT][@REVISION]`, `hf:OWNER/REPOSITORY/FILE.gguf[@REVISION]` or an http(s) address. */
   source: z.string().min(1).max(2_000),
@@ -47,6 +50,8 @@ export const PullModel = z.strictObject({
   trial: z.boolean().optional(),
   /** For a repository: its GGUF file of this type, or else its safetensors converted to this type. */
   quantize: Quantization.optional(),
+  /** What runs an embedding model or a reranker. Default: chosen for the repository and the connected machines. */
+  engine: PullEngine.optional(),
 });
 export type PullModel = z.infer<typeof PullModel>;
 
@@ -154,6 +159,8 @@ export interface PullReport {
   readonly file?: string;
   /** Set if the download is safetensors: the disk space that their conversion needs. `size` is theirs until the pull is done. */
   readonly workBytes?: number | undefined;
+  /** For a converted embedding model or reranker: which engine runs it, and why. */
+  readonly engineNote?: string | undefined;
   /** What the converter is doing, such as "quantizing to Q8_0". The state is `checking` meanwhile. */
   readonly step?: string | undefined;
   /** Set while the pull waits for the server's rate limit: when it continues (wall clock, ms). */

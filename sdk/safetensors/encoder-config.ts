@@ -14,6 +14,8 @@ export interface EncoderConfig {
   readonly pooling: number | null;
   readonly normalize: boolean;
   readonly lowercase: boolean;
+  /** Whether it has modules besides the transformer, the pooling and the normalization. */
+  readonly hasMoreModules: boolean;
   /** The most tokens of one input, if the folder states it. */
   readonly maxLength: number | null;
 }
@@ -43,6 +45,11 @@ const BERTS: ReadonlySet<unknown> = new Set(['bert', 'roberta', 'xlm-roberta', '
 /** Needs only the folder's JSON files. @throws GridError BAD_MODEL */
 export async function readEncoderConfig(folder: string): Promise<EncoderConfig> {
   checkModelConfig((await readJson(folder, CONFIG, ModelConfig)) ?? {});
+  return readSentenceConfig(folder);
+}
+
+/** The part that holds for either engine. @throws GridError BAD_MODEL */
+export async function readSentenceConfig(folder: string): Promise<EncoderConfig> {
   const listed = (await readJson(folder, MODULES, Modules)) ?? [];
   const modules = new Map(listed.map((module) => [module.type.split('.').at(-1) ?? '', module.path]));
   for (const [type, subfolder] of modules) {
@@ -55,6 +62,7 @@ export async function readEncoderConfig(folder: string): Promise<EncoderConfig> 
   return {
     pooling: pooling === undefined ? null : await readPooling(folder, path.posix.join(pooling, CONFIG)),
     normalize: modules.has('Normalize'),
+    hasMoreModules: [...modules.keys()].some((type) => !/^(?:Transformer|Pooling|Normalize)$/.test(type)),
     lowercase: sentence?.do_lower_case ?? false,
     maxLength: sentence?.max_seq_length ?? tokenizer?.model_max_length ?? null,
   };
@@ -73,6 +81,10 @@ export async function configForConverter(folder: string): Promise<object | null>
 
 function checkModelConfig(config: z.infer<typeof ModelConfig>): void {
   const { model_type: type, hidden_act: activation, position_embedding_type: positions } = config;
+  if (type === 'mpnet') {
+    const fix = 'pull a repository or a folder of it that has onnx/model.onnx, with --engine onnx and without --quantize';
+    throw unsupported(CONFIG, 'llama.cpp has no MPNet, so the model runs only on ONNX Runtime', fix);
+  }
   // Jina's BERT has the same model type, and its own implementation in the engine.
   if (BERTS.has(type) && /^(?:Bert|Roberta|XLMRoberta|Camembert)/.test(config.architectures?.[0] ?? '')) {
     if (typeof activation === 'string' && !activation.startsWith('gelu'))

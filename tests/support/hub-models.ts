@@ -20,8 +20,8 @@ export const SMOL = 'HuggingFaceTB/SmolLM2-135M-Instruct';
 const FOLDER = path.join(CACHE_FOLDER, 'hub-models');
 const signal = new AbortController().signal;
 
-/** The folder with a repository's configuration, tokenizer and safetensors. */
-export function hubFolder(repository: string): Promise<string> {
+/** The folder with a repository's configuration, tokenizer and safetensors, and the files `more`. */
+export function hubFolder(repository: string, more: readonly string[] = []): Promise<string> {
   return once(path.join(FOLDER, repository), async (draft) => {
     const { scheduler } = realHost();
     const hub = hubOf(process.env['HF_ENDPOINT'], process.env['HF_TOKEN']);
@@ -29,7 +29,7 @@ export function hubFolder(repository: string): Promise<string> {
     const found = await resolveSource(session, parseModelSource(`hf:${repository}`, hub.url));
     if (!('files' in found)) throw new Error(`${repository} has GGUF files`);
     const paths = [...found.files.keys()];
-    const wanted = [...descriptionFilesOf(paths), ...weightFilesOf(paths, null)];
+    const wanted = [...descriptionFilesOf(paths), ...weightFilesOf(paths, null), ...more];
     const part = path.join(draft, 'part');
     for (const [name, remote] of [...found.files].filter(([name]) => wanted.includes(name))) {
       await download({ ...session, url: remote.url, part, sha256: undefined, missingSpace: async () => 0, onProgress() {} }, remote);
@@ -58,7 +58,7 @@ function converterHash(): string {
 }
 
 /** @param make returns the path of its result in the draft folder */
-async function once(target: string, make: (draft: string) => Promise<string>): Promise<string> {
+export async function once(target: string, make: (draft: string) => Promise<string>): Promise<string> {
   if (existsSync(target)) return target;
   await mkdir(path.dirname(target), { recursive: true });
   const draft = await mkdtemp(path.join(FOLDER, '.draft-'));

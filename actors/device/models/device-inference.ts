@@ -1,6 +1,7 @@
 import { singleTimer } from '#actors/single-timer.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
-import { CHAT_REVISION_2, MODEL_TRIALS } from '#contract/agent/protocol-level.ts';
+import { CHAT_REVISION_2, MODEL_TRIALS, ONNX_MODELS } from '#contract/agent/protocol-level.ts';
+import { ONNX_PLATFORMS } from '#contract/gguf/gguf-onnx.ts';
 import { PROJECTORS } from '#contract/inference/chat-image.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 
@@ -98,7 +99,7 @@ export class DeviceInference {
 
   announce(): void {
     const { context, args, status } = this.#parts;
-    const { kinds, sequences = 1, site } = args.hello.capabilities;
+    const { kinds, sequences = 1, site, os, arch, gpus } = args.hello.capabilities;
     if (!kinds.includes('inference')) return;
     const { row, condition } = status;
     args.models().serving({
@@ -112,6 +113,8 @@ export class DeviceInference {
       loadsProjectors: status.features.has(PROJECTORS),
       lacksChatRevision: !status.features.has(CHAT_REVISION_2),
       runsTrials: status.features.has(MODEL_TRIALS),
+      runsOnnx: status.features.has(ONNX_MODELS) && ONNX_PLATFORMS.includes(`${os}-${arch}`),
+      hasModelGpu: gpus.some(({ engine }) => engine !== undefined),
       draining: condition.takesNothing,
       avoided: condition.wantedBack,
       coolsDown: condition.coolsDown,

@@ -12,6 +12,7 @@ export interface LoadNeed extends ModelNeed {
   readonly fewer?: readonly { readonly sequences: number; readonly bytes: number }[];
   /** Whether the agent can keep a part of the model in main memory. */
   readonly mayOffload?: boolean;
+  readonly isCpuOnly?: boolean;
   /** The part of the bytes that is never on a GPU, with the requested sequences or with fewer. */
   readonly mainBytesWith?: (sequences?: number) => number;
 }
@@ -40,7 +41,7 @@ export function loadChoicesOf(need: LoadNeed, pools: readonly MemoryPool[], mayH
   const variants: readonly { readonly bytes: number; readonly sequences?: number }[] = [first, ...fewer];
   const least = variants.at(-1) ?? first;
   const main = pools.findIndex(({ gpu }) => gpu === null);
-  const gpuGroups = groupsOf(pools).filter((group) => !group.includes(main));
+  const gpuGroups = need.isCpuOnly ? [] : groupsOf(pools).filter((group) => !group.includes(main));
   const granted = ({ bytes: _bytes, ...sequences }: typeof least, debit: Debit | null): Grant | null => debit && { debit, ...sequences };
 
   /** Charges main memory with the part that stays there, and lets `place` choose for the rest. */

@@ -14,7 +14,7 @@ export interface PlannedLoad {
 
 /** What an order takes on a device. An older agent ignores the model's settings: it loads its own number of sequences with a 16-bit cache. */
 export function planLoad(
-  { needsBytes, layers, sizing }: Pick<LoadOrder, 'needsBytes' | 'layers' | 'sizing'>,
+  { needsBytes, layers, sizing, isOnnx }: Pick<LoadOrder, 'needsBytes' | 'layers' | 'sizing' | 'isOnnx'>,
   { features = [], level, sequences: own = DEFAULT_SEQUENCES }: Pick<Capabilities, 'features' | 'level' | 'sequences'>,
 ): PlannedLoad {
   if (!features.includes(LOAD_PLANS)) {
@@ -31,6 +31,7 @@ export function planLoad(
       layers,
       fewer: fewer.map((sequences) => ({ sequences, bytes: bytesWith(sequences) })),
       mayOffload: true,
+      ...(isOnnx && { isCpuOnly: true }),
       mainBytesWith: (sequences = wanted) => sequences * checkpointBytes,
     },
     planFor: ({ sequences = wanted, gpuBytes }) => ({

@@ -1,79 +1,24 @@
 import type { Token } from 'node-llama-cpp';
 
-import type { ModelTask } from '#contract/inference/model-task.ts';
-import { relevanceOf } from '#contract/inference/relevance.ts';
-
-import { shortReason, type TaskValues } from '../host-protocol.ts';
-import { unitVector, vectorBytes } from '../unit-vector.ts';
-import { embeddingInput, pairInputs } from './text/encoder-input.ts';
+import { checkPurpose, type EncoderTask, runEncoderTask } from '../encoder/encoder-task.ts';
+import { shortReason } from '../host-protocol.ts';
 import { Failure } from './failure.ts';
-import type { NumberContext } from './number-contexts.ts';
 import type { TaskOptions } from './task-options.ts';
+import { encoderTextOf } from './text/encoder-text.ts';
 
-/** Embedding and reranking tasks. All inputs are tokenized and checked before the engine reads the first. */
-
-/** Results are reported when their inputs have this many tokens together, because each message takes CPU time from the engine's threads. */
-const TOKENS_PER_REPORT = 2_048;
-
-/** @throws Failure */
-export async function embed({ inputs, truncation }: Extract<ModelTask, { kind: 'embedding' }>, options: TaskOptions): Promise<void> {
+/** Runs an embedding or reranking task, one input at a time. @throws Failure */
+export async function encode(task: EncoderTask, options: TaskOptions): Promise<void> {
   const { loaded, evaluating, pause } = options;
-  // The engine would return a reranker's single score as a vector.
-  if (loaded.purpose === 'scores') throw new Failure('UNSUPPORTED', 'The model is a reranker and does not compute embeddings');
-  const context = await evaluating(loaded.embedder()).catch(unsupported);
-  const { settings } = context;
-  const read = await readAll(inputs, options, (input, i) => embeddingInput(input, `input ${i}`, { loaded, settings, truncation, pause }));
-  await computeAll(context, read, options, (outputs) => ({ vectors: outputs.map(settings.normalize ? unitVector : vectorBytes) }));
-}
-
-/** @throws Failure */
-export async function rank(
-  { query, documents, truncation, instruction }: Extract<ModelTask, { kind: 'rerank' }>,
-  options: TaskOptions,
-): Promise<void> {
-  const { loaded, evaluating, pause } = options;
-  if (loaded.purpose !== 'scores') throw new Failure('UNSUPPORTED', 'The model is not a reranker');
-  const context = await evaluating(loaded.ranker()).catch(unsupported);
-  const pairOf = await pairInputs(query, { loaded, settings: context.settings, truncation, instruction, pause });
-  const read = await readAll(documents, options, (document, i) => pairOf(document, `document ${i}`));
-  const { architecture } = loaded.model.fileInfo.metadata.general;
-  await computeAll(context, read, options, (outputs) => ({ scores: outputs.map(([output = 0]) => relevanceOf(output, architecture)) }));
-}
-
-async function readAll<T>(
-  inputs: readonly T[],
-  { cancelled, pause }: TaskOptions,
-  read: (input: T, index: number) => Promise<Token[]>,
-): Promise<Token[][]> {
-  const all: Token[][] = [];
-  let unpaused = 0;
-  for (const [index, input] of inputs.entries()) {
-    if (cancelled.aborted) break;
-    const tokens = await read(input, index);
-    all.push(tokens);
-    if ((unpaused += tokens.length) < TOKENS_PER_REPORT) continue;
-    unpaused = 0;
-    await pause();
-  }
-  return all;
-}
-
-async function computeAll(
-  context: NumberContext,
-  inputs: readonly (readonly Token[])[],
-  { evaluating, cancelled, count, values }: TaskOptions,
-  valuesOf: (outputs: number[][]) => Omit<TaskValues, 'from'>,
-): Promise<void> {
-  const outputs: number[][] = [];
-  let unreported = 0;
-  for (const [index, tokens] of inputs.entries()) {
-    if (cancelled.aborted) return;
-    count(tokens.length);
-    outputs.push(await evaluating(context.compute(tokens)));
-    if ((unreported += tokens.length) < TOKENS_PER_REPORT && index < inputs.length - 1) continue;
-    unreported = 0;
-    values({ from: index + 1 - outputs.length, ...valuesOf(outputs.splice(0)) });
-  }
+  checkPurpose(task, loaded.purpose);
+  const context = await evaluating(task.kind === 'rerank' ? loaded.ranker() : loaded.embedder()).catch(unsupported);
+  const instruction = task.kind === 'rerank' ? task.instruction : undefined;
+  const text = encoderTextOf({ loaded, settings: context.settings, instruction, pause });
+  await runEncoderTask(task, text, loaded.model.fileInfo.metadata.general.architecture, {
+    ...options,
+    async *outputsOf(inputs) {
+      for (const tokens of inputs) yield evaluating(context.compute(tokens as Token[]));
+    },
+  });
 }
 
 function unsupported(error: unknown): never {

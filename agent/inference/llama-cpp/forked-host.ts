@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { isCrash } from '../engine-crash.ts';
 import type { EngineEvents, EngineProcess } from '../engine.ts';
 import { FromHost } from '../host-protocol.ts';
+import { NO_TELEMETRY } from '../onnx/onnx-packages.ts';
 import { engineEnvironment } from './installed-engine.ts';
 
 const PROGRAM = fileURLToPath(new URL('./inference-host.main.ts', import.meta.url));
@@ -31,12 +32,18 @@ export function readLines(stream: Readable | null | undefined, onLine: (line: st
  * Starts an inference host with this environment and none of this process's Node flags.
  *
  * @param isDedicated runs it at normal instead of low priority
+ * @param isOnnx its engine is ONNX Runtime instead of node-llama-cpp
  */
-export function forkHost(environment: Readonly<Record<string, string>>, events: EngineEvents, isDedicated = false): EngineProcess {
+export function forkHost(
+  environment: Readonly<Record<string, string>>,
+  events: EngineEvents,
+  isDedicated = false,
+  isOnnx = false,
+): EngineProcess {
   // Node 24 runs TypeScript directly. The parent's flags are dropped, because they may belong to a debugger or a test runner.
-  const child: ChildProcess = fork(PROGRAM, isDedicated ? ['--normal-priority'] : [], {
+  const child: ChildProcess = fork(PROGRAM, [...(isDedicated ? ['--normal-priority'] : []), ...(isOnnx ? ['--onnx'] : [])], {
     // Without the cache, each thread would load and keep Node's TypeScript compiler.
-    env: { ...engineEnvironment(environment), NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] },
+    env: { ...engineEnvironment(environment), ...(isOnnx && NO_TELEMETRY), NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] },
     execArgv: [],
     serialization: 'advanced',
     stdio: ['ignore', 'pipe', 'pipe', 'ipc'],

@@ -39,10 +39,11 @@ process.on('unhandledRejection', (error) => tellAgent({ type: 'defect', reason: 
 if (!process.argv.includes('--normal-priority')) lowerPriority(process.pid);
 preferForOomKill();
 
+const isOnnx = process.argv.includes('--onnx');
 const pool = new Piscina({
-  filename: fileURLToPath(new URL('./inference-worker.main.ts', import.meta.url)),
+  filename: fileURLToPath(new URL(isOnnx ? '../onnx/onnx-worker.main.ts' : './inference-worker.main.ts', import.meta.url)),
   name: 'serve',
-  execArgv: engineFlags(),
+  execArgv: isOnnx ? [] : engineFlags(),
   minThreads: 1,
   maxThreads: 1,
   idleTimeout: Infinity,

@@ -5,7 +5,7 @@ import { MAX_TOKENIZED, type ModelTask } from '#contract/inference/model-task.ts
 import type { GenerationEnd } from '../host-protocol.ts';
 import type { Distribution } from '../token-sampler.ts';
 import { audit, distributionsAtOnce } from './audit/audit-run.ts';
-import { embed, rank } from './encoder-run.ts';
+import { encode } from './encoder-run.ts';
 import { Failure } from './failure.ts';
 import { likeliest, likelihoodOf, logprobOf, MAX_TOKEN_BYTES } from './likelihood.ts';
 import { plainPrompt } from './text/plain-prompt.ts';
@@ -27,8 +27,7 @@ export async function runTask(task: ModelTask, options: TaskOptions): Promise<Ge
       options.count(tokens);
     },
   };
-  if (task.kind === 'embedding') await embed(task, counting);
-  else if (task.kind === 'rerank') await rank(task, counting);
+  if (task.kind === 'embedding' || task.kind === 'rerank') await encode(task, counting);
   else if (task.kind === 'audit') await audit(task, counting);
   else if (task.kind === 'tokenize' || task.kind === 'detokenize')
     options.values(await runTokenizerTask(task, options.loaded, options.pause));

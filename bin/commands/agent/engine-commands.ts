@@ -25,7 +25,7 @@ export function engineCommands(program: Command): void {
     .addArgument(
       new Argument(
         '[engine]',
-        'cpu, cuda or vulkan for models; cuda-12 or cuda-13 for NVIDIA’s runtime; llama-server, llama-server-new or llama-server-mkl for images; webgpu for GPU kernels',
+        'cpu, cuda or vulkan for models; onnx for embeddings on CPUs; cuda-12 or cuda-13 for NVIDIA’s runtime; llama-server, llama-server-new or llama-server-mkl for images; webgpu for GPU kernels',
       ).choices(ENGINES),
     )
     .description('download an engine; without a name, the one that runs models on this machine’s GPUs')

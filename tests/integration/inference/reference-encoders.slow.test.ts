@@ -4,12 +4,14 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { endWithoutLeak, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { type HubDouble, startHubDouble } from '#tests/support/hub-double.ts';
 import { hubFolder, hubModel } from '#tests/support/hub-models.ts';
+import { onnxRepository } from '#tests/support/onnx-models.ts';
 import { type ReferenceResult, sentenceTransformers } from '#tests/support/sentence-transformers.ts';
 
 import { call, newKey } from '../gateway/visitors.ts';
 
-/** Trained embedding models and a cross-encoder in F32, through a real grid, against Sentence Transformers. */
+/** Trained embedding models and a cross-encoder in F32, on both engines of a real grid, against Sentence Transformers. */
 
 const EMBEDDERS = [
   'sentence-transformers/all-MiniLM-L6-v2',
@@ -18,6 +20,9 @@ const EMBEDDERS = [
   'sentence-transformers/paraphrase-multilingual-MiniLM-L12-v2',
 ];
 const RERANKER = 'cross-encoder/ms-marco-MiniLM-L6-v2';
+/** llama.cpp does not have its architecture. */
+const MPNET = 'sentence-transformers/all-mpnet-base-v2';
+const onBoth = (repository: string): string[][] => ['llama.cpp', 'onnx'].map((engine) => [repository, engine]);
 
 const DOCUMENTS = [
   'The lighthouse keeper climbs the stairs every evening to light the lamp.',
@@ -41,26 +46,40 @@ const QUERIES = ['How many people live in Berlin?', 'who lights the lamp', `whic
 
 const files = new Map<string, string>();
 const references = new Map<string, ReferenceResult[]>();
+let hub: HubDouble;
 let grid: Grid;
 let key = '';
 
 beforeAll(async () => {
-  const repositories = [...EMBEDDERS, RERANKER];
-  for (const repository of repositories) files.set(repository, await hubModel(repository, 'F32'));
+  const repositories = [...EMBEDDERS, RERANKER, MPNET];
+  for (const repository of [...EMBEDDERS, RERANKER]) files.set(repository, await hubModel(repository, 'F32'));
   const pairs = QUERIES.flatMap((query) => DOCUMENTS.map((document) => [query, document] as const));
   const tasks = await Promise.all(
     repositories.map(async (name) => ({ folder: await hubFolder(name), ...(name === RERANKER ? { pairs } : { texts: DOCUMENTS }) })),
   );
   for (const [i, results] of (await sentenceTransformers(tasks)).entries()) references.set(repositories[i] ?? '', results);
-  grid = await startGrid();
+  hub = await startHubDouble();
+  grid = await startGrid({ environment: { HF_ENDPOINT: hub.url } });
   const { device } = await grid.startAgent('one', { slots: 0, models: [...files.values()], threads: 1 });
   await untilPresent(grid, [device]);
   ({ key } = await newKey(grid, 'search'));
+  for (const repository of repositories) {
+    hub.repositories.set(repository, { files: await onnxRepository(repository) });
+    const pulled = await grid.corpgrid('models', 'pull', `hf:${repository}`, '--name', repository);
+    expect(pulled).toMatchObject({ code: 0, stderr: expect.stringContaining('runs on ONNX Runtime') });
+  }
 }, 1_200_000);
-afterAll(async () => endWithoutLeak(grid));
+afterAll(async () => {
+  await hub.close();
+  await endWithoutLeak(grid);
+});
 
-async function ask<T>(endpoint: string, repository: string, fields: object): Promise<T & { usage: { prompt_tokens: number } }> {
-  const body = { model: path.basename(files.get(repository) ?? '', '.gguf'), ...fields };
+function modelOf(repository: string, engine: string): string {
+  return engine === 'onnx' ? repository : path.basename(files.get(repository) ?? '', '.gguf');
+}
+
+async function ask<T>(endpoint: string, model: string, fields: object): Promise<T & { usage: { prompt_tokens: number } }> {
+  const body = { model, ...fields };
   const { status, body: answer } = await call(grid.url, 'POST', `/v1/${endpoint}`, { key, body });
   expect(status, JSON.stringify(answer)).toBe(200);
   return answer as T & { usage: { prompt_tokens: number } };
@@ -68,10 +87,10 @@ async function ask<T>(endpoint: string, repository: string, fields: object): Pro
 
 const tokenCount = (results: readonly ReferenceResult[]): number => results.reduce((sum, { tokens }) => sum + tokens.length, 0);
 
-describe.each(EMBEDDERS)('%s', (repository) => {
+describe.each([...EMBEDDERS.flatMap(onBoth), [MPNET, 'onnx']])('%s on %s', (repository, engine) => {
   it('has the tokens of the reference', async () => {
     for (const [i, { tokens: expected }] of (references.get(repository) ?? expect.unreachable()).entries()) {
-      const { tokens } = await ask<{ tokens: number[] }>('tokenize', repository, { prompt: DOCUMENTS[i]?.trim() });
+      const { tokens } = await ask<{ tokens: number[] }>('tokenize', modelOf(repository, engine), { prompt: DOCUMENTS[i]?.trim() });
       // The reference has truncated a long text before its last token.
       expect(tokens.toSpliced(expected.length - 1, tokens.length - expected.length), DOCUMENTS[i]).toEqual(expected);
     }
@@ -79,7 +98,10 @@ describe.each(EMBEDDERS)('%s', (repository) => {
 
   it('has its vectors, in direction and length', async () => {
     const expected = references.get(repository) ?? [];
-    const { data, usage } = await ask<{ data: { embedding: number[] }[] }>('embeddings', repository, { input: DOCUMENTS, truncate: true });
+    const { data, usage } = await ask<{ data: { embedding: number[] }[] }>('embeddings', modelOf(repository, engine), {
+      input: DOCUMENTS,
+      truncate: true,
+    });
     expect([data.length, usage.prompt_tokens]).toEqual([DOCUMENTS.length, tokenCount(expected)]);
     for (const [i, { embedding }] of data.entries()) {
       const reference = expected[i]?.output ?? [];
@@ -91,12 +113,16 @@ describe.each(EMBEDDERS)('%s', (repository) => {
   });
 });
 
-describe(RERANKER, () => {
+describe.each(onBoth(RERANKER))('%s on %s', (repository, engine) => {
   it.each([...QUERIES.keys()])('has the scores and the order of the reference for query %i', async (n) => {
     const expected = references.get(RERANKER)?.slice(n * DOCUMENTS.length, (n + 1) * DOCUMENTS.length) ?? [];
     const logits = expected.map(({ output: [logit = Number.NaN] }) => logit);
     const fields = { query: QUERIES[n], documents: DOCUMENTS, truncate: true, raw_scores: true };
-    const { results, usage } = await ask<{ results: { index: number; relevance_score: number }[] }>('rerank', RERANKER, fields);
+    const { results, usage } = await ask<{ results: { index: number; relevance_score: number }[] }>(
+      'rerank',
+      modelOf(repository, engine),
+      fields,
+    );
     expect(usage.prompt_tokens).toBe(tokenCount(expected));
     for (const { index, relevance_score: score } of results) expect(Math.abs(score - (logits[index] ?? Number.NaN))).toBeLessThan(0.02);
     expect(results.map(({ index }) => logits[index])).toEqual(logits.toSorted((a, b) => b - a));

@@ -1,5 +1,6 @@
 import type { LlamaModel, Token } from 'node-llama-cpp';
 
+import { checkVocabulary } from '../../encoder/encoder-input.ts';
 import { Failure } from '../failure.ts';
 import type { PromptRequest } from './prompt.ts';
 import type { PromptPart } from './tokenizer.ts';
@@ -21,10 +22,7 @@ export function plainPrompt(model: LlamaModel, { prompt = '', suffix, controlTok
   return [...begin, { token: first }, part(prompt), { token: between }, part(suffix), { token: end }];
 }
 
-/** The engine reads past the end of its tables for a token that the model does not have. @throws Failure */
+/** @throws Failure for a token that the model does not have */
 export function checkTokens(model: LlamaModel, tokens: readonly number[]): Token[] {
-  const count = model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 0;
-  const bad = tokens.find((token) => token >= count);
-  if (bad !== undefined) throw new Failure('PROMPT', `The model has ${count} tokens, and ${bad} is not one of them.`);
-  return [...tokens] as Token[];
+  return checkVocabulary(tokens, model.fileInfo.metadata.tokenizer?.ggml?.tokens.length ?? 0) as Token[];
 }

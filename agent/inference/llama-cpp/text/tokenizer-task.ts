@@ -3,7 +3,7 @@ import { MAX_TOKENIZED, type TokenizerTask } from '#contract/inference/model-tas
 import type { TaskValues } from '../../host-protocol.ts';
 import { sizeProblem, TOO_MANY_TOKENS } from '../../tokenizer-limits.ts';
 import type { LoadedModel } from '../loaded-model.ts';
-import { enclosingTokens } from './encoder-input.ts';
+import { enclosingTokens } from './encoder-text.ts';
 import { Failure } from '../failure.ts';
 import { checkTokens } from './plain-prompt.ts';
 

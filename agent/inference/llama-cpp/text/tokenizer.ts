@@ -3,6 +3,7 @@ import { z } from 'zod';
 
 import type { Truncation } from '#contract/inference/model-task.ts';
 
+import { cutTokens } from '../../encoder/encoder-input.ts';
 import { Failure } from '../failure.ts';
 import { bytesOfPiece } from './token-bytes.ts';
 import { WordPiece } from './word-piece.ts';
@@ -148,12 +149,6 @@ const WordPieceOptions = z.object({
   unknown_token_id: z.number().catch(100),
   normalizer: z.object({ lowercase: z.boolean().optional(), strip_accents: z.boolean().optional() }).catch({}),
 });
-
-/** At most `length` tokens. The others are removed at `side`. */
-export function cutTokens(tokens: readonly Token[], length: number, side: Truncation['side'] = 'end'): Token[] {
-  const kept = Math.min(Math.max(0, length), tokens.length);
-  return side === 'end' ? tokens.slice(0, kept) : tokens.slice(tokens.length - kept);
-}
 
 /** A model's control tokens by name. */
 export function controlTokensOf(model: LlamaModel): Map<string, number> {

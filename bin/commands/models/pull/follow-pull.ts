@@ -18,6 +18,7 @@ export async function followPull(client: GridClient, { id, size }: PullReport, d
   const listener = listenerOf(progress, (pull: PullReport) => pullLine({ ...pull, size: pull.size ?? size }, doing));
   const report = await follow(poll, ({ state }) => state === 'done' || state === 'failed', listener);
   progress.end();
+  if (report.state === 'done' && report.engineNote !== undefined) note(report.engineNote);
   if (report.state === 'done' && report.reason !== null) note(`corpgrid: ${report.reason}`);
   if (report.state !== 'failed') return report.name;
   const code = BAD_INPUT.find((known) => known === report.code) ?? 'MODEL_FAILED';

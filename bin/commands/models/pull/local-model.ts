@@ -48,7 +48,7 @@ export function openLocalModel(model: LocalModel): Promise<ByteFile | null> {
 /** Converts into the cache, because the system's temporary folder may be in memory. The result is deleted when the process exits. */
 export async function convertLocalModel(
   model: LocalModel,
-  wanted: Pick<Conversion, 'quantize' | 'asProjector'>,
+  wanted: Pick<Conversion, 'quantize' | 'engine' | 'asProjector'>,
   progress: Progress,
 ): Promise<{ file: ByteFile; hasProjector: boolean }> {
   await mkdir(CACHE_FOLDER, { recursive: true });

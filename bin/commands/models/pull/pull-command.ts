@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs';
 
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 
 import { type Progress, withHeartbeat } from '#bin/terminal/progress.ts';
 import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import { libraryNameFix, withHubScheme } from '#contract/inference/hub-names.ts';
-import type { ModelReport, PullModel } from '#contract/inference/models.ts';
+import { type ModelReport, PullEngine, type PullModel } from '#contract/inference/models.ts';
 import { Quantization } from '#contract/inference/quantization.ts';
 import { GridError } from '#runtime/errors.ts';
 import { refuseUrl } from '#runtime/files/local-path.ts';
@@ -26,6 +26,7 @@ interface PullOptions extends GridOptions {
   readonly context?: string;
   readonly projector?: string | false;
   readonly quantize?: Quantization;
+  readonly engine?: PullEngine;
   readonly dryRun?: boolean;
   readonly trial: boolean;
 }
@@ -39,6 +40,9 @@ export function pullCommand(models: Command, printModels: (models: readonly Mode
     .description('add a model to the grid; devices download it from there')
     .option('--name <name>', 'model name used in requests (default: the name of the repository, file or folder)')
     .option('--quantize <type>', `store the weights as ${Quantization.options.join(', ')}, with llama.cpp’s quantizer`, parseQuantization)
+    .addOption(
+      new Option('--engine <name>', 'what runs an embedding model or a reranker; onnx is faster on CPUs').choices(PullEngine.options),
+    )
     .option('--sha256 <hex>', 'expected SHA-256 of the file; for a multi-part or converted model, of the resulting file')
     .option('--context <tokens>', 'context size for prompt and completion together (default: up to 65536, as fits the connected devices)')
     .option('--base <model>', 'add the file as a LoRA adapter for this base model')
@@ -78,7 +82,8 @@ async function preview(source: string, options: PullOptions): Promise<void> {
         'give an hf: source or an http(s) address, without --base and --projector',
     });
   }
-  const wanted = { source, contextSize: contextOf(options), withProjector: options.projector !== false, quantize: options.quantize };
+  const { quantize, engine } = options;
+  const wanted = { source, contextSize: contextOf(options), withProjector: options.projector !== false, quantize, engine };
   const found = await withHeartbeat(`reading the header of ${source}`, () => clientOf(options).previewModel(wanted));
   const named = { ...found, name: options.name ?? found.name };
   printResult(options, named, printPreview);
@@ -104,9 +109,9 @@ async function pull(source: string, options: PullOptions, progress: Progress): P
   const client = clientOf(options);
   const contextSize = contextOf(options);
   // Undefined fields are not sent.
-  const { sha256, base, scale, quantize } = options;
+  const { sha256, base, scale, quantize, engine } = options;
   const trial = options.trial ? undefined : false;
-  const wanted = { source, name: options.name, trial, sha256, contextSize, base, scale, quantize };
+  const wanted = { source, name: options.name, trial, sha256, contextSize, base, scale, quantize, engine };
   const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false }, progress);
   if (typeof options.projector === 'string')
     await addFile(client, { source: sourceOf(options.projector), name, asProjector: true, trial }, progress);

@@ -1,5 +1,6 @@
 import { modelSize } from '#bin/terminal/model-size.ts';
 import { print, printTable } from '#bin/terminal/print.ts';
+import { ONNX, ONNX_FILES } from '#contract/gguf/gguf-onnx.ts';
 import type { FitKind, ModelPreview } from '#contract/inference/model-fit.ts';
 import { kindOf } from '#contract/inference/model-kind.ts';
 
@@ -21,9 +22,10 @@ export function printPreview({
   missingDiskBytes,
 }: ModelPreview): void {
   const needs = [...new Set([modelSize(minBytes), modelSize(needsBytes)])].join(' to ');
+  const converted = facts.architecture === ONNX ? ONNX_FILES.graph : 'safetensors';
   printTable(
     ['MODEL', 'KIND', 'FILE', 'DOWNLOAD', 'NEEDS', 'CONTEXT'],
-    [[name, `${kindOf(facts)} (${facts.architecture})`, isConverted ? 'safetensors' : file, modelSize(size), needs, contextSize]],
+    [[name, `${kindOf(facts)} (${facts.architecture})`, isConverted ? converted : file, modelSize(size), needs, contextSize]],
   );
   print('');
   if (devices.length === 0) print('no connected device serves models');

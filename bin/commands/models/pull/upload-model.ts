@@ -15,7 +15,7 @@ import { convertLocalModel, findLocalModel, openLocalModel } from './local-model
 
 /** Uploads a model from this machine and returns its name. Everything that is quick to check is checked before the weights are read. */
 export async function uploadModel(client: GridClient, given: PullModel, progress: Progress): Promise<string> {
-  const { source, sha256, quantize, withProjector = true, trial: _trial, ...wanted } = given;
+  const { source, sha256, quantize, engine, withProjector = true, trial: _trial, ...wanted } = given;
   const asProjector = wanted.asProjector === true;
   if (wanted.scale !== undefined && wanted.base === undefined) {
     throw new GridError('BAD_REQUEST', 'a scale applies only to an adapter', {
@@ -25,7 +25,7 @@ export async function uploadModel(client: GridClient, given: PullModel, progress
   }
   const local = await findLocalModel(source);
   if (asProjector && local.projector !== undefined) return uploadModel(client, { ...given, source: local.projector }, progress);
-  const opened = await openLocalModel(local);
+  const opened = engine === 'onnx' ? null : await openLocalModel(local);
   if (opened !== null && opened.size > OBJECT_LIMIT)
     throw new GridError('TOO_LARGE', `a model file can be at most ${modelSize(OBJECT_LIMIT)}`, { path: 'source' });
   const name = checkedName(wanted.name ?? (quantize === undefined ? local.name : `${local.name}:${quantize}`));
@@ -36,7 +36,9 @@ export async function uploadModel(client: GridClient, given: PullModel, progress
     throw new GridError('FORBIDDEN', 'adding a model requires an admin key', { fix: 'ask an administrator of the grid' });
   }
   const { file: whole, hasProjector } =
-    opened === null || quantize !== undefined ? await convertLocalModel(local, { quantize, asProjector }, progress) : { file: opened };
+    opened === null || quantize !== undefined
+      ? await convertLocalModel(local, { quantize, engine, asProjector }, progress)
+      : { file: opened };
   const file = await sendFile(client, whole, sha256, whole === opened && local.isSafetensors, progress);
   const before = sampling && (await client.models()).find((model) => model.name === name);
   await register(client, { ...wanted, name, file }, progress);

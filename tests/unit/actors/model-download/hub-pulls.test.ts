@@ -173,13 +173,13 @@ describe('a preview', () => {
     hub.repositories.set('o/parts', { files: { ...splitGguf('m-Q4_K_M', modelOf(), 3), 'mmproj-F16.gguf': Buffer.alloc(7) } });
     const source = parseModelSource('hf:o/parts', hub.url);
     const retrying = { ...sessionWith(), after: () => ({ cancel() {} }) };
-    expect(await inspectRemoteModel(retrying, source, true)).toMatchObject({
+    expect(await inspectRemoteModel(retrying, source, {})).toMatchObject({
       file: 'm-Q4_K_M-00001-of-00003.gguf',
       header: { tensorCount: 6, weightBytes: 240 },
       projector: { size: 7 },
     });
-    expect((await inspectRemoteModel(retrying, source, false)).projector).toBeUndefined();
-    await expect(inspectRemoteModel(sessionWith(), source, true)).rejects.toMatchObject({
+    expect((await inspectRemoteModel(retrying, source, { withProjector: false })).projector).toBeUndefined();
+    await expect(inspectRemoteModel(sessionWith(), source, {})).rejects.toMatchObject({
       code: 'MODEL_FAILED',
       message: expect.stringContaining('45 s'),
     });

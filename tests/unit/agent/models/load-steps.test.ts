@@ -34,6 +34,7 @@ async function scene(
     plansFile: more.plansFile,
     gpus: plan,
     engines: {
+      onnx: async () => {},
       builtIn: async () => ({ plan, tryEngine }),
       server: async (name) =>
         installed.has(name) ? { name, plan, server: vi.fn<() => never>() } : Promise.reject(new Error('no download')),

@@ -75,6 +75,7 @@
           {:else}
             <Button aria-label="Dismiss the pull of {pull.name}" onclick={() => dismissed.add(pull.id)}>Dismiss</Button>
           {/if}
+          {#if pull.state === 'done' && pull.engineNote}<p class="reason"><Sentence text={pull.engineNote} /></p>{/if}
           {#if pull.reason !== null && (!pull.cancelled || pull.fix !== null)}
             <p class="reason" role="alert"><Sentence text={pull.reason} /> {#if pull.fix}<Sentence text={pull.fix} />{/if}</p>
           {/if}

@@ -1,0 +1,80 @@
+import path from 'node:path';
+
+import { expect, it, onTestFinished } from 'vitest';
+
+import { loadChoicesOf } from '#actors/device/models/load-choices.ts';
+import { planLoad } from '#actors/device/models/load-plan.ts';
+import { poolsOf } from '#actors/device/models/memory-pools.ts';
+import { withEngine } from '#actors/model-download/choose-engine.ts';
+import { resolveSource } from '#actors/model-download/hub-repository.ts';
+import { hubOf, parseModelSource } from '#actors/model-download/model-source.ts';
+import { inspectOnnx } from '#bin/conversion/onnx-conversion.ts';
+import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
+import { realHost } from '#runtime/host.ts';
+import { checkEncoder } from '#sdk/safetensors/encoder.ts';
+import { startHubDouble } from '#tests/support/hub-double.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
+
+const DESK = { memoryBytes: 2 ** 33, gpuBytes: 0, runsOnnx: true };
+const GPU = { ...DESK, hasModelGpu: true };
+const SIZES = { max_position_embeddings: 512, vocab_size: 9, hidden_size: 8, num_hidden_layers: 1, num_attention_heads: 1 };
+const MPNET = { 'config.json': { ...SIZES, architectures: ['MPNetForMaskedLM'], model_type: 'mpnet' } };
+const FILES = {
+  'config.json': { ...SIZES, architectures: ['BertModel'] },
+  'tokenizer.json': { normalizer: { lowercase: true } },
+  'modules.json': [{ type: 'Pooling', path: '1_Pooling' }],
+  '1_Pooling/config.json': {},
+  'model.safetensors': 0,
+  'onnx/model.onnx': 0,
+};
+
+/** What the pull says. Of llama.cpp's conversion, only the checks of the configuration run. */
+async function choose({ files = {}, machines = [DESK], ...wanted }): Promise<string> {
+  const hub = await startHubDouble();
+  onTestFinished(() => hub.close());
+  const present = Object.entries({ ...FILES, ...files }).filter(([, json]) => json !== null);
+  hub.repositories.set('o/m', { files: Object.fromEntries(present.map(([name, json]) => [name, Buffer.from(JSON.stringify(json))])) });
+  const { scheduler } = realHost();
+  const session = {
+    hub: hubOf(hub.url),
+    signal: new AbortController().signal,
+    after: (ms, run) => scheduler.after(ms, run),
+    random: () => 0,
+  };
+  const folder = await temporaryFolder('pull');
+  const inspect = (given) =>
+    given.engine === 'onnx' ? inspectOnnx(given) : checkEncoder(given.source).then(() => ({ header: { purpose: 'vectors' } }));
+  const place = { converter: { inspect }, partOf: (index) => path.join(folder, `${index}`), workFolder: path.join(folder, 'work') };
+  const found = await resolveSource(session, parseModelSource('hf:o/m', hub.url), wanted);
+  const said = withEngine(session, { ...found, ...wanted, machines: async () => machines }, place, async (_, note) => note);
+  return said.catch(({ message, fix }) => `refused: ${message}; ${fix}`);
+}
+
+it.each([
+  [/runs on ONNX Runtime, on CPUs$/, {}],
+  [/runs on ONNX/, { machines: [GPU], engine: 'onnx' }],
+  [/llama.cpp, because the grid has GPUs/, { machines: [DESK, GPU] }],
+  [/llama.cpp, because an agent is too old/, { machines: [DESK, { ...DESK, runsOnnx: false }] }],
+  [/llama.cpp, because no machine/, { machines: [] }],
+  [/llama.cpp, because a machine lacks the memory/, { machines: [{ ...DESK, memoryBytes: 2 ** 26 }] }],
+  [/llama.cpp, because Q8_0/, { quantize: 'Q8_0' }],
+  [/llama.cpp, because --sha256/, { sha256: '0'.repeat(64) }],
+  [/llama.cpp, because the pull asks/, { engine: 'llama.cpp' }],
+  [/llama.cpp, because .* separate file/, { files: { 'onnx/model.onnx_data': 0 } }],
+  [/llama.cpp, because .* lower case/, { files: { 'tokenizer_config.json': { do_lower_case: false } } }],
+  [/llama.cpp, because .* not an encoder/, { files: { '1_Pooling/config.json': { pooling_mode: 'lasttoken' } } }],
+  [/refused: .* Q8_0/, { quantize: 'Q8_0', engine: 'onnx' }],
+  [/refused: .* pooling; .*--engine onnx/, { files: { 'modules.json': null, 'model.safetensors': null } }],
+  [/with mean pooling/, { files: { 'modules.json': null, 'model.safetensors': null }, engine: 'onnx' }],
+  [/runs on ONNX/, { files: MPNET, machines: [GPU] }],
+  [/refused: llama.cpp has no MPNet.* has onnx\/model.onnx/, { files: { ...MPNET, 'onnx/model.onnx': null } }],
+  [/refused: llama.cpp has no MPNet.* without --quantize/, { files: MPNET, quantize: 'Q8_0' }],
+])('a pull says %s (case %#)', async (said, given) => {
+  expect(await choose(given)).toMatch(said);
+});
+
+it('charges an ONNX model to the main memory of a machine with a GPU', () => {
+  const pools = poolsOf({ memoryBytes: 2 ** 33, gpus: [{ engine: 'cuda', memoryBytes: 2 ** 33 }] });
+  const { need } = planLoad({ needsBytes: 1_000, isOnnx: true }, { features: [LOAD_PLANS] });
+  expect(loadChoicesOf(need, pools, () => false).map((choice) => choice([2 ** 33, 2 ** 33])?.debit)).toEqual([[0, 1_000]]);
+});
