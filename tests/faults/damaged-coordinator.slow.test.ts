@@ -107,6 +107,7 @@ it('damaged objects give the right result, or are named', { timeout: 400_000 }, 
     await submit(grid, `stored ${kind}`);
     for (const file of await newObjects()) await damage(file, kind, random);
     jobs.set(`input before the job ${kind}`, await submit(grid, `stored ${kind}`));
+    await newObjects();
   }
   await startAgents(grid, ['desk']);
   for (const job of jobs.values()) await job.ended();

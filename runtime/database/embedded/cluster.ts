@@ -9,6 +9,7 @@ import type { DatabaseLog } from '../database-log.ts';
 import { type Binaries, findBinaries } from './binaries.ts';
 import { type ClusterFolder, DATABASE, MAJOR, ROLE } from './cluster-folder.ts';
 import { type ClusterState, newClusterState, readClusterState, writeClusterState } from './cluster-state.ts';
+import { removeDamagedLock } from './damaged-lock.ts';
 import { readPostmasterPid } from './postmaster-pid.ts';
 import { mayBeRunning } from './processes.ts';
 import { chooseRunAs, fileOwner, NOBODY, type RunAs, type RunMode } from './run-as.ts';
@@ -75,6 +76,7 @@ export async function prepareCluster(folder: ClusterFolder, options: ClusterOpti
   // Written last: until the state file names the new place, the old one is authoritative.
   if (stored === null || stored.place !== state.place) await writeClusterState(folder.state, state);
   if (moving) await rm(folder.data, { recursive: true, force: true });
+  await removeDamagedLock(data, state.port, options.log);
   const password = await readSecret({ binaries, runAs, data, secret: folder.secret }, options.log);
   return { folder, binaries, runAs, data, password, state };
 }

@@ -11,10 +11,11 @@ import type { SqlClient } from '../sql-client.ts';
 import { clusterFolder } from './cluster-folder.ts';
 import { writeClusterState } from './cluster-state.ts';
 import { type Cluster, type ClusterOptions, prepareCluster } from './cluster.ts';
+import { removeDamagedLock } from './damaged-lock.ts';
 import { choosePort, isFree } from './free-port.ts';
 import { connectToOwn, serverUrl } from './identity.ts';
 import { parentDeathGuard } from './run-as.ts';
-import { stopLeftovers, findRunning, removeDamagedLock, type RunningServer } from './running-server.ts';
+import { stopLeftovers, findRunning, type RunningServer } from './running-server.ts';
 import { type LaunchOptions, launchServer, type ServerProcess } from './server-process.ts';
 
 /**

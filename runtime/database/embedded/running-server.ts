@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -10,7 +9,7 @@ import { isAlive } from '#runtime/os/processes.ts';
 import { isConnectionLost } from '../connection-errors.ts';
 import type { DatabaseLog } from '../database-log.ts';
 import type { Cluster } from './cluster.ts';
-import { isFree } from './free-port.ts';
+import { removeDamagedLock } from './damaged-lock.ts';
 import { connectToOwn } from './identity.ts';
 import { readPostmasterPid } from './postmaster-pid.ts';
 import { mayBeRunning, postgresIn, signal } from './processes.ts';
@@ -57,20 +56,6 @@ export async function findRunning(cluster: Cluster, host: Host, log: DatabaseLog
   await stopLeftovers(cluster.data, host, log);
   await removeDamagedLock(cluster.data, cluster.state.port, log);
   return null;
-}
-
-/**
- * PostgreSQL does not start beside a lock file that it cannot read. Call this after `stopLeftovers`. That finds processes only on Linux;
- * elsewhere the port shows whether the server runs.
- */
-export async function removeDamagedLock(dataFolder: string, port: number | null, log: DatabaseLog): Promise<void> {
-  const file = path.join(dataFolder, 'postmaster.pid');
-  if (!existsSync(file) || (await readPostmasterPid(dataFolder)) !== null) return;
-  if (process.platform !== 'linux' && port !== null && !(await isFree(port))) {
-    throw new GridError('DATABASE', `The lock file ${file} is damaged.`, { fix: `Stop the program on port ${port}, and start again.` });
-  }
-  log.warn({ file }, 'Removing a damaged lock file of the database.');
-  await rm(file, { force: true });
 }
 
 /** Whether our own server responds on the port. @throws GridError if another one does */
