@@ -11,7 +11,7 @@ import { type ConversionPlace, type Inspected, inspectSafetensors, type Safetens
 
 /** Chooses between ONNX Runtime and llama.cpp for a repository (decision 0103). */
 
-export interface ChoiceInputs extends Pick<PullModel, 'sha256'> {
+export interface ChoiceInputs extends Pick<PullModel, 'sha256' | 'contextSize'> {
   readonly machines: () => Promise<readonly ServingMachine[]>;
 }
 
@@ -48,14 +48,16 @@ export async function withEngine<T>(
   const obstacle = obstacleOf(wanted);
   if (wanted.engine === 'onnx' || ![...wanted.files.keys()].some(isWeightFile)) {
     if (obstacle === null) return onOnnx();
+    if (wanted.engine === 'llama.cpp')
+      throw refusal(`${wanted.repository} has no GGUF model and no safetensors`, 'pull the original repository');
     throw refusal(`the model cannot run on ONNX Runtime, because ${obstacle}`, 'pull a repository with safetensors, without --engine');
   }
   if (obstacle !== null) return onLlamaCpp(obstacle);
   const machines = await wanted.machines();
   const preference = whyPreferLlamaCpp(wanted, machines);
   if (preference === null)
-    return onOnnx((model) => checkMemory(model, machines)).catch((error: unknown) => onLlamaCpp(reasonOf(error, session)));
-  return onLlamaCpp(`${preference}; a pull with --engine onnx is faster on CPUs`).catch((error: unknown) => {
+    return onOnnx((model) => checkMemory(model, wanted, machines)).catch((error: unknown) => onLlamaCpp(reasonOf(error, session)));
+  return onLlamaCpp(`${preference}; a pull with --engine onnx and another --name is faster on CPUs`).catch((error: unknown) => {
     if (!(error instanceof GridError) || (error.code !== 'BAD_MODEL' && error.code !== 'BAD_CONFIGURATION')) throw error;
     return onOnnx().catch((second: unknown) => Promise.reject(second instanceof GridError && second.code === 'BAD_MODEL' ? error : second));
   });
@@ -77,8 +79,9 @@ function whyPreferLlamaCpp({ sha256 }: ChoiceInputs, machines: readonly ServingM
 }
 
 /** With a long context, ONNX Runtime needs several times the memory of llama.cpp. */
-function checkMemory({ header }: Inspected, machines: readonly ServingMachine[]): void {
-  const bytes = estimateModelMemory(header, defaultUseOf(header, machines));
+function checkMemory({ header }: Inspected, { contextSize }: ChoiceInputs, machines: readonly ServingMachine[]): void {
+  const use = defaultUseOf(header, machines);
+  const bytes = estimateModelMemory(header, { ...use, contextSize: contextSize ?? use.contextSize });
   if (machines.some(({ memoryBytes }) => memoryBytes < bytes))
     throw new GridError('BAD_MODEL', 'a machine lacks the memory to run it on ONNX Runtime');
 }

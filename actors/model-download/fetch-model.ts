@@ -95,7 +95,7 @@ async function fetchConverted(
     return { ...files, projector: await store(true).catch(badModelOf) };
   }
   try {
-    return await withEngine(session, { ...repository, sha256, machines: registry.machines }, place, convert);
+    return await withEngine(session, { ...repository, sha256, contextSize, machines: registry.machines }, place, convert);
   } finally {
     // A retry uses only the downloads.
     await removeTree(place.workFolder);

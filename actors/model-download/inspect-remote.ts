@@ -22,7 +22,7 @@ const TIMEOUT_SECONDS = 45;
 export async function inspectRemoteModel(
   session: HttpSession,
   source: ModelSource,
-  { withProjector = true, engine, machines }: Pick<PullModel, 'withProjector' | 'engine'> & ChoiceInputs,
+  { withProjector = true, engine, contextSize, machines }: Pick<PullModel, 'withProjector' | 'engine'> & ChoiceInputs,
   place: Omit<ConversionPlace, 'onStep'>,
 ): Promise<Omit<RemoteModel, 'missingDiskBytes'>> {
   const late = new AbortController();
@@ -33,7 +33,7 @@ export async function inspectRemoteModel(
     const found = await resolveSource(timed, source, { engine });
     if ('files' in found) {
       const onStep = (next: string): void => void (step = next);
-      const chosen = await withEngine(timed, { ...found, machines }, { ...place, onStep }, async (model) => model);
+      const chosen = await withEngine(timed, { ...found, contextSize, machines }, { ...place, onStep }, async (model) => model);
       const { header, projector, size, workBytes } = chosen;
       return { name: source.name, file: null, header, projector: withProjector ? projector : undefined, size, workBytes };
     }

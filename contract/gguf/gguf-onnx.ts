@@ -6,7 +6,7 @@ import type { GgufFrame } from './gguf-frame.ts';
  */
 export const ONNX = 'onnx';
 
-/** Their paths in a repository, and the names of their tensors. */
+/** The paths of the graph and the tokenizer in a repository, which are also the names of their tensors. */
 export const ONNX_FILES = { graph: 'onnx/model.onnx', tokenizer: 'tokenizer.json' } as const;
 
 /** llama.cpp's numbers for `pooling_type`. */
@@ -15,7 +15,7 @@ export const ONNX_POOLING = { mean: 1, cls: 2, rank: 4 } as const;
 /** The most tokens of a batch with several inputs. Larger batches are no faster, and delay a cancellation. */
 export const ONNX_BATCH_TOKENS = 512;
 
-/** Those for which onnxruntime-node has a binary. */
+/** The platforms for which onnxruntime-node has a binary. */
 export const ONNX_PLATFORMS = ['linux-x64', 'linux-arm64', 'win32-x64', 'win32-arm64', 'darwin-arm64'];
 
 export function onnxPoolingOf({ entries }: GgufFrame): unknown {

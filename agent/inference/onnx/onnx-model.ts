@@ -12,8 +12,8 @@ import type { LoadOptions } from '../host-protocol.ts';
 import { onnxPackage, type Session } from './onnx-packages.ts';
 import { type OnnxText, openText } from './onnx-text.ts';
 
-/** Another number of threads needs a new session, which costs as much as a load. Fewer threads apply at once, and more after this time. */
-const MORE_THREADS_AFTER_MS = 30_000;
+/** Another number of threads costs as much as a load. Fewer apply at once, and more this long after the last batch that needed fewer. */
+const MORE_THREADS_AFTER_MS = 300_000;
 
 interface OpenFile {
   readonly path: string;
@@ -30,7 +30,7 @@ export class OnnxModel {
   readonly #file: OpenFile;
   readonly #runtime = onnxPackage('onnxruntime-node');
   readonly #clock = realHost().clock;
-  #current: { readonly session: Session; readonly threads: number; readonly at: number } | undefined;
+  #current: { readonly session: Session; readonly threads: number; neededAt: number } | undefined;
   #lastBatch: Promise<unknown> = Promise.resolve();
 
   private constructor(file: OpenFile, text: OnnxText, threads: number) {
@@ -106,7 +106,8 @@ export class OnnxModel {
   async #session(): Promise<Session> {
     const { threads } = this;
     const known = this.#current;
-    if (known && (threads === known.threads || (threads > known.threads && this.#clock.now() - known.at < MORE_THREADS_AFTER_MS)))
+    if (known !== undefined && threads === known.threads) known.neededAt = this.#clock.now();
+    if (known && (threads === known.threads || (threads > known.threads && this.#clock.now() - known.neededAt < MORE_THREADS_AFTER_MS)))
       return known.session;
     this.#current = undefined;
     await known?.session.release();
@@ -115,7 +116,7 @@ export class OnnxModel {
     // Memory patterns would be kept for each shape of a batch.
     const options = { intraOpNumThreads: threads, enableMemPattern: false, extra };
     const session = await readPart(this.#file, ONNX_FILES.graph).then((graph) => this.#runtime.InferenceSession.create(graph, options));
-    this.#current = { session, threads, at: this.#clock.now() };
+    this.#current = { session, threads, neededAt: this.#clock.now() };
     releaseMemory();
     return session;
   }
