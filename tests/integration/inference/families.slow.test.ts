@@ -23,7 +23,7 @@ import { modelOnTrial, sampling } from './model-on-trial.ts';
 
 const FAMILIES = [
   'meta-llama-Llama-3.1-8B-Instruct', 'Qwen-Qwen3-0.6B', 'Qwen3-Coder', 'Qwen3.5-4B', 'GLM-4.7-Flash', 'google-gemma-4-31B-it',
-  'Mistral-Small-3.2-24B-Instruct-2506', 'openai-gpt-oss-120b', 'deepseek-ai-DeepSeek-V3.2', 'LFM2.5-8B-A1B',
+  'Mistral-Small-3.2-24B-Instruct-2506', 'openai-gpt-oss-120b', 'deepseek-ai-DeepSeek-V3.2', 'LFM2.5-8B-A1B', 'MiniMax-M3',
 ]; // prettier-ignore
 const LOAD = { contextSize: 8_192 };
 
@@ -33,7 +33,15 @@ function requestFor(choice: ToolChoice, maxTokens = 100): GenerationRequest {
     toolUse,
     toolSchemas: SAMPLE_TOOLS.map(({ parameters }) => ({ schema: JSON.parse(parameters), isStrict: false })),
   });
-  return { messages: [SAMPLE_QUESTION], toolUse, grammar, thinking: 'auto', nativeTemplate: true, sampling: sampling({ maxTokens }) };
+  return {
+    messages: [SAMPLE_QUESTION],
+    toolUse,
+    grammar,
+    thinking: 'auto',
+    nativeTemplate: true,
+    chatRevision: 2,
+    sampling: sampling({ maxTokens }),
+  };
 }
 
 function complete(model: InferenceHost, request: GenerationRequest) {
