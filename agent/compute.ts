@@ -9,6 +9,7 @@ import { ModelEngines } from '#agent/models/model-engines.ts';
 import type { StartStage } from '#agent/models/model-stages.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
+import { deviceTrial } from '#agent/sandbox/gpu-trial.ts';
 import { logSandbox } from '#agent/sandbox/log-sandbox.ts';
 import { bareProcess } from '#agent/sandbox/sandbox.ts';
 import type { GpusFound } from '#agent/telemetry/gpus/find-gpus.ts';
@@ -35,17 +36,24 @@ export function searchSandbox({ slots, installForSandbox, own }: AgentOptions): 
 }
 
 export async function planCompute(options: AgentOptions, found: GpusFound, confining: Promise<FoundSandbox> | undefined): Promise<Compute> {
+  const confinement = await confining;
   const plan = await planGpus(found.gpus, {
     selection: options.gpu ?? 'auto',
     environment: process.env,
     tryEngine: options.llamaServer === undefined ? installingTrial(found.gpus) : tryLlamaServer.bind(null, options.llamaServer),
+    tryDevices: confinement && deviceTrial(found.gpus, confinement.sandbox, options.systemRoot),
   });
   const usableGpus = gpuCapabilities(plan, memoryBytes());
-  const confinement = await confining;
   const { own, takesPrograms } = confinement?.sandbox ?? {};
   if (confinement && (own || !takesPrograms) && options.onNoFullSandbox) options.onNoFullSandbox(confinement);
   else if (confinement !== undefined) logSandbox(confinement, options.log);
-  return { found, plan, usableGpus, confinement, ownSandbox: own && { ...own, serves: options.isLocal === true ? 'admins' : 'tenant' } };
+  return {
+    found,
+    plan,
+    usableGpus,
+    confinement,
+    ownSandbox: own && { ...own, givesGpus: true, serves: options.isLocal === true ? 'admins' : 'tenant' },
+  };
 }
 
 export function openEngines(options: AgentOptions, { plan }: Compute, parts: { host: Host; bulk: BulkWork; caches: Caches }): ModelEngines {
@@ -90,7 +98,8 @@ export function stageStarter({ installForSandbox, systemRoot, log }: AgentOption
 }
 
 export function printGpus(gpus: Capabilities['gpus'], problems: readonly string[], log: Log): void {
-  for (const { name, memoryBytes, engine, unused } of gpus) {
+  for (const { name, memoryBytes, engine, unused, notOffered } of gpus) {
+    if (notOffered !== undefined && notOffered !== unused) log.warn({ gpu: name, reason: notOffered }, 'jobs do not get this GPU');
     if (engine === undefined) log.warn({ gpu: name, reason: unused }, 'models do not use this GPU');
     else log.info({ gpu: name, memoryBytes, engine }, 'models use this GPU');
   }

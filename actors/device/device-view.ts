@@ -1,4 +1,5 @@
 import type { Capabilities, Gpu } from '#contract/agent/agent-link.ts';
+import { whyNotOffered } from '#contract/agent/gpu-choice.ts';
 import type { UpdateProgress } from '#contract/agent/agent-update.ts';
 import { MODEL_BARS, modelBarOf } from '#contract/agent/model-bars.ts';
 import { isDiskFull, isMeteredOut, UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
@@ -33,11 +34,9 @@ const ABSENT: SessionView = {
   modelsOnGpu: () => 0,
 };
 
-function gpuSummary(
-  { name, backend, memoryBytes, unified = false, driver, engine, unused }: Gpu,
-  at: number,
-  session: SessionView,
-): GpuSummary {
+function gpuSummary(gpu: Gpu, at: number, session: SessionView): GpuSummary {
+  const { name, backend, memoryBytes, unified = false, driver, engine, unused } = gpu;
+  const notOffered = whyNotOffered(gpu);
   const tried = session.vitals.gpuUnused?.[at];
   const watts = session.vitals.gpuWatts?.[at] ?? null;
   return {
@@ -51,6 +50,7 @@ function gpuSummary(
     celsius: session.vitals.gpuCelsius?.[at] ?? null,
     unused: tried !== undefined ? tried : engine === undefined ? (unused ?? 'its agent reports no reason') : null,
     ...(watts !== null && { watts }),
+    ...(notOffered !== undefined && { notOffered }),
   };
 }
 

@@ -107,6 +107,8 @@ function machinesOf({ constraints, resources }: JobSpec): unknown[] {
     Math.ceil(resources?.cores ?? 1),
     resources?.gpu?.count,
     resources?.gpu?.backend,
+    resources?.gpu?.type,
+    resources?.gpu?.minMemoryMiB,
   ];
 }
 

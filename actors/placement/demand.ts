@@ -1,4 +1,5 @@
 import { type AccessNeeds, accessNeedsOf } from '#contract/agent/access-order.ts';
+import { type GpuChoice, gpuChoiceOf } from '#contract/agent/gpu-choice.ts';
 import { archOf, type BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import { firstDriverOf } from '#contract/environments/cuda-version.ts';
 import { imageOf } from '#contract/environments/environment-request.ts';
@@ -53,6 +54,7 @@ export interface Demand {
   /** The systems whose older agents would get the job's inputs wrong. Each becomes known with the first attempt that is leased to one. */
   needsRegularInputs?: Set<string>;
   readonly gpus: number;
+  readonly gpuChoice: GpuChoice;
   readonly uses?: Resources['uses'];
   /** The memory needed on each GPU; null for whole GPUs. */
   readonly vramMiB: number | null;
@@ -128,6 +130,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     inputMiB: Math.floor(own / MIB),
     needsChunks: needsChunks(spec),
     gpus: resources.gpu?.count ?? 0,
+    gpuChoice: gpuChoiceOf(spec),
     uses: resources.uses,
     vramMiB: resources.gpu?.vramMiB ?? null,
     backend: resources.gpu?.backend ?? (spec.environmentBuild?.cuda === undefined ? null : 'cuda'),

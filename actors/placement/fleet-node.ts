@@ -12,6 +12,7 @@ import {
 } from '#actors/services/scheduling/machine-ledger.ts';
 import type { AccessOffer } from '#contract/agent/access-order.ts';
 import { type Capabilities, QUEUES } from '#contract/agent/agent-link.ts';
+import { type GpuTraits, gpuTraitsOf, isChosenGpu } from '#contract/agent/gpu-choice.ts';
 import { type Ceilings, ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { CHUNKS } from '#contract/agent/peer-link.ts';
 import { isTooHot, type Vitals } from '#contract/agent/vitals.ts';
@@ -51,8 +52,7 @@ export interface NodeGpu {
   readonly backend: GpuBackend;
   /** The kernel languages that run on it. */
   readonly languages: readonly KernelLanguage[];
-  /** The agent offers it to no job. */
-  readonly isWithheld?: boolean;
+  readonly traits: GpuTraits;
   /** The major version of NVIDIA's driver; undefined for other GPUs, and if it is unknown. */
   readonly driver?: number | undefined;
   readonly totalMiB: number;
@@ -179,12 +179,12 @@ export function fleetNode({
     cores: Math.max(c.cores, c.slots),
     memoryMiB: Math.floor(c.memoryBytes / MIB),
     slots: c.slots,
-    gpus: c.gpus.map(({ backend, memoryBytes, driver = '', withheld = false }, index) => ({
-      backend,
-      driver: (backend === 'cuda' && Number.parseInt(driver)) || undefined,
-      isWithheld: withheld,
-      languages: kernels.languages.filter((language) => runsOn(language, { backend })),
-      totalMiB: Math.floor(memoryBytes / MIB),
+    gpus: c.gpus.map((gpu, index) => ({
+      backend: gpu.backend,
+      driver: (gpu.backend === 'cuda' && Number.parseInt(gpu.driver ?? '')) || undefined,
+      traits: gpuTraitsOf(gpu),
+      languages: kernels.languages.filter((language) => runsOn(language, gpu)),
+      totalMiB: Math.floor(gpu.memoryBytes / MIB),
       use: useOf(ledger, index),
     })),
     draining,
@@ -241,8 +241,8 @@ export function isIdle({ totalMiB, use }: NodeGpu): boolean {
 }
 
 /** Whether the GPU is of a kind that the job can use. */
-export function suitsGpu({ backend, kernel }: Demand, gpu: NodeGpu): boolean {
-  if (gpu.isWithheld === true || (backend !== null && backend !== gpu.backend)) return false;
+export function suitsGpu({ backend, kernel, gpuChoice }: Demand, gpu: NodeGpu): boolean {
+  if (!isChosenGpu(gpuChoice, gpu.traits) || (backend !== null && backend !== gpu.backend)) return false;
   return kernel === null || kernel.languages.some((language) => gpu.languages.includes(language));
 }
 

@@ -9,6 +9,7 @@ export interface VulkanDevice {
   /** Undefined: the engine does not report it. */
   readonly memoryBytes?: number | undefined;
   readonly integrated?: boolean | undefined;
+  readonly failure?: string | undefined;
 }
 
 const VENDORS = [/nvidia|geforce|quadro/i, /\bamd\b|radeon/i, /intel/i];

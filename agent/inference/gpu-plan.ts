@@ -1,4 +1,5 @@
 import { cudaSelector, type FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
+import { hidingVariable } from '#agent/telemetry/gpus/visible-gpus.ts';
 import type { Gpu } from '#contract/agent/agent-link.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
@@ -8,7 +9,7 @@ import { matchVulkanDevices, type VulkanDevice } from './gpu-matching.ts';
 /** The GPUs that the operator allows for models: all but integrated ones, none, or those with these indices. */
 export type GpuSelection = 'auto' | 'off' | readonly number[];
 
-/** Why a GPU runs no models, and how to fix that. */
+/** Why a GPU runs no models or no jobs, and how to fix that. */
 export interface Unused {
   readonly reason: string;
   readonly fix?: string | undefined;
@@ -20,14 +21,18 @@ export interface SeenGpus {
   readonly memoryBytes?: number | undefined;
   readonly freeBytes?: number | undefined;
   readonly integrated?: boolean | undefined;
+  /** Why one of them did not compute the test kernel. */
+  readonly failure?: string | undefined;
 }
 
 /** `missing` names a package that the first model installs. Until then, the plan assumes that the engine will work. */
 export type EngineTrial = SeenGpus | Unused | { readonly missing: string };
 
 export interface GpuPlan {
-  /** Per GPU, whether jobs must not get it: its owner has not selected it, or it is the integrated one beside a card. */
-  readonly withheld?: readonly boolean[];
+  /** Per GPU, why no job may get it. */
+  readonly notOffered?: readonly (Unused | null)[];
+  /** Per GPU, whether it is the integrated one beside a card, which even a kernel gets only on request. */
+  readonly onRequest?: readonly boolean[];
   /** The detected GPUs, with the kind and the size that their engine reports. */
   readonly gpus: readonly FoundGpu[];
   /** The engine of each. */
@@ -50,6 +55,8 @@ export interface PlanOptions {
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** @param visible variables that select GPUs */
   readonly tryEngine: (engine: ModelEngine, visible?: Variables) => Promise<EngineTrial>;
+  /** Why jobs cannot open the GPU with this index. A plan that is only for models needs none. */
+  readonly tryDevices?: ((at: number) => Promise<Unused | null>) | undefined;
 }
 
 const CUDA_VISIBLE = 'CUDA_VISIBLE_DEVICES';
@@ -75,7 +82,7 @@ interface Planned {
 
 /** Chooses the engine of each GPU by trying the engines. */
 export async function planGpus(found: readonly FoundGpu[], options: PlanOptions): Promise<GpuPlan> {
-  const { selection, environment, tryEngine } = options;
+  const { selection, environment, tryEngine, tryDevices } = options;
   const trials = new Map<ModelEngine, Promise<EngineTrial>>();
   let vulkan: Promise<VulkanDevice[]> | undefined;
 
@@ -85,16 +92,21 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
     const trial = await trying;
     if ('missing' in trial) return { gpu, use: engine, note: `the first model installs the ${trial.missing} engine` };
     if (!('names' in trial)) return { gpu, use: trial };
-    if (engine === 'metal') return { gpu, use: engine, workingSetBytes: trial.memoryBytes };
+    const failed = (failure: string): Planned => ({ gpu, use: { reason: `the engine for ${engine} cannot compute on it: ${failure}` } });
+    if (engine === 'metal')
+      return trial.failure !== undefined ? failed(trial.failure) : { gpu, use: engine, workingSetBytes: trial.memoryBytes };
     if (engine === 'cuda') {
       const selector = cudaSelector(gpu, environment) ?? String(at);
-      const alone = gpu.isSizeUnknown === true ? await tryEngine(engine, { [CUDA_VISIBLE]: selector }) : trial;
+      const alone =
+        gpu.isSizeUnknown === true || trial.failure !== undefined ? await tryEngine(engine, { [CUDA_VISIBLE]: selector }) : trial;
       if ('reason' in alone) return { gpu, use: alone };
+      if ('names' in alone && alone.failure !== undefined) return failed(alone.failure);
       return { gpu: gpu.isSizeUnknown === true && 'names' in alone ? sized(gpu, alone.memoryBytes) : gpu, use: engine, selector };
     }
     const device = matchVulkanDevices(found, await (vulkan ??= listVulkanDevices(trial, options)))[at];
     if (device === undefined)
       return { gpu, use: { reason: `it cannot be matched with a GPU that Vulkan reports (${trial.names.join(', ')})` } };
+    if (device.failure !== undefined) return failed(device.failure);
     if (device.integrated === true && gpu.backend === 'vulkan') {
       return { gpu: { ...gpu, integrated: true, memoryBytes: 0, isSizeUnknown: false }, use: engine, selector: device.index };
     }
@@ -102,7 +114,7 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
   }
 
   async function plan(gpu: FoundGpu, at: number): Promise<Planned> {
-    const refusal = refusalOf(gpu, at, selection) ?? hiddenBy(environment, gpu, found);
+    const refusal = exclusionOf(gpu, found, options) ?? refusalOf(gpu, at, selection);
     if (refusal !== null) return { gpu, use: refusal };
     let planned: Planned = { gpu, use: { reason: 'no engine supports it' } };
     const reasons = new Set<string>();
@@ -119,14 +131,12 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
   }
 
   const planned = await Promise.all(found.map(plan));
-  const isLent = planned.map(
-    ({ gpu }, at) =>
-      (selection === 'auto' || (selection !== 'off' && selection.includes(at))) && hiddenBy(environment, gpu, found) === null,
-  );
-  const hasCard = planned.some(({ gpu }, at) => isLent[at] === true && !gpu.integrated);
+  const notOffered = await Promise.all(found.map(async (gpu, at) => exclusionOf(gpu, found, options) ?? tryDevices?.(at) ?? null));
+  const hasCard = planned.some(({ gpu }, at) => notOffered[at] === null && !gpu.integrated);
   return {
     gpus: planned.map(({ gpu }) => gpu),
-    withheld: planned.map(({ gpu }, at) => isLent[at] !== true || (selection === 'auto' && gpu.integrated && hasCard)),
+    notOffered,
+    onRequest: planned.map(({ gpu }, at) => notOffered[at] === null && selection === 'auto' && gpu.integrated && hasCard),
     uses: planned.map(({ use }) => use),
     notes: planned.map(({ note }) => note),
     isProvisional: (await Promise.all(trials.values())).some((trial) => 'missing' in trial),
@@ -157,15 +167,16 @@ async function listVulkanDevices({ names }: SeenGpus, { environment, tryEngine }
     if (name === undefined) break;
     const alone = await tryEngine('vulkan', { [VULKAN_VISIBLE]: index });
     if ('names' in alone && alone.names.join() === name)
-      devices.push({ name, index, memoryBytes: alone.memoryBytes, integrated: alone.integrated });
+      devices.push({ name, index, memoryBytes: alone.memoryBytes, integrated: alone.integrated, failure: alone.failure });
   }
   return devices;
 }
 
 /** The GPUs as the agent advertises them. */
-export function gpuCapabilities({ gpus, uses, withheld }: GpuPlan, machineBytes: number): Gpu[] {
+export function gpuCapabilities({ gpus, uses, notOffered, onRequest }: GpuPlan, machineBytes: number): Gpu[] {
   return gpus.map(({ name, backend, memoryBytes, isSizeUnknown, driver, uuid, reservedBytes }, at) => {
     const use = uses[at] ?? { reason: 'not checked' };
+    const refusal = notOffered?.[at];
     return {
       name: name.slice(0, 200),
       backend,
@@ -174,7 +185,8 @@ export function gpuCapabilities({ gpus, uses, withheld }: GpuPlan, machineBytes:
       ...(driver === null ? {} : { driver: driver.slice(0, 100) }),
       ...(uuid === null ? {} : { uuid: uuid.slice(0, 100) }),
       ...(typeof use === 'string' ? { engine: use } : { unused: unusedText(use) }),
-      ...(withheld?.[at] === true && { withheld: true }),
+      ...(refusal && { withheld: true, notOffered: unusedText(refusal) }),
+      ...(onRequest?.[at] === true && { withheld: true, onRequest: true }),
     };
   });
 }
@@ -183,17 +195,15 @@ export function unusedText({ reason, fix }: Unused): string {
   return [reason, fix ?? []].flat().join('; ').slice(0, 500);
 }
 
-function refusalOf(gpu: FoundGpu, at: number, selection: GpuSelection): Unused | null {
+/** Why neither models nor jobs may use the GPU. */
+function exclusionOf(gpu: FoundGpu, found: readonly FoundGpu[], { selection, environment }: PlanOptions): Unused | null {
   if (selection === 'off') return { reason: 'disabled by its owner (--gpu off)' };
-  if (selection !== 'auto' && !selection.includes(at)) return { reason: 'disabled by its owner (--gpu selects others)' };
-  if (selection !== 'auto' || !gpu.integrated) return null;
-  return { reason: 'it is a display GPU and no faster than the CPU', fix: `use it anyway with --gpu ${at}` };
+  if (selection !== 'auto' && !selection.includes(found.indexOf(gpu))) return { reason: 'disabled by its owner (--gpu selects others)' };
+  const variable = hidingVariable(environment, gpu, found);
+  return variable === undefined ? null : { reason: `${variable} hides it from the agent` };
 }
 
-function hiddenBy(environment: PlanOptions['environment'], gpu: FoundGpu, found: readonly FoundGpu[]): Unused | null {
-  const visible = gpu.backend === 'cuda' ? environment[CUDA_VISIBLE]?.split(',') : undefined;
-  const index = String(found.filter((other) => other.backend === 'cuda').indexOf(gpu));
-  const selects = (name: string): boolean =>
-    name === index || gpu.migInstances?.includes(name) === true || (name.startsWith('GPU-') && gpu.uuid?.startsWith(name) === true);
-  return (visible?.some(selects) ?? true) ? null : { reason: `${CUDA_VISIBLE} hides it from the agent` };
+function refusalOf(gpu: FoundGpu, at: number, selection: GpuSelection): Unused | null {
+  if (selection !== 'auto' || !gpu.integrated) return null;
+  return { reason: 'it is a display GPU and no faster than the CPU', fix: `use it anyway with --gpu ${at}` };
 }

@@ -17,11 +17,11 @@ const RENDER_NODE = /^renderD\d+$/;
 const SETTINGS = ['VK_DRIVER_FILES', 'VK_ICD_FILENAMES', 'LD_LIBRARY_PATH', 'CORPGRID_SOFTWARE_GPU'];
 /** An invalid index hides all GPUs from CUDA. Windows treats an empty variable as unset. */
 const NO_CUDA_DEVICE = '-1';
-const NVIDIA_SMI = ['usr/bin/nvidia-smi', 'usr/lib/wsl/lib/nvidia-smi'];
+const NVIDIA_SMI = ['usr/bin/nvidia-smi', 'usr/lib/wsl/lib/nvidia-smi', 'usr/local/nvidia/bin/nvidia-smi'];
 const WSL_DRIVER_STORE = 'usr/lib/wsl/drivers';
 
 interface OfferedGpu extends FoundGpu {
-  /** The owner's selection leaves it out, so no job may use it. */
+  /** A job may use it only with a grant. */
   readonly isWithheld?: boolean | undefined;
 }
 
@@ -49,6 +49,7 @@ export function gpuAccess(
     devices.some((file) => SHARED_DEVICES.nvidia.test(path.basename(file))),
   );
   const settings = SETTINGS.flatMap((name) => (environment[name] === undefined ? [] : [[name, environment[name]] as const]));
+  const hasOneNvidia = found.filter(({ backend }) => backend === 'cuda').length === 1;
   const existing = (...files: string[]): string[] => files.map((file) => path.join(root, file)).filter((file) => existsSync(file));
   return {
     devices,
@@ -56,7 +57,7 @@ export function gpuAccess(
     programs: existing(...NVIDIA_SMI).slice(0, 1),
     driverStore: existing(WSL_DRIVER_STORE)[0],
     environment: { ...Object.fromEntries(settings), ...searchPath(libraries, environment['LD_LIBRARY_PATH']) },
-    each: found.map((gpu) => ({ ...gpu, uuid: cudaSelector(gpu, environment), devices: devicesOf(gpu, devices, root) })),
+    each: found.map((gpu) => ({ ...gpu, uuid: cudaSelector(gpu, environment), devices: devicesOf(gpu, devices, root, hasOneNvidia) })),
   };
 }
 
@@ -71,21 +72,32 @@ function searchPath(libraries: readonly string[], given: string | undefined): Re
   return { LD_LIBRARY_PATH: given ? `${GPU_LIBRARY_PATH}:${given}` : GPU_LIBRARY_PATH };
 }
 
-function devicesOf({ backend, pci, migInstances = [] }: FoundGpu, all: readonly string[], root: string): string[] {
+function devicesOf({ backend, pci, migInstances = [] }: FoundGpu, all: readonly string[], root: string, isOnlyNvidia: boolean): string[] {
   const own =
     pci === null ? [] : filesIn(path.join(root, 'sys/bus/pci/devices', pci, 'drm'), RENDER_NODE).map((file) => path.basename(file));
   if (backend === 'cuda' && pci !== null) {
+    const numbered = all.map((file) => path.basename(file)).filter((name) => /^nvidia\d+$/.test(name));
     // The number in a device's name need not follow the order of the PCI addresses.
     const minor = /^Device Minor:\s*(\d+)/m.exec(readKernelFile(path.join(root, 'proc/driver/nvidia/gpus', pci, 'information')))?.[1];
     if (minor !== undefined) own.push(`nvidia${minor}`);
+    // A container may cover that file, which does not matter if it has a single GPU.
+    else if (numbered.length === 1 && isOnlyNvidia) own.push(...numbered);
   }
   const shared = backend === 'cuda' ? SHARED_DEVICES.nvidia : SHARED_DEVICES.other;
   const migCapabilities = migInstances.length === 0 ? [] : filesIn(path.join(root, 'dev/nvidia-caps'), /^nvidia-cap\d+$/);
   return [...all.filter((file) => own.includes(path.basename(file)) || shared.test(path.basename(file))), ...migCapabilities];
 }
 
-/** Access to the granted GPUs and to no other. Without grants it is access to all that the owner offers. */
-export function grantedAccess(machine: MachineGpus, grants: readonly { readonly index: number }[] | undefined): GpuAccess {
+/**
+ * Access to the granted GPUs and to no other. Without grants it is access to all that the owner offers.
+ *
+ * @param hidesDevices whether the sandbox has only the device files that it is given
+ */
+export function grantedAccess(
+  machine: MachineGpus,
+  grants: readonly { readonly index: number }[] | undefined,
+  hidesDevices = true,
+): GpuAccess {
   const { each = [], ...all } = machine;
   if (grants === undefined && each.every(({ isWithheld, migInstances }) => isWithheld !== true && migInstances === undefined)) return all;
   const granted = grants?.flatMap(({ index }) => each[index] ?? []) ?? each.filter(({ isWithheld }) => isWithheld !== true);
@@ -94,7 +106,7 @@ export function grantedAccess(machine: MachineGpus, grants: readonly { readonly 
   const hasOwnFiles = nvidia.every(
     ({ devices, migInstances }) => migInstances === undefined && devices.some((file) => /nvidia\d+$/.test(file)),
   );
-  const visible = nvidia.map(({ uuid }, n) => (hasOwnFiles ? n : uuid));
+  const visible = nvidia.map(({ uuid }, n) => (hidesDevices && hasOwnFiles ? n : uuid));
   return {
     ...all,
     devices: [...new Set(granted.flatMap(({ devices }) => devices))],

@@ -16,6 +16,7 @@ import { librariesOfNode } from '#runtime/os/node-libraries.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
+import { devicePath } from './bubblewrap/system-view.ts';
 import { kernelLimitsTasks } from './bubblewrap/tree.ts';
 import type { Perl } from './bubblewrap/host-perl.ts';
 import { SINCE } from './own/landlock.ts';
@@ -54,6 +55,8 @@ const TREE_PROBE = readFileSync(fromHere('tree-probe.pl'), 'utf8');
 const OWN_PROBE = readFileSync(fromHere('own/probe.pl'), 'utf8');
 const OVERLAY_PROBE = `open F, '>>a/file' and syswrite F, 'x' and rename 'a', 'b' and mkdir 'a' and -s 'b/file' and !-e 'a/file'
   or die "changing the files of an overlay: $!\\n"; print 'done'`;
+/** A regular file imitates a device below CORPGRID_SYSTEM_ROOT. */
+const DEVICE_PROBE = 'for file; do if [ -c "$file" ]; then : <>"$file"; else : <"$file"; fi; done; printf done';
 const MANIFEST = fromHere('../../package.json');
 /** Any file of the agent that no probe is given. */
 const SECRET = fromHere('self-test.ts');
@@ -129,6 +132,14 @@ export async function testOverlay(sandbox: Sandbox, perl: Perl, parentFolder: st
   }
 }
 
+/** Tests that a command can open these device files. Resolves to null, or to the problem. */
+export async function testDevices(sandbox: Sandbox, devices: readonly string[]): Promise<string | null> {
+  const argv = ['/bin/sh', '-ec', DEVICE_PROBE, 'sh', ...(sandbox.own === undefined ? devices.map(devicePath) : devices)];
+  const options = { memoryBytes: 64 * MIB, tasks: TASKS, gpus: { devices, environment: {} } };
+  const { stdout, stderr } = await runCommand(sandbox, options, { argv, env: {} });
+  return stdout === 'done' ? null : firstLines(stderr).replace(/^sh: [^/]*(?=\/)/, '');
+}
+
 /** Tests `Sandbox.spawn` with a probe that assumes nothing about the system. */
 export function testProcess(sandbox: Sandbox): Promise<Violations> {
   return withProbeSettings(async (settings) => {
@@ -192,7 +203,7 @@ async function runNode(sandbox: Sandbox, program: Omit<ConfinedProgram, 'file' |
 
 async function runCommand(
   sandbox: Sandbox,
-  options: Pick<TreeOptions, 'memoryBytes' | 'tasks' | 'reads' | 'environment' | 'overlay'> & { readonly parentFolder?: string },
+  options: Pick<TreeOptions, 'memoryBytes' | 'tasks' | 'reads' | 'environment' | 'overlay' | 'gpus'> & { readonly parentFolder?: string },
   { argv, env }: Pick<TreeCommand, 'argv' | 'env'>,
 ): Promise<Printed & { end: CommandEnd }> {
   const tree = await sandbox.openTree({ parentFolder: tmpdir(), ...options, scheduler: realHost().scheduler, entries: [] });

@@ -2,6 +2,8 @@ import { availableParallelism } from 'node:os';
 
 import { readKernelFile } from '#runtime/os/processes.ts';
 
+import { GPU_VARIABLES } from './gpus/visible-gpus.ts';
+
 /** What Slurm has allocated to the agent. A cluster need not enforce that; Node itself respects CPU affinity and cgroup v2. */
 
 function amount(environment: NodeJS.ProcessEnv, name: string): number {
@@ -26,9 +28,9 @@ export function allocatedBytes(environment = process.env): number {
   return Math.min(amount(environment, 'SLURM_MEM_PER_NODE'), perCore, perGpu) * 1024 ** 2;
 }
 
-/** Slurm names the GPUs of an allocation in CUDA_VISIBLE_DEVICES, but sets nothing for an allocation without any. */
+/** Slurm names the GPUs of an allocation in their vendor's variable, but sets nothing for an allocation without any. */
 export function isAllocatedNoGpu(environment = process.env): boolean {
-  const names = ['SLURM_JOB_GPUS', 'SLURM_STEP_GPUS', 'CUDA_VISIBLE_DEVICES'];
+  const names = ['SLURM_JOB_GPUS', 'SLURM_STEP_GPUS', ...GPU_VARIABLES];
   return environment['SLURM_JOB_ID'] !== undefined && names.every((name) => !environment[name]);
 }
 

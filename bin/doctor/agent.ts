@@ -3,8 +3,11 @@ import { planGpus } from '#agent/inference/gpu-plan.ts';
 import { installingTrial, loadEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { deviceTrial } from '#agent/sandbox/gpu-trial.ts';
+import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
 import { installForSandbox } from '#bin/commands/agent/install-for-sandbox.ts';
+import { INTEGRATED_ON_REQUEST } from '#contract/agent/gpu-choice.ts';
 import { gib } from '#contract/gib.ts';
 
 import { checkBuilder } from './builder.ts';
@@ -19,7 +22,7 @@ export const systemRoot = (): string | undefined => process.env['CORPGRID_SYSTEM
 
 export async function checkAgent(sandbox: Promise<FoundSandbox> = findMachineSandbox()): Promise<Finding[]> {
   const sensors = sensorsOfMachine(systemRoot());
-  const gpus = checkGpus(systemRoot());
+  const gpus = sandbox.then((found) => checkGpus(systemRoot(), found.sandbox));
   const findings = await Promise.all([
     runCheck('sandbox', async () => checkSandbox(await sandbox)),
     sandbox.then((found) => checkKernels(found.sandbox)),
@@ -67,22 +70,27 @@ export async function checkSandbox({ sandbox, problem, imageProblem }: FoundSand
 }
 
 /** One verdict for each GPU, as an agent without options would use it, and numbered as for `--gpu`. */
-export async function checkGpus(root?: string): Promise<(readonly [check: string, verdict: Verdict])[]> {
+export async function checkGpus(root?: string, sandbox: Sandbox = bareProcess): Promise<(readonly [check: string, verdict: Verdict])[]> {
   const found = await findGpus({ platform: process.platform, root });
-  const { gpus, uses, notes } = await planGpus(found.gpus, {
+  const { gpus, uses, notes, notOffered } = await planGpus(found.gpus, {
     selection: 'auto',
     environment: process.env,
     tryEngine: installingTrial(found.gpus),
+    tryDevices: deviceTrial(found.gpus, sandbox, root),
   });
   const verdicts = gpus.map(({ name, memoryBytes, isSizeUnknown, integrated, driver }, at): [string, Verdict] => {
     const noSize = isSizeUnknown === true ? 'memory size unknown' : 'in the machine’s memory';
     const memory = memoryBytes === 0 ? noSize : gib(memoryBytes);
     const text = `${name}, ${memory}${driver === null ? '' : `, driver ${driver}`}`;
     const use = uses[at] ?? { reason: 'not checked' };
-    if (typeof use === 'string') return [`gpu ${at}`, ok(`${text}: computes models with ${[use, notes?.[at] ?? []].flat().join('; ')}`)];
+    const models =
+      typeof use === 'string' ? `computes models with ${[use, notes?.[at] ?? []].flat().join('; ')}` : `computes no models: ${use.reason}`;
+    const refusal = notOffered?.[at];
+    const jobs = refusal ? `; not offered to jobs: ${refusal.reason}` : integrated ? `; ${INTEGRATED_ON_REQUEST}` : '';
+    const detail = `${text}: ${models}${jobs}`;
+    const problem = refusal ?? use;
     // An integrated GPU is unused by default.
-    if (integrated) return [`gpu ${at}`, ok(`${text}: ${use.reason}`)];
-    return [`gpu ${at}`, warn(`${text}: computes no models: ${use.reason}`, use.fix ?? 'see docs/operate/gpus.md')];
+    return [`gpu ${at}`, integrated || typeof problem === 'string' ? ok(detail) : warn(detail, problem.fix ?? 'see docs/operate/gpus.md')];
   });
   for (const problem of found.problems)
     verdicts.push(['gpus', warn(problem, 'install or repair the GPU driver; until then, models run on the CPU')]);

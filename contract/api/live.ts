@@ -222,6 +222,8 @@ export const GpuSummary = z.strictObject({
   watts: z.number().optional(),
   /** Why it runs no models; null if it does. */
   unused: z.string().nullable(),
+  /** Why a command with a plain `--gpus` does not get it; absent if it does. */
+  notOffered: z.string().optional(),
 });
 export type GpuSummary = z.infer<typeof GpuSummary>;
 

@@ -17,8 +17,10 @@ export function firstDriverOf(cuda: number): number {
 /** The oldest major version of the CUDA runtimes in a lock, because a program may use only that one. */
 export function cudaOfLock({ conda = [], pip = [] }: Pick<EnvironmentLock, 'conda' | 'pip'>): number | undefined {
   const majors = [
-    ...conda.map(({ file }) => /\/cuda-cudart-(\d+)\./.exec(file)?.[1]),
+    ...conda.map(({ file }) => /\/(?:cuda-cudart|cudatoolkit)-(\d+)\./.exec(file)?.[1]),
     ...pip.map((line) => /^nvidia[-_]cuda[-_]runtime(?:[-_]cu\d+)?==(\d+)\./i.exec(line)?.[1]),
+    // These wheels contain the runtime, or use the machine's.
+    ...pip.map((line) => /^(?:(?:cupy|jax)[-_]cuda|\S+\+cu)(1\d)/i.exec(line)?.[1]),
   ].flatMap((major) => (major === undefined ? [] : Number(major)));
   return majors.length === 0 ? undefined : Math.min(...majors);
 }

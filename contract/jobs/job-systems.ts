@@ -38,8 +38,8 @@ export function needsLinux(spec: JobSpec): boolean {
 
 /** Whether it is a command, or the build of an image, for which the sandbox grade `own` lacks the namespaces. */
 export function needsFullSandbox(spec: JobSpec): boolean {
-  const { kind, mounts = [], network, resources, build, environment = build?.request, builtEnvironment } = spec;
+  const { kind, mounts = [], network, build, environment = build?.request, builtEnvironment } = spec;
   const hasImage = builtEnvironment?.layout === 'root' || (environment !== undefined && imageOf(environment) !== undefined);
   const hasNetwork = network?.grid === true || (network?.allow?.length ?? 0) > 0;
-  return kind === 'process' && (hasImage || mounts.length > 0 || hasNetwork || resources?.gpu !== undefined);
+  return kind === 'process' && (hasImage || mounts.length > 0 || hasNetwork);
 }

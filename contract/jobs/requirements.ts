@@ -36,6 +36,8 @@ export const MAX_RESOURCE_COUNT = 1_000_000;
 const RESOURCE_NAME = 'expected a name of up to 40 letters, digits, _ and -, such as matlab';
 export const ResourceName = z.string().regex(/^[A-Za-z0-9][\w-]{0,39}$/, RESOURCE_NAME);
 
+const GPU_TYPE = 'expected a part of a GPU’s vendor or name, such as nvidia or A100, or the word integrated';
+
 /** The resources of one attempt, which are reserved on its device while it runs. */
 export const Resources = z.strictObject({
   /** Processor cores; fractions are allowed. */
@@ -49,6 +51,12 @@ export const Resources = z.strictObject({
       /** The memory needed on each GPU. Default: the whole GPU. */
       vramMiB: z.number().int().min(1).max(16_777_216).optional(),
       backend: GpuBackend.optional(),
+      /** The least nominal size of each GPU. */
+      minMemoryMiB: z.number().int().min(1).max(16_777_216).optional(),
+      type: z
+        .string()
+        .regex(/^[A-Za-z0-9][\w ()./:[\]-]{0,99}$/, GPU_TYPE)
+        .optional(),
     })
     .optional(),
   sandbox: SandboxGrade.optional(),

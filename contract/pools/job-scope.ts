@@ -6,13 +6,14 @@ import { scopeOfJob, type WorkScope } from './pool-rules.ts';
 export interface JobScope extends WorkScope {
   readonly needsTrust: boolean;
   /** For a command, a function, a deployment or a build. */
-  readonly program?: { readonly isByAdmin: boolean; readonly needsFullSandbox: boolean };
+  readonly program?: { readonly isByAdmin: boolean; readonly needsFullSandbox: boolean; readonly needsGpu?: boolean };
 }
 
 export function jobScopeOf(job: { readonly tenant: string; readonly spec: JobSpec }): JobScope {
   const { spec } = job;
   const scope = { ...scopeOfJob(job), needsTrust: (spec.secrets?.length ?? 0) > 0 || spec.constraints?.trusted === true };
+  const needsGpu = spec.resources?.gpu !== undefined;
   return spec.kind === 'process'
-    ? { ...scope, program: { isByAdmin: spec.byAdmin === true, needsFullSandbox: needsFullSandbox(spec) } }
+    ? { ...scope, program: { isByAdmin: spec.byAdmin === true, needsFullSandbox: needsFullSandbox(spec), needsGpu } }
     : scope;
 }

@@ -3,7 +3,7 @@ import { type JobOutline, outlineOf } from '#actors/job/explain/job-outline.ts';
 import { readWhy } from '#actors/job/explain/read-why.ts';
 import type { ModelsRef, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
 import { type Demand, demandOf } from '#actors/placement/demand.ts';
-import { type FleetNode, fleetNode } from '#actors/placement/fleet-node.ts';
+import { type FleetNode, fleetNode, suitsGpu } from '#actors/placement/fleet-node.ts';
 import { reputationBlock } from '#actors/placement/hard-filters.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { shared } from '#actors/quorum/roster.ts';
@@ -70,7 +70,8 @@ export function waitingShards(job: string, demand: Demand, count: number): Waiti
     capacityOf(node) {
       if (reputationBlock(node, demand, undefined, 0) !== null) return 0;
       const [ownCores, ownMiB] = [Math.min(node.cores, node.ceilings.cores), Math.min(node.memoryMiB, node.ceilings.memoryMiB)];
-      const times = Math.min(node.slots, ownCores / cores, ownMiB / memoryMiB, gpus > 0 ? node.gpus.length / gpus : Infinity);
+      const suitable = node.gpus.filter((gpu) => suitsGpu(demand, gpu));
+      const times = Math.min(node.slots, ownCores / cores, ownMiB / memoryMiB, gpus > 0 ? suitable.length / gpus : Infinity);
       return Math.max(1, Math.floor(times));
     },
   };

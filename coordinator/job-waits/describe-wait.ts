@@ -17,6 +17,16 @@ import { idleNodeOf } from '../demand/waiting-work.ts';
 /** The monitor passes the same rows for many jobs and polls. */
 const idleNodes = new WeakMap<DeviceRow, FleetNode>();
 
+function gpuRequirement({ gpus, backend, minDriver, gpuChoice: { searchText, minMemoryMiB, integrated } }: Demand): string {
+  const type = integrated === 'required' ? 'integrated' : searchText;
+  return [
+    `has ${gpus === 1 ? 'a' : gpus} ${backend === null ? '' : `${backend} `}GPU${gpus === 1 ? '' : 's'}`,
+    type === '' ? '' : ` of the type ${type}`,
+    minMemoryMiB === 0 ? '' : ` with at least ${mibWords(minMemoryMiB)}`,
+    minDriver === 0 ? '' : ' (the job’s environment is built for CUDA)',
+  ].join('');
+}
+
 /** Each text continues "no device". The entries are in the order in which placement checks them. */
 const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => string>>> = {
   kind: ({ kind }) => `can run ${kind === 'process' ? 'commands' : `${kind} jobs`}`,
@@ -40,7 +50,7 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
   coresTotal: ({ cores }) => `has ${cores} cores`,
   memoryTotal: ({ memoryMiB }) => `has ${mibWords(memoryMiB)} of memory`,
   driver: ({ minDriver }) => `has an NVIDIA driver of version ${minDriver} or newer`,
-  backend: ({ gpus, backend }) => `has ${gpus === 1 ? 'a' : gpus} ${backend === null ? '' : `${backend} `}GPU${gpus === 1 ? '' : 's'}`,
+  backend: gpuRequirement,
   vramTotal: ({ gpus, vramMiB }) => `has ${gpus === 1 ? 'a GPU' : `${gpus} GPUs`} with ${mibWords(vramMiB ?? 0)} of memory`,
 };
 

@@ -1,5 +1,7 @@
 import type { CommandObstacle } from '#contract/agent/command-obstacle.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
+import { gpuTraitsOf, INTEGRATED_ON_REQUEST } from '#contract/agent/gpu-choice.ts';
+import { mibWords } from '#contract/agent/machine-limits.ts';
 import type { JobKind } from '#contract/jobs/requirements.ts';
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import { type DeviceLack, type DeviceReason, REASON_TEXT } from '#contract/jobs/why-pending.ts';
@@ -8,6 +10,7 @@ import { FULL_SANDBOX_HINT, OWN_SANDBOX_BARS, type OwnSandboxBar } from '#contra
 /** Says what each device lacks for a job that none of them can take, and how to supply it. Each text continues "N devices". */
 
 const MAX_NAMES = 3;
+const MAX_GPU_MODELS = 8;
 const install = (debian: string, fedora: string): string =>
   `run \`sudo apt-get install ${debian}\` there (Fedora: \`sudo dnf install ${fedora}\`), and restart the agent`;
 const ASK_DOCTOR = '`corpgrid doctor` there prints the cause and the fix';
@@ -35,6 +38,7 @@ const FIXES: Readonly<Partial<Record<DeviceReason, string>>> = {
 
 const OWN_SANDBOX_FIXES: Readonly<Record<OwnSandboxBar, string>> = {
   needs: 'add a machine with the full sandbox',
+  gpus: 'upgrade CorpGrid there',
   admins: 'submit it as a new job with such a key',
   tenant: 'an admin makes one with `corpgrid pools create POOL --tenants TENANT` and `corpgrid devices set DEVICE --pools POOL`',
 };
@@ -54,6 +58,24 @@ export interface UnsuitableDevice {
   readonly ownBar?: OwnSandboxBar | null;
 }
 
+/** A machine chooses its own name and those of its GPUs, and clients show text between backticks as a command. */
+const plainName = (name: string): string => name.replaceAll(/[`\p{C}]/gu, '\ufffd');
+
+/** A further sentence with the GPUs of these devices, the largest cards first. Empty if they have none. */
+function existingGpus(devices: readonly UnsuitableDevice[], kind: JobKind): string {
+  const gpus = devices.flatMap(({ capabilities }) => capabilities.gpus.map((gpu) => ({ name: gpu.name, ...gpuTraitsOf(gpu) })));
+  if (gpus.length === 0) return '';
+  gpus.sort((a, b) => Number(a.isIntegrated) - Number(b.isIntegrated) || b.nominalMiB - a.nominalMiB);
+  const models = Map.groupBy(gpus, ({ name, nominalMiB, isIntegrated, offered }) => {
+    const size = nominalMiB === 0 ? 'size unknown' : mibWords(nominalMiB);
+    return `${plainName(name)} (${isIntegrated ? 'integrated' : size}${offered === 'never' ? ', not offered' : ''})`;
+  });
+  const listed = [...models].slice(0, MAX_GPU_MODELS).map(([model, { length }]) => `${length} × ${model}`);
+  if (models.size > MAX_GPU_MODELS) listed.push('and more in `corpgrid devices`');
+  const mayAsk = kind === 'process' && gpus.some(({ isIntegrated, offered }) => isIntegrated && offered !== 'never');
+  return `. GPUs there: ${listed.join(', ')}${mayAsk ? `; ${INTEGRATED_ON_REQUEST}` : ''}`;
+}
+
 /** One entry for the devices that lack the same; most first. */
 export function lacksOf(devices: readonly UnsuitableDevice[], kind: JobKind): DeviceLack[] {
   const groups = Map.groupBy(devices, ({ reason, capabilities, ownBar }) => {
@@ -62,11 +84,12 @@ export function lacksOf(devices: readonly UnsuitableDevice[], kind: JobKind): De
     return FIXES[reason] === undefined ? REASON_TEXT[reason] : `${REASON_TEXT[reason]}: ${FIXES[reason]}`;
   });
   const lacks = [...groups].map(([text, group]): DeviceLack => {
-    // A machine chooses its name, and clients show text between backticks as a command.
-    const names = group.slice(0, MAX_NAMES).map(({ name }) => name.replaceAll(/[`\p{C}]/gu, '\ufffd'));
+    const names = group.slice(0, MAX_NAMES).map(({ name }) => plainName(name));
     const subject = new Intl.ListFormat('en-GB').format(group.length > MAX_NAMES ? [...names, `${group.length - MAX_NAMES} more`] : names);
     const count = group.length;
-    return { reason: group[0]?.reason ?? 'kind', devices: count, text: `${subject} ${textAfterCount({ devices: count, text })}` };
+    const reason = group[0]?.reason ?? 'kind';
+    const gpus = reason === 'backend' || reason === 'vramTotal' ? existingGpus(group, kind) : '';
+    return { reason, devices: count, text: `${subject} ${textAfterCount({ devices: count, text })}${gpus}` };
   });
   return lacks.sort((a, b) => b.devices - a.devices);
 }

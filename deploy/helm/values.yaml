@@ -26,6 +26,8 @@ agents:
   max: 10
   # `full` needs user namespaces and the Pod Security level `privileged`. `own` meets `restricted`, and serves a pool of one tenant.
   sandbox: full
+  # For `full` with NVIDIA's GPUs: mounts the node's /proc in a folder that the agent cannot enter, and gives up `hostUsers: false`.
+  hostProc: false
   idleExit: 5m
   lifetimeSeconds: 86400
   # A Job whose pod has not started by then is deleted.

@@ -51,10 +51,12 @@ function limitsText(
   { limits, autoMemory, resources, retries, maxParallel, copies, os, pools }: JobDescription,
   { quorum, maxError, priority = 0 }: JobSummary,
 ): string {
-  const gpus = resources?.gpu?.count;
+  const { count: gpus, type, minMemoryMiB } = resources?.gpu ?? {};
+  const gpuType = type === undefined ? '' : ` of the type ${type}`;
+  const gpuSize = minMemoryMiB === undefined ? '' : ` with at least ${sizeText(minMemoryMiB * MIB)}`;
   const perShard = [
     `${resources?.cores ?? 1} ${(resources?.cores ?? 1) === 1 ? 'core' : 'cores'}`,
-    gpus !== undefined && counted(gpus, 'GPU'),
+    gpus !== undefined && counted(gpus, 'GPU') + gpuType + gpuSize,
     ...Object.entries(resources?.uses ?? {}).map(([name, amount]) => `${amount} of ${name}`),
     autoMemory ? 'automatic memory' : `${sizeText(limits.memoryMiB * MIB)} of memory`,
     limits.scratchMiB !== undefined && `${sizeText(limits.scratchMiB * MIB)} of disk`,

@@ -1,4 +1,5 @@
 import { accessBlock, accessNeedsOf } from '#contract/agent/access-order.ts';
+import { gpuChoiceOf, gpuTraitsOf, isChosenGpu } from '#contract/agent/gpu-choice.ts';
 import { archOf, EnvironmentPlatform, platformOf, systemOf } from '#contract/environments/built-environment.ts';
 import {
   type BuildOrder,
@@ -111,8 +112,10 @@ function suits({ spec, tenant }: Pick<JobRow, 'spec' | 'tenant'>, { id, capabili
   const { sites, excludeDevices = [] } = spec.constraints ?? {};
   const { cores = 1, memoryMiB = 0, gpu } = spec.resources ?? {};
   const gpus = capabilities.gpus.filter(
-    ({ backend, memoryBytes, withheld }) =>
-      withheld !== true && backend === (gpu?.backend ?? backend) && memoryBytes >= (gpu?.vramMiB ?? 0) * MIB,
+    (each) =>
+      isChosenGpu(gpuChoiceOf(spec), gpuTraitsOf(each)) &&
+      each.backend === (gpu?.backend ?? each.backend) &&
+      each.memoryBytes >= (gpu?.vramMiB ?? 0) * MIB,
   );
   const access = accessNeedsOf(spec, tenant);
   return (

@@ -9,15 +9,19 @@ import { runtimeSettings, withSettings } from './runtime-settings.ts';
 /** Docker's default. */
 const IMAGE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 
-/** The GPU driver's libraries come first, because images ship stubs of them. */
+/** The GPU's variables. The driver's libraries come before those of `variables`, because images ship stubs of them. */
+function withDriverLibraries(variables: Environment['variables'], gpus: GpuAccess | undefined): Record<string, string> {
+  const libraries = [gpus?.environment['LD_LIBRARY_PATH'], variables['LD_LIBRARY_PATH']].filter(Boolean).join(':');
+  return { ...gpus?.environment, ...(libraries !== '' && { LD_LIBRARY_PATH: libraries }) };
+}
+
 function variablesOf({ layout, variables }: Environment, tree: ProcessTree, gpus: GpuAccess | undefined): Record<string, string> {
   const driver = gpus?.programs?.length ? [GPU_PROGRAM_PATH] : [];
   const path =
     layout === 'root'
       ? [variables['PATH'] ?? IMAGE_PATH, ...driver]
       : [variables['PATH'] ?? `${ENVIRONMENT_PATH}/bin`, tree.environment['PATH']];
-  const libraries = [gpus?.environment['LD_LIBRARY_PATH'], variables['LD_LIBRARY_PATH']].filter(Boolean).join(':');
-  return { ...variables, ...gpus?.environment, PATH: path.join(':'), ...(libraries !== '' && { LD_LIBRARY_PATH: libraries }) };
+  return { ...variables, ...withDriverLibraries(variables, gpus), PATH: path.join(':') };
 }
 
 /**
@@ -60,7 +64,7 @@ export function environmentOf(
     const PATH = [variables['PATH'], tree.environment['PATH']].join(nodePath.delimiter);
     const lists = Object.entries(given ?? {}).filter(([name]) => name === 'PATH' || name === 'PYTHONPATH');
     settings = withSettings(settings, { ...variables, PATH });
-    own = { ...gpus?.environment };
+    own = withDriverLibraries(variables, gpus);
     given = { ...given, ...relocated(Object.fromEntries(lists), tree.places, PATH) };
   }
   // The CLI recommends these values for Slurm scripts, and a sandbox without mounts has the folders elsewhere.

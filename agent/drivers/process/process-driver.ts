@@ -29,7 +29,8 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     : { state: 'undetected', reason: 'this machine has no sandbox for native programs' };
 
   async function runInSandbox(request: PreparedAttempt, store?: CheckpointStore): Promise<Outcome> {
-    const gpus = (request.process?.gpus ?? 0) > 0 ? context.gpus && grantedAccess(context.gpus, request.gpus) : undefined;
+    const hidesDevices = context.sandbox.own === undefined;
+    const gpus = (request.process?.gpus ?? 0) > 0 ? context.gpus && grantedAccess(context.gpus, request.gpus, hidesDevices) : undefined;
     if (gpus === null) return { ok: false, reason: 'this machine does not let jobs use its GPUs', machineFailed: true };
     const needs = { request, limits: programLimits(request.limits), gpus, checkpointFolder: store?.directory, isOverDiskLimit, own };
     if (request.process?.worker !== undefined) return runInWorker(context.host, pool, needs);

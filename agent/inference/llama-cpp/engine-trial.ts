@@ -1,13 +1,15 @@
 import { execFile } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
 import { z } from 'zod';
 
-import { type EngineName, isEngineInstalled } from '#agent/engines/engines.ts';
+import { engineFiles, type EngineName, isEngineInstalled } from '#agent/engines/engines.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
-import { messageOf } from '#runtime/errors.ts';
+import { ifPossible, messageOf } from '#runtime/errors.ts';
 
 import type { EngineTrial, PlanOptions, SeenGpus, Unused } from '../gpu-plan.ts';
 import { hostEnvironment } from '../host-environment.ts';
@@ -27,6 +29,7 @@ const Answer = z.union([
     memoryBytes: z.number(),
     freeBytes: z.number(),
     integrated: z.boolean(),
+    failure: z.string().optional(),
   }),
   z.object({ gpu: z.null(), reason: z.string() }),
 ]);
@@ -38,26 +41,46 @@ const Answer = z.union([
  */
 export async function loadEngine(engine?: ModelEngine, visible?: Variables): Promise<z.infer<typeof Answer>> {
   const options = { timeout: LOAD_MS, env: engineEnvironment(hostEnvironment(process.env, visible)), windowsHide: true };
+  const args = [...engineFlags(), LOADER, ...(engine === undefined ? [] : [engine])];
   try {
-    const { stdout } = await promisify(execFile)(
-      process.execPath,
-      [...engineFlags(), LOADER, ...(engine === undefined ? [] : [engine])],
-      options,
+    const { stdout, failure } = await promisify(execFile)(process.execPath, args, options).then(
+      (printed) => ({ ...printed, failure: undefined }),
+      (error: Record<'stdout' | 'stderr', string>) => ({ stdout: error.stdout, failure: kernelFailureIn(error.stderr) }),
     );
-    // The native library may have written other output first.
-    return Answer.parse(JSON.parse(stdout.slice(stdout.lastIndexOf('{"gpu"'))));
+    // The native library may have written other output too.
+    return Answer.parse({ ...JSON.parse(/\{"gpu".*/.exec(stdout)?.[0] ?? ''), failure });
   } catch {
     return { gpu: null, reason: `its process failed, or took longer than ${LOAD_MS / 1_000} s` };
   }
 }
+
+function kernelFailureIn(stderr: string): string {
+  return /(?<=error: |what\(\): +)\S.{0,200}/i.exec(stderr)?.[0] ?? `a test kernel crashed, or took longer than ${LOAD_MS / 1_000} s`;
+}
+
+/** The compute capabilities for which the CUDA 13 build has machine code. Others get PTX, which only driver 590 can compile. */
+const COMPILED_FOR = [8.6, 8.9, 12, 12.1];
 
 /** CUDA 12.4 needs driver 550. CUDA 13 needs driver 580, and has dropped the GPUs before Turing. */
 function cudaRuntimeFor(gpus: readonly FoundGpu[]): EngineName | undefined {
   const cards = gpus.filter(({ backend }) => backend === 'cuda');
   const driver = Number.parseInt(cards[0]?.driver ?? '', 10);
   if (driver < 550) return undefined;
-  return driver >= 580 && cards.every(({ computeCapability = 0 }) => computeCapability >= 7.5) ? 'cuda-13' : 'cuda-12';
+  const runsCuda13 = ({ computeCapability = 0 }: FoundGpu): boolean =>
+    computeCapability >= 7.5 && driver >= (COMPILED_FOR.includes(computeCapability) ? 580 : 590);
+  return cards.every(runsCuda13) ? 'cuda-13' : 'cuda-12';
 }
+
+/**
+ * node-llama-cpp takes its CUDA 12 build only if the CUDA 13 build does not load, and has no option for that. An empty library in the first
+ * folder of the search path keeps it from loading with the machine's toolkit.
+ */
+function hideCuda13(): void {
+  const name = process.platform === 'win32' ? 'cublas64_13.dll' : 'libcublas.so.13';
+  ifPossible(() => writeFileSync(path.join(engineFiles('cuda-12'), name), ''));
+}
+
+const computes = (trial: EngineTrial): boolean => 'names' in trial && trial.failure === undefined;
 
 /** Tries the built-in engine, and installs what it lacks. Without `install`, it reports that as `missing`. */
 export function installingTrial(
@@ -67,19 +90,21 @@ export function installingTrial(
 ): PlanOptions['tryEngine'] {
   return async (engine, visible) => {
     let trial = await tryEngine(engine, visible);
-    if ('names' in trial || visible !== undefined) return trial;
+    if (computes(trial) || visible !== undefined) return trial;
     if (!isPublished(engine)) return { reason: `there is no ${engine} engine for ${process.platform}-${process.arch}` };
     const runtime = engine === 'cuda' ? cudaRuntimeFor(gpus) : [];
     if (runtime === undefined) return { reason: 'the cuda engine needs NVIDIA’s driver 550 or newer' };
     for (const name of ['cpu' as const, engine === 'metal' ? [] : engine, runtime].flat()) {
       // The machine may have a CUDA runtime of its own.
-      if (has(name) || 'names' in trial) continue;
+      if (has(name) || computes(trial)) continue;
       if (install === undefined) return { missing: name };
       const failure = await install(name).catch(messageOf);
       if (typeof failure === 'string') return { reason: failure };
       trial = await tryEngine(engine);
     }
-    return trial;
+    if (runtime !== 'cuda-12' || !('names' in trial) || computes(trial)) return trial;
+    hideCuda13();
+    return tryEngine(engine);
   };
 }
 

@@ -13,7 +13,7 @@ import { createBubblewrap } from './bubblewrap.ts';
 import { findHostPerl, type HostPerl, type Perl } from './host-perl.ts';
 import { switchesUser } from './job-user.ts';
 import type { FilteredArch } from '../calls/filter-program.ts';
-import { userNamespaceFix } from './user-namespaces.ts';
+import { coveredProcFix, userNamespaceFix } from './user-namespaces.ts';
 
 /** Installs a program that the machine lacks, and returns its executable; undefined if that fails. */
 export type InstallForSandbox = (name: 'bubblewrap' | 'perl') => string | undefined;
@@ -106,6 +106,9 @@ async function test(bubblewrap: string, { arch, perl, cgroups }: Host): Promise<
   const sandbox = createBubblewrap(bubblewrap, arch, { ...options, hostPerl });
   const remedy = userNamespaceFix();
   const problem = await problemOf(testLinuxProcess(sandbox), { name: 'bubblewrap', subject: 'process', fix: remedy.fix });
+  const procFix = /mount.* proc /i.test(problem?.reason ?? '') ? coveredProcFix() : undefined;
+  if (problem !== null && procFix !== undefined)
+    return { sandbox: bareProcess, problem: { ...problem, obstacle: 'forbidden', fix: procFix } };
   if (problem !== null) return { sandbox: bareProcess, problem: { ...problem, ...(problem.fix !== undefined && remedy) } };
   if (perl === undefined) return withoutCommands(sandbox, { reason: 'Perl is not installed', fix: INSTALL_PERL, obstacle: 'perl' });
   const [treeProblem, imageProblem] = await Promise.all([

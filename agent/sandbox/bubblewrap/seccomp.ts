@@ -258,12 +258,12 @@ const FOREIGN_MEMORY: Calls = { shmat: [30, 196], shmctl: [31, 195], semop: [65,
 const FOREIGN_QUEUES: Calls = { msgsnd: [69, 189], msgrcv: [70, 188], msgctl: [71, 187], mq_unlink: [241, 181] };
 const KILL_CALL: Calls = { kill: [62, 129] };
 
-type SharedFacts = Readonly<Record<'hasTcp' | 'isRoot' | 'mayTruncate', boolean> & { supervisor: number }>;
+type SharedFacts = Readonly<Record<'hasTcp' | 'hasGpus' | 'isRoot' | 'mayTruncate', boolean> & { supervisor: number }>;
 
 /** For a tree without namespaces, which shares the machine's network and processes. */
-export function sharedMachineRules({ supervisor, hasTcp, isRoot, mayTruncate }: SharedFacts): Rule[] {
+export function sharedMachineRules({ supervisor, hasTcp, hasGpus, isRoot, mayTruncate }: SharedFacts): Rule[] {
   return [
-    ...treeRules({ hasCgroup: false, hasGpus: false, allowsTimers: false }, hasTcp, supervisor),
+    ...treeRules({ hasCgroup: false, hasGpus, allowsTimers: false }, hasTcp, supervisor),
     always(ENOSYS, FOREIGN_MEMORY, FOREIGN_QUEUES),
     // -1 means every process of the user.
     byArgument(KILL_CALL, 0, [-1, supervisor, -supervisor], EPERM, ALLOW),

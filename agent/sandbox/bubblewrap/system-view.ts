@@ -114,6 +114,11 @@ export function sharedFolderMounts(folders: TreeOptions['sharedFolders'] = []): 
   return mounts.length === 0 ? [] : ['--dir', SHARED_FOLDERS_PATH, ...mounts];
 }
 
+/** Where a sandbox has a device file, also one that is below CORPGRID_SYSTEM_ROOT. */
+export function devicePath(file: string): string {
+  return file.replace(/^.*(?=\/dev\/)/, '');
+}
+
 /**
  * GPU drivers identify their devices through /sys. An image gets all of the driver's libraries and programs. The machine's NVRTC is left out
  * where it would shadow that of the environment.
@@ -127,7 +132,7 @@ export function gpuMounts({ devices, libraries = [], programs = [] }: GpuAccess,
     ...files.flatMap((file) => ['--ro-bind-try', file, path.join(target, path.basename(file))]),
   ];
   return [
-    ...devices.flatMap((device) => ['--dev-bind', device, device]),
+    ...devices.flatMap((device) => ['--dir', path.dirname(devicePath(device)), '--dev-bind', device, devicePath(device)]),
     ...mountsIn(GPU_LIBRARY_PATH, outside),
     ...mountsIn(GPU_PROGRAM_PATH, inImage ? programs : []),
     '--ro-bind',

@@ -31,6 +31,19 @@ export function containerEngines(exists: (file: string) => boolean = existsSync,
 }
 
 /**
+ * The fix if NVIDIA's container runtime has covered a part of /proc, which no option of an engine undoes. Linux gives a sandbox a new /proc
+ * only if the container has an uncovered one. That may be anywhere, also in a folder that the agent cannot enter.
+ */
+export function coveredProcFix(mounts = readKernelFile('/proc/self/mounts'), engines = containerEngines()): string | undefined {
+  const covered = /^\S+ (\/proc\/driver\S*)/m.exec(mounts)?.[1];
+  if (covered === undefined || /^\S+ (?!\/proc[ /])\S+ proc rw/m.test(mounts)) return undefined;
+  const how = engines.includes('Kubernetes')
+    ? 'mount the hostPath /proc at /root/proc (in the chart, `--set agents.hostProc=true`)'
+    : 'add `-v /proc:/root/proc` to the container’s options';
+  return `the mount on ${covered} keeps the sandbox from getting its own /proc: ${how}, or use \`--sandbox own\` in a pool of one tenant`;
+}
+
+/**
  * Why nothing may run in bubblewrap on this machine, and the command that allows it.
  *
  * From Ubuntu 24.04, a program needs an AppArmor profile to use a user namespace. The command loads Ubuntu's own. That covers only

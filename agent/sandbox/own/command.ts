@@ -75,10 +75,10 @@ export async function startCommand(
   command: TreeCommand,
   { reads, writes, port }: Grants,
 ): Promise<RunningCommand> {
-  const { tasks, memoryBytes: maxBytes, hasChannel = false, settings } = options;
+  const { tasks, memoryBytes: maxBytes, hasChannel = false } = options;
   const listens = await canListen([perl, ...args], arch);
   const { stdinPath, stdoutPath = '' } = command;
-  const ruleset = rulesetOf(abi, [...reads, stdinPath], [...writes, stdoutPath], port, settings);
+  const ruleset = rulesetOf(abi, [...reads, stdinPath], [...writes, stdoutPath], port, options);
   const stdio = Array.from({ length: hasChannel ? 5 : 3 }, () => 'pipe' as const);
   const child = spawn(perl, [...args, '-e', SUPERVISOR, arch], { env: {}, stdio, detached: true });
   if (child.pid === undefined) await once(child, 'spawn');
@@ -100,6 +100,7 @@ export async function startCommand(
     const facts = {
       supervisor,
       hasTcp: port !== undefined,
+      hasGpus: options.gpus !== undefined,
       isRoot: process.getuid?.() === 0,
       mayTruncate: abi === 0 || abi >= SINCE.truncation,
     };

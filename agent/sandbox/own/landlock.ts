@@ -3,7 +3,7 @@ import { existsSync, statSync } from 'node:fs';
 import { promisify } from 'node:util';
 
 import { systemFiles } from '../bubblewrap/system-view.ts';
-import type { SettingsView } from '../process-tree.ts';
+import type { TreeOptions } from '../process-tree.ts';
 
 /** The Landlock ruleset of a command. The bits are those of linux/landlock.h. */
 
@@ -37,7 +37,7 @@ export function rulesetOf(
   reads: readonly string[],
   writes: readonly string[],
   port = 0,
-  settings?: SettingsView,
+  { settings, gpus }: Pick<TreeOptions, 'settings' | 'gpus'> = {},
 ): (string | number)[] {
   if (abi === 0) return [];
   const handled = ALL_OF_ABI_2 | (abi >= SINCE.truncation ? TRUNCATE : 0) | (abi >= SINCE.socketFiles ? RESOLVE_UNIX : 0);
@@ -53,7 +53,11 @@ export function rulesetOf(
     ...allow(EXECUTE | READ_FILE | READ_DIR, [...systemFiles(), ...MACHINE, ...SETTINGS, ...reads]),
     ...(settings?.files ?? []).flatMap((file) => [file, EXECUTE | READ_FILE]),
     ...(settings?.folders ?? []).flatMap((folder) => [folder, READ_DIR]),
-    ...allow(CHANGE, DEVICES),
+    ...allow(CHANGE, [...DEVICES, ...(gpus?.devices ?? [])]),
+    ...allow(READ_FILE | READ_DIR, gpus === undefined ? [] : ['/sys']),
+    ...allow(READ_DIR, gpus === undefined ? [] : ['/dev/dri']),
+    // CUDA does not start unless it can name its threads in /proc/self, and a rule cannot name the folders of future processes.
+    ...allow(CHANGE, gpus?.devices.some((file) => /\/(nvidiactl|dxg)$/.test(file)) === true ? ['/proc'] : []),
     // The C library keeps semaphores there, which Python's multiprocessing needs. A command cannot list the folder.
     ...allow(CHANGE | MAKE_REG | REMOVE_FILE, ['/dev/shm']),
     ...allow(handled, writes),

@@ -18,11 +18,11 @@ import { landlockAbi } from './landlock.ts';
 
 /** The grade `own`: commands without namespaces, confined as far as Landlock and seccomp can (docs/reference/sandbox.md). */
 
-function unsupportedIn({ environment, sharedFolders = [], hasNetwork, binds, gpus }: TreeOptions): string | undefined {
+function unsupportedIn({ environment, sharedFolders = [], hasNetwork, binds }: TreeOptions): string | undefined {
   if (environment?.layout === 'root') return 'a container image';
   if (sharedFolders.length > 0) return 'a shared folder';
   // Only builds have binds, and their tools work with a proxy on any port.
-  return hasNetwork === true && binds === undefined ? 'a network' : gpus && 'a GPU';
+  return hasNetwork === true && binds === undefined ? 'a network' : undefined;
 }
 
 /** The client writes the commands of a job's own Python projects for ENVIRONMENT_PATH. Their length and time stay, so they count as unchanged. */

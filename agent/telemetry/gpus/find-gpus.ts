@@ -3,7 +3,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { isMissing } from '#runtime/os/missing-file.ts';
 
 import { type FoundGpu, type GpuReading, UNREAD } from './found-gpu.ts';
-import { findNvidiaGpus, NvidiaReadings } from './nvidia-smi.ts';
+import { addDriverToSearchPaths, findNvidiaGpus, NvidiaReadings } from './nvidia-smi.ts';
 import { MAC_QUERY, parseMacDisplays, parseWindowsAdapters, WINDOWS_QUERY } from './other-systems.ts';
 import { findPciGpus, readPciGpu } from './pci-gpus.ts';
 
@@ -25,7 +25,7 @@ export interface GpusFound {
 /** Without its persistence daemon NVIDIA's driver wakes each GPU first, which takes a second or two for each. */
 const WITHIN_MS = 20_000;
 
-/** Detects this machine's GPUs once. It never throws: failures are returned as `problems`. */
+/** Detects this machine's GPUs once, and may extend this process's search paths. It never throws: failures are returned as `problems`. */
 export async function findGpus({ platform, root = '/', withinMs = WITHIN_MS }: GpuSearch): Promise<GpusFound> {
   const ask = ([program, ...args]: readonly [string, ...string[]]): Promise<string> => run(program, args, withinMs);
   const problems: string[] = [];
@@ -38,6 +38,7 @@ export async function findGpus({ platform, root = '/', withinMs = WITHIN_MS }: G
     }
   };
   if (platform === 'darwin') return { gpus: await asked(MAC_QUERY, parseMacDisplays), problems };
+  if (platform === 'linux') addDriverToSearchPaths(root);
   const [{ gpus: others, hasNvidia }, nvidia] = await Promise.all([
     platform === 'win32' ? asked(WINDOWS_QUERY, parseWindowsAdapters).then((gpus) => ({ gpus, hasNvidia: false })) : findPciGpus(root),
     findNvidiaGpus((args) => ask(['nvidia-smi', ...args])).catch((error: unknown) => error),

@@ -14,6 +14,8 @@ export interface FoundGpu {
   /** What NVIDIA's driver keeps of the memory, and does not report as used. */
   readonly reservedBytes?: number;
   readonly computeCapability?: number;
+  /** The agent can open the render node of this AMD or Intel GPU. */
+  readonly isAccessible?: boolean;
   readonly driver: string | null;
   readonly uuid: string | null;
   /** Such as `0000:01:00.0`; null if the system does not report it. */

@@ -1,3 +1,6 @@
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+
 import { RunningProgram } from '#agent/telemetry/running-program.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 
@@ -18,6 +21,18 @@ const FIELDS = [
   'memory.free',
 ];
 const NVIDIA_QUERY: readonly string[] = [`--query-gpu=${FIELDS.join(',')}`, '--format=csv,noheader,nounits'];
+
+/** Where GKE and WSL put the driver. WSL registers its libraries with the loader. */
+const DRIVER_FOLDERS = [{ PATH: 'usr/local/nvidia/bin', LD_LIBRARY_PATH: 'usr/local/nvidia/lib64' }, { PATH: 'usr/lib/wsl/lib' }];
+
+/** Appends such a driver to the search paths of this process, from which nvidia-smi, the engines and the sandboxes get theirs. */
+export function addDriverToSearchPaths(root: string): void {
+  const folders = DRIVER_FOLDERS.find(({ PATH }) => existsSync(path.join(root, PATH, 'nvidia-smi')));
+  for (const [name, folder] of Object.entries<string>(folders ?? {})) {
+    const listed = process.env[name]?.split(':').filter(Boolean) ?? [];
+    process.env[name] = [...new Set([...listed, path.join(root, folder)])].join(':');
+  }
+}
 
 /** Parses one line; null for a line that describes no GPU, such as an error. */
 export function parseNvidiaLine(line: string): { readonly gpu: FoundGpu; readonly reading: GpuReading } | null {

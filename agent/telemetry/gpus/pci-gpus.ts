@@ -1,4 +1,4 @@
-import { readdir, readFile } from 'node:fs/promises';
+import { access, constants, readdir, readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { type FoundGpu, type GpuReading, MIB } from './found-gpu.ts';
@@ -45,6 +45,7 @@ export async function findPciGpus(root: string): Promise<PciGpus> {
       backend: 'vulkan',
       memoryBytes: integrated ? 0 : memoryBytes,
       ...(isSizeUnknown && { isSizeUnknown }),
+      ...((await isAccessible(root, folder)) && { isAccessible: true }),
       integrated,
       driver: await driverOf(root, folder),
       uuid: (await textOf(folder, 'unique_id')) ?? null,
@@ -65,6 +66,16 @@ export async function readPciGpu(root: string, pci: string): Promise<GpuReading>
   // In microwatts. amdgpu has one file or the other, depending on the GPU.
   const micro = (await sensor('power1_average')) ?? (await sensor('power1_input'));
   return { usedBytes: used, celsius: milli === null ? null : milli / 1_000, ...(micro !== null && { watts: Math.round(micro / 1e6) }) };
+}
+
+/** The check includes the device rules of the agent's cgroup. */
+async function isAccessible(root: string, folder: string): Promise<boolean> {
+  const node = (await readdir(path.join(folder, 'drm')).catch(() => [])).find((name) => name.startsWith('renderD'));
+  if (node === undefined) return false;
+  return access(path.join(root, 'dev/dri', node), constants.R_OK | constants.W_OK).then(
+    () => true,
+    () => false,
+  );
 }
 
 /** amdgpu and early versions of xe report it in the device's folder, and i915 in the card's. */

@@ -85,7 +85,9 @@ function stateWords(device: DeviceSummary): string {
 function gpuWords(gpus: readonly GpuSummary[]): string | null {
   const all = gpusInSum(gpus);
   if (all === null) return null;
-  return `${all.names}: ${all.usedBytes === null ? '' : `${size(all.usedBytes)} of `}${size(all.memoryBytes)}`;
+  const used = all.usedBytes === null ? '' : `${size(all.usedBytes)} of `;
+  const withheld = gpus.filter(({ notOffered }) => notOffered !== undefined).length;
+  return `${all.names}: ${used}${size(all.memoryBytes)}${withheld === 0 ? '' : ` (${withheld} not offered)`}`;
 }
 
 function printGpus({ gpus, models }: DeviceSummary): void {
@@ -103,6 +105,9 @@ function printGpus({ gpus, models }: DeviceSummary): void {
         ? models.flatMap((m) => (m.gpus?.includes(at) === true ? [m.name] : [])).join(', ') || 'none now'
         : `none: ${gpu.unused}`,
   });
+  for (const [at, { notOffered }] of gpus.entries()) {
+    if (notOffered !== undefined) print(onOneLine(`GPU ${at} is not offered: ${notOffered}`));
+  }
 }
 
 /** As job files name them; `inference` is for models. */

@@ -93,6 +93,8 @@ export function deployCommand(program: Command): void {
     .option('--memory <size>', 'memory limit of a worker, such as 512M (default: 2G)')
     .option('--cpus <n>', 'cores to reserve for a worker (default: 1)')
     .option('--gpus <n>', 'GPUs to reserve for a worker')
+    .option('--gpu-memory <size>', 'only GPUs of at least this size, such as 24G')
+    .option('--gpu-type <pattern>', 'only GPUs with this in their vendor or name, such as A100; or `integrated`')
     .option('--max-parallel <n>', 'the most workers; a further one starts when messages wait (default: 4)')
     .option('--os <system>', 'the systems that may run it: linux (default), windows, macos or any; repeatable', repeated)
     .option('--power <source>', '`any` also uses machines that run on battery (default: mains)')

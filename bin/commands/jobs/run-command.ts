@@ -65,6 +65,8 @@ export function runCommand(program: Command): void {
     .option('--ok-exit <codes>', 'exit codes that count as success, such as 0,1 (default: 0)', once)
     .option('--cpus <n>', 'cores to reserve (default: 1)')
     .option('--gpus <n>', 'GPUs to reserve')
+    .option('--gpu-memory <size>', 'only GPUs of at least this size, such as 24G')
+    .option('--gpu-type <pattern>', 'only GPUs with this in their vendor or name, such as A100; or `integrated`')
     .option('--uses <name[=n]>', 'hold a licence or other counted resource, which `corpgrid resources` lists; repeatable', repeated)
     .option('--memory <size>', 'memory limit, such as 512M (default: 2G, and more for a shard that runs out)')
     .option('--time <duration>', 'time limit, such as 90s, 10m or 2h (default: 1d)')

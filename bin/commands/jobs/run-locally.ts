@@ -193,7 +193,10 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
   const { limits, okExitCodes = [0], resources = {}, outputs } = job.spec;
   const { sandbox, problem } = place.found;
   const settingsFolder = path.join(folder, 'public-settings');
-  const driver = createDrivers({ host: realHost(), sandbox, gpus: gpuAccess(), trialFolder: folder, settingsFolder }).find(
+  const gpus = gpuAccess();
+  if (resources.gpu !== undefined && process.platform === 'linux' && gpus.devices.length === 0)
+    note('warning: this machine has no GPU, so --local runs the command without one');
+  const driver = createDrivers({ host: realHost(), sandbox, gpus, trialFolder: folder, settingsFolder }).find(
     ({ kind }) => kind === 'process',
   );
   const fingerprint = await driver?.fingerprint();

@@ -28,8 +28,12 @@ export const Gpu = z.object({
   /** The engine that runs models on this GPU. If absent, `unused` gives the reason. */
   engine: ModelEngine.optional(),
   unused: z.string().max(500).optional(),
-  /** Jobs must not be granted this GPU. */
+  /** Jobs must not be granted this GPU, except as `onRequest` allows. */
   withheld: z.boolean().optional(),
+  /** It is withheld only as the integrated GPU beside a card, so a job may ask for it. Version 0.2.0 ignores this. */
+  onRequest: z.boolean().optional(),
+  /** Why no job gets it. Agents up to version 0.2.0 give no reason. */
+  notOffered: z.string().max(500).optional(),
 });
 export type Gpu = z.infer<typeof Gpu>;
 

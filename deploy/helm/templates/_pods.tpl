@@ -27,6 +27,7 @@ securityContext:
 {{- define "corpgrid.job" -}}
 {{- $agents := .Values.agents -}}
 {{- $isFull := eq $agents.sandbox "full" -}}
+{{- $hasHostProc := and $isFull $agents.hostProc -}}
 {{- $args := list "--idle-exit" $agents.idleExit "--lifetime" (printf "%ds" (int $agents.lifetimeSeconds)) -}}
 apiVersion: batch/v1
 kind: Job
@@ -46,21 +47,22 @@ spec:
       restartPolicy: Never
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 120
-      {{- if $isFull }}
+      {{- /* A user namespace cannot map the host's /proc. */}}
+      {{- if and $isFull (not $hasHostProc) }}
       hostUsers: false
       {{- end }}
-      volumes: [{ name: data, emptyDir: {} }]
+      volumes: [{ name: data, emptyDir: {} }{{ if $hasHostProc }}, { name: host-proc, hostPath: { path: /proc } }{{ end }}]
       containers:
         - name: agent
           image: {{ required "set agents.image to the agent's image in your registry" $agents.image | quote }}
           args: {{ concat $args (ternary (list) (list "--sandbox" "own") $isFull) $agents.args | toJson }}
           env: {{ toJson $agents.env }}
           resources: {{ toJson $agents.resources }}
-          volumeMounts: [{ name: data, mountPath: /data }]
+          volumeMounts: [{ name: data, mountPath: /data }{{ if $hasHostProc }}, { name: host-proc, mountPath: /root/proc }{{ end }}]
           terminationMessagePolicy: FallbackToLogsOnError
           {{- include "corpgrid.unprivileged" . | nindent 10 }}
             {{- if $isFull }}
-            procMount: Unmasked
+            procMount: {{ if $hasHostProc }}Default{{ else }}Unmasked{{ end }}
             seccompProfile: { type: Unconfined }
             appArmorProfile: { type: Unconfined }
             {{- end }}

@@ -16,7 +16,9 @@ const WORD = /#.*|(?:--([\w-]+)|-(\w))(?:(?:=|\s*)((?![-#])(?:"[^"]*"|'[^']*'|\S
 const COUNT = /^[1-9]\d*$/;
 const SIZE = /^([1-9]\d*)(?:([KMGT])B?)?$/i;
 
-export type SlurmOptions = Partial<Record<'name' | 'array' | 'max-parallel' | 'cpus' | 'gpus' | 'memory' | 'time', string | undefined>>;
+export type SlurmOptions = Partial<
+  Record<'name' | 'array' | 'max-parallel' | 'cpus' | 'gpus' | 'gpu-type' | 'memory' | 'time', string | undefined>
+>;
 
 export interface Translation {
   readonly options: SlurmOptions;
@@ -65,18 +67,17 @@ export function translateDirectives(script: string): Translation {
     return amount && `${Number(amount) * factor}${unit.toUpperCase()}`;
   }
 
-  /** A type of GPU has no option, so its directive also counts as dropped. */
-  function takeGpus(name: string): string | undefined {
+  function takeGpus(name: string): SlurmOptions | undefined {
     const value = valueOf(name);
     if (value === '' || (name === 'gres' && !value.startsWith('gpu'))) return undefined;
-    take(name, /^(gpu|(gpu:)?\d+)$/);
-    return /(?:^|:)(\d+)(?:,|$)/.exec(value)?.[1] ?? '1';
+    const [, type] = take(name, /^(?:gpu|(?:gpu:)?(?:\d+|([a-z\d][\w-]*)(?::\d+)?))$/i);
+    return { gpus: /(?:^|:)(\d+)(?:,|$)/.exec(value)?.[1] ?? '1', 'gpu-type': type };
   }
 
   take('nodes', /^1(-1)?$/);
   const tasks = Number(take('ntasks', COUNT)[0] ?? take('ntasks-per-node', COUNT)[0] ?? 1);
   const cpus = tasks * Number(take('cpus-per-task', COUNT)[0] ?? 1);
-  const gpus = takeGpus('gpus') ?? takeGpus('gres') ?? takeGpus('gpus-per-node') ?? (tasks === 1 ? takeGpus('gpus-per-task') : undefined);
+  const gpu = takeGpus('gpus') ?? takeGpus('gres') ?? takeGpus('gpus-per-node') ?? (tasks === 1 ? takeGpus('gpus-per-task') : undefined);
   const [, array, parallel] = IndexRanges.safeParse(valueOf('array').split('%')[0]).success
     ? take('array', /^([^%]+)(?:%([1-9]\d*))?$/)
     : [];
@@ -87,8 +88,8 @@ export function translateDirectives(script: string): Translation {
     array: array?.replaceAll(/\b0+(?=\d)/g, ''),
     'max-parallel': parallel,
     cpus: cpus === 1 ? undefined : String(cpus),
-    gpus,
-    memory: takeMemory('mem', 1) ?? takeMemory('mem-per-cpu', cpus) ?? takeMemory('mem-per-gpu', Number(gpus ?? 1)),
+    ...gpu,
+    memory: takeMemory('mem', 1) ?? takeMemory('mem-per-cpu', cpus) ?? takeMemory('mem-per-gpu', Number(gpu?.gpus ?? 1)),
     time: time && durationOf(time),
   };
   return { options, tasks, dropped: Array.from(directives.values(), ({ text }) => text) };

@@ -23,6 +23,7 @@ export function directiveWarnings(job: FileWork, name: string, script: string): 
     ...(job.maxParallel === undefined && { 'max-parallel': options['max-parallel'] }),
     ...(job.resources?.cores === undefined && { cpus: options.cpus }),
     ...(job.resources?.gpu === undefined && { gpus: options.gpus }),
+    ...(job.resources?.gpu?.type === undefined && { 'gpu-type': options['gpu-type'] }),
     ...(job.autoMemory === true && { memory: options.memory }),
     ...(job.limits.timeoutSeconds === RUN_LIMITS.timeoutSeconds && !/^(1d|24h|1440m)$/.test(options.time ?? '') && { time: options.time }),
   });

@@ -29,6 +29,8 @@ export interface JobFlags {
   readonly memory?: string;
   readonly time?: string;
   readonly gpus?: string;
+  readonly gpuMemory?: string;
+  readonly gpuType?: string;
   readonly uses?: readonly string[];
   readonly processes?: string;
   readonly scratch?: string;

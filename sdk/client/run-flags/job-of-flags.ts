@@ -42,6 +42,7 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['mounts', '--mount'],
   ['secrets', '--secret'],
   ['resources.cores', '--cpus'],
+  ['resources.gpu.type', '--gpu-type'],
   ['resources.gpu', '--gpus'],
   ['resources.uses', '--uses'],
   ['limits.memoryMiB', '--memory'],
@@ -130,7 +131,7 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
     limits: limitsOf(options),
     resources: pruned({
       cores: given(options.cpus, coresOf),
-      gpu: given(options.gpus, (text) => pruned({ count: parseWhole(text, '--gpus', 0, 64) || undefined })),
+      gpu: gpuOf(options),
       uses: given(options.uses, usesOf),
     }),
     constraints: pruned({
@@ -294,4 +295,13 @@ function signalOf(text: string): CheckpointSignal {
     `${JSON.stringify(text)} cannot ask for a checkpoint`,
     `one of ${CheckpointSignal.options.join(', ')}`,
   );
+}
+
+/** A size or a type implies one GPU. */
+function gpuOf({ gpus, gpuMemory, gpuType }: JobFlags): object | undefined {
+  const count = given(gpus, (text) => parseWhole(text, '--gpus', 0, 64));
+  const choice = pruned({ minMemoryMiB: given(gpuMemory, (text) => parseMiB(text, '--gpu-memory', 2 ** 24)), type: gpuType });
+  if (count !== 0) return pruned({ count, ...choice });
+  if (choice === undefined) return undefined;
+  throw badFlag('--gpus', '--gpu-memory and --gpu-type need at least one GPU', 'leave them out, or give --gpus 1');
 }

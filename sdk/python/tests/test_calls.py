@@ -238,6 +238,12 @@ def test_pickle_results_demands_trusted_devices_whatever_the_job_says() -> None:
     assert options.spec({"run": [], "bundles": []}, [])["constraints"] == {"trusted": True, "owner": "any"}
 
 
+def test_a_choice_of_gpu_implies_one_gpu() -> None:
+    with corpgrid.Executor(gpu_memory="24G", gpu_type="L4") as executor:
+        gpu = executor._options.spec({"run": [], "bundles": []}, [])["resources"]["gpu"]
+        assert gpu == {"count": 1, "minMemoryMiB": 24576, "type": "L4"}
+
+
 @pytest.mark.parametrize("uses", ["matlab", {"matlab": 1}])
 def test_counted_resources_reach_the_spec(uses: Any) -> None:
     with corpgrid.Executor(uses=uses) as executor:

@@ -1,4 +1,4 @@
-import { readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { expect, it } from 'vitest';
@@ -24,8 +24,9 @@ const LARGE = PI.replace('count: 16', 'count: 1').replace('bytes: 16384', 'bytes
 async function startCudaAgent(grid: Grid, ...flags: string[]): Promise<AgentProcess> {
   await buildCudaDouble(grid.folder);
   await writeFile(path.join(grid.folder, 'nvidia-smi'), NVIDIA_SMI, { mode: 0o755 });
+  await mkdir(path.join(grid.folder, 'sys/class/power_supply'), { recursive: true });
   const environment = { LD_LIBRARY_PATH: grid.folder, PATH: `${grid.folder}:${process.env['PATH']}` };
-  return grid.startAgent('cuda', { environment, more: ['--native-kernels', ...flags] });
+  return grid.startAgent('cuda', { environment, systemRoot: grid.folder, more: ['--native-kernels', ...flags] });
 }
 
 async function submit(grid: Grid, yaml: string): Promise<{ id: string; state: string }> {

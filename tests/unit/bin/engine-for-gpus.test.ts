@@ -25,3 +25,22 @@ it.runIf(isPublished('cuda'))('`engines install` downloads only the engines that
   expect(await run([gpu('metal')], ['metal'])).toEqual(['cpu', ['cpu']]);
   await expect(run([gpu('vulkan')], [])).rejects.toThrow('no engine runs');
 });
+
+it.runIf(isPublished('cuda')).each([
+  ['580.95', 8, 'cuda-12'],
+  ['580.95', 9, 'cuda-12'],
+  ['580.95', 8.9, 'cuda-13'],
+  ['590.44', 9, 'cuda-13'],
+  ['590.44', 7, 'cuda-12'],
+])('with the driver %s, compute capability %s gets %s', async (driver, computeCapability, runtime) => {
+  const [, installed] = await run([{ ...gpu('cuda'), driver, computeCapability }], ['vulkan']);
+  expect(installed).toEqual(['cpu', 'cuda', runtime, 'vulkan']);
+});
+
+it.runIf(isPublished('cuda'))('a machine’s own CUDA toolkit does not count if the engine only lists the GPU with it', async () => {
+  const installed = new Set(['cpu', 'cuda']);
+  const tryEngine = async () => ({ names: ['GPU'], failure: installed.has('cuda-12') ? undefined : 'unsupported PTX' });
+  const hardware = { gpus: [gpu('cuda')], engines: { tryEngine, has: (name: string) => installed.has(name) } };
+  expect(await installForGpus(async (name) => void installed.add(name), hardware)).toBe('cuda');
+  expect(installed).toContain('cuda-12');
+});

@@ -47,6 +47,7 @@ class Executor(concurrent.futures.Executor):
         pip, conda: further packages for the workers, or other versions.
         cpus, memory, gpus: what each worker reserves; by default 1, "2G" and 0. `memory` is also its limit: text such as "8G", or MiB.
             Without it, the reservation follows the measured use, and calls that run out are repeated with more.
+        gpu_memory, gpu_type: only GPUs of at least this size, or with this text in their vendor or name. Each implies one GPU.
         uses: the counted resources that each worker holds, such as "matlab" or {"matlab": 2}. An idle worker then ends.
         files: files, folders and patterns to send. Calls open them by the same relative paths, or beside `__file__`.
         outputs: files, folders and patterns below the working directory. What a call writes there arrives before its result.
@@ -77,6 +78,8 @@ class Executor(concurrent.futures.Executor):
         cpus: float | None = None,
         memory: str | int | None = None,
         gpus: int = 0,
+        gpu_memory: str | int | None = None,
+        gpu_type: str | None = None,
         uses: str | Mapping[str, int] | None = None,
         pool: str | Iterable[str] | None = None,
         initializer: Callable[..., object] | None = None,
@@ -107,7 +110,9 @@ class Executor(concurrent.futures.Executor):
             pip=_reusable(pip),
             conda=_reusable(conda),
             **reservations(cpus, memory, job or {}),
-            gpus=gpus,
+            gpus=gpus or int(gpu_memory is not None or gpu_type is not None),
+            gpu_mib=None if gpu_memory is None else mebibytes(gpu_memory, "gpu_memory", 2**24),
+            gpu_type=gpu_type,
             uses=uses_of(uses),
             systems=systems_of((job or {}).get("constraints", {}).get("os") if os is None else os),
             power=power,

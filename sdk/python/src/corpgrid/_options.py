@@ -78,6 +78,8 @@ class Options:
     cpus: float = 1
     memory_mib: int | None = None
     gpus: int = 0
+    gpu_mib: int | None = None
+    gpu_type: str | None = None
     uses: Mapping[str, int] | None = None
     systems: tuple[str, ...] = ()
     power: str | None = None
@@ -107,6 +109,8 @@ class Options:
             raise ValueError("cpus must be greater than 0")
         if not isinstance(self.gpus, int) or self.gpus < 0:
             raise ValueError("gpus must be a whole number, and not negative")
+        if not isinstance(self.gpu_type, str | None):
+            raise TypeError(f'gpu_type must be text such as "A100" or "integrated"; it is {self.gpu_type!r}')
         if self.power not in (None, "mains", "any"):
             raise ValueError(f'power must be "mains" or "any"; it is {self.power!r}')
         check_control(self.retries, self.time_limit)
@@ -130,6 +134,7 @@ class Options:
     def spec(self, environment: Mapping[str, Any], bundles: list[dict[str, Any]]) -> dict[str, Any]:
         """`environment` has the fields that start the worker program, and `bundles` are further files, which do not replace its own."""
         spec: dict[str, Any] = {"version": 1, "name": self.name, "open": {}, "worker": {}, **(self.job or {})}
+        gpu = {"count": self.gpus, "minMemoryMiB": self.gpu_mib, "type": self.gpu_type}
         fields = {
             **environment,
             "run": [*environment["run"], "portable", str(self.result_mib * 2**20), "pickle" if self.pickle_results else "data"],
@@ -143,7 +148,7 @@ class Options:
                 "outputMiB": self.result_mib + BATCH_BYTES // 2**20 + 1,
                 "timeoutSeconds": self.time_limit and math.ceil(self.time_limit),
             },
-            "resources": {"cores": self.cpus, "gpu": {"count": self.gpus} if self.gpus else None, "uses": self.uses},
+            "resources": {"cores": self.cpus, "gpu": gpu if self.gpus else None, "uses": self.uses},
             "constraints": {
                 "os": list(self.systems) or None,
                 "power": self.power,
@@ -163,7 +168,8 @@ class Options:
                 return 0
             if self.pools and not set(self.pools) & set(device.get("pools", ())):
                 return 0
-            gpus = len(device["gpus"]) // self.gpus if self.gpus else math.inf
+            offered = sum("notOffered" not in gpu or self.gpu_type == "integrated" for gpu in device["gpus"])
+            gpus = offered // self.gpus if self.gpus else math.inf
             memory = (device["memoryBytes"] or 0) // ((self.memory_mib or 2048) * 2**20)
             return int(min(device["slots"] or 0, (device["cores"] or 0) // self.cpus, memory, gpus))
 

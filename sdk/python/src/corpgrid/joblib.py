@@ -149,7 +149,7 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
     def _is_like_client(self) -> bool:
         """Whether a task gives the same result here as on a worker."""
         options = vars(self._executor._options)
-        return not any(options.get(name) for name in ("initializer", "pip", "conda", "gpus", "uses", "env"))
+        return not any(options.get(name) for name in ("initializer", "pip", "conda", "gpus", "gpu_memory", "gpu_type", "uses", "env"))
 
     apply_async = submit  # The name before joblib 1.5.
 

@@ -3,7 +3,11 @@ import { describe, expect, it } from 'vitest';
 import { commandFor } from '#actors/device/agent-features.ts';
 import { charge } from '#actors/placement/fleet-node.ts';
 import { roomBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
-import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec, Gpu } from '#contract/agent/agent-link.ts';
+import { gpuTraitsOf } from '#contract/agent/gpu-choice.ts';
+import { cudaOfLock } from '#contract/environments/cuda-version.ts';
+import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
+import { UNPOOLED } from '#contract/pools/pool-rules.ts';
 
 import { stateOf, candidate, job, leasesOf, node } from './scene.ts';
 
@@ -66,5 +70,40 @@ describe('a job that reserves a whole GPU', () => {
     const command = { ...state.held.grant(leases[0]), limits: { outputMiB: 1 } } as AttemptSpec;
     expect(commandFor(command, new Set(['gpu-grants'])).gpus).toEqual([{ index: 0, memoryMiB: 24 * 1024 }]);
     expect(commandFor(command, new Set())).not.toHaveProperty('gpus');
+  });
+});
+
+describe('the GPU of a command', () => {
+  const CHIP = { name: 'Intel UHD', backend: 'vulkan', memoryBytes: 32 * 2 ** 30, unified: true } as const;
+  const demandFor = (gpu: object) => job('j', { kind: 'process', resources: { gpu } } as object).demand;
+
+  it.each<[string, object, Gpu[], number[]]>([
+    ['is no display chip', {}, [CHIP], []],
+    ['is no display chip of the named vendor', { type: 'intel' }, [CHIP], []],
+    ['is a display chip on request', { type: 'integrated' }, [L4, { ...CHIP, withheld: true, onRequest: true }], [1]],
+    ['is never a withheld one', { type: 'integrated' }, [{ ...CHIP, withheld: true }], []],
+    ['may be Apple silicon', {}, [{ ...CHIP, name: 'Apple M4', backend: 'metal' }], [0]],
+    ['may be a GB10', {}, [{ ...L4, unified: true }], [0]],
+    ['is of the named vendor', { type: 'NVIDIA' }, [RADEON, L4], [1]],
+    ['has the name in any spelling', { type: 'rtx4090' }, [L4, { ...L4, name: 'GeForce RTX 4090' }], [1]],
+    ['has the size', { minMemoryMiB: 24_576 }, [RADEON, L4], [1]],
+    ['is not smaller', { minMemoryMiB: 24_577 }, [L4], []],
+  ])('%s', (_what, gpu, gpus, expected) => {
+    expect(charge(node('a', { gpus }), demandFor(gpu)).gpus.map(({ index }) => index)).toEqual(expected);
+  });
+
+  it('has the size under which the card is sold', () => {
+    const reported = [6141, 11_264, 15_109, 23_034, 24_564, 46_068, 81_559];
+    const nominal = reported.map((mib) => gpuTraitsOf({ ...L4, memoryBytes: mib * 2 ** 20 }).nominalMiB / 1024);
+    expect(nominal).toEqual([6, 11, 16, 24, 24, 48, 80]);
+  });
+
+  it('must be NVIDIA’s also for wheels that need no separate CUDA runtime', () => {
+    const lines = ['cupy-cuda12x==13.3.0', 'torch==2.1.0+cu118', 'torch==2.5.0+rocm6.2'];
+    expect(lines.map((line) => cudaOfLock({ pip: [line] }))).toEqual([12, 11, undefined]);
+  });
+
+  it('is not one of an agent of version 0.2.0 in the grade "own"', () => {
+    expect(ownSandboxBar({ serves: 'admins', protectsFiles: true }, UNPOOLED, demandFor({}).scope)).toBe('gpus');
   });
 });

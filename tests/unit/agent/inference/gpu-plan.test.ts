@@ -190,3 +190,23 @@ it('the memory that NVIDIA’s driver reserves is not granted to models', async 
   const gpus = gpuCapabilities(await plan(cards, { engines: { cuda: 1 } }), 0);
   expect(gpuBytesOf(poolsOf({ gpus, memoryBytes: 0 }))).toBe((24_084 - 512) * 1024 ** 2);
 });
+
+it('a GPU on which the test kernel fails gets the next engine, and the others keep theirs', async () => {
+  const tryEngine = async (engine: ModelEngine, visible: Record<string, string> = {}): Promise<EngineTrial> => {
+    const [selector] = Object.values(visible);
+    const fails = engine === 'cuda' ? selector !== 'GPU-01' : selector !== '1';
+    return { names: selector === undefined ? ['x', 'x', 'x'] : ['x'], failure: fails ? 'unsupported PTX' : undefined };
+  };
+  const { uses } = await planGpus([card('01'), card('02'), card('03')], { selection: 'auto', environment: {}, tryEngine });
+  expect(uses).toEqual(['cuda', 'vulkan', { reason: expect.stringContaining('cuda cannot compute on it: unsupported PTX') }]);
+});
+
+it.each([
+  ['AMD', { ROCR_VISIBLE_DEVICES: '1' }, true],
+  ['AMD', { ROCR_VISIBLE_DEVICES: 'GPU-b' }, true],
+  ['AMD', { ROCR_VISIBLE_DEVICES: '0' }, false],
+  ['Intel', { ZE_AFFINITY_MASK: '1.0' }, true],
+])('of two %s cards, the allocation %j has only the second (the first opens: %s)', async (name, environment, opensFirst) => {
+  const cards = ['a', 'b'].map((uuid) => ({ ...card(uuid, 'vulkan'), name, uuid, isAccessible: uuid === 'b' || opensFirst }));
+  expect(gpuCapabilities(await plan(cards, { environment }), 500).map(({ withheld }) => withheld)).toEqual([true, undefined]);
+});

@@ -19,7 +19,7 @@ it.each([
   [
     'a.sbatch',
     '#!/bin/bash\n#SBATCH -t 90 --gres=gpu:a100:2\n#SBATCH --mem-per-cpu=1G\n',
-    'corpgrid run --workdir DIR --gpus 2 --memory 1G --time 90m --output . -- bash a.sbatch',
+    'corpgrid run --workdir DIR --gpus 2 --gpu-type a100 --memory 1G --time 90m --output . -- bash a.sbatch',
   ],
   [
     'b.sh',
@@ -43,7 +43,9 @@ it.each(['version: 1\nrun: make\ndependencies: [a]\n', 'version: 1\nrnu: make\n'
 );
 
 it('names what the command for a Slurm script does not replace', async () => {
-  const script = '#SBATCH -N 2 --exclusive -p long --mem=0 --gres=gpu:a100\nsrun solve $SLURM_JOB_QOS\n#SBATCH -t 5\n';
+  const script = '#SBATCH -N 2 --exclusive -p long --mem=0 --gres=gpu:a100,nvme\nsrun solve $SLURM_JOB_QOS\n#SBATCH -t 5\n';
   const error = await otherKindError(path.join(await folderWith({ a: script }), 'a'));
-  expect(error?.message).toMatch(/replaces -N 2, --exclusive, -p long, --mem=0, --gres=gpu:a100, -t 5. Set SLURM_JOB_QOS .* Remove srun/);
+  expect(error?.message).toMatch(
+    /replaces -N 2, --exclusive, -p long, --mem=0, --gres=gpu:a100,nvme, -t 5. Set SLURM_JOB_QOS .* Remove srun/,
+  );
 });

@@ -135,3 +135,11 @@ it('names the field of each flag that a reason recommends, for programs that hav
   expect(withFieldsOfFlags('add it with --conda')).toBe('add it with --conda (in the SDK, --conda is `environment.conda`)');
   expect(withFieldsOfFlags('raise it with --memory or limits.memoryMiB')).toBe('raise it with --memory or limits.memoryMiB');
 });
+
+it('a size or a type of GPU implies one GPU, and a bad one names its flag', () => {
+  const { written } = jobOfFlags(['x'], { gpuMemory: '24G', gpuType: 'A100' });
+  expect(written).toMatchObject({ resources: { gpu: { minMemoryMiB: 24_576, type: 'A100' } } });
+  expect(() => jobOfFlags(['x'], { gpuMemory: '24' })).toThrow(expect.objectContaining({ path: '--gpu-memory' }));
+  expect(() => jobOfFlags(['x'], { gpuType: 'A100|H100' })).toThrow(expect.objectContaining({ path: '--gpu-type' }));
+  expect(() => jobOfFlags(['x'], { gpus: '0', gpuType: 'A100' })).toThrow('at least one GPU');
+});

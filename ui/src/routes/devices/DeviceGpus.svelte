@@ -28,6 +28,7 @@
     {/snippet}
   </DataTable>
   {#each gpus as gpu, index (index)}
+    {#if gpu.notOffered !== undefined}<p class="quiet">GPU {index} is not offered: {gpu.notOffered}</p>{/if}
     {#if gpu.unused !== null}<p class="quiet">GPU {index} runs no models: {gpu.unused}</p>{/if}
   {/each}
 </Section>

@@ -71,11 +71,13 @@
   </div>
   <div class="code"><TextField label="Variables" name="--env" rows={2} placeholder="e.g. LEVEL=debug" hint="One NAME=value per line. Put passwords and tokens into secrets." bind:value={form.env} /></div>
 </Fold>
-<Fold title="Limits" hint="cores, memory, GPUs, time, retries, systems, pools, power" open={hasAny('cpus', 'memory', 'gpus', 'time', 'retries', 'quorum', 'maxParallel', 'uses', 'copies', 'watch', 'os', 'pool', 'power')}>
+<Fold title="Limits" hint="cores, memory, GPUs, time, retries, systems, pools, power" open={hasAny('cpus', 'memory', 'gpus', 'gpuMemory', 'gpuType', 'time', 'retries', 'quorum', 'maxParallel', 'uses', 'copies', 'watch', 'os', 'pool', 'power')}>
   <div class="row narrow">
     <TextField label="Cores per shard" name="--cpus" placeholder="default: 1" bind:value={form.cpus} />
     <TextField label="Memory per shard" name="--memory" placeholder="default: as needed" bind:value={form.memory} />
     <TextField label="GPUs per shard" name="--gpus" placeholder="default: 0" bind:value={form.gpus} />
+    <TextField label="GPU size" name="--gpu-memory" placeholder="such as 24G" bind:value={form.gpuMemory} />
+    <TextField label="GPU type" name="--gpu-type" placeholder="such as A100" bind:value={form.gpuType} />
     <TextField label="Time limit" name="--time" placeholder="default: 1d" bind:value={form.time} />
     <TextField label="Retries" name="--retries" placeholder="default: 0" bind:value={form.retries} />
     <TextField label="Quorum" name="--quorum" placeholder="default: 1" hint="2 compares two devices." bind:value={form.quorum} />

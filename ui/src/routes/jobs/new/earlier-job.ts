@@ -20,7 +20,10 @@ const GROUPS: readonly (readonly (keyof JobForm)[])[] = [
   ['conda', 'pip', 'npm', 'image'],
   ['script', 'os'],
   ['out', 'prune'],
+  ['gpus', 'gpuMemory', 'gpuType'],
 ];
+
+const sizeFlag = (mib: number): string => (mib % 1024 === 0 ? `${mib / 1024}G` : `${mib}M`);
 
 export function formOf(spec: JobSpec): JobForm {
   const { shards, environment, limits, resources } = spec;
@@ -45,8 +48,10 @@ export function formOf(spec: JobSpec): JobForm {
     npm: list(npm),
     image: environment?.image ?? '',
     cpus: String(resources?.cores ?? ''),
-    memory: hasAutoMemory(spec) ? '' : limits.memoryMiB % 1024 === 0 ? `${limits.memoryMiB / 1024}G` : `${limits.memoryMiB}M`,
+    memory: hasAutoMemory(spec) ? '' : sizeFlag(limits.memoryMiB),
     gpus: String(resources?.gpu?.count ?? ''),
+    gpuMemory: resources?.gpu?.minMemoryMiB === undefined ? '' : sizeFlag(resources.gpu.minMemoryMiB),
+    gpuType: resources?.gpu?.type ?? '',
     time: durationText(limits.timeoutSeconds),
     retries: spec.maxFailures > 1 ? String(spec.maxFailures - 1) : '',
     quorum: spec.quorum > 1 ? String(spec.quorum) : '',
@@ -85,7 +90,7 @@ export function requestAgain(
 
 /** The earlier spec with the changed parts of `packed`. Added files take precedence over the earlier ones. */
 export function withEarlier({ spec, changed, keepsFiles }: Earlier, packed: Partial<JobSpec>): object {
-  const gpu = packed.resources?.gpu && { ...spec.resources?.gpu, count: packed.resources.gpu.count };
+  const gpu = packed.resources?.gpu && { ...spec.resources?.gpu, minMemoryMiB: undefined, type: undefined, ...packed.resources.gpu };
   const inBuckets = (now: JobSpec, field: keyof JobBuckets): object => ({
     buckets: (now.buckets ?? packed.buckets) && { ...now.buckets, [field]: packed.buckets?.[field] },
   });

@@ -24,6 +24,8 @@ export interface JobForm {
   cpus: string;
   memory: string;
   gpus: string;
+  gpuMemory: string;
+  gpuType: string;
   time: string;
   retries: string;
   quorum: string;
@@ -66,6 +68,8 @@ export function emptyForm(): JobForm {
     env: '',
     ...environment,
     ...resources,
+    gpuMemory: '',
+    gpuType: '',
     uses: '',
     copies: '',
     watch: '',
@@ -88,6 +92,8 @@ const SINGLE_VALUES = [
   'cpus',
   'memory',
   'gpus',
+  'gpuMemory',
+  'gpuType',
   'time',
   'retries',
   'quorum',
