@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises';
 
-import type { DamagedFileError, FileSnapshot } from '#agent/bundle/file-snapshot.ts';
+import type { DamagedFileError, Effort, FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import type { DriverCheckpoints, DriverResult, JobRunner } from '#agent/drivers/driver.ts';
 
 /** After a run of this length, comparing every file adds little to its time. */
@@ -22,26 +22,31 @@ export async function runChecked(
   const shared = [module, environment?.snapshot, ...layers.flatMap(({ isOwn, snapshot }) => (isOwn ? [] : snapshot))];
   const all = new Set([...shared, input, ...layers.map(({ snapshot }) => snapshot)]);
 
-  async function findDamage(isThorough: boolean): Promise<DamagedFileError | undefined> {
-    const found = await Promise.all(Array.from(all, async (snapshot) => snapshot?.damage(isThorough)));
+  async function findDamage(effort: Effort): Promise<DamagedFileError | undefined> {
+    const found = await Promise.all(Array.from(all, async (snapshot) => snapshot?.damage(effort)));
     return found.find((damage) => damage instanceof Error);
   }
 
   let checking: Promise<unknown> = Promise.resolve();
-  function checked(checkpoints: DriverCheckpoints): Pick<typeof request, 'checkpoints' | 'signal'> {
-    const abort = new AbortController();
-    const made: DriverCheckpoints['made'] = (file, steps) => {
-      checking = checking.then(() => findDamage(false)).then((damage) => (damage ? abort.abort() : checkpoints.made(file, steps)));
-      return checking;
-    };
-    return { checkpoints: { ...checkpoints, made }, signal: AbortSignal.any([request.signal, abort.signal]) };
-  }
+  const made: DriverCheckpoints['made'] = (file, steps) => {
+    checking = checking.then(() => findDamage('normal')).then((damage) => damage ?? request.checkpoints?.made(file, steps));
+    return checking;
+  };
 
-  const areFilesIntact = async (): Promise<boolean> => (await findDamage(false)) === undefined;
-  const filesVersion = shared.map((snapshot) => snapshot?.id).join();
-  const result = await runner.run({ ...request, filesVersion, areFilesIntact, ...(request.checkpoints && checked(request.checkpoints)) });
+  const abort = new AbortController();
+  for (const snapshot of all) snapshot?.users.add(abort);
+  const running = runner.run({
+    ...request,
+    ...(request.checkpoints && { checkpoints: { ...request.checkpoints, made } }),
+    signal: AbortSignal.any([request.signal, abort.signal]),
+    filesVersion: shared.map((snapshot) => snapshot?.id).join(),
+    areFilesIntact: async () => (await findDamage('quick')) === undefined,
+  });
+  const result = await running.finally(() => all.forEach((snapshot) => snapshot?.users.delete(abort)));
   await checking;
-  const damage = request.signal.aborted ? undefined : await findDamage((result.seconds ?? 0) >= THOROUGH_AFTER_SECONDS);
+  const damage = request.signal.aborted
+    ? undefined
+    : await findDamage((result.seconds ?? 0) >= THOROUGH_AFTER_SECONDS ? 'thorough' : 'normal');
   if (damage === undefined) return result;
   await rm(request.outputPath, { force: true });
   return { ok: false, reason: damage.message, machineFailed: true };

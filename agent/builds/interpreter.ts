@@ -43,7 +43,8 @@ export async function installInterpreter(workspace: BuildWorkspace, packages: re
     await workspace.run({ ...step, argv: ['/bin/sh', '-c', `${COMPILE}; exec /bin/tar -cf - .`], keepAs: key });
   } else {
     workspace.note('copying the interpreter of an earlier build');
-    const snapshot = await FileSnapshot.take(inputPath);
+    // The cached file's name ends in its hash, and each build that finds it sets its time.
+    const snapshot = await FileSnapshot.take(inputPath, [{ path: '', sha256: kept?.slice(-64) }], { onlyContents: true });
     await workspace.run({ ...step, argv: ['/bin/tar', '-xmof', '-', '-C', ENVIRONMENT_PATH], inputPath }).finally(async () => {
       const damage = await snapshot.damage();
       if (damage !== null) throw damage;

@@ -282,7 +282,7 @@ export class BundleCache implements SharedCache {
       cached.state = 'complete';
       cached.watch.close();
       const folder = path.join(place, KEPT.files);
-      return { folder, entries, snapshot: await FileSnapshot.take(folder, entries, () => [cached.watch]) };
+      return { folder, entries, snapshot: await FileSnapshot.take(folder, entries, { watches: () => [cached.watch] }) };
     });
     const now = this.#options.now();
     if (Math.abs(now - cached.usedAt) < TOUCH_EVERY_MS) return tree;
@@ -425,6 +425,9 @@ function forget(cached: Cached): void {
 async function verifiedEntries(place: string, sha256: string, transfer: Transfer): Promise<readonly Entry[] | null> {
   const folder = path.join(place, KEPT.files);
   const entries = await readFileSet(createReadStream(path.join(place, KEPT.listing)), (listing) => listing.entries);
+  // An overlay would also show a file that was added.
+  const found = (await readdir(folder, { recursive: true, withFileTypes: true })).filter((each) => !each.isDirectory());
+  if (found.length !== entries.filter(({ type }) => type !== 'folder').length) return null;
   const hash = createHash('sha256');
   const files: string[] = [];
   const bytes = fileSetBytes(entries, (entry) => {

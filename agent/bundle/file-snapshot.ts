@@ -1,4 +1,4 @@
-import { lstatSync, type Stats } from 'node:fs';
+import { constants, lstatSync, type Stats } from 'node:fs';
 import path from 'node:path';
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
@@ -13,6 +13,8 @@ const MIN_WATCHED_PATHS = 64;
 const RESCAN_MS = 60_000;
 /** The agent's other work runs after this many paths. */
 const BATCH = 256;
+/** A `quick` check of a large tree without a watch reuses a comparison for this multiple of its duration. */
+const REUSE_FACTOR = 20;
 const READ_AND_EXECUTE = 0o555;
 
 /** A file in the agent's state folder is not as the agent left it. That is a fault of the machine. */
@@ -30,6 +32,18 @@ interface Expected {
   readonly sha256?: string | undefined;
 }
 
+interface SnapshotOptions {
+  /** All folders through which the files can be changed. */
+  readonly watches?: () => readonly FolderWatch[];
+  /** Added files and new times are no damage. Some sandboxes let Python write its bytecode into an environment. */
+  readonly onlyContents?: boolean;
+  /** The modification time that the files had when they were verified. One with another is hashed again. */
+  readonly verifiedMtimeMs?: number;
+}
+
+/** `thorough` compares the paths even without an event. */
+export type Effort = 'quick' | 'normal' | 'thorough';
+
 type Recorded = Pick<Stats, 'ino' | 'size' | 'mode' | 'nlink' | 'mtimeMs' | 'ctimeMs'> & Pick<Expected, 'sha256'>;
 
 let lastId = 0;
@@ -38,16 +52,21 @@ let lastId = 0;
 export class FileSnapshot {
   /** Files that were fetched again have another one. */
   readonly id = (lastId += 1);
+  /** Each is aborted when damage is found. */
+  readonly users = new Set<AbortController>();
   readonly #root: string;
+  readonly #onlyContents: boolean;
   readonly #watches: () => readonly FolderWatch[];
   readonly #recorded = new Map<string, Recorded>();
   readonly #inTurn = oneAtATime();
   #nextScan: Promise<void> | undefined;
   #scannedVersion: string | null = null;
   #scannedAt = performance.now();
+  #reusableUntil = 0;
   #damage: DamagedFileError | null = null;
 
-  private constructor(root: string, watches: () => readonly FolderWatch[]) {
+  private constructor(root: string, watches: () => readonly FolderWatch[], onlyContents: boolean) {
+    this.#onlyContents = onlyContents;
     this.#root = root;
     this.#watches = watches;
   }
@@ -55,26 +74,30 @@ export class FileSnapshot {
   /**
    * Records `root`, the entries and the folders between them.
    *
-   * @param watches all folders through which the files can be changed
    * @throws DamagedFileError if one is missing, or has another size
    */
-  static async take(root: string, entries: readonly Expected[] = [], watches = (): readonly FolderWatch[] => []): Promise<FileSnapshot> {
-    const snapshot = new FileSnapshot(root, entries.length < MIN_WATCHED_PATHS ? () => [] : watches);
+  static async take(root: string, entries: readonly Expected[] = [], options: SnapshotOptions = {}): Promise<FileSnapshot> {
+    const { watches = () => [], onlyContents = false, verifiedMtimeMs } = options;
+    const snapshot = new FileSnapshot(root, entries.length < MIN_WATCHED_PATHS ? () => [] : watches, onlyContents);
     snapshot.#scannedVersion = await FolderWatch.versionOf(snapshot.#watches());
     snapshot.#add({ path: '' });
     for (const [n, entry] of entries.entries()) {
-      snapshot.#add(entry);
+      const { mtimeMs } = snapshot.#add(entry);
+      const wasWritten = (entry.size ?? 0) > 0 && mtimeMs !== (verifiedMtimeMs ?? mtimeMs);
+      if (wasWritten && !(await snapshot.#hasItsHash(entry.path))) throw snapshot.#found(entry.path);
       if ((n + 1) % BATCH === 0) await yieldToLoop();
     }
     return snapshot;
   }
 
-  /** The first damage that was found, now or earlier. Never rejects. @param isThorough compares the paths even without an event */
-  async damage(isThorough = false): Promise<DamagedFileError | null> {
+  /** The first damage that was found, now or earlier. Never rejects. */
+  async damage(effort: Effort = 'normal'): Promise<DamagedFileError | null> {
     if (this.#damage !== null) return this.#damage;
     const version = await FolderWatch.versionOf(this.#watches());
+    if (effort === 'quick' && version === null && performance.now() < this.#reusableUntil) return null;
     // The move of a folder above the root causes no event.
-    if (isThorough || version === null || version !== this.#scannedVersion || this.#compare('') !== 'same') await this.#scan(version);
+    if (effort === 'thorough' || version === null || version !== this.#scannedVersion || this.#compare('') !== 'same')
+      await this.#scan(version);
     else if (performance.now() - this.#scannedAt > RESCAN_MS) void this.#scan(version);
     return this.#damage;
   }
@@ -92,12 +115,13 @@ export class FileSnapshot {
     if (now !== undefined) this.#recorded.set(name, state === 'same' ? now : { ...now, ctimeMs: 0 });
   }
 
-  #add({ path: name, size, sha256 }: Expected): void {
+  #add({ path: name, size, sha256 }: Expected): Recorded {
     const now = this.#read(name, sha256);
     if (now === undefined || now.size !== (size ?? now.size)) throw this.#found(name);
     this.#recorded.set(name, now);
     const parent = name.slice(0, Math.max(0, name.lastIndexOf('/')));
     if (!this.#recorded.has(parent)) this.#add({ path: parent });
+    return now;
   }
 
   #read(name: string, sha256 = this.#recorded.get(name)?.sha256): Recorded | undefined {
@@ -112,8 +136,11 @@ export class FileSnapshot {
   /** `touched`: only the hash tells a write that restored the modification time from a new attribute, such as a scanner's mark. */
   #compare(name: string, now = this.#read(name)): 'same' | 'touched' | 'damaged' {
     const known = this.#recorded.get(name);
-    if (known === undefined || now?.ino !== known.ino || now.size !== known.size || now.mtimeMs !== known.mtimeMs) return 'damaged';
+    if (known === undefined || now?.ino !== known.ino) return 'damaged';
     if ((known.mode & ~now.mode & READ_AND_EXECUTE) !== 0) return 'damaged';
+    if (this.#onlyContents && (now.mode & constants.S_IFMT) === constants.S_IFDIR) return 'same';
+    if (now.size !== known.size) return 'damaged';
+    if (now.mtimeMs !== known.mtimeMs) return this.#onlyContents ? 'touched' : 'damaged';
     if (now.ctimeMs === known.ctimeMs) return 'same';
     // The agent itself links to cached files, and on Windows grants sandboxes access to them.
     if (known.sha256 !== undefined && now.size > 0 && now.nlink === known.nlink && process.platform !== 'win32') return 'touched';
@@ -126,6 +153,7 @@ export class FileSnapshot {
     this.#scannedAt = performance.now();
     return (this.#nextScan ??= this.#inTurn(async () => {
       this.#nextScan = undefined;
+      const since = performance.now();
       let count = 0;
       // A file comes before its folder, which changes when the file is removed.
       for (const name of [...this.#recorded.keys()].sort().reverse()) {
@@ -134,19 +162,22 @@ export class FileSnapshot {
         if ((count += 1) % BATCH === 0) await yieldToLoop();
       }
       this.#scannedVersion = version;
+      if (count >= MIN_WATCHED_PATHS) this.#reusableUntil = since + REUSE_FACTOR * (performance.now() - since);
     }));
   }
 
   async #hasItsHash(name: string): Promise<boolean> {
     const known = this.#recorded.get(name);
     const now = this.#read(name);
-    if (known === undefined || now === undefined) return false;
+    if (known?.sha256 === undefined || now === undefined) return false;
     if ((await hashFile(path.join(this.#root, name)).catch(() => null)) !== known.sha256) return false;
     known.ctimeMs = now.ctimeMs;
+    if (this.#onlyContents) known.mtimeMs = now.mtimeMs;
     return true;
   }
 
   #found(name: string): DamagedFileError {
+    for (const user of this.users) user.abort();
     return (this.#damage ??= new DamagedFileError(path.join(this.#root, name)));
   }
 }

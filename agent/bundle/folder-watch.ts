@@ -1,4 +1,4 @@
-import { type FSWatcher, readdirSync, readFileSync, watch } from 'node:fs';
+import { existsSync, type FSWatcher, readdirSync, readFileSync, watch } from 'node:fs';
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
 /** The machine's user needs the rest of the kernel's watches. */
@@ -59,7 +59,7 @@ export class FolderWatch {
 
   async #start(): Promise<boolean> {
     const watchers = this.#watchers;
-    const folders = [this.#folder];
+    const folders = existsSync(this.#folder) ? [this.#folder] : [];
     const changed = (): void => void (this.#lastEvent = eventCount += 1);
     changed();
     this.#usedAt = performance.now();

@@ -11,6 +11,7 @@ import { evictUntilFits } from '#agent/bundle/evict.ts';
 import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import { FolderWatch } from '#agent/bundle/folder-watch.ts';
 import type { Environment } from '#agent/drivers/driver.ts';
+import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
 import { MAX_REPORTED_ENVIRONMENTS, type Vitals } from '#contract/agent/vitals.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -303,7 +304,8 @@ export class EnvironmentCache implements SharedCache {
       await this.#touch(tree);
       // Their folders may be new.
       for (const { watch } of [tree, store]) watch.close();
-      const snapshot = await FileSnapshot.take(place.root, entries, this.#watchesOf.bind(this, store));
+      const watches = this.#watchesOf.bind(this, store);
+      const snapshot = await FileSnapshot.take(place.root, entries, { watches, onlyContents: true, verifiedMtimeMs: FILE_TIME * 1_000 });
       return { tree, environment: { ...description, folder: root, store: store.folder, snapshot } };
     } catch (error) {
       if (tree?.progress) store.reservedBytes -= tree.progress.missingBytes;

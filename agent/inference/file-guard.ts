@@ -2,9 +2,12 @@ import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
 
 import type { EngineEvents } from './engine.ts';
 import type { FromHost } from './host-protocol.ts';
-import { type CheckedFile, isUnchanged } from './model-file.ts';
+import { type CheckedFile, currentIdentity } from './model-file.ts';
 
 const RESULTS: ReadonlySet<FromHost['type']> = new Set(['tokens', 'values', 'ending', 'ended', 'defect'] as const);
+
+/** A scanner's mark, a new link or a sandbox's access changes only the ctime. The next load then hashes the file. */
+const withoutCtime = (identity: string): string => identity.slice(0, identity.lastIndexOf(':'));
 
 /**
  * An engine maps its files into memory, so a change of one changes its results. The returned events pass on no result after such a change,
@@ -15,7 +18,7 @@ export function guardFiles(
   files: readonly Pick<CheckedFile, 'path' | 'identity'>[],
 ): EngineEvents & { mayDeliver(): boolean } {
   function mayDeliver(): boolean {
-    const changed = files.find((file) => !isUnchanged(file));
+    const changed = files.find(({ path, identity }) => withoutCtime(currentIdentity(path)) !== withoutCtime(identity));
     if (changed !== undefined) events.onNonsense(new DamagedFileError(changed.path).message);
     return changed === undefined;
   }

@@ -26,6 +26,8 @@ const Note = z.object({ identity: z.string(), modelLayers: z.number().int().posi
 /** A verified GGUF file with a range of a model's layers. */
 export interface SliceFile {
   readonly path: string;
+  /** That of the file when it was verified. */
+  readonly identity?: string;
   readonly layers: LayerRange;
   /** The number of layers that the whole model computes. The slice that ends there is the head's. */
   readonly modelLayers: number;
@@ -40,7 +42,7 @@ export function sliceKeyOf({ table, layers }: Pick<SliceDelivery, 'table' | 'lay
 export async function cachedSlice(path: string, { layers }: SliceDelivery): Promise<SliceFile | null> {
   try {
     const { identity, modelLayers } = Note.parse(JSON.parse(await readFile(`${path}${SLICE_NOTE}`, 'utf8')));
-    return identity === (await fileIdentity(path)).identity ? { path, layers, modelLayers } : null;
+    return identity === (await fileIdentity(path)).identity ? { path, identity, layers, modelLayers } : null;
   } catch {
     return null;
   }
@@ -81,7 +83,7 @@ export async function downloadSlice(path: string, delivery: SliceDelivery, optio
   await rename(part, path);
   const { identity } = await fileIdentity(path);
   await writeDurably(`${path}${SLICE_NOTE}`, JSON.stringify({ identity, modelLayers, slice: { table: delivery.table.sha256, ...layers } }));
-  return { path, layers, modelLayers };
+  return { path, identity, layers, modelLayers };
 }
 
 function planOf(table: Buffer, layers: LayerRange): SlicePlan {

@@ -65,8 +65,8 @@ export function stageEngine(options: EngineOptions): StageRing & { readonly star
   return {
     start(events, visible) {
       const environment = hostEnvironment(options.environment ?? process.env, visible);
-      const { path } = options.slice;
-      const guarded = guardFiles(events, [{ path, identity: currentIdentity(path) }]);
+      const { path, identity = currentIdentity(path) } = options.slice;
+      const guarded = guardFiles(events, [{ path, identity }]);
       const onFrame = (frame: Uint8Array): void => (guarded.mayDeliver() ? options.onFrame(frame) : undefined);
       return (current = startStageProcess({ ...options, gpus, isDedicated, environment, limits, onFrame }, guarded));
     },

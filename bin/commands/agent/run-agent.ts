@@ -96,7 +96,7 @@ function parseGpuSelection(text: string): GpuSelection {
 /** Readable messages for the link's reason codes. */
 const REFUSED: Readonly<Record<string, string>> = {
   unauthenticated:
-    'its device key is unknown or was revoked, or its temporary device has retired, or keys/device.key or grid.json in its state folder is damaged',
+    'its device key is unknown or was revoked, or its temporary device has retired. Otherwise keys/device.key or grid.json in its state folder is damaged',
   superseded: 'another agent runs with the same key',
 };
 

@@ -47,6 +47,12 @@ it('downloads a bundle once for concurrent attempts and across restarts, and aga
   expect(downloads()).toBe('aa');
 });
 
+it('does not accept an added file after a restart', async () => {
+  const { open, read, body, transfer } = await scene();
+  await open().with([body('a')], transfer(), ([tree]) => writeFile(path.join(tree?.folder ?? '', 'a/file.bak'), 'stray'));
+  expect(await read(open(), 'a')).toEqual(BUNDLES.a);
+});
+
 it('evicts the least recently used bundle that no attempt holds', async () => {
   const { open, read, body, transfer, downloads, folder } = await scene();
   const cache = open(2 * SIZE);

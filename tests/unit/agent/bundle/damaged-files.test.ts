@@ -29,7 +29,7 @@ async function scene(count = 1) {
   const watch = new FolderWatch(root);
   onTestFinished(() => watch.close());
   const entries = Object.entries(filesOf(count)).map(([name, text]) => ({ path: name, sha256: sha256Hex(Buffer.from(text)) }));
-  return { parent, file, snapshot: await FileSnapshot.take(root, entries, () => [watch]) };
+  return { parent, file, snapshot: await FileSnapshot.take(root, entries, { watches: () => [watch] }) };
 }
 
 describe.each([63, 64])('a snapshot of %i files', (count) => {
@@ -60,6 +60,13 @@ describe.each([63, 64])('a snapshot of %i files', (count) => {
   });
 });
 
+it('takes no snapshot of a file that has changed since it was verified', async () => {
+  const { file } = await scene();
+  await damage(file, 'one byte changed');
+  const entries = [{ path: '', size: 6, sha256: sha256Hex(Buffer.from('file 0')) }];
+  await expect(FileSnapshot.take(file, entries, { verifiedMtimeMs: 1_000 })).rejects.toThrow(DamagedFileError);
+});
+
 it('repairs an environment that was damaged through a link of another one, and no intact one', async () => {
   const folder = await temporaryFolder('environments');
   const cache = new EnvironmentCache({ folder: path.join(folder, 'cache'), maxBytes: 1e9, now: Date.now });
@@ -67,6 +74,8 @@ it('repairs an environment that was damaged through a link of another one, and n
   const use = (archive = large) => cache.with({ tenant: 'a', id: archive.id, archive }, async (environment) => environment.folder);
   const first = await use();
   const other = await use(await packFiles(folder, filesOf(1)));
+  writeTree(first, { 'lib/__pycache__/new.pyc': 'bytecode' });
+  utimesSync(path.join(first, 'lib/1'), 5, 5);
   expect(await use()).toBe(first);
   await damage(path.join(other, 'lib/0'), 'one byte changed');
   expect(readFileSync(path.join(await use(), 'lib/0'), 'utf8')).toBe('file 0');
@@ -76,9 +85,10 @@ it('an attempt delivers no result or checkpoint after one of its files was damag
   const { parent, file, snapshot } = await scene();
   const made = vi.fn();
   const runner: JobRunner = {
-    async run({ checkpoints }) {
+    async run({ checkpoints, signal }) {
       await damage(file, 'cut short');
-      checkpoints?.made('checkpoint', 1);
+      await checkpoints?.made('checkpoint', 1);
+      expect(signal.aborted).toBe(true);
       return { ok: true, seconds: 1, size: 0 };
     },
   };
@@ -103,6 +113,7 @@ it('an engine delivers no token after its file was damaged, and its crash is not
   const { file } = await scene();
   const events = { onMessage: vi.fn(), onNonsense: vi.fn(), onLine: vi.fn(), onExit: vi.fn() };
   const guarded = guardFiles(events, [{ path: file, identity: currentIdentity(file) }]);
+  chmodSync(file, 0o666);
   guarded.onMessage({ type: 'tokens', id: 'a', from: 0, ids: [1], text: 'right' });
   await damage(file, 'one byte changed');
   guarded.onMessage({ type: 'tokens', id: 'a', from: 1, ids: [2], text: 'wrong' });
