@@ -62,7 +62,9 @@ export async function tryText(inference: InferenceHost, { file }: OfferedModel, 
   if (kind === 'rerank') return [resultOf('answer', await run(inference, { kind: 'rerank', query: text, documents: [text] }))];
   if (kind !== 'chat') return [resultOf('answer', await run(inference, { prompt: text, sampling: samplingOf(1) }))];
 
-  const end = await run(inference, chatOf(CHAT, template, MAX_TOKENS));
+  let end = await run(inference, chatOf(CHAT, template, MAX_TOKENS));
+  // Some templates take only one message.
+  if (end.outcome === 'failed' && end.code === 'PROMPT') end = await run(inference, chatOf([QUESTION], template, MAX_TOKENS));
   const results = [resultOf('answer', end)];
   if (end.outcome === 'stop') results.push({ check: 'stop', works: true });
   else if (end.completionTokens === MAX_TOKENS)
@@ -82,5 +84,7 @@ export async function tryText(inference: InferenceHost, { file }: OfferedModel, 
 
 export async function tryImages(inference: InferenceHost, template: string | undefined): Promise<TrialResult> {
   const images = [{ mediaType: 'image/png' as const, data: BLACK_SQUARE, at: 0 }];
-  return resultOf('images', await run(inference, chatOf([{ ...QUESTION, images }], template)));
+  // llama-server fails on a reply that ends within a character.
+  const digit = { jsonSchema: '{"const":1}', grammar: 'root ::= "1"' };
+  return resultOf('images', await run(inference, { ...chatOf([{ ...QUESTION, images }], template), ...digit }));
 }

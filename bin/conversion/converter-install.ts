@@ -23,8 +23,12 @@ export interface InstalledConverter {
 
 const NEEDED = ['convert_hf_to_gguf.py', 'conversion', 'gguf-py', 'models/templates', 'models/*-gpt-neox.gguf', 'models/*-llama-spm.gguf'];
 
-/** The converter means to skip the attention masks in GPT-2's checkpoints, but passes them on and then fails on their names. */
-const GPT2_FIX = { file: 'conversion/gpt2.py', fault: /(?<=masked_bias"\)\):\n) +yield from .*\n/ };
+const PATCHES = [
+  // The converter means to skip the attention masks in GPT-2's checkpoints, but passes them on and then fails on their names.
+  { file: 'conversion/gpt2.py', from: /(?<=masked_bias"\)\):\n) +yield from .*\n/, to: '' },
+  // It refuses `--no-mtp` for an architecture without prediction layers, and only it knows which have them.
+  { file: 'convert_hf_to_gguf.py', from: 'if args.mtp or args.no_mtp:', to: 'if model_class.supports_mtp_export:' },
+];
 
 const run = promisify(execFile);
 
@@ -63,8 +67,10 @@ async function unpack(git: string, bundle: string, source: string): Promise<void
     await run(git, ['clone', '--quiet', '--no-checkout', bundle, clone], { env });
     await run(git, ['-C', clone, 'checkout', '--quiet', 'HEAD', '--', ...NEEDED], { env });
     await rm(path.join(clone, '.git'), { recursive: true });
-    const faulty = path.join(clone, GPT2_FIX.file);
-    await writeFile(faulty, (await readFile(faulty, 'utf8')).replace(GPT2_FIX.fault, ''));
+    for (const { file, from, to } of PATCHES) {
+      const patched = path.join(clone, file);
+      await writeFile(patched, (await readFile(patched, 'utf8')).replace(from, to));
+    }
     await rename(clone, source);
   } catch (error) {
     if (!existsSync(source)) throw error;

@@ -28,6 +28,8 @@ const OUTPUT = 'converted.gguf';
 const HEADER_BYTES = 64 * MIB;
 const MAX_TASKS = 1_024;
 const ENVIRONMENT = { HF_HUB_OFFLINE: '1', PYTHONUTF8: '1', PYTHONDONTWRITEBYTECODE: '1', TQDM_DISABLE: '1' };
+/** The grid uses no prediction layers, and a fine-tune often lacks those that its configuration names. */
+const TEXT_OPTIONS = ['--no-mtp', '--sentence-transformers-dense-modules'];
 const USE_GGUF = 'pull a GGUF version of the model';
 
 /** Returns the path of the GGUF file. @throws GridError BAD_MODEL, BAD_CONFIGURATION or MODEL_FAILED */
@@ -57,7 +59,7 @@ async function run(folder: string, workFolder: string, work: Work, onStep: OnSte
   // The converter's own choice would round F32 to F16. Embeddings are floats in quantized checkpoints too.
   const embeddings = await readTensors(folder, (name) => /(?:emb[^.]*|wte)\.weight$/.test(name));
   const type = [...embeddings.values()].some((tensor) => tensor.type === 'F32') ? 'f32' : 'auto';
-  const options = work.isProjector ? ['--mmproj', '--outtype', 'f16'] : ['--outtype', type];
+  const options = work.isProjector ? ['--mmproj', '--outtype', 'f16'] : [...TEXT_OPTIONS, '--outtype', type];
   const result = path.join(workFolder, work.isProjector ? 'projector.gguf' : OUTPUT);
   const sandbox = await findCommandSandbox();
   const { environment, source } = await installConverter(onStep);

@@ -43,6 +43,7 @@ const TABLE: Readonly<Record<number, readonly [values: number, bytes: number]>> 
   40: [64, 36],
   41: [128, 18],
   42: [64, 18],
+  43: [1, 1],
 };
 
 /** The block layout of a ggml type number; undefined if this build of the engine does not know it. */

@@ -16,6 +16,7 @@ const SETTINGS = [
   /^(?:README\.md|merges\.txt|chat_template\.jinja|additional_chat_templates\/[\w-]+\.jinja)$/,
   // The modules of Sentence Transformers, such as 1_Pooling.
   /^\d_\w+\/config\.json$/,
+  /^\d_Dense\/model\.safetensors$/,
 ];
 /** Mistral's repositories hold the same weights a second time, in consolidated.safetensors. */
 const WEIGHTS = /^(?!\.|consolidated|adapter_)[^/\\\0]+\.safetensors$/;

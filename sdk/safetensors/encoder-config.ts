@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { damaged, readJson, unsupported } from './model-folder.ts';
+import { damaged, readJson, sizeOf, unsupported } from './model-folder.ts';
 
 /** Reads how Sentence Transformers runs a model folder, and refuses what the engine cannot reproduce. */
 
@@ -22,6 +22,7 @@ export interface EncoderConfig {
 
 const CONFIG = 'config.json';
 const MODULES = 'modules.json';
+const USE_UPSTREAM = 'serve it with another server, and offer that with `corpgrid agent --upstream URL`';
 const ModelConfig = z.object({
   architectures: z.array(z.string()).nullish(),
   model_type: z.string().nullish(),
@@ -33,6 +34,7 @@ const ModelConfig = z.object({
 });
 const Modules = z.array(z.object({ type: z.string(), path: z.string().regex(/^(?!\.)[\w.-]*$/, 'must be the name of a subfolder') }));
 const Pooling = z.looseObject({ pooling_mode: z.union([z.string(), z.array(z.string())]).nullish() });
+const LinearDense = z.object({ bias: z.literal(false), activation_function: z.string().endsWith('.Identity') });
 const SentenceConfig = z.object({ max_seq_length: z.int().positive().nullish(), do_lower_case: z.boolean().nullish() });
 /** Transformers writes 1e30 for no limit. */
 const TokenizerConfig = z.object({ model_max_length: z.number().positive().nullish() });
@@ -53,7 +55,9 @@ export async function readSentenceConfig(folder: string): Promise<EncoderConfig>
   const listed = (await readJson(folder, MODULES, Modules)) ?? [];
   const modules = new Map(listed.map((module) => [module.type.split('.').at(-1) ?? '', module.path]));
   for (const [type, subfolder] of modules) {
-    if (!KNOWN_MODULES.has(type)) throw unsupported(MODULES, `the model has a ${type} module, which the engine would leave out`);
+    const isKnown = KNOWN_MODULES.has(type) || (type === 'Dense' && (await isEmbeddingGemma(folder, listed)));
+    // A GGUF file of the model would lack the module too.
+    if (!isKnown) throw unsupported(MODULES, `the model has a ${type} module, which the engine would leave out`, USE_UPSTREAM);
     if (type === 'Transformer' && subfolder !== '') throw unsupported(MODULES, `the weights are in the subfolder ${subfolder}`);
   }
   const pooling = modules.get('Pooling');
@@ -77,6 +81,19 @@ export async function configForConverter(folder: string): Promise<object | null>
   if (config?.architectures?.[0] !== 'BertModel') return null;
   const tokenizer = await readJson(folder, 'tokenizer.json', z.object({ model: z.object({ type: z.string().optional() }) }));
   return tokenizer?.model.type === 'Unigram' ? { ...config, architectures: ['XLMRobertaModel'], pad_token_id: null } : null;
+}
+
+/** The engine has only the two Dense modules of this design, without a bias or an activation. */
+async function isEmbeddingGemma(folder: string, modules: z.infer<typeof Modules>): Promise<boolean> {
+  const paths = modules.filter(({ type }) => type.endsWith('Dense')).map((module) => module.path);
+  const config = await readJson(folder, CONFIG, ModelConfig);
+  if (config?.architectures?.[0] !== 'Gemma3TextModel' || paths.join() !== '2_Dense,3_Dense') return false;
+  for (const subfolder of paths) {
+    if (!LinearDense.safeParse(await readJson(folder, `${subfolder}/${CONFIG}`, z.unknown())).success) return false;
+    const weights = `${subfolder}/model.safetensors`;
+    if ((await sizeOf(folder, weights)) === null) throw damaged(weights, `the file is missing, although ${MODULES} lists its module`);
+  }
+  return true;
 }
 
 function checkModelConfig(config: z.infer<typeof ModelConfig>): void {

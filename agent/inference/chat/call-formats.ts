@@ -64,6 +64,11 @@ export const HERMES: CallFormat = {
 
 export const CALL_FORMATS: readonly CallFormat[] = [
   {
+    name: 'LLM-jp',
+    detect: ['chat_format=llm-jp-harmony'],
+    call: 'to=functions.$name<|channel|> commentary <|constrain|> json<|message|> $arguments',
+  },
+  {
     name: 'Harmony',
     detect: ['<|channel|>', 'to=functions.'],
     call: HARMONY_TYPES.flatMap((type) => [

@@ -263,7 +263,8 @@ function libraryGlobals(): Environment {
 
 /** @throws SyntaxError for a template that cannot be parsed. The result throws whatever the template raises. */
 export function compileTemplate(source: string, maxSteps = MAX_STEPS): Render {
-  const program = new Template(source).parsed;
+  // The library parses no test with an argument. `is true` means the same.
+  const program = new Template(source.replaceAll(/(?<= is (?:not )?)sameas (?=true|false|none)/g, '')).parsed;
   const globals = libraryGlobals();
   return (variables) => {
     const scope = new Environment(globals);

@@ -21,7 +21,7 @@ export interface AddonContext {
   getSequenceKvCacheMinPosition(sequence: number): number;
   /** @param to -1 for the end. Returns false if the cache cannot be cut there. */
   removeTokenCellsFromSequence(sequence: number, from: number, to: number): boolean;
-  restoreCheckpoint(checkpoint: AddonCheckpoint, lastPosition: number): Promise<boolean>;
+  restoreCheckpoint(checkpoint: AddonCheckpoint, lastPosition: number, sequence: number): Promise<boolean>;
   /** Empties the sequence's cache. */
   disposeSequence(sequence: number): void;
 }

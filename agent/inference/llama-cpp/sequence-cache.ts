@@ -105,7 +105,7 @@ export class SequenceCache {
     const isCached = length > 0 && (first <= firstNeeded || (first === this.#restored?.first && length >= this.#restored.length));
     if (isCached && context.removeTokenCellsFromSequence(this.#id, length, -1)) return length;
     const checkpoint = this.#checkpoints.at(-1);
-    if (checkpoint !== undefined && (await context.restoreCheckpoint(checkpoint, checkpoint.maxPos))) {
+    if (checkpoint !== undefined && (await context.restoreCheckpoint(checkpoint, checkpoint.maxPos, this.#id))) {
       this.#restored = { length: this.#savedLength, first: context.getSequenceKvCacheMinPosition(this.#id) };
       return this.#savedLength;
     }

@@ -33,6 +33,8 @@ async function scene() {
     grid,
     file,
     replica,
+    install: (engine: string) =>
+      execFileSync(process.execPath, [program, 'engines', 'install', engine], { env: { ...process.env, ...environment } }),
     installed: () =>
       globSync('*/{lib,node_modules}', { cwd: file('new/cache/engines') })
         .map((name) => name.replace(/-\w{12}\/.*/, ''))
@@ -66,21 +68,26 @@ async function scene() {
 
 describe('a new agent', () => {
   it('installs a llama-server with vector instructions for a vision model, once its user has left', async () => {
-    const { grid, file, start, load, ask, replica, installed } = await scene();
+    const { grid, file, start, load, ask, install, installed } = await scene();
     writeTinyLlama(file('tiny.gguf'));
     writeTinyProjector(file('mmproj.gguf'));
     const desk = await simulatedDesk(file('machine'));
     await desk.user('present');
     const { pid } = await start({ ...desk.options, models: [grid.folder] });
-    const loading = load();
-    await expect.poll(async () => (await replica())?.placement?.note).toContain('is installed when the machine is idle');
+    install('cpu');
+    await load();
+    const images = async () => (await grid.client.models())[0]?.trial?.results.find(({ check }) => check === 'images');
+    const modalities = async () => ((await grid.client.get('/v1/models/tiny')) as { input_modalities: string[] }).input_modalities;
+    await expect.poll(async () => (await images())?.detail).toContain('is installed when the machine is idle');
     expect((await grid.corpgrid('agent', 'status', '--state', file('desk'))).stdout).toContain('the llama-server engine');
-    expect(globSync(file('new/cache/engines/*'))).toEqual([]);
+    expect([installed(), await modalities()]).toEqual([['cpu'], ['text']]);
+    expect(await ask('Text')).not.toBe('');
     await desk.user('away');
-    expect(await loading).toContain('installing the llama-server engine');
+    await waitUntil('it has read an image', async () => (await images())?.works === true, 400_000);
+    await expect.poll(modalities).toEqual(['text', 'image']);
     const look = (image: Buffer): Promise<unknown> => ask([{ type: 'image_url', image_url: { url: dataUrl(image) } }]);
     expect(await look(png([255, 0, 0]))).not.toBe(await look(png([0, 90, 255])));
-    expect(installed()).toEqual(['llama-server']);
+    expect(installed()).toEqual(['cpu', 'llama-server']);
     const server = execFileSync('pgrep', ['-P', String(pid), 'llama-server'], { encoding: 'utf8' }).trim();
     expect(await readFile(`/proc/${server}/maps`, 'utf8')).toMatch(/libggml-cpu-(?!x64|sse42)/);
   });

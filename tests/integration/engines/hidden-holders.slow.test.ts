@@ -13,7 +13,7 @@ it('the waits of jobs and requests name no model that a key may not see', async 
   writeTinyLlama(file, { contextLength: 65_536 });
   let needsBytes = 0;
   for (const name of ['secret-model', 'open']) {
-    await grid.corpgrid('models', 'pull', file, '--name', name, '--context', '65536');
+    await grid.corpgrid('models', 'pull', '--no-trial', file, '--name', name, '--context', '65536');
     needsBytes = (await grid.client.configureModel(name, { sequences: 4, keepLoaded: name !== 'open' })).needsBytes ?? 0;
   }
   const memory = ['--memory', `${Math.ceil((1.3 * needsBytes) / 1024 ** 2)}M`];

@@ -83,7 +83,7 @@ describe("the structures have libllama's layout", () => {
       n_ctx: 512, n_batch: 2048, n_ubatch: 512, n_seq_max: 1, n_rs_seq: 0, n_outputs_max: 0, n_outputs_max_per_seq: 1, n_threads: 4,
       n_threads_batch: 4, ctx_type: 0, rope_scaling_type: -1, pooling_type: -1, attention_type: -1, flash_attn_type: -1, rope_freq_base: 0,
       rope_freq_scale: 0, yarn_ext_factor: -1, yarn_attn_factor: -1, yarn_beta_fast: -1, yarn_beta_slow: -1, yarn_orig_ctx: 0, defrag_thold: -1,
-      cb_eval: null, cb_eval_user_data: null, type_k: 1, type_v: 1, abort_callback: null, abort_callback_data: null, embeddings: false,
+      cb_eval: null, cb_eval_user_data: null, type_k: 1, type_v: 1, moe_cache_size: 0, abort_callback: null, abort_callback_data: null, embeddings: false,
       offload_kqv: true, no_perf: true, op_offload: true, swa_full: true, kv_unified: false, samplers: null, n_samplers: 0, ctx_other: null,
     }); // prettier-ignore
   });

@@ -53,7 +53,9 @@ const DIFFERENCES: Record<string, string[]> = {
   'unsloth-mistral-Devstral-Small-2507': ['chat'],
   // llama-server names the type of a nested object differently.
   'CohereForAI-c4ai-command-r-plus-tool_use': ['tools', 'result'],
-  // llama-server does not start with it.
+  // llama-server does not start with these.
+  'IFM-K2-Horizon': ['question', 'chat', 'tools', 'result'],
+  'muse-spark': ['question', 'chat', 'tools', 'result'],
   'tencent-Hy3': ['question', 'chat', 'tools', 'result'],
 };
 
@@ -91,7 +93,8 @@ async function serverFor(template: string): Promise<string> {
   return url;
 }
 
-describe.each([...chatTemplates()])('the prompt of %s', (name, template) => {
+// TranslateGemma's template takes a text with its languages instead of a chat.
+describe.each([...chatTemplates()].filter(([name]) => !name.includes('translategemma')))('the prompt of %s', (name, template) => {
   it("equals llama-server's", async () => {
     const url = await serverFor(template);
     const chat = ModelChat.of(template, { controlNames: [], bos: '<s>', eos: '</s>', isSpaced: true });

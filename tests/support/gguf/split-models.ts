@@ -12,11 +12,11 @@ import { tinyVocabulary } from './tiny-vocabulary.ts';
  * models that could make a cut go wrong, and the vocabulary and chat template of the tiny Llama.
  */
 
-const WIDTH = 64;
-const HEAD = 32;
-const HEADS = 2;
+export const WIDTH = 64;
+export const HEAD = 32;
+export const HEADS = 2;
 const HIDDEN = 96;
-const EXPERTS = 4;
+export const EXPERTS = 4;
 const EXPERT_HIDDEN = 32;
 export const SLIDING_WINDOW = 48;
 
@@ -35,9 +35,9 @@ export interface SplitModel {
   readonly isTied?: true;
 }
 
-const norms = (...names: string[]): Tensors => Object.fromEntries(names.map((name) => [name, [WIDTH]]));
+export const norms = (...names: string[]): Tensors => Object.fromEntries(names.map((name) => [name, [WIDTH]]));
 const headNorms = (length = HEAD): Tensors => ({ attn_q_norm: [length], attn_k_norm: [length] });
-const attention = (queries = 1, length = HEAD, keyValueHeads = 1): Tensors => ({
+export const attention = (queries = 1, length = HEAD, keyValueHeads = 1): Tensors => ({
   attn_q: [WIDTH, queries * HEADS * length],
   attn_k: [WIDTH, keyValueHeads * length],
   attn_v: [WIDTH, keyValueHeads * length],
@@ -50,11 +50,14 @@ function feedForward(hidden = HIDDEN, suffix = '', experts: number[] = []): Tens
   return { [`ffn_gate${suffix}`]: up, [`ffn_up${suffix}`]: up, [`ffn_down${suffix}`]: [hidden, WIDTH, ...experts] };
 }
 
-const experts = (hidden = EXPERT_HIDDEN): Tensors => ({ ffn_gate_inp: [WIDTH, EXPERTS], ...feedForward(hidden, '_exps', [EXPERTS]) });
+export const experts = (hidden = EXPERT_HIDDEN): Tensors => ({
+  ffn_gate_inp: [WIDTH, EXPERTS],
+  ...feedForward(hidden, '_exps', [EXPERTS]),
+});
 const SHARED_EXPERT = feedForward(EXPERT_HIDDEN, '_shexp');
 const GATED_EXPERTS: Tensors = { ...experts(), ...SHARED_EXPERT, ffn_gate_inp_shexp: [WIDTH] };
 const FUSED_FEED_FORWARD: Tensors = { ffn_up: [WIDTH, 2 * HIDDEN], ffn_down: [HIDDEN, WIDTH] };
-const MOE = {
+export const MOE = {
   expert_count: EXPERTS,
   expert_used_count: 2,
   expert_feed_forward_length: EXPERT_HIDDEN,
@@ -198,10 +201,14 @@ function valueOf(key: Key): GgufValue {
 
 function tensorOf(name: string, dimensions: readonly number[], random: () => number): GgufTensor {
   const count = dimensions.reduce((product, length) => product * length, 1);
-  const isFactor = /norm$|^rope_|_scale$/.test(name);
+  const isFactor = /norm(?:_\d)?$|^rope_|_scale$/.test(name);
   const values = randomWeights(count, random, dimensions.length === 1 ? 0.1 : 1 / Math.sqrt(dimensions[0] ?? 1));
   const offset = isFactor ? 1 : name.endsWith('ssm_a') ? -1 : 0;
-  return { name: /\.(?:bias|ssm_a)$/.test(name) ? name : `${name}.weight`, dimensions, values: values.map((value) => value + offset) };
+  return {
+    name: /\.(?:bias|scale|ssm_a)$/.test(name) ? name : `${name}.weight`,
+    dimensions,
+    values: values.map((value) => value + offset),
+  };
 }
 
 /** In Q8_0, so that the head has to dequantize them. */
@@ -214,6 +221,10 @@ function embeddingsOf(tokens: number, random: () => number): GgufTensor {
 }
 
 export function splitModel(architecture: SplitArchitecture, model: SplitModel = SPLIT_MODELS[architecture]): GgufContent {
+  return randomModel(architecture, model);
+}
+
+export function randomModel(architecture: string, model: SplitModel): GgufContent {
   const { layers = 12, keys, layer, shared, isTied } = model;
   const random = randomFrom(layers);
   const tokens = tinyVocabulary().tokens.length;

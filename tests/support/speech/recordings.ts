@@ -9,7 +9,7 @@ import { openWhisperFile } from '#agent/speech/whisper-file.ts';
 import { SAMPLE_RATE } from '#contract/speech/speech-shards.ts';
 import { SPEECH_ENVIRONMENT } from '#gateway/transcription/speech-job.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
+import { CACHE_FOLDER } from '#runtime/programs/locations.js';
 import { findConda } from '#runtime/programs/programs.js';
 import { hubModel } from '#tests/support/hub-models.ts';
 import { createVenv } from '#tests/support/python-venv.ts';
@@ -118,9 +118,19 @@ export async function record(
   return { file, text: texts.join(' '), seconds, sentences: timed };
 }
 
+async function workersGgml(): Promise<ReturnType<typeof ggmlLibraries>> {
+  const { manifest } = SPEECH_ENVIRONMENT.npm;
+  const root = await madeOnce(`ggml-${shortHash(manifest)}`, async (cwd) => {
+    await mkdir(cwd);
+    await writeFile(path.join(cwd, 'package.json'), JSON.stringify(manifest));
+    await run('npm', ['install', '--ignore-scripts'], { cwd });
+  });
+  return ggmlLibraries(root);
+}
+
 /** A copy of whisper.cpp's program that has the same build of ggml as the grid's workers. With its own it would be a far slower baseline. */
 async function withGridGgml(folder: string): Promise<string> {
-  const [program, { base, registry }] = [await tool('whisper-cli'), ggmlLibraries(ROOT)];
+  const [program, { base, registry }] = [await tool('whisper-cli'), await workersGgml()];
   const installed = (name: string): string => path.join(program, '../../lib', name);
   const libraries = { 'libggml.so.0': registry, 'libggml-base.so.0': base, 'libggml-cpu.so.0': base, 'libggml-base.so': base };
   const others = ['libwhisper.so.1', 'libstdc++.so.6', 'libgcc_s.so.1'].map((name) => [name, installed(name)] as const);
@@ -137,7 +147,7 @@ export async function bareEngine(folder: string): Promise<(recording: string) =>
   for (let count = from.read(chunk); count > 0; count = from.read(chunk)) writeSync(to, chunk, 0, count);
   closeSync(to);
   // The program looks for ggml's back ends in its working directory.
-  const cwd = ggmlLibraries(ROOT).folder;
+  const { folder: cwd } = await workersGgml();
   return async (recording) => {
     const { stdout } = await run(program, ['--model', model, '--threads', '1', '--language', 'en', '--no-prints', recording], { cwd });
     return stdout.replaceAll(/\[.*?\]/g, '');

@@ -11,7 +11,7 @@ import { loadKoffi } from '#runtime/os/koffi.ts';
  * graph, and from another thread each callback would wait for this one.
  */
 
-const RELEASE = 'v0.4.0';
+const RELEASE = 'v0.9.0';
 
 export const koffi = loadKoffi();
 
@@ -42,6 +42,7 @@ struct(
   ['float', 'defrag_thold'],
   ['void *', 'cb_eval cb_eval_user_data'],
   ['int32_t', 'type_k type_v'],
+  ['size_t', 'moe_cache_size'],
   ['void *', 'abort_callback abort_callback_data'],
   ['bool', 'embeddings offload_kqv no_perf op_offload swa_full kv_unified'],
   ['void *', 'samplers'],

@@ -35,7 +35,9 @@ describe('the chat templates of llama.cpp', () => {
   it('have a known call format, except those that the manual lists', () => {
     expect(chats.filter(({ chat }) => chat?.traits.calls === undefined).map(({ name }) => name)).toEqual([
       'HuggingFaceTB-SmolLM3-3B',
+      'IFM-K2-Horizon',
       'google-gemma-2-2b-it',
+      'google-translategemma-4b-it',
       'llama-cpp-rwkv-world',
       'meetkai-functionary-medium-v3.2',
       'microsoft-Phi-3.5-mini-instruct',

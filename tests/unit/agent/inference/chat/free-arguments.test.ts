@@ -124,7 +124,7 @@ describe('JSON arguments', () => {
 it('without the field, every grammar is that of released agents, which audit the same completions', () => {
   const parameters = '{"properties":{"a":{"type":"string","minLength":2},"b":{}},"required":["b"],"additionalProperties":true}';
   const toolUse: ToolUse = { tools: [...SAMPLE_TOOLS, { name: 'set', parameters, strict: true }], choice: 'auto', parallel: true };
-  const released = CALL_FORMATS.filter(({ name }) => name !== 'MiniMax M3');
+  const released = CALL_FORMATS.filter(({ name }) => name !== 'MiniMax M3' && name !== 'LLM-jp');
   const grammars = released.map((calls) => outputOf({ calls, reasoning: undefined, place: 'free', toolUse }).grammar);
   // Computed at commit a82aa617.
   expect(createHash('sha256').update(grammars.join('\n')).digest('hex')).toBe(
