@@ -153,7 +153,7 @@ export const modelDownloadActor = defineActor({
           throw nameTaken(wanted.name);
         return start(wanted, async (id, signal) => {
           const row = await fetchModel(runningPull(id, wanted.name, signal), wanted, source);
-          if (wanted.trial !== false) await registry.startTrial(row.name);
+          if (wanted.trial === true) await registry.startTrial(row.name);
           return row;
         });
       },

@@ -136,7 +136,7 @@ export class ModelRegistry {
   async startTrial(name: string): Promise<void> {
     try {
       const { pool } = (await this.#models().find(name, ASK)) ?? {};
-      if ((await pool?.report(undefined, ASK))?.fitsOn.length) await pool?.load({ device: undefined }, ASK);
+      await pool?.load({ device: undefined, forTrial: true }, ASK);
     } catch (error) {
       this.#services.log.info({ model: name, reason: messageOf(error) }, 'the model is not tried now');
     }

@@ -1,7 +1,10 @@
 import type { ImageInput } from '#contract/inference/chat-image.ts';
+import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
+import { fitKindOf } from './fit-kind.ts';
+import { contextOf, minBytesOf, needOf } from './model-need.ts';
 import type { FoundModel, ServingDevice } from './model-pool.protocol.ts';
 
 /** What decides where one model accepts images. */
@@ -27,7 +30,12 @@ export function listsImages({ images, hasReadImages }: Pick<FoundModel, 'images'
 
 export function acceptsImages({ stored, serving, offering }: ImageSupport, device: string): boolean {
   if (stored === null) return offering.has(device);
-  return stored.projector !== undefined && serving.get(device)?.loadsProjectors === true;
+  const own = serving.get(device);
+  if (stored.projector === undefined || own?.loadsProjectors !== true) return false;
+  if (own.runsTrials === true) return true;
+  // With a projector, an agent up to version 0.2.0 runs the text too on an unchecked llama-server.
+  const bytes = minBytesOf(needOf({ size: stored.size, contextSize: contextOf(stored) }, stored, undefined, DEFAULT_SETTINGS));
+  return ![...serving.values()].some((one) => one.runsTrials === true && one.loadsProjectors === true && fitKindOf(one, bytes) !== 'none');
 }
 
 /** The error for a request with images that found no replica, or null if the images are not the cause. */

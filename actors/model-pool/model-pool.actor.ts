@@ -166,6 +166,7 @@ export const modelPoolActor = defineActor({
       },
       configured(next) {
         replicas.configure(next);
+        trial.configured();
         splits.configured();
         serve();
       },
@@ -182,7 +183,7 @@ export const modelPoolActor = defineActor({
       mayStay: (device) => turns.mayStay(device),
       lacksMemory: ({ device, ...why }) => waits.lacksMemory(device, why),
       disconnected: ({ device, on }) => void Object.assign(replicas.wholeAt(device) ?? {}, { isDisconnected: on }),
-      load: ({ device }) => size.load(device),
+      load: ({ device, forTrial }) => size.load(device, forTrial),
       unload: ({ device }) => size.unload(device),
       report: () => ({
         ...replicas.report(queues.size, splits.reports),

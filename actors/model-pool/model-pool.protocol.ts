@@ -276,7 +276,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
     isReload?: boolean;
   }>(),
   /** From an administrator: one more replica, on this device or on the best one. */
-  load: ask<{ device: string | undefined }>(),
+  load: ask<{ device: string | undefined; forTrial?: boolean | undefined }>(),
   /** From an administrator: unloads the model on this device, or on all. Running completions move or end. */
   unload: ask<{ device: string | undefined }>(),
   report: ask<void, PoolReport>(),

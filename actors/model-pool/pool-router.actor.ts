@@ -71,11 +71,11 @@ export const poolRouterActor = defineActor({
       return found;
     }
 
-    async function loadSomewhere(device: string | undefined): Promise<void> {
+    async function loadSomewhere(order: Parameters<ModelPoolRef['load']>[0]): Promise<void> {
       let refused: unknown;
       for (const pool of await all()) {
         try {
-          return await pool.load({ device }, FORWARDED_ASK);
+          return await pool.load(order, FORWARDED_ASK);
         } catch (error) {
           refused ??= error;
         }
@@ -105,7 +105,7 @@ export const poolRouterActor = defineActor({
         if (asking.delete(owner)) return;
         for (const { pool } of known?.pools ?? []) pool.abandon(owner);
       },
-      load: ({ device }) => answerWhenDone(context, loadSomewhere(device), () => {}),
+      load: (order) => answerWhenDone(context, loadSomewhere(order), () => {}),
       unload: ({ device }) => answerWhenDone(context, unloadAll(device), () => {}),
       report: () => answerWhenDone(context, wholeReport(), (report) => report),
       judged() {

@@ -34,9 +34,16 @@ export class PoolSize {
     if (!replicas.grow(scaling.grow, useless) && !forImages && !hosts.fitsWhole) splits.grow(false, scopes[0]);
   }
 
-  load(device: string | undefined): void {
+  load(device: string | undefined, forTrial = false): void {
     const { context, hosts, replicas, splits } = this.#parts;
     checkLoadable(hosts.model.name, hosts.stored, 'name');
+    if (forTrial) {
+      // The admin has had no chance yet to limit the model to trusted devices.
+      const serving = [...hosts.serving.values()];
+      const candidates = serving.some(({ trusted }) => trusted) ? serving.filter(({ trusted }) => trusted) : serving;
+      const eligible = new Set(candidates.filter(({ runsTrials }) => runsTrials).map((one) => one.device));
+      return replicas.loadOn(device, (id) => eligible.has(id));
+    }
     if (device === undefined && !hosts.fitsWhole && splits.isPossible)
       return context.answerLater((reply: Reply<void>) => splits.load(reply));
     replicas.loadOn(device);

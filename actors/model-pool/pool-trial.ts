@@ -6,6 +6,7 @@ import type { PoolParts } from './pool-parts.ts';
 import type { Entry } from './replica-entry.ts';
 
 const LOADED: TrialResult = { check: 'load', works: true };
+const UNCHECKED = 'but an old agent runs its text on a llama-server that may tokenize it wrongly; update the agents';
 
 /** Has the model tried after each load of a whole replica, until it has answered and, with a projector, read an image. */
 export class PoolTrial {
@@ -13,6 +14,8 @@ export class PoolTrial {
   readonly #services: Services<'updateStoredModel'>;
   readonly #onTried: (trial: ModelTrial) => void;
   #last: ModelTrial | undefined;
+  /** The admin's template in the last trial of this pool. */
+  #template: string | undefined;
   /** The replica that was asked last, and its results while more are to follow. */
   #asked: { readonly entry: Entry; partial: ModelTrial | undefined } | undefined;
 
@@ -43,14 +46,17 @@ export class PoolTrial {
         this.#record(entry, [LOADED, { check: 'answer', works: false, detail: reason }]);
     }
     if (state !== 'ready' || entry.state === 'ready' || report?.isRunning) return;
-    const { template } = hosts.settings;
-    const mayBeRepaired = template !== undefined && report?.results.some(({ works }) => !works) === true;
-    if (!mayBeRepaired && hasPassed(report, 'answer') === true && (!hasImages || hasPassed(report, 'images') === true)) return;
+    if (hasPassed(report, 'answer') === true && (!hasImages || hasPassed(report, 'images') === true) && !this.#isOutdated) return;
     // Agents up to version 0.2.0 run no checks.
-    if (hosts.serving.get(entry.device)?.runsTrials === true) {
-      this.#asked = { entry, partial: this.#trialOf(entry, [LOADED]) };
-      entry.ref.tryModel({ model: hosts.model.name, ...(template !== undefined && { template }) });
-    } else if (hasPassed(report, 'load') !== true) this.#record(entry, [LOADED]);
+    if (hosts.serving.get(entry.device)?.runsTrials === true) this.#ask(entry);
+    else if (hasPassed(report, 'load') !== true) this.#record(entry, [hasImages ? { ...LOADED, detail: UNCHECKED } : LOADED]);
+  }
+
+  /** Another chat template needs another trial. */
+  configured(): void {
+    const { hosts, replicas } = this.#parts;
+    const entry = replicas.open.find(({ device, split }) => split === undefined && hosts.serving.get(device)?.runsTrials === true);
+    if (this.#isOutdated && this.report !== undefined && entry !== undefined) this.#ask(entry);
   }
 
   onResults(device: string, results: readonly TrialResult[], isComplete: boolean): void {
@@ -58,6 +64,18 @@ export class PoolTrial {
     const { entry } = this.#asked;
     this.#asked.partial = isComplete ? undefined : this.#trialOf(entry, [LOADED, ...results]);
     if (isComplete) this.#record(entry, [LOADED, ...results]);
+  }
+
+  get #isOutdated(): boolean {
+    return this.#template !== this.#parts.hosts.settings.template;
+  }
+
+  #ask(entry: Entry): void {
+    const { model, settings } = this.#parts.hosts;
+    const { template } = settings;
+    this.#template = template;
+    this.#asked = { entry, partial: this.#trialOf(entry, [LOADED]) };
+    entry.ref.tryModel({ model: model.name, ...(template !== undefined && { template }) });
   }
 
   #trialOf({ device }: Entry, results: readonly TrialResult[]): ModelTrial {

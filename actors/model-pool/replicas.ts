@@ -193,10 +193,10 @@ export class Replicas {
   }
 
   /** An administrator's request for one more replica, on this device or on the best one. @throws GridError CONFLICT */
-  loadOn(device: string | undefined): void {
+  loadOn(device: string | undefined, eligible: (device: string) => boolean = () => true): void {
     if (device !== undefined && !this.#mayLoadOn(device)) throw cannotLoadError(this.#hosts.model.name, device, this.#whyBarred(device));
     const given = device === undefined || this.#hosts.stored === null ? undefined : this.#hosts.serving.get(device);
-    const entry = device === undefined ? this.#next(() => true) : (this.#all.get(device) ?? (given && this.enter(given)));
+    const entry = device === undefined ? this.#next(eligible) : (this.#all.get(device) ?? (given && this.enter(given)));
     if (entry === undefined) throw cannotLoadError(this.#hosts.model.name, device, whyNotOn(this.#situation, device));
     if (entry.draining) throw cannotLoadError(this.#hosts.model.name, device, UNAVAILABLE);
     if (entry.state === 'offered' || entry.state === 'failed') this.load(entry);

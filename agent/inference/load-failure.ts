@@ -9,5 +9,5 @@ export function loadFailureIn(line: string): string | undefined {
   const [, error, assertion] = CAUSE.exec(line) ?? [];
   const cause = (error ?? assertion)?.trim().slice(0, 500);
   if (cause === undefined) return undefined;
-  return `${OF_THE_MACHINE.test(cause) ? 'the engine failed' : ENGINE_REFUSES}: ${cause}`;
+  return `${OF_THE_MACHINE.test(cause) || assertion !== undefined || line.includes('the context') ? 'the engine failed' : ENGINE_REFUSES}: ${cause}`;
 }

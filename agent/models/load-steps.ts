@@ -30,6 +30,8 @@ const SHARES = [1, 0.85, 0.6, 0.3];
 const MARGIN_BYTES = 256 * MIB;
 /** The cause of a failure, such as another program on the GPU, may pass. */
 const REMEMBER_MS = 6 * 3_600_000;
+/** Each start of a llama-server may interrupt the model's text. */
+const SERVER_RETRY_MS = 300_000;
 const MAX_CAUSE_LENGTH = 300;
 /** How many of a model's plans have failed, and why the first did. */
 const Failed = z.object({ count: z.number(), cause: z.string(), at: z.number() });
@@ -61,7 +63,7 @@ export class LoadSteps {
   #failed = new Map<string, z.infer<typeof Failed>>();
   #onDisk: Promise<void>;
   /** Why a build of llama-server cannot run a model, by the build and the model's files. */
-  readonly #unsuitable = new Map<string, string>();
+  readonly #unsuitable = new Map<string, { readonly failure: string; readonly until: number }>();
 
   constructor(args: StepsArgs) {
     this.#args = args;
@@ -116,18 +118,23 @@ export class LoadSteps {
           ? server
           : await loadServer(() => this.#on(server, load, []), await this.#fitsAgain(server, load)).catch(messageOf);
       if (typeof failure !== 'string') return;
+      load.signal.throwIfAborted();
+      const key = serverKey(name, load);
+      if (typeof server !== 'string' && this.#unsuitable.get(key)?.until !== Infinity)
+        this.#unsuitable.set(key, { failure, until: this.#args.clock.wall() + SERVER_RETRY_MS });
       failures.push(`${name}: ${failure}`);
       if (failure.includes(WHEN_IDLE) && !servers.slice(failures.length).some(isEngineInstalled))
         throw new ServedError('NOT_READY', failure);
     }
-    const isLasting = servers.some((name) => this.#unsuitable.has(serverKey(name, load)));
+    const isLasting = servers.slice(-1).every((name) => this.#unsuitable.get(serverKey(name, load))?.until === Infinity);
     throw new ServedError(isLasting ? 'UNSUPPORTED' : 'NOT_READY', `no engine for images runs it (${failures.join('; ')})`);
   }
 
   /** A build of llama-server, or why it cannot be used. */
   async #server(name: EngineName, load: Load): Promise<ReadyEngine | string> {
-    const server =
-      this.#unsuitable.get(serverKey(name, load)) ?? (await this.#args.engines?.server(name, load.offer.file, load).catch(messageOf));
+    const known = this.#unsuitable.get(serverKey(name, load));
+    if (known !== undefined && this.#args.clock.wall() < known.until) return known.failure;
+    const server = await this.#args.engines?.server(name, load.offer.file, load).catch(messageOf);
     load.signal.throwIfAborted();
     return server ?? 'this agent installs no engines';
   }
@@ -174,7 +181,7 @@ export class LoadSteps {
       failure = yield { ...step, server, note: note || undefined };
       // A GPU's back end may fail on a file that the CPU loads.
       if (engine.name !== undefined && (failure.includes(DIFFERS) || (failure.includes(ENGINE_REFUSES) && step.engine === false))) {
-        this.#unsuitable.set(serverKey(engine.name, load), failure);
+        this.#unsuitable.set(serverKey(engine.name, load), { failure, until: Infinity });
         break;
       }
       await this.#remember(key, { count: index + 1, cause: cause ?? failure.slice(0, MAX_CAUSE_LENGTH), at: clock.wall() });

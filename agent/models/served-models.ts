@@ -46,6 +46,7 @@ export interface Served {
 
 const PROGRESS_EVERY_MS = 500;
 const IMAGE_RETRY_MS = 10_000;
+const MAX_IMAGE_RETRY_MS = 6 * 3_600_000;
 
 /** The inference host behind each model name, and the reports of its state to the grid. */
 export class ServedModels {
@@ -170,14 +171,17 @@ export class ServedModels {
     const isWanted = (): boolean => inference.ready && !signal.aborted;
     const results = await tryText(inference, offer, template);
     if (isWanted()) send({ type: 'modelTried', model, results, isComplete: offer.projector === undefined });
-    let hasWaited = false;
+    let reported: string | undefined;
+    let retryMs = IMAGE_RETRY_MS;
     while (offer.projector !== undefined && isWanted()) {
-      const images = await tryImages(inference, template);
-      const waits = images.detail?.includes(WHEN_IDLE) === true;
-      if (isWanted() && !(waits && hasWaited)) send({ type: 'modelTried', model, results: [...results, images], isComplete: true });
-      if (!waits) return;
-      hasWaited = true;
-      await pause({ signal, after: (ms, run) => host.scheduler.after(ms, run) }, IMAGE_RETRY_MS).catch(() => {});
+      const { result, retryable } = await tryImages(inference, template);
+      const isNews = result.works || result.detail !== reported;
+      if (isWanted() && isNews) send({ type: 'modelTried', model, results: [...results, result], isComplete: true });
+      if (!retryable) return;
+      reported = result.detail;
+      // Unless it only waits for the machine's user, a try may interrupt the model's text.
+      if (reported?.includes(WHEN_IDLE) !== true) retryMs = Math.min(4 * retryMs, MAX_IMAGE_RETRY_MS);
+      await pause({ signal, after: (ms, run) => host.scheduler.after(ms, run) }, retryMs).catch(() => {});
     }
   }
 

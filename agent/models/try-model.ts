@@ -60,7 +60,8 @@ export async function tryText(inference: InferenceHost, { file }: OfferedModel, 
     return [resultOf('answer', await run(inference, { kind: 'embedding', inputs: [text] }), lacksDense ? WITHOUT_DENSE : undefined)];
   }
   if (kind === 'rerank') return [resultOf('answer', await run(inference, { kind: 'rerank', query: text, documents: [text] }))];
-  if (kind !== 'chat') return [resultOf('answer', await run(inference, { prompt: text, sampling: samplingOf(1) }))];
+  if (kind !== 'chat' && template === undefined)
+    return [resultOf('answer', await run(inference, { prompt: text, sampling: samplingOf(1) }))];
 
   let end = await run(inference, chatOf(CHAT, template, MAX_TOKENS));
   // Some templates take only one message.
@@ -82,9 +83,13 @@ export async function tryText(inference: InferenceHost, { file }: OfferedModel, 
   return results.concat(levels.find(({ works }) => !works) ?? levels.slice(0, 1));
 }
 
-export async function tryImages(inference: InferenceHost, template: string | undefined): Promise<TrialResult> {
+export async function tryImages(
+  inference: InferenceHost,
+  template: string | undefined,
+): Promise<{ result: TrialResult; retryable: boolean }> {
   const images = [{ mediaType: 'image/png' as const, data: BLACK_SQUARE, at: 0 }];
   // llama-server fails on a reply that ends within a character.
   const digit = { jsonSchema: '{"const":1}', grammar: 'root ::= "1"' };
-  return resultOf('images', await run(inference, { ...chatOf([{ ...QUESTION, images }], template), ...digit }));
+  const end = await run(inference, { ...chatOf([{ ...QUESTION, images }], template), ...digit });
+  return { result: resultOf('images', end), retryable: end.retryable };
 }

@@ -24,14 +24,15 @@ export const ENGINE_REFUSES = 'the engine cannot load the file';
 
 const OTHER_FILE =
   'remove the model, and pull its publisher’s safetensors or a GGUF file made for llama.cpp; some of Ollama’s files load only in Ollama';
-const NEWER_SERVER = 'a machine with `corpgrid agent --llama-server PATH` can use a newer release of llama.cpp';
+const NEWER_SERVER =
+  'if no build knows the model, update CorpGrid, or give one machine a newer one with `corpgrid agent --llama-server PATH`, which also runs that machine’s text, without receipts';
 
 const WORDS: Readonly<Record<TrialResult['check'], readonly [works: string, fails: string]>> = {
   load: ['loads', 'does not load'],
   answer: ['answers', 'does not answer'],
   stop: ['stops', 'did not stop'],
   tools: ['takes tools', 'takes no tools'],
-  efforts: ['has efforts', 'fails with an effort'],
+  efforts: ['has reasoning efforts', 'fails with a reasoning effort'],
   images: ['reads images', 'reads no images'],
 };
 
@@ -45,19 +46,19 @@ export function hasPassed(trial: ModelTrial | null | undefined, check: TrialResu
   return trial?.results.find((result) => result.check === check)?.works;
 }
 
-/** As in "loads, answers, has efforts (low, high)". */
+/** As in "loads, answers, has reasoning efforts (low, high)". */
 export function whatWorks({ results }: ModelTrial): string {
   return results.flatMap(({ check, works, detail }) => (works ? WORDS[check][0] + (detail ? ` (${detail})` : '') : [])).join(', ');
 }
 
-/** The failed checks. With `isFatal`, the model serves no request on that device. */
+/** The failed checks. With `isFatal`, the cause is the model, and not that device. */
 export function problemsOf(model: string, { device, results }: ModelTrial): { message: string; fix: string; isFatal: boolean }[] {
   const template = `if its chat template is wrong, replace it with \`corpgrid models set ${model} --template FILE\``;
   const machine = `check ${device} with \`corpgrid doctor\`, and then run \`corpgrid models load ${model}\``;
   return results
     .filter(({ works }) => !works)
     .map(({ check, detail = '' }) => {
-      const isFatal = check === 'load' || check === 'answer';
+      const isFatal = (check === 'load' && detail.includes(ENGINE_REFUSES)) || check === 'answer';
       const fix = check === 'load' ? (fileFixOf(detail) ?? machine) : check === 'images' ? NEWER_SERVER : template;
       const message = `model ${model} ${WORDS[check][1]} on ${device}: ${detail}`;
       return { message, fix: check === 'answer' ? `${fix}; otherwise ${OTHER_FILE}` : fix, isFatal };

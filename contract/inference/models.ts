@@ -46,7 +46,7 @@ export const PullModel = z.strictObject({
   ...AsProjector,
   /** False: do not download the projector that the repository has for the model. */
   withProjector: z.boolean().optional(),
-  /** False: no machine loads the model for its trial now. */
+  /** Ends the pull with a load `forTrial`. Otherwise the trial follows the first load. */
   trial: z.boolean().optional(),
   /** For a repository: its GGUF file of this type, or else its safetensors converted to this type. */
   quantize: Quantization.optional(),
@@ -129,6 +129,8 @@ export const UnloadModel = z.strictObject({ device: DeviceId.optional() });
 
 export const LoadModel = z.strictObject({
   ...UnloadModel.shape,
+  /** Without `device`: loads it whole on a device that runs trials, and on a trusted one if any is connected. */
+  forTrial: z.boolean().optional(),
   /** Splits the model over this many machines until it is unloaded. 1 ends an earlier split. */
   split: z.number().int().min(1).max(MAX_STAGES).optional(),
 });

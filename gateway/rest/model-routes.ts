@@ -51,13 +51,13 @@ export function modelRoutes(serve: Serve, { models, deviceService, services }: G
     return found === null ? changed : reportOf(found.pool);
   });
 
-  serve('POST /api/models/:name/load', async ({ params: { name }, body: { device, split } }) => {
+  serve('POST /api/models/:name/load', async ({ params: { name }, body: { device, split, forTrial } }) => {
     if (split !== undefined) await forceSplit(name, split, device);
     const pool = await poolOf(name);
     const before = await pool.report(undefined, SLOW_ASK);
     // Without a device, one replica anywhere is what was asked for.
     if (device === undefined && before.replicas.some(({ state }) => state !== 'offered' && state !== 'failed')) return reportOf(pool);
-    await pool.load({ device }, SLOW_ASK);
+    await pool.load({ device, forTrial }, SLOW_ASK);
     return reportOf(pool);
   });
 

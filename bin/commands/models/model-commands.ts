@@ -109,8 +109,8 @@ function printModels(models: readonly ModelReport[]): void {
   for (const model of models) if (model.split?.stages !== null || model.settings.split !== undefined) printSplit(model);
 }
 
-function printTrial({ name, trial, replicas }: ModelReport): void {
-  if (trial === null) print(`${name} is tried when a device first loads it`);
+function printTrial({ name, trial, replicas, split }: ModelReport): void {
+  if (trial === null && split === undefined) print(`${name} is tried when a device first loads it`);
   if (trial && whatWorks(trial) !== '') print(`${name} ${whatWorks(trial)}${trial.isRunning ? '; its trial is still running' : ''}`);
   for (const { message, fix } of trial ? problemsOf(name, trial) : []) print(`${message}\n  fix: ${fix}`);
   const failed = replicas.find(({ state, reason }) => state === 'failed' && !trial?.results.some(({ detail }) => detail === reason));

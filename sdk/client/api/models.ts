@@ -26,8 +26,11 @@ export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }:
     /** For a model that no agent offers any more, the result has only `name` and `settings`. */
     configureModel: (name: string, change: ConfigureModel) => call('PUT /api/models/:name/settings', { params: { name }, body: change }),
     modelFit: (name: string, settings: Query) => call('GET /api/models/:name/fit', { params: { name }, query: settings }),
-    modelAction: (name: string, action: 'load' | 'unload', options: { device?: string | undefined; split?: number | undefined } = {}) =>
-      call(`POST /api/models/:name/${action}`, { params: { name }, body: options }),
+    modelAction: (
+      name: string,
+      action: 'load' | 'unload',
+      options: { device?: string | undefined; split?: number | undefined; forTrial?: boolean } = {},
+    ) => call(`POST /api/models/:name/${action}`, { params: { name }, body: options }),
     deleteModel: (name: string) => call('DELETE /api/models/:name', { params: { name } }),
     /** Adds a file that was uploaded whole. */
     addModel: (added: AddModel) => call('POST /api/models', { body: added, isSlow: true }),

@@ -115,6 +115,12 @@ describe('the trial of a pull', () => {
     await expect(engineOf('Hello')).rejects.toThrow(cause);
   });
 
+  it('is repeated with a new template', async () => {
+    expect((await pull(tinyLlama({ recite: 'No.', ends: true, withoutTemplate: true }))).stdout).toContain('loads, answers\n');
+    await grid.client.configureModel(name(), { template: "{% for m in messages %}{{ m.content + '\\n' }}{% endfor %}" });
+    await expect.poll(async () => hasPassed(await finishedTrial(), 'stop')).toBe(true);
+  });
+
   it('follows the first load with --no-trial', async () => {
     expect(JSON.parse((await pull(POLITE, false, '--no-trial', '--json')).stdout)).toMatchObject({ trial: null, replicas: [] });
     await engineOf('Hello');
@@ -123,7 +129,7 @@ describe('the trial of a pull', () => {
 
   it('starts without a client after a pull through the API', async () => {
     hub.repositories.set('o/m', { files: { 'm.gguf': encodeGguf(POLITE) } });
-    await grid.client.pullModel({ source: 'hf:o/m', name: name() });
+    await grid.client.pullModel({ source: 'hf:o/m', name: name(), trial: true });
     expect(hasPassed(await finishedTrial(), 'stop')).toBe(true);
   });
 });

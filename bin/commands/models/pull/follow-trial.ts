@@ -20,7 +20,7 @@ export async function followTrial(client: GridClient, pulled: ModelReport, progr
   // Coordinators up to version 0.2.0 have no trials.
   if (trial === undefined || fitsOn.length === 0) return pulled;
   if (hasPassed(trial, 'answer') !== true) {
-    await client.modelAction(name, 'load', {}).catch((error: unknown) => {
+    await client.modelAction(name, 'load', { forTrial: true }).catch((error: unknown) => {
       if (!(error instanceof GridError)) throw error;
     });
   }

@@ -110,11 +110,10 @@ async function pull(source: string, options: PullOptions, progress: Progress): P
   const contextSize = contextOf(options);
   // Undefined fields are not sent.
   const { sha256, base, scale, quantize, engine } = options;
-  const trial = options.trial ? undefined : false;
-  const wanted = { source, name: options.name, trial, sha256, contextSize, base, scale, quantize, engine };
+  const wanted = { source, name: options.name, sha256, contextSize, base, scale, quantize, engine };
   const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false }, progress);
   if (typeof options.projector === 'string')
-    await addFile(client, { source: sourceOf(options.projector), name, asProjector: true, trial }, progress);
+    await addFile(client, { source: sourceOf(options.projector), name, asProjector: true }, progress);
   const model = (await client.models()).find((m) => m.name === name);
   if (model === undefined) throw new GridError('NOT_FOUND', `the grid does not list ${name}; it was just deleted`);
   return options.trial ? followTrial(client, model, progress) : model;

@@ -15,7 +15,7 @@ import { convertLocalModel, findLocalModel, openLocalModel } from './local-model
 
 /** Uploads a model from this machine and returns its name. Everything that is quick to check is checked before the weights are read. */
 export async function uploadModel(client: GridClient, given: PullModel, progress: Progress): Promise<string> {
-  const { source, sha256, quantize, engine, withProjector = true, trial: _trial, ...wanted } = given;
+  const { source, sha256, quantize, engine, withProjector = true, ...wanted } = given;
   const asProjector = wanted.asProjector === true;
   if (wanted.scale !== undefined && wanted.base === undefined) {
     throw new GridError('BAD_REQUEST', 'a scale applies only to an adapter', {

@@ -120,10 +120,12 @@ it('a vision model loads on the built-in engine, and its images say why no llama
 
 it('each llama-server is tried for images, beside the built-in engine only with ample memory, and never again after a mismatch', async () => {
   const { machine, startsForImages } = await scene('vulkan', {}, { projector: { size: 1 } });
-  installed.add('llama-server').add('llama-server-new');
+  installed.add('llama-server').add('llama-server-mkl');
   onTestFinished(() => installed.clear());
   machine.freeBytes = 8_000 * MIB;
   expect(await startsForImages('out of memory')).toMatchObject({ starts: [false, false], error: { code: 'NOT_READY' } });
+  expect(await startsForImages('')).toMatchObject({ starts: [], error: { code: 'NOT_READY' } });
+  machine.now = 600_000;
   machine.freeBytes = 16_000 * MIB;
   expect(await startsForImages(DIFFERS)).toMatchObject({ starts: [true, true], error: { code: 'UNSUPPORTED' } });
   expect(await startsForImages('')).toMatchObject({ starts: [], error: { message: expect.stringContaining(DIFFERS) } });

@@ -92,7 +92,7 @@
     {#if model.waiting}<Notice tone="note" role="status"><p><Sentence text="{count(model.waiting.requests)} queued, because {model.waiting.reason}" /></p></Notice>{/if}
     <div class="columns">
       <div>
-        {#if model.trial !== undefined}<Section title="Trial"><TrialReport {name} trial={model.trial} /></Section>{/if}
+        {#if model.trial || (model.trial === null && !model.split)}<Section title="Trial"><TrialReport {name} trial={model.trial} /></Section>{/if}
         <Section title="Replicas" hint={isSpeech ? '' : `${count(model.replicas.filter(isLoaded).length)} loaded; their number follows the requests${model.settings.keepLoaded ? `, with a minimum of ${minReplicasOf(model.settings)} if enough devices fit` : ''}`}>
           {#if model.replicas.length > 0}
             <ReplicaTable replicas={model.replicas} onaction={mayLoad ? act : undefined} />

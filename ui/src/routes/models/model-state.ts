@@ -1,5 +1,5 @@
 import type { ModelKind } from '#contract/inference/model-kind.ts';
-import { hasPassed } from '#contract/inference/model-trial.ts';
+import { problemsOf } from '#contract/inference/model-trial.ts';
 import type { ModelReport, PullReport } from '#contract/inference/models.ts';
 import { layersText, type StagePlacement } from '#contract/inference/split-plan.ts';
 
@@ -30,14 +30,17 @@ export function replicaState(replica: Replica): StateLabel {
   return { kind: state === 'failed' ? 'failed' : 'agreed', text: state };
 }
 
-export function modelState({ replicas, stored, fitsOn, split, trial }: ModelReport): StateLabel {
+export function modelState({ replicas, stored, fitsOn, split, name, trial }: ModelReport): StateLabel {
   const ready = replicas.filter(({ state }) => state === 'ready');
   const devices = counted(ready.flatMap(placementsOf).length, 'device');
   if (ready.length > 0)
     return { kind: 'agreed', text: `${ready.some(({ stages }) => stages !== undefined) ? 'split over' : 'ready on'} ${devices}` };
   const arriving = replicas.find(isArriving);
   if (arriving !== undefined) return replicaState(arriving);
-  if (hasPassed(trial, 'load') === false || (replicas.length > 0 && replicas.every(({ state }) => state === 'failed')))
+  if (
+    (trial && problemsOf(name, trial).some(({ isFatal }) => isFatal)) ||
+    (replicas.length > 0 && replicas.every(({ state }) => state === 'failed'))
+  )
     return { kind: 'failed', text: 'could not be loaded' };
   if (replicas.length > 0 || (stored && fitsOn.length > 0) || split?.stages) return { kind: 'idle', text: 'loads on first request' };
   return { kind: 'blocked', text: stored ? 'fits on no device' : 'no device offers it' };
