@@ -22,6 +22,8 @@ export type VocabularySample = z.infer<typeof VocabularySample>;
 
 const Biases = z.object({ generation_settings: z.object({ logit_bias: z.array(z.object({ token: z.int() })) }) });
 
+const Stopped = z.object({ stop_type: z.string() });
+
 /** Asks the built-in engine, which must be installed. */
 export async function sampleVocabulary(modelPath: string, signal: AbortSignal): Promise<VocabularySample> {
   const options = { signal, timeout: SAMPLE_MS, env: engineEnvironment(hostEnvironment(process.env)), windowsHide: true };
@@ -40,7 +42,19 @@ export async function checkVocabulary(http: HttpClient, expected: VocabularySamp
   // For `ignore_eos` the server bans each of its end tokens, and lists the bans in its response.
   const body = { prompt: tokens.slice(0, 1), n_predict: 1, ignore_eos: true, grammar: 'root ::= "a"', cache_prompt: false };
   const { generation_settings: settings } = await http.post('/completion', body, Biases, signal);
-  const ends = settings.logit_bias.map(({ token }) => token);
+  const listed = settings.logit_bias.map(({ token }) => token);
+  const ends = listed.length > 0 ? listed : await forcedEnds(http, expected, signal);
   const disputed = [...ends, ...expected.ends].find((token) => ends.includes(token) !== expected.ends.includes(token));
   if (disputed !== undefined) throw new Error(`${DIFFERS} in whether ${await quote([disputed])} ends a reply`);
+}
+
+/** Build 8646 lists no bans, so it is made to write each expected end token, and `</s>`, which is an HTML tag in some vocabularies. */
+async function forcedEnds(http: HttpClient, expected: VocabularySample, signal: AbortSignal): Promise<number[]> {
+  const tag = await tokenize(http, '</s>', { special: true, begin: false }, signal);
+  const ends: number[] = [];
+  for (const token of new Set([...expected.ends, ...(tag.length === 1 ? tag : [])])) {
+    const body = { prompt: expected.tokens.slice(0, 1), n_predict: 2, temperature: 0, logit_bias: [[token, 1e6]], cache_prompt: false };
+    if ((await http.post('/completion', body, Stopped, signal)).stop_type === 'eos') ends.push(token);
+  }
+  return ends;
 }
