@@ -53,6 +53,7 @@ export class DailyBackups {
 
   async #read(): Promise<number | null> {
     const lastAt = await this.#options.readLast();
+    if (lastAt === null && this.status.lastAt !== null) throw new Error('the backups have vanished; is their disk mounted?');
     if (lastAt !== this.status.lastAt) this.#failure = null;
     this.status = { lastAt, problem: this.#failure };
     return lastAt;
@@ -71,7 +72,9 @@ export class DailyBackups {
       const lost = report.damaged.length + report.missing.length;
       if (lost > 0) this.#failure = `it lacks ${lost} damaged or missing objects, which \`corpgrid objects verify\` names`;
     } catch (error) {
-      this.#failure = messageOf(error);
+      // The backup may exist although its last step has failed.
+      await this.#read().catch(() => {});
+      this.#failure = `the last try failed: ${messageOf(error)}`;
     }
     this.#restUntil = host.clock.now() + HOUR_MS;
     if (this.#failure !== null) this.#report(this.#failure);

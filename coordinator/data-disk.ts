@@ -3,7 +3,7 @@ import { OFFER_AGAIN_MS } from '#contract/data/uploads.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
-import { diskFullError, diskOf, FREE_SPACE_FIX, MIN_DATABASE_BYTES, objectReserve } from '#runtime/os/disk-space.ts';
+import { databaseReserve, diskFullError, diskOf, FREE_SPACE_FIX, objectReserve } from '#runtime/os/disk-space.ts';
 
 export interface DataDisk {
   readonly dataFolder: string;
@@ -20,7 +20,7 @@ export function watchDataDisk({ dataFolder, hasDatabase, hasObjects }: DataDisk)
   async function read(): Promise<GridError | null> {
     const disk = hasDatabase || hasObjects ? await diskOf(dataFolder).catch(() => null) : null;
     if (disk === null) return null;
-    const needed = hasObjects ? objectReserve(disk.total) : MIN_DATABASE_BYTES;
+    const needed = hasObjects ? objectReserve(disk.total) : databaseReserve(disk.total);
     return disk.free < needed ? diskFullError(dataFolder, disk.free, { fix: FREE_SPACE_FIX }) : null;
   }
 

@@ -1,6 +1,6 @@
 import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { adjustReserve } from '#runtime/os/disk-reserve.ts';
-import { diskFullError, diskOf, isShort, MIN_DATABASE_BYTES, objectReserve } from '#runtime/os/disk-space.ts';
+import { databaseReserve, diskFullError, diskOf, isShort } from '#runtime/os/disk-space.ts';
 import { recycleWal, vacuumLogs } from '#store/postgres/reclaim-space.ts';
 import type { Database } from '#store/postgres/transaction.ts';
 import type { Store } from '#store/store.ts';
@@ -39,7 +39,7 @@ export function guardDatabaseDisk(store: Store, db: Database, { dataFolder, host
   async function measure(): Promise<void> {
     const disk = await diskOf(dataFolder).catch(() => null);
     limitsWal = disk !== null && disk.free < WAL_ROOM_BYTES;
-    isFull = disk !== null && disk.free < Math.max(MIN_DATABASE_BYTES, objectReserve(disk.total) / 2);
+    isFull = disk !== null && disk.free < databaseReserve(disk.total);
   }
 
   async function makeRoom(): Promise<void> {

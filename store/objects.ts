@@ -18,8 +18,8 @@ export const SINGLE_USER_TIME = 0;
 export interface Unwanted {
   /** Wall clock, ms. An object that was needed at this time or later is kept. */
   readonly before: number;
-  /** If given, the objects of deleted jobs are kept only if something else has needed them later, at this time or after it. */
-  readonly releasedBefore?: number | undefined;
+  /** Also those of deleted jobs, however recent, unless something has needed them after their job. */
+  readonly withReleased?: boolean | undefined;
   readonly among: readonly string[];
 }
 
@@ -38,9 +38,9 @@ export interface ObjectMethods {
   /** Adds rows, marked as needed now, for stored objects that have none. Returns the number of rows added. */
   adoptObjects(objects: readonly ObjectRef[], at: number): Promise<number>;
   /** The number and total size of the objects that a sweep would delete. */
-  unwantedObjects(before: number, releasedBefore?: number): Promise<{ readonly objects: number; readonly bytes: number }>;
+  unwantedObjects(before: number, withReleased?: boolean): Promise<{ readonly objects: number; readonly bytes: number }>;
   /** The hashes of at most `limit` unused objects. Each call scans all references. An object may be needed again by the time it returns. */
-  findUnwanted(before: number, limit: number, releasedBefore?: number): Promise<readonly string[]>;
+  findUnwanted(before: number, limit: number, withReleased?: boolean): Promise<readonly string[]>;
   /**
    * Deletes the given objects unless they are locked, or referenced by a job, a counted vote, a checkpoint of an open job, a model or a
    * file. `remove` deletes the bytes while the rows are locked, and the rows are deleted afterwards. If it fails, all rows stay. Each call

@@ -12,9 +12,9 @@ import type { ShardCommands } from './attempts/shard-commands.ts';
 
 type Inputs = Pick<ShardCommands, 'inputOf' | 'removeDamagedInput'>;
 
-/** The reason of a failed job, for people and as fields. */
 const LOST_OBJECT = '; its copy in the store is missing or damaged: submit the job again to upload it';
 
+/** The reason of a failed job, for people and as fields. */
 export interface Explained {
   readonly reason: string;
   readonly failure: JobFailure;
@@ -37,10 +37,10 @@ async function explained(
 export async function shardFailure(inputs: Inputs, failed: FailedShard): Promise<Explained> {
   const { index, attempts, reason, damagedObject } = failed;
   const wasDamaged = await inputs.removeDamagedInput(index, damagedObject);
-  const advice = wasDamaged ? '; its copy in the store was damaged and has been removed: submit the job again to upload it' : undefined;
+  const advice = wasDamaged ? '; its copy in the store was damaged and has been removed: submit the job again to upload it' : '';
   if (attempts === undefined) return explained(inputs, index, `shard ${index}: `, { reason, failure: { cause: 'other', message: reason } });
   const count = attempts === 1 ? 'its attempt failed' : `${attempts} attempts failed, the last one`;
-  return explained(inputs, index, `shard ${index}: ${count}: `, failed, advice);
+  return explained(inputs, index, `shard ${index}: ${count}: `, failed, damagedObject === undefined ? undefined : advice);
 }
 
 /** For a job that ran to its end past failed shards; undefined if none has failed. */

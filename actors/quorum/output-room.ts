@@ -8,13 +8,20 @@ const MAX_REMEMBERED = 10_000;
 
 /** Reports the outputs of a job that do not fit the object store. They wait on their agents, which repeat the offer every minute. */
 export class OutputRoom {
-  readonly #owner: Pick<JobRef, 'warn' | 'outputWaits'>;
+  readonly #owner: Pick<JobRef, 'warn' | 'attempt' | 'outputWaits'>;
   readonly #services: Pick<Services, 'log' | 'unstoredOutputs'>;
   #hasWarned = false;
 
-  constructor(owner: Pick<JobRef, 'warn' | 'outputWaits'>, services: Pick<Services, 'log' | 'unstoredOutputs'>) {
+  constructor(owner: Pick<JobRef, 'warn' | 'attempt' | 'outputWaits'>, services: Pick<Services, 'log' | 'unstoredOutputs'>) {
     this.#owner = owner;
     this.#services = services;
+  }
+
+  /** For an output that no deletion could make room for. */
+  refuse({ job, index, fence, output, from }: OutputOffer): void {
+    const reason = `its output of ${Math.ceil(output.size / MIB)} MiB exceeds the coordinator's whole disk: write less, or enlarge that disk`;
+    this.#owner.attempt({ job, index, fence, event: 'failed', reason });
+    from.voteSettled({ fence, outcome: 'refused', reason });
   }
 
   /** `now` is monotonic, in ms. */

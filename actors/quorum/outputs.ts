@@ -30,7 +30,7 @@ export interface Outputs {
   /** Measures and reads the outputs that these votes do not contain. */
   measured(votes: readonly Pick<VoteMessage, 'output' | 'bytes'>[]): Promise<Measured>;
   /** Returns an upload URL, unless a device has already uploaded the same output for this tenant and these pools. */
-  leaveToUpload(output: ObjectRef, takesChunks: boolean): Promise<{ put?: SignedRequest; hasRoom: boolean }>;
+  leaveToUpload(output: ObjectRef, takesChunks: boolean): Promise<{ put?: SignedRequest; hasRoom: boolean | 'never' }>;
 }
 
 /** Access to the outputs of votes, inline or in the object store. Without a `comparator`, outputs are compared byte by byte. */
@@ -88,6 +88,7 @@ export function createOutputs(
       if ((await lookUp([output], claimUploads)).size > 0) return { hasRoom: true };
       // The upload itself reports a store that cannot be read.
       const hasRoom = await objects.hasRoom?.(output.size).catch(() => true);
+      if (hasRoom === false && output.size > ((await objects.capacity?.()) ?? Infinity)) return { hasRoom: 'never' };
       return { put: await presignUpload({ objects, key }, scope, output, takesChunks, now()), hasRoom: hasRoom ?? true };
     },
   };

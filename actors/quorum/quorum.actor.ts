@@ -84,6 +84,7 @@ export const quorumActor = defineActor({
       context.pipe(outputs.leaveToUpload(output, offer.takesChunks === true), (result) => {
         if (!result.ok) throw result.error;
         const { hasRoom, ...leave } = result.value;
+        if (hasRoom === 'never') return room.refuse(offer);
         if (!hasRoom) room.lacking(offer, context.clock.now());
         from.upload({ fence, ...leave });
       });

@@ -10,8 +10,8 @@ import { deleteOldJobs, previewOldJobs, type DeletionOptions } from './delete-ol
  * offline device; the rest is a margin for clock skew.
  */
 export const UNWANTED_MS = 48 * 3_600_000;
-/** When the disk is short, this replaces it for a deleted job's object that another client has named since, and may be about to submit. */
-const RELEASED_MS = 3_600_000;
+/** When the disk is short, an interrupted upload can be resumed only for this long. */
+const RESUMABLE_MS = 3_600_000;
 /** Finding them requires a scan of everything that refers to objects. */
 const FOUND_AT_ONCE = 100_000;
 /** Each portion repeats that scan, and a request for one of its objects waits until all of its bytes are deleted. */
@@ -28,11 +28,11 @@ export interface Sweeping extends DeletionOptions {
 /** Deletes expired records and then unused objects: first from the database, then from the store. The next sweep finds whatever is left. */
 export async function sweep({ store, objects, at, agedAt = at, keepMs, deleted, shouldContinue }: Sweeping): Promise<SweepReport> {
   const before = agedAt - UNWANTED_MS;
-  const releasedBefore = await releaseTime(objects, agedAt);
+  const withReleased = await objects.isShort?.();
   const records = await deleteOldJobs({ store, at, agedAt, keepMs, deleted, shouldContinue });
   const adopted = await adopt(store, objects, at);
   const checkpoints = await store.pruneCheckpoints(false);
-  const gone = await sweepUnwanted({ store, objects, before, releasedBefore, shouldContinue });
+  const gone = await sweepUnwanted({ store, objects, before, withReleased, shouldContinue });
   const { bytes: sparedBytes } = await store.unwantedObjects(Number.MAX_SAFE_INTEGER);
   return {
     dryRun: false,
@@ -40,27 +40,23 @@ export async function sweep({ store, objects, at, agedAt = at, keepMs, deleted, 
     ...gone,
     sparedBytes,
     checkpoints,
-    uploads: await objects.endUploads(before),
+    uploads: await objects.endUploads(before, withReleased ? agedAt - RESUMABLE_MS : before),
     adopted,
   };
-}
-
-async function releaseTime(objects: Sweeping['objects'], at: number): Promise<number | undefined> {
-  return (await objects.isShort?.()) === true ? at - RELEASED_MS : undefined;
 }
 
 async function sweepUnwanted(
   of: Pick<Sweeping, 'store' | 'objects' | 'shouldContinue'> & Omit<Unwanted, 'among'>,
 ): Promise<Pick<SweepReport, 'objects' | 'bytes'>> {
-  const { store, objects, before, releasedBefore, shouldContinue } = of;
+  const { store, objects, before, withReleased, shouldContinue } = of;
   const gone = { objects: 0, bytes: 0 };
   for (;;) {
-    const found = await store.findUnwanted(before, FOUND_AT_ONCE, releasedBefore);
+    const found = await store.findUnwanted(before, FOUND_AT_ONCE, withReleased);
     const earlier = gone.objects;
     for (let n = 0; n < found.length; n += SWEPT_AT_ONCE) {
       if (!(await shouldContinue())) return gone;
       const among = found.slice(n, n + SWEPT_AT_ONCE);
-      const swept = await store.sweepObjects({ before, releasedBefore, among }, (batch) => deleteAll(objects, batch));
+      const swept = await store.sweepObjects({ before, withReleased, among }, (batch) => deleteAll(objects, batch));
       gone.objects += swept.length;
       for (const { size } of swept) gone.bytes += size;
     }
@@ -78,7 +74,7 @@ export async function previewSweep({
   keepMs,
 }: Omit<Sweeping, 'shouldContinue' | 'deleted'>): Promise<SweepReport> {
   const records = await previewOldJobs({ store, at, agedAt, keepMs });
-  const unwanted = await store.unwantedObjects(agedAt - UNWANTED_MS, await releaseTime(objects, agedAt));
+  const unwanted = await store.unwantedObjects(agedAt - UNWANTED_MS, await objects.isShort?.());
   const checkpoints = await store.pruneCheckpoints(true);
   return { dryRun: true, ...records, ...unwanted, checkpoints, uploads: 0, adopted: 0 };
 }

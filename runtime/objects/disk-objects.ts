@@ -90,7 +90,7 @@ export async function openDiskObjects({
   async function hasRoom(bytes: number): Promise<boolean> {
     const { free, total } = await diskOf(uploads);
     const fits = free - bytes >= (reserveBytes ?? objectReserve(total));
-    if (!fits) refusedBytes = Math.max(refusedBytes, bytes);
+    if (!fits && bytes < total) refusedBytes = Math.max(refusedBytes, bytes);
     return fits;
   }
 
@@ -192,9 +192,10 @@ export async function openDiskObjects({
     },
 
     hasRoom,
+    capacity: () => diskOf(uploads).then(({ total }) => total - objectReserve(total)),
     isShort: async () => isShort(await diskOf(uploads)) || !(await hasRoom(refusedBytes)),
-    endUploads: async (before) =>
-      (await removeOlder(uploads, before)) + (await removeOlder(staged, before)) + (await removeOlder(partial, before)),
+    endUploads: async (before, unfinishedBefore = before) =>
+      (await removeOlder(uploads, before)) + (await removeOlder(staged, before)) + (await removeOlder(partial, unfinishedBefore)),
 
     async headStaged(tenant, sha256) {
       const found = await stat(stagedFileOf(stagingArea(tenant), sha256)).catch(nullIfMissing);

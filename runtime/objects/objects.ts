@@ -33,7 +33,7 @@ export interface Objects {
   /** All objects, in no particular order. Objects that are added or deleted meanwhile may be missed. */
   list(): AsyncIterable<ObjectRef>;
   /** Deletes unfinished and staged uploads that were last written before this time (wall clock, ms). Returns their number. */
-  endUploads(before: number): Promise<number>;
+  endUploads(before: number, unfinishedBefore?: number): Promise<number>;
   /**
    * A request that stores exactly this object. With `stageFor`, the upload goes to that tenant's staging area instead, where only
    * `headStaged` sees it. A staged upload proves that the tenant has the bytes, even if the store had them before.
@@ -41,6 +41,8 @@ export interface Objects {
   presignPut(ref: ObjectRef, ttlSeconds: number, stageFor?: string): Promise<SignedRequest>;
   /** Whether an upload of this size would fit now. Absent if the store cannot tell. */
   hasRoom?(bytes: number): Promise<boolean>;
+  /** The size above which an object would not fit even an empty store. Absent if the store cannot tell. */
+  capacity?(): Promise<number>;
   /** Whether little space is left, or too little for an object that was refused. Absent if the store cannot tell. */
   isShort?(): Promise<boolean>;
   /** The tenant's staged upload of this object, or null. */

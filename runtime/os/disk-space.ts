@@ -7,7 +7,7 @@ import { GridError } from '#runtime/errors.ts';
 const MIB = 1024 ** 2;
 
 /** Two WAL segments: with less, PostgreSQL may fail at any commit. */
-export const MIN_DATABASE_BYTES = 32 * MIB;
+const MIN_DATABASE_BYTES = 32 * MIB;
 
 export const FREE_SPACE_FIX =
   'free space on the coordinator’s disk: delete finished jobs with `corpgrid delete JOB`, and then run `corpgrid objects sweep` as an admin';
@@ -27,6 +27,11 @@ export async function diskOf(folder: string): Promise<Disk> {
 /** Bytes that the object store leaves free on a disk of this size. */
 export function objectReserve(total: number): number {
   return Math.max(MIN_DATABASE_BYTES, Math.min(1024 * MIB, total / 50));
+}
+
+/** With fewer free bytes on a disk of this size, the embedded database takes no new work. */
+export function databaseReserve(total: number): number {
+  return Math.max(MIN_DATABASE_BYTES, objectReserve(total) / 2);
 }
 
 /** Whether the disk will soon be full: less than 10% is free, or 5 GiB of a large disk. */

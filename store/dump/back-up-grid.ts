@@ -10,9 +10,9 @@ import { GridError } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
 import { openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import { objectFile } from '#runtime/objects/disk-reader.ts';
-import type { Objects } from '#runtime/objects/objects.ts';
+import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import { DamagedObject, healthOfAbsent } from '#runtime/objects/verified-reads.ts';
-import { diskFullError } from '#runtime/os/disk-space.ts';
+import { isOutOfSpace } from '#runtime/os/disk-space.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
 import { ADVISORY_LOCKS } from '../postgres/advisory-locks.ts';
@@ -24,6 +24,8 @@ import { exportGrid, type ExportOptions, type ExportReport, type ObjectOutcome }
 export const KEPT_BACKUPS = 7;
 /** A copy whose file looks unchanged is read again once in this many backups. */
 const RECHECK_EVERY = 32;
+
+class NoRoom extends GridError {}
 
 export interface BackupOptions extends Omit<ExportOptions, 'file' | 'withObjects' | 'copy'> {
   readonly folder: string;
@@ -45,11 +47,18 @@ export function backUpGrid(options: BackupOptions): Promise<BackupReport | null>
     if (rows.length === 0) return null;
     await openBackupFolder(folder, key.publicKey);
     const copies = await openCopies(folder);
-    const report = await addBackup(options, copies);
-    await checkDump(report.file, signal);
-    // It fails if the lock was lost with its connection.
-    await sql`select`.execute(lock);
-    await expire(folder, copies, signal);
+    async function tidy(): Promise<void> {
+      // It fails if the lock was lost with its connection.
+      await sql`select`.execute(lock);
+      await expire(folder, copies, signal);
+    }
+    const report = await addBackup(options, copies).catch(async (error: unknown) => {
+      if (!isOutOfSpace(error) && !(error instanceof NoRoom)) throw error;
+      // The copies of failed tries, or of backups that the admin has deleted, may fill the disk.
+      await tidy();
+      return addBackup(options, copies);
+    });
+    await tidy();
     return report;
   });
 }
@@ -67,13 +76,15 @@ async function addBackup(options: BackupOptions, copies: Objects): Promise<Backu
   const { folder, objects, signal } = options;
   const [previous] = await listBackups(folder);
   const number = (previous?.number ?? 0) + 1;
-  const verifiedAt = previous === undefined ? 0 : (await stat(previous.file)).mtimeMs;
+  const previousAt = previous === undefined ? 0 : (await stat(previous.file)).mtimeMs;
+  const verifiedAt = previousAt > Date.now() ? 0 : previousAt;
   let copiedBytes = 0;
 
-  async function copy(sha256: string): Promise<ObjectOutcome> {
+  async function copy({ sha256, size: recordedSize }: ObjectRef): Promise<ObjectOutcome> {
     const kept = await stat(objectFile(path.join(folder, BACKUP_OBJECTS), sha256)).catch(nullIfMissing);
     const isDue = (Number.parseInt(sha256.slice(0, 2), 16) + number) % RECHECK_EVERY === 0;
-    if (kept !== null && ((kept.ctimeMs < verifiedAt && !isDue) || (await copies.verify(sha256)))) return kept.size;
+    const isUnchanged = kept?.size === recordedSize && kept.ctimeMs < verifiedAt;
+    if (kept !== null && ((isUnchanged && !isDue) || (await copies.verify(sha256)))) return kept.size;
     if (kept !== null) await copies.delete(sha256);
     let stream: Readable | undefined;
     try {
@@ -82,7 +93,10 @@ async function addBackup(options: BackupOptions, copies: Objects): Promise<Backu
       const { size } = opened;
       // `put` reports an error of the stream when it reads.
       stream = opened.stream.on('error', () => {});
-      if ((await copies.hasRoom?.(size)) === false) throw diskFullError(folder, undefined);
+      if ((await copies.hasRoom?.(size)) === false)
+        throw new NoRoom('UNREACHABLE', `disk full: no space is left in ${folder}`, {
+          fix: 'free space there, or delete its oldest .export files',
+        });
       await copies.put(signal === undefined ? stream : addAbortSignal(signal, stream), { sha256, size });
       if (!(await copies.verify(sha256)))
         throw new GridError('INTERNAL', `the disk of ${folder} did not keep the bytes of object ${sha256}`, { fix: 'use another disk' });
@@ -99,6 +113,10 @@ async function addBackup(options: BackupOptions, copies: Objects): Promise<Backu
 
   const file = backupFile(folder, number);
   const report = await exportGrid({ ...options, file, withObjects: false, copy });
+  await checkDump(file, signal).catch(async (error: unknown) => {
+    await rm(file);
+    throw error;
+  });
   return { file, ...report, copiedBytes };
 }
 

@@ -39,7 +39,10 @@ export function nullIfDamaged(error: unknown): null {
 export async function openBackupFolder(folder: string, gridKey: string): Promise<DumpHeader | null> {
   const refuse = (what: string): GridError =>
     new GridError('BAD_CONFIGURATION', `${folder} contains ${what}`, { fix: 'give the backups a new or empty folder' });
-  await mkdir(folder, { recursive: true, mode: 0o700 });
+  // A missing parent may be a disk that is not mounted.
+  await mkdir(folder, { mode: 0o700 }).catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'EEXIST') throw error;
+  });
   const backups = await listBackups(folder);
   const names = (await readdir(folder)).filter((name) => name !== 'lost+found' && !name.startsWith('.'));
   if (names.length > 0 && backups.length === 0 && !names.includes(BACKUP_OBJECTS)) throw refuse('other files');

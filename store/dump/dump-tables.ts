@@ -25,8 +25,8 @@ export type OnTable = (table: string, rows: number) => void;
 
 interface Snapshot {
   readonly rows: number;
-  /** The objects that the rows refer to. A job continues without a checkpoint, which its successor may replace at any time. */
-  readonly needed: readonly { readonly sha256: string; readonly isCheckpoint: boolean }[];
+  /** The objects that the rows refer to. Checkpoints and the objects of deployments' jobs are transient: work continues without them. */
+  readonly needed: readonly { readonly sha256: string; readonly size: number; readonly isTransient: boolean }[];
 }
 
 const PRIVATE = sql`between ${sql.lit(PRIVATE_JOB_IDS[0])} and ${sql.lit(PRIVATE_JOB_IDS[1])}`;
@@ -50,9 +50,14 @@ async function neededObjects(tx: Queryable): Promise<Snapshot['needed']> {
   const ofJobs = ['shard_attempts', 'shard_chunks', 'attempt_reports']
     .map((name) => sql.table(name))
     .map((table) => sql`${table} as (select * from ${table} where job_id in (select id from jobs))`);
+  const wantedWith = (condition: RawBuilder<unknown>) => sql`
+    with jobs as not materialized (select * from jobs where id not ${PRIVATE} and ${condition}), ${sql.join(ofJobs)}
+    select distinct sha256 from (${WANTED}) w
+  `;
   const { rows } = await sql<Snapshot['needed'][number]>`
-    with jobs as not materialized (select * from jobs where id not ${PRIVATE}), ${sql.join(ofJobs)}, wanted as materialized (${WANTED})
-    select sha256, recorded_at = ${SINGLE_USER_TIME} as "isCheckpoint" from objects where sha256 in (select sha256 from wanted)
+    with wanted as materialized (${wantedWith(sql`true`)}), lasting as materialized (${wantedWith(sql`deployment is null`)})
+    select sha256, size, recorded_at = ${SINGLE_USER_TIME} or lasting.sha256 is null as "isTransient"
+    from objects join wanted using (sha256) left join lasting using (sha256)
   `.execute(tx);
   return rows;
 }

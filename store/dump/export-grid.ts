@@ -3,7 +3,7 @@ import type { MikroORM } from '@mikro-orm/postgresql';
 import type { ObjectFaults } from '#contract/api/object-faults.ts';
 import { refuseNewer } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { ObjectReader } from '#runtime/objects/objects.ts';
+import type { ObjectReader, ObjectRef } from '#runtime/objects/objects.ts';
 import { DamagedObject, healthOfAbsent, MAX_BUFFERED_BYTES, openVerified } from '#runtime/objects/verified-reads.ts';
 
 import { describeFaults, pagesOfObjects } from '../object-inventory.ts';
@@ -19,7 +19,7 @@ export interface ExportOptions {
   /** False lists only the hashes, for a new installation that will use the same object store. */
   readonly withObjects: boolean;
   /** For a backup: copies an object to another store. The file then lists the copies, and only objects that its rows refer to. */
-  readonly copy?: (sha256: string) => Promise<ObjectOutcome>;
+  readonly copy?: (object: ObjectRef) => Promise<ObjectOutcome>;
   readonly at: number;
   readonly onTable: OnTable;
   readonly onObjects: (count: number, bytes: number) => void;
@@ -37,7 +37,7 @@ export interface ExportReport extends ObjectFaults {
 /** An object's size, or why it was left out. */
 export type ObjectOutcome = number | 'damaged' | 'missing';
 
-const MAX_SNAPSHOTS = 5;
+const MAX_SNAPSHOTS = 3;
 /** The number of bytes in one base64 line. */
 const PIECE = 3 * 256 * 1024;
 
@@ -63,29 +63,28 @@ export async function exportGrid(options: ExportOptions): Promise<ExportReport> 
     schema,
     objects: withObjects ? 'included' : 'listed',
   };
-  for (let snapshots = 0; snapshots < MAX_SNAPSHOTS; snapshots++) {
-    const report = await exportSnapshot(options, header);
+  for (let snapshots = 1; ; snapshots++) {
+    const report = await exportSnapshot(options, header, snapshots < MAX_SNAPSHOTS);
     if (report !== null) return report;
   }
-  throw new GridError('CONFLICT', 'objects were repeatedly deleted while they were copied', { fix: 'try again when the sweep has ended' });
 }
 
 /** Returns null, and leaves no file, if a sweep has meanwhile deleted an object that the snapshot needs. A sweep therefore never waits. */
-async function exportSnapshot(options: ExportOptions, header: DumpHeader): Promise<ExportReport | null> {
+async function exportSnapshot(options: ExportOptions, header: DumpHeader, mayRepeat: boolean): Promise<ExportReport | null> {
   const { orm, file, key, copy, onTable, onObjects, signal } = options;
   const db = orm.em.fork().getKysely<unknown>();
   const writer = await writeDump(file, header, signal);
   try {
     await writer.put('K', JSON.stringify(key.pem));
     const { rows, needed } = await dumpTables(db, writer, onTable);
-    const lacking = new Set(needed.flatMap(({ sha256, isCheckpoint }) => (isCheckpoint ? [] : sha256)));
+    const lacking = new Set(needed.flatMap(({ sha256, isTransient }) => (isTransient ? [] : sha256)));
     let count = 0;
     let bytes = 0;
     const inventory = objectInventoryMethods(db);
     const faults = new Map<string, 'damaged' | 'missing'>();
     for await (const page of copy === undefined ? pagesOfObjects(inventory) : [needed]) {
-      for (const { sha256 } of page) {
-        const outcome = await dumpObject(options, sha256, writer);
+      for (const { sha256, size } of page) {
+        const outcome = await dumpObject(options, { sha256, size }, writer);
         if (typeof outcome === 'number') {
           lacking.delete(sha256);
           count += 1;
@@ -96,9 +95,10 @@ async function exportSnapshot(options: ExportOptions, header: DumpHeader): Promi
     }
     const described = await describeFaults(inventory, faults);
     for (const { sha256 } of [...described.damaged, ...described.missing]) lacking.delete(sha256);
-    if (lacking.size > 0) return null;
+    if (lacking.size > 0 && mayRepeat) return null;
     await writer.end();
-    return { rows, objects: count, bytes, ...described };
+    const swept = Array.from(lacking, (sha256) => ({ sha256, usedBy: ['work that was deleted meanwhile'] }));
+    return { rows, objects: count, bytes, ...described, missing: [...described.missing, ...swept] };
   } finally {
     await writer.abandon();
   }
@@ -106,11 +106,11 @@ async function exportSnapshot(options: ExportOptions, header: DumpHeader): Promi
 
 async function dumpObject(
   { objects, withObjects, copy, signal }: ExportOptions,
-  sha256: string,
+  { sha256, size }: ObjectRef,
   writer: DumpWriter,
 ): Promise<ObjectOutcome> {
   if (copy !== undefined) {
-    const outcome = await copy(sha256);
+    const outcome = await copy({ sha256, size });
     if (typeof outcome === 'number') await writer.put('O', JSON.stringify({ sha256, size: outcome }));
     return outcome;
   }

@@ -39,9 +39,9 @@ export const WANTED = sql`
 `;
 
 /** See `Unwanted`. */
-function isIdle(before: number, releasedBefore: number | undefined) {
-  if (releasedBefore === undefined) return sql`recorded_at < ${before}`;
-  return sql`(recorded_at < ${before} or recorded_at <= released_at or (released_at is not null and recorded_at < ${releasedBefore}))`;
+function isIdle(before: number, withReleased = false) {
+  if (!withReleased) return sql`recorded_at < ${before}`;
+  return sql`(recorded_at < ${before} or recorded_at <= released_at)`;
 }
 
 /** For jobs that are about to be deleted. A job records its inputs before it is submitted, unless it receives them from its sources. */
@@ -114,26 +114,26 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
       `.execute(db);
       return rows.length;
     },
-    async unwantedObjects(before, releasedBefore) {
+    async unwantedObjects(before, withReleased) {
       const { rows } = await sql<{ objects: number; bytes: number }>`
         with wanted as materialized (${WANTED})
         select count(*)::int as objects, coalesce(sum(size), 0)::float8 as bytes from objects o
-        where ${isIdle(before, releasedBefore)} and not exists (select from wanted w where w.sha256 = o.sha256)
+        where ${isIdle(before, withReleased)} and not exists (select from wanted w where w.sha256 = o.sha256)
       `.execute(db);
       return rows[0] ?? { objects: 0, bytes: 0 };
     },
-    async findUnwanted(before, limit, releasedBefore) {
+    async findUnwanted(before, limit, withReleased) {
       const { rows } = await sql<{ sha256: string }>`
         with wanted as materialized (${WANTED})
         select sha256 from objects o
-        where ${isIdle(before, releasedBefore)} and not exists (select from wanted w where w.sha256 = o.sha256) limit ${limit}
+        where ${isIdle(before, withReleased)} and not exists (select from wanted w where w.sha256 = o.sha256) limit ${limit}
       `.execute(db);
       return rows.map(({ sha256 }) => sha256);
     },
-    sweepObjects: ({ before, releasedBefore, among }, remove) =>
+    sweepObjects: ({ before, withReleased, among }, remove) =>
       inTransaction(db, async (tx) => {
         const locked = await sql<{ sha256: string }>`
-          select sha256 from objects where sha256 = any(${[...among]}::text[]) and ${isIdle(before, releasedBefore)} order by sha256 for update skip locked
+          select sha256 from objects where sha256 = any(${[...among]}::text[]) and ${isIdle(before, withReleased)} order by sha256 for update skip locked
         `.execute(tx);
         // A new statement sees what was committed before the locks were granted.
         const gone = await unwantedAmong(

@@ -49,10 +49,10 @@ export function storeRetentionContract(open: OpenStore): void {
       await store.deleteJobs({ ids: [A] }, ENDED);
       await clear(scene);
       expect(await store.findUnwanted(1, 9)).toEqual([]);
-      expect(await store.unwantedObjects(1, 1)).toMatchObject({ objects: 2 });
-      const among = await store.findUnwanted(1, 9, 5_001);
-      expect(among).toHaveLength(3);
-      const gone = await store.sweepObjects({ before: 1, releasedBefore: 5_000, among }, async () => {});
+      expect(await store.unwantedObjects(1, true)).toMatchObject({ objects: 2 });
+      expect(await store.findUnwanted(1, 9, true)).toHaveLength(2);
+      const among = await store.findUnwanted(ENDED, 9);
+      const gone = await store.sweepObjects({ before: 1, withReleased: true, among }, async () => {});
       expect(new Set(gone)).toEqual(new Set([object('own'), object('output')]));
     });
 

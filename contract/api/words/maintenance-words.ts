@@ -38,7 +38,7 @@ function backupWords({ at, backup }: Maintenance): Omit<MaintenanceLine, 'subjec
   const ageMs = at - (backup.lastAt ?? at);
   const age = roughDuration(Math.abs(ageMs) / 1_000);
   const text = backup.lastAt === null ? 'none yet' : `${age} ${ageMs < 0 ? 'ahead of the clock' : 'ago'}`;
-  const fix = 'remove the cause; `corpgrid db backup DIR` on the coordinator then makes a backup at once';
-  if (backup.problem !== null) return { text: `${text}; the last try failed: ${backup.problem}`, fix };
+  const fix = 'remove the cause; `corpgrid db backup DIR --data DATA` on the coordinator then makes a backup at once';
+  if (backup.problem !== null) return { text: `${text}; ${backup.problem}`, fix };
   return { text, ...(ageMs > MAX_BACKUP_AGE_MS && { fix: 'check the disk of the backups, and the coordinator’s log and clock' }) };
 }

@@ -40,9 +40,9 @@ export function releaseObjectsOf(tx: Transaction, tables: Tables, job: MemoryJob
   }
 }
 
-function isIdle({ recordedAt, releasedAt }: { recordedAt: number; releasedAt?: number }, before: number, releasedBefore?: number): boolean {
+function isIdle({ recordedAt, releasedAt }: { recordedAt: number; releasedAt?: number }, before: number, withReleased?: boolean): boolean {
   if (recordedAt < before) return true;
-  return releasedBefore !== undefined && releasedAt !== undefined && (recordedAt <= releasedAt || recordedAt < releasedBefore);
+  return withReleased === true && releasedAt !== undefined && recordedAt <= releasedAt;
 }
 
 export function wanted(tables: Tables): ReadonlySet<string> {
@@ -72,10 +72,10 @@ function sorted(objects: readonly ObjectRef[]): readonly ObjectRef[] {
 }
 
 export function objectMethods(connection: Connection, tables: Tables): Objects & ObjectOwnerMethods {
-  function unwanted(before: number, releasedBefore?: number): ObjectRef[] {
+  function unwanted(before: number, withReleased?: boolean): ObjectRef[] {
     const keep = wanted(tables);
     return [...tables.objects]
-      .filter(([sha256, row]) => isIdle(row, before, releasedBefore) && !keep.has(sha256))
+      .filter(([sha256, row]) => isIdle(row, before, withReleased) && !keep.has(sha256))
       .map(([sha256, { size }]) => ({ sha256, size }))
       .sort((a, b) => (a.sha256 < b.sha256 ? -1 : 1));
   }
@@ -111,27 +111,27 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
         }
         return adopted;
       }),
-    unwantedObjects: (before, releasedBefore) =>
+    unwantedObjects: (before, withReleased) =>
       connection.read('unwantedObjects', () => {
-        const found = unwanted(before, releasedBefore);
+        const found = unwanted(before, withReleased);
         return { objects: found.length, bytes: found.reduce((sum, { size }) => sum + size, 0) };
       }),
-    findUnwanted: (before, limit, releasedBefore) =>
+    findUnwanted: (before, limit, withReleased) =>
       connection.read('findUnwanted', () =>
-        unwanted(before, releasedBefore)
+        unwanted(before, withReleased)
           .slice(0, limit)
           .map(({ sha256 }) => sha256),
       ),
-    sweepObjects: ({ before, releasedBefore, among }, remove) =>
+    sweepObjects: ({ before, withReleased, among }, remove) =>
       connection.transaction('sweepObjects', async (tx) => {
         await tx.statement();
         const locked = new Set<string>();
         for (const sha256 of among.toSorted()) {
           const row = tables.objects.get(sha256);
-          if (row !== undefined && isIdle(row, before, releasedBefore) && tx.tryLock('object', sha256, 'update')) locked.add(sha256);
+          if (row !== undefined && isIdle(row, before, withReleased) && tx.tryLock('object', sha256, 'update')) locked.add(sha256);
         }
         await tx.statement();
-        const gone = unwanted(before, releasedBefore).filter(({ sha256 }) => locked.has(sha256));
+        const gone = unwanted(before, withReleased).filter(({ sha256 }) => locked.has(sha256));
         if (gone.length === 0) return [];
         await remove(gone);
         await tx.statement();

@@ -37,5 +37,8 @@ it('backups stay daily after a wrong clock, and a failure is shown until one suc
     isFull = false;
     expect(await after(1.1)).toBe(6);
     expect(shown()).not.toHaveProperty('fix');
+    made.length = 0;
+    expect(await after(2)).toBe(0);
+    expect(shown()?.text).toContain('vanished');
     await backups.stop();
   }));
