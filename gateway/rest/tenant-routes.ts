@@ -52,6 +52,7 @@ export function tenantRoutes(serve: Serve, { services, placement, pools, host }:
   serve('DELETE /api/storage/uploads', async ({ query, by }) => {
     const tenant = tenantOf(by, query.tenant);
     await services.store.discardUploads(tenant);
+    if (await services.objects.isShort?.()) await services.objects.discardIdleUploads?.(tenant);
     return (await storageOf(tenant))[0] as TenantStorage;
   });
 }

@@ -59,6 +59,9 @@ const SPACE_CHECK_BYTES = 64 * 1024 ** 2;
 
 /** Longer than any request waits for the rest of its body. */
 const ABANDONED_MS = 3_600_000;
+const IDLE_MS = 600_000;
+/** How long a refused object makes the store count as short. */
+const REFUSED_MS = 3_600_000;
 const MAX_PARALLEL_RENAMES = 8;
 /** A client could notice the time that reading or deleting a larger file takes. */
 const LARGE_BYTES = 1024 ** 2;
@@ -85,12 +88,12 @@ export async function openDiskObjects({
   const folderOf = (sha256: string): string => dirname(fileOf(sha256));
   const stagedFileOf = (area: string, sha256: string): string => join(staged, `${area}-${checkedName(sha256)}`);
 
-  /** The size of the largest object that did not fit. */
-  let refusedBytes = 0;
+  /** The last object that did not fit. */
+  let refused = { bytes: 0, at: 0 };
   async function hasRoom(bytes: number): Promise<boolean> {
     const { free, total } = await diskOf(uploads);
     const fits = free - bytes >= (reserveBytes ?? objectReserve(total));
-    if (!fits && bytes < total) refusedBytes = Math.max(refusedBytes, bytes);
+    if (!fits && bytes < total) refused = { bytes, at: clock.wall() };
     return fits;
   }
 
@@ -193,9 +196,21 @@ export async function openDiskObjects({
 
     hasRoom,
     capacity: () => diskOf(uploads).then(({ total }) => total - objectReserve(total)),
-    isShort: async () => isShort(await diskOf(uploads)) || !(await hasRoom(refusedBytes)),
+    async isShort() {
+      const disk = await diskOf(uploads);
+      return isShort(disk) || (clock.wall() - refused.at < REFUSED_MS && disk.free - refused.bytes < objectReserve(disk.total));
+    },
     endUploads: async (before, unfinishedBefore = before) =>
       (await removeOlder(uploads, before)) + (await removeOlder(staged, before)) + (await removeOlder(partial, unfinishedBefore)),
+
+    async discardIdleUploads(tenant) {
+      const prefix = `${stagingArea(tenant)}-`;
+      const files: string[] = [];
+      for (const place of [staged, partial])
+        for (const name of await readdir(place)) if (name.startsWith(prefix)) files.push(join(place, name));
+      for (const file of files) if (((await stat(file).catch(nullIfMissing))?.mtimeMs ?? 0) > clock.wall() - IDLE_MS) return;
+      for (const file of files) await rm(file, { force: true });
+    },
 
     async headStaged(tenant, sha256) {
       const found = await stat(stagedFileOf(stagingArea(tenant), sha256)).catch(nullIfMissing);

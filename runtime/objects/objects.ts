@@ -47,6 +47,8 @@ export interface Objects {
   isShort?(): Promise<boolean>;
   /** The tenant's staged upload of this object, or null. */
   headStaged(tenant: string, sha256: string): Promise<ObjectRef | null>;
+  /** Deletes the tenant's staged and unfinished uploads, unless one was written in the last ten minutes. Only a disk store has it. */
+  discardIdleUploads?(tenant: string): Promise<void>;
   /** Moves the tenant's staged uploads into the store, durably, and replaces stored copies. Hashes that are not staged are ignored. */
   promoteStaged(tenant: string, hashes: readonly string[]): Promise<void>;
   /** A request that reads exactly this object, whole or in ranges. */

@@ -10,7 +10,8 @@ const MIB = 1024 ** 2;
 const MIN_DATABASE_BYTES = 32 * MIB;
 
 export const FREE_SPACE_FIX =
-  'free space on the coordinator’s disk: delete finished jobs with `corpgrid delete JOB`, and then run `corpgrid objects sweep` as an admin';
+  'free space on the coordinator’s disk: delete finished jobs with `corpgrid delete JOB`, and then run `corpgrid objects sweep` as an admin. ' +
+  '`corpgrid usage --discard-uploads` frees unfinished submissions after ten idle minutes';
 
 /** Sizes in bytes. */
 export interface Disk {
