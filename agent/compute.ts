@@ -76,6 +76,7 @@ export function openRunner(
     sandbox: confinement?.sandbox ?? bareProcess,
     gpus: confinement === undefined || offersNoGpu ? null : gpuAccess(process.env, offered, options.systemRoot),
     nativeKernels: options.nativeKernels,
+    systemRoot: options.systemRoot,
     onCopying: (reason) =>
       options.log.warn(
         { reason },

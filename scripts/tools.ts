@@ -12,7 +12,7 @@ const CODING_AGENTS = 'conformance/coding-agents.slow';
 const LOCAL_RESULTS = 'integration/local-results.slow';
 const IMAGE_JOB = 'integration/builds/image-job';
 const IMAGES = 'integration/builds/images.slow';
-const BUILDS = 'integration/builds/{conda,packages,images,pypi,functions,own-programs}.slow';
+const BUILDS = 'integration/builds/{conda,packages,images,notebook,pypi,functions,own-programs}.slow';
 const TRANSCRIPTION = '{integration/transcription/*,e2e/ui-transcription}.slow';
 const IN_SANDBOX = 'integration/{built-environments,commands,sdk,workers,functions,references,package}.slow';
 
@@ -37,7 +37,13 @@ export const BUBBLEWRAP: Tool = {
 export const USER_NAMESPACES: Tool = {
   ...BUBBLEWRAP,
   name: 'user namespaces',
-  files: [LOCAL_RESULTS, IMAGE_JOB, IN_SANDBOX, 'integration/builds/{conda,packages,images,pypi,own-programs}.slow', TRANSCRIPTION],
+  files: [
+    LOCAL_RESULTS,
+    IMAGE_JOB,
+    IN_SANDBOX,
+    'integration/builds/{conda,packages,images,notebook,pypi,own-programs}.slow',
+    TRANSCRIPTION,
+  ],
 };
 
 const SYSTEM: readonly Tool[] = [

@@ -121,6 +121,7 @@ export interface Job {
   exec(options?: ExecRequest): Promise<ExecSession & Omit<ExecStarted, 'session'>>;
   /** Makes ports of a shard available on 127.0.0.1, once it runs. This marks it as entered. @throws GridError CONFLICT; FORBIDDEN */
   publish(ports: readonly PortMapping[], options?: PublishOptions): Promise<PublishedPorts>;
+  /** A session first saves its files, and so ends a little later: use `wait` or `download`. */
   cancel(): Promise<JobSummary>;
   /** Starts no further shards. With `now` it also suspends the running ones, and `suspension` says how many. */
   pause(options?: { readonly now?: boolean }): Promise<JobSummary & Partial<Pick<SuspendedJob, 'suspension'>>>;

@@ -1,5 +1,6 @@
 import type { JobSummary } from '#contract/api/live.ts';
 import { environmentName } from '#contract/environments/environment-request.ts';
+import { DEFAULT_IDLE_SECONDS } from '#contract/exec/session.ts';
 import { type JobSpec, needsOf, shardCount } from '#contract/jobs/job-spec.ts';
 import { maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { takesShards } from '#contract/jobs/open-job.ts';
@@ -24,6 +25,7 @@ export type JobOutline = Pick<
   | 'view'
   | 'hasMerge'
   | 'hasOutputs'
+  | 'session'
   | 'inherited'
   | 'reused'
   | 'from'
@@ -101,6 +103,7 @@ export function outlineOf(spec: JobSpec): JobOutline {
     hasMerge: spec.merge !== undefined,
     ...(spec.environment && { environment: environmentOutline(environmentName(spec.environment), spec) }),
     ...(spec.outputs !== undefined && { hasOutputs: true }),
+    ...(spec.publish && { session: { ports: spec.publish, idleSeconds: spec.idleStopSeconds ?? DEFAULT_IDLE_SECONDS } }),
     ...(spec.retryOf !== undefined && {
       inherited: { job: spec.retryOf, shards: spec.inheritedShards ?? 0, ...(spec.earlierRuns && { beforeChange: true }) },
     }),

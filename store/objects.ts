@@ -54,7 +54,7 @@ export interface ObjectMethods {
   recordOwnObject(object: ObjectRef): Promise<boolean>;
   /** Deletes a single-user object with `remove`, unless it has become shared. Returns whether it was deleted. */
   dropOwnObject(sha256: string, remove: () => Promise<unknown>): Promise<boolean>;
-  /** Deletes the checkpoints of finished and deleted jobs, and returns their number. A dry run only counts them. */
+  /** Deletes the checkpoints of deleted and finished jobs, except sessions without a result, and counts them. A dry run only counts. */
   pruneCheckpoints(dryRun: boolean): Promise<number>;
   /**
    * Leases the sweep to `holder` until `until`, if it is due (or requested `early`) and nobody else holds it. The current holder can call

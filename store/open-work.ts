@@ -4,7 +4,10 @@ export interface OpenJob extends Pick<JobRow, 'id' | 'partition' | 'state'> {
   readonly priority: number;
 }
 
-export type LeasedAttempt = Pick<AttemptRow, 'fence' | 'job' | 'device'>;
+export type LeasedAttempt = Pick<AttemptRow, 'fence' | 'job' | 'device'> & {
+  /** Its job is a session, and its device is absent. */
+  readonly awaitsDevice?: boolean;
+};
 
 /**
  * Queries for reconciliation.

@@ -75,6 +75,7 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   leaseWorker: ({ attempts }, fence) => attempts.leaseWorker(fence),
   callWorker: ({ attempts }, call) => attempts.callWorker(call),
   endLeases: ({ attempts }, fences) => attempts.endLeases(fences),
+  endSession: ({ downlink }, fence) => void downlink.send({ type: 'endSession', fence }),
   stopAttempt: ({ attempts }, order) => attempts.stop(order),
   exec: ({ context, execs }, order) => context.answerLater((reply) => execs.ask(order, reply)),
   attachTunnel: ({ execs }, { session, client }) => execs.attach(session, client),

@@ -77,6 +77,7 @@ export const DeviceProtocol = protocol('device', {
   callWorker: tell<Omit<CallMessage, 'type'>>(),
   /** Those of these attempts that are leases of workers end after their current call, or after their first. */
   endLeases: tell<readonly Fence[]>(),
+  endSession: tell<Fence>(),
   stopAttempt: tell<StopOrder>(),
   /** The reply is the agent's, or `pending` if that is late. */
   exec: ask<ExecOrder, ExecAnswer>(),

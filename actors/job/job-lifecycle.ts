@@ -3,8 +3,10 @@ import { isReplacedBuild } from '#actors/services/environments/resolve-environme
 import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
 import { REPLACED_BUILD } from '#contract/api/environments.ts';
 import type { JobSummary, SuspendedJob } from '#contract/api/live.ts';
+import { isSession } from '#contract/exec/session.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import { endSession } from './attempts/end-session.ts';
 import { pauseText } from './explain/pause-text.ts';
 import { shardFailure } from './failure-reasons.ts';
 import type { JobParts } from './job-parts.ts';
@@ -26,6 +28,8 @@ export class JobLifecycle {
   readonly startIfReady: () => void;
   readonly #parts: JobParts;
   readonly #onEnded: () => void;
+  /** The job is a session that waits for its last files, and gets no further attempt. */
+  #isEnding = false;
 
   constructor(parts: JobParts, onEnded: () => void) {
     const { context, args, job, results, trust, quorum } = parts;
@@ -84,12 +88,16 @@ export class JobLifecycle {
   /** Only a running job has shards to place. */
   tellPlacement(): void {
     const { job, args } = this.#parts;
-    if (job.state === 'running') args.placement.open(job.row);
+    if (job.state === 'running' && !this.#isEnding) args.placement.open(job.row);
     else args.placement.closed(job.row.id);
   }
 
   async control(action: Control): Promise<JobSummary> {
     const { job } = this.#parts;
+    if (action === 'cancel' && this.#isStartedSession()) {
+      await this.#endSession('cancelled', 'no machine delivered the session’s files, so it has only those that were saved before');
+      return job.summary();
+    }
     if (action === 'pause') job.progress.pause();
     const { from, to: usual } = CONTROLS[action];
     // A job that needs other jobs checks them first.
@@ -146,7 +154,28 @@ export class JobLifecycle {
     const { deadlineSeconds } = job.row.spec;
     if (deadlineSeconds === undefined || isFinal(job.state)) return;
     const left = job.row.submittedAt + deadlineSeconds * 1_000 - context.clock.wall();
-    context.after(Math.max(0, left), () => this.end('failed', `its deadline passed, ${deadlineSeconds} s after it was submitted`));
+    const reason = `its deadline passed, ${deadlineSeconds} s after it was submitted`;
+    context.after(Math.max(0, left), () => {
+      if (!this.#isStartedSession()) return this.end('failed', reason);
+      context.pipe(this.#endSession('failed', reason), (result) => {
+        if (!result.ok) throw result.error;
+      });
+    });
+  }
+
+  #isStartedSession(): boolean {
+    const { job } = this.#parts;
+    return isSession(job.row.spec) && ['running', 'paused'].includes(job.state) && job.shards.get(0) !== 'pending';
+  }
+
+  /** The job is done when its agent has delivered the files, and otherwise ends in this state. */
+  async #endSession(state: 'failed' | 'cancelled', reason: string): Promise<void> {
+    const { job } = this.#parts;
+    if (!this.#isEnding) endSession(this.#parts, () => this.end(state, reason));
+    this.#isEnding = true;
+    this.tellPlacement();
+    // A paused job is not sealed.
+    if (job.state === 'paused' && (await job.move(['paused'], 'running'))) this.advance();
   }
 
   /** Any coordinator may revoke a device, so the store is asked. */

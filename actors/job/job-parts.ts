@@ -6,6 +6,8 @@ import type { QuorumProtocol, QuorumRef } from '#actors/quorum/quorum.protocol.t
 import type { TrustRegistry } from '#actors/quorum/trust-registry.ts';
 import type { ShardArgs } from '#actors/shard/shard.actor.ts';
 import type { ShardProtocol, ShardRef } from '#actors/shard/shard.protocol.ts';
+import { isReplaced } from '#contract/exec/entered.ts';
+import { isSession } from '#contract/exec/session.ts';
 import type { ActorDefinition } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { AppendedShard } from '#store/appended-shards.ts';
@@ -82,7 +84,7 @@ export async function openJob(context: JobContext, args: JobArgs, active: Active
     });
   }
 
-  const shared = { services, job: job.row, epoch, owner: context.self };
+  const shared = { services, job: job.row, epoch, owner: context.self, isReplaced: (fence: Lease['fence']) => isReplaced(job.row, fence) };
   const { mergeDigest } = results.inputs;
   const quorum = context.spawn({
     id: 'quorum',
@@ -94,6 +96,8 @@ export async function openJob(context: JobContext, args: JobArgs, active: Active
   const inputs = new AppendedInputs(services.store, args.job);
   const commandsOf: ShardArgs['commandsOf'] = (leases) =>
     services.retrying(async () => {
+      // The last report of a failed attempt names the files with which a session starts again.
+      if (isSession(job.row.spec)) await args.reports.flush();
       const appended = job.row.spec.open && (await inputs.take(leases.map(({ index }) => index)));
       return Promise.all(leases.map((lease) => commandOf(lease, appended?.get(lease.index))));
     });

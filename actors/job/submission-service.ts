@@ -4,6 +4,7 @@ import { storeTargets } from '#actors/services/notices/targets.ts';
 import { type Claimant, requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { isSession } from '#contract/exec/session.ts';
 import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts';
 import { outlivesFailure, SKIPPED } from '#contract/jobs/needs.ts';
 import { takesShards } from '#contract/jobs/open-job.ts';
@@ -122,6 +123,11 @@ async function counted(store: Services['store'], spec: JobSpec, tenant: string):
 /** The checks of a spec that do not depend on other jobs. It claims the spec's objects, and returns the spec with its modules checked. */
 export async function admitSpec(services: Services, spec: JobSpec, claimant: Claimant, at: number): Promise<JobSpec> {
   await checkAccess(services, claimant.tenant, spec);
+  if (isSession(spec) && (await services.store.tenantPolicies()).get(claimant.tenant)?.forbidExec === true)
+    throw new GridError('FORBIDDEN', `a session needs exec, which an admin has forbidden for the tenant ${claimant.tenant}`, {
+      path: 'publish',
+      fix: `ask an admin to run \`corpgrid tenants set ${claimant.tenant} --exec allow\``,
+    });
   await checkUses(services.store, spec);
   await checkBuckets(services, claimant.tenant, spec);
   await requireObjects(services, claimant, objectsOfSpec(spec), at);

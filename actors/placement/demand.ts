@@ -3,6 +3,7 @@ import { type GpuChoice, gpuChoiceOf } from '#contract/agent/gpu-choice.ts';
 import { archOf, type BuiltEnvironment } from '#contract/environments/built-environment.ts';
 import { firstDriverOf } from '#contract/environments/cuda-version.ts';
 import { imageOf } from '#contract/environments/environment-request.ts';
+import { isSession } from '#contract/exec/session.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import { hasCmdQuotes } from '#contract/jobs/cmd-line.ts';
 import { inputSizesOf, needsChunks } from '#contract/data/job-sizes.ts';
@@ -75,6 +76,7 @@ export interface Demand {
   readonly hasCmdQuotes?: boolean;
   readonly hasFileTimes?: boolean;
   readonly hasWorker?: boolean;
+  readonly isSession?: boolean;
   /** Only the worker of the last shard has the state that the next one needs. */
   readonly followsWorker?: boolean;
   /** Its attempts may be leases of workers. */
@@ -146,10 +148,12 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     hasCmdQuotes: hasCmdQuotes(spec.run),
     hasFileTimes: (spec.fileTimes ?? spec.received?.times) !== undefined,
     hasWorker: spec.worker !== undefined,
+    ...(isSession(spec) && { isSession: true }),
     ...(spec.deployment !== undefined && { followsWorker: true }),
     ...(spec.open?.calls !== undefined && { takesCalls: true }),
     environments: environmentsOf(spec),
-    systemsIfAny: isLinuxByDefault ? (systemsOf({ ...spec, builtEnvironment: undefined, constraints: OTHER_SYSTEMS }) ?? []) : [],
+    systemsIfAny:
+      isLinuxByDefault && !isSession(spec) ? (systemsOf({ ...spec, builtEnvironment: undefined, constraints: OTHER_SYSTEMS }) ?? []) : [],
     hasPipOverrides: spec.build?.request.pipOverrides !== undefined,
     isBuild: spec.build !== undefined,
     isCrossBuild: spec.build !== undefined && imageOf(spec.build.request) === undefined && spec.constraints?.arch === undefined,
@@ -160,7 +164,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     hasParallelLimit: spec.maxParallel !== undefined,
     mayQueue: !hasEffects(spec) && resources.gpu === undefined && !usesCountedResources(spec) && spec.open?.calls === undefined,
     isAwaited: spec.open !== undefined || spec.build !== undefined,
-    mayInterrupt: allowsRepetition(spec) && spec.build === undefined,
+    mayInterrupt: allowsRepetition(spec) && spec.build === undefined && !isSession(spec),
     checkpointMs: 1_000 * (spec.checkpoint?.everySeconds ?? 0),
   };
 }

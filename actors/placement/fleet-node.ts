@@ -28,7 +28,7 @@ import { WORKERS } from '#contract/jobs/worker.ts';
 import type { GpuBackend, JobKind } from '#contract/jobs/requirements.ts';
 import { type Membership, UNPOOLED } from '#contract/pools/pool-rules.ts';
 import { MIB } from '#contract/primitives.ts';
-import { DISPLACEMENTS, featuresOfLevel, REGULAR_INPUTS, SHARED_MEMORY_LIMIT } from '#contract/agent/protocol-level.ts';
+import { DISPLACEMENTS, featuresOfLevel, REGULAR_INPUTS, SESSIONS, SHARED_MEMORY_LIMIT } from '#contract/agent/protocol-level.ts';
 
 import { rankOf, type Demand } from './demand.ts';
 
@@ -75,6 +75,7 @@ export interface FleetNode {
   readonly runsWorkers: boolean;
   readonly sharesMemory?: boolean;
   readonly displaces: boolean;
+  readonly runsSessions?: boolean;
   readonly hasQueues: boolean;
   readonly takesChunks: boolean;
   readonly hasRegularInputs?: boolean;
@@ -156,6 +157,7 @@ export function fleetNode({
     hasRegularInputs: featuresOfLevel(c.level).includes(REGULAR_INPUTS),
     sharesMemory: featuresOfLevel(c.level).includes(SHARED_MEMORY_LIMIT),
     displaces: featuresOfLevel(c.level).includes(DISPLACEMENTS),
+    runsSessions: featuresOfLevel(c.level).includes(SESSIONS),
     layouts: layoutsOf(c.features),
     takesPipOverrides: c.features?.includes(PIP_OVERRIDES) === true,
     canBuild: c.features?.includes(ENVIRONMENT_BUILDS) === true,

@@ -1,6 +1,6 @@
 import { freeMiB } from '#actors/services/scheduling/machine-ledger.ts';
 import { accessBlock } from '#contract/agent/access-order.ts';
-import { forbidsOwnerAny } from '#contract/agent/machine-limits.ts';
+import { forbidsExec, forbidsOwnerAny } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isMeteredOut } from '#contract/agent/vitals.ts';
 import { holdsInputs, inputsBlock } from '#contract/data/job-sizes.ts';
 import { kernelBlock } from '#contract/jobs/kernels/kernel-needs.ts';
@@ -52,6 +52,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
   if (demand.isLongCommand && !node.takesLongCommands) return 'agentVersion';
   if (demand.hasFileTimes === true && !node.setsFileTimes) return 'agentVersion';
   if (demand.hasWorker === true && !node.runsWorkers) return 'agentVersion';
+  if (demand.isSession === true && node.runsSessions !== true) return 'agentVersion';
   if (demand.needsChunks === true && !node.takesChunks) return 'agentVersion';
   if (demand.needsRegularInputs?.has(node.os) === true && node.hasRegularInputs !== true) return 'agentVersion';
   const kernelReason = demand.kernel && kernelBlock(demand.kernel, node.kernels);
@@ -70,6 +71,7 @@ export function reputationBlock(node: FleetNode, demand: Demand, reputation: Rep
   if (c.sites !== undefined && (node.site === null || !c.sites.includes(node.site))) return 'site';
   if (c.excludeDevices?.includes(node.device) === true) return 'excluded';
   if (node.sandboxRank < demand.sandboxRank) return 'sandbox';
+  if (demand.isSession === true && (node.os !== 'linux' || node.ownSandbox !== undefined || forbidsExec(vitals.limits))) return 'exec';
   if (node.cores < demand.cores) return 'coresTotal';
   if (node.memoryMiB < demand.memoryMiB) return 'memoryTotal';
   if (demand.gpus > 0) {

@@ -41,6 +41,7 @@ export interface QuorumScope {
   readonly job: JobRow;
   readonly epoch: number;
   readonly owner: JobRef;
+  readonly isReplaced?: ((fence: { epoch: number; seq: number }) => boolean) | undefined;
   readonly rule: Rule;
   readonly trust: AppTrust;
   readonly ballots: Ballots;

@@ -4,7 +4,7 @@ import type { Services } from '#actors/services.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import { comparatorOf, maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { jobScopeOf } from '#contract/pools/job-scope.ts';
-import { fenceText, MIB } from '#contract/primitives.ts';
+import { type Fence, fenceText, MIB } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { JobRow } from '#store/rows.ts';
 
@@ -34,6 +34,7 @@ export interface QuorumArgs extends Rows {
   readonly job: JobRow;
   readonly epoch: number;
   readonly owner: JobRef;
+  readonly isReplaced?: (fence: Fence) => boolean;
   /** The devices' reputation for the job's module. */
   readonly trust: AppTrust;
   readonly registry: Pick<TrustRegistry, 'refresh'>;
@@ -56,7 +57,7 @@ export interface QuorumArgs extends Rows {
 export const quorumActor = defineActor({
   protocol: QuorumProtocol,
   async start(context, args: QuorumArgs) {
-    const { services, job, epoch, trust, owner } = args;
+    const { services, job, epoch, trust, owner, isReplaced } = args;
     const maxError = maxErrorOf(job.spec);
     const rule: Rule = maxError === null ? { type: 'quorum', votes: quorumOf(job.spec) } : { type: 'belief', maxError };
     const comparator = comparatorOf(job.spec);
@@ -71,7 +72,7 @@ export const quorumActor = defineActor({
     const isAudited = auditCoin(args.auditSecret, args.auditShare ?? AUDIT_SHARE);
     const turns = new Turns<Arrival>();
     const stalled = new StalledShards(ballots, trust, rule, context.clock.now());
-    const scope = { context, services, job, epoch, owner, rule, trust, ballots, turns, leaves, outputs, isAudited };
+    const scope = { context, services, job, epoch, owner, rule, trust, ballots, turns, leaves, outputs, isAudited, isReplaced };
     const counter = createVoteCounter(scope, () => intake.judgeReady());
     const intake: VoteIntake = createVoteIntake(scope, counter, claims, args.signatureRefusal);
     const room = new OutputRoom(owner, services);

@@ -1,4 +1,5 @@
 import type { IncomingVotes } from '#actors/job/job-events.ts';
+import { REPLACED } from '#contract/exec/entered.ts';
 import { needsDistinctOwners } from '#contract/jobs/spec/trust.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';
 import { isTemporary } from '#store/principal.ts';
@@ -68,6 +69,7 @@ export function createVoteIntake(
         replayed: cast.has(fence),
         hasVoted: ballots.hasVoted(message.shard, vote.device),
       }) ??
+      (scope.isReplaced?.(message.fence) === true ? REPLACED : null) ??
       refusalByQuarantine(vote.device) ??
       (vote.trusted && rule.type === 'belief' ? null : ballots.refusalByClass(message.shard, lease)) ??
       (needsDistinctOwners(job.spec) || (isTemporary(vote.principal) && !vote.trusted)

@@ -6,6 +6,8 @@ import { type Plan, planJob, type PlannedAttempt } from '#actors/services/schedu
 import { resultTimeoutMs } from '#contract/agent/agent-link.ts';
 import { transferAllowanceMs } from '#contract/data/job-sizes.ts';
 import { OFFER_AGAIN_MS } from '#contract/data/uploads.ts';
+import { REPLACED } from '#contract/exec/entered.ts';
+import { isSession } from '#contract/exec/session.ts';
 import type { Context, Timer } from '#runtime/actor/actor.ts';
 import { OVERTAKEN } from '#store/history.ts';
 import { isVerified, quorumOf } from '#contract/jobs/spec/trust.ts';
@@ -25,6 +27,7 @@ export interface PacerArgs extends EndArgs {
   /** The number of shards that have an attempt or need one. */
   readonly openShards: () => number;
   readonly isPaused: () => boolean;
+  readonly isReplaced?: (fence: LiveAttempt['fence']) => boolean;
 }
 
 interface Effects {
@@ -158,11 +161,20 @@ export class JobPacer {
     }
     this.#wasPaused = this.#args.isPaused();
     const intervalMs = Math.max(REVIEW.minMs, Math.min(oldestMs / 20, this.#wasPaused ? Infinity : waitedMs / 2, REVIEW.maxMs));
-    if (!isInteractive(spec)) this.#plan(planned, planned.length === 0 ? Infinity : 3 * intervalMs);
+    if (isSession(spec)) this.#keepOne();
+    else if (!isInteractive(spec)) this.#plan(planned, planned.length === 0 ? Infinity : 3 * intervalMs);
     this.#next?.timer.cancel();
     this.#next = undefined;
     this.enlarged.clear();
     if (deadlineInMs < Infinity) this.#schedule(Math.min(intervalMs, Math.ceil(deadlineInMs)), false);
+  }
+
+  /** A session is neither copied nor moved. If its lost machine returns, the attempt that its user has worked in last continues. */
+  #keepOne(): void {
+    const attempts = this.#attempts.all().toSorted((a, b) => a.fence.seq - b.fence.seq);
+    const leased = attempts.filter(({ state, stored }) => state === 'leased' && stored !== undefined);
+    const kept = leased.find(({ fence }) => this.#args.isReplaced?.(fence) !== true);
+    for (const attempt of leased) if (attempt !== kept) this.#effects.release(attempt, REPLACED);
   }
 
   #plan(attempts: readonly PlannedAttempt[], validMs: number): void {

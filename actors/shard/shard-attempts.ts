@@ -1,10 +1,11 @@
 import type { AttemptEvent, AttemptReport, PlacedLease } from '#actors/job/job-events.ts';
 import { allowsRepetition, followsSuspension } from '#actors/services/scheduling/job-rules.ts';
+import { isSession, RETURN_MS } from '#contract/exec/session.ts';
 import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
 import { MAX_FAILURE_TEXT } from '#contract/jobs/failure.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import type { Fence } from '#contract/primitives.ts';
-import type { Context } from '#runtime/actor/actor.ts';
+import type { Context, Timer } from '#runtime/actor/actor.ts';
 import type { Outcome } from '#store/changes.ts';
 import { GAVE_WAY, NOT_NEEDED } from '#store/history.ts';
 import { groupOf, suspendedUntil } from '#store/rules/attempt-rules.ts';
@@ -36,6 +37,8 @@ export class ShardAttempts {
   readonly #args: AttemptsArgs;
   /** The fence numbers of the attempts whose release waits for a checkpoint. The session of a stopping agent may end meanwhile. */
   readonly #releasing = new Set<number>();
+  /** The expiries that wait for RETURN_MS, by fence number. */
+  readonly #expiries = new Map<number, Timer>();
   readonly #growth: ReturnType<typeof createMemoryGrowth>;
   readonly #commitEnd: ReturnType<typeof createEndCommitter>;
 
@@ -92,7 +95,7 @@ export class ShardAttempts {
     if (sessionEpoch < (attempt?.sessionEpoch ?? 0)) return;
     // The attempt is probably still running, so no second one starts before its session has ended. Callers wait for a
     // deployment, though, and only one of its attempts can commit.
-    if (event === 'suspect' && hasEffects(spec) && spec.deployment === undefined) return;
+    if (event === 'suspect' && (hasEffects(spec) || isSession(spec)) && spec.deployment === undefined) return;
     if (event === 'failed' && attempt !== undefined) return this.#failed(attempt, reason, reported);
     // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
     const kept = event === 'released' ? this.checkpoints.of(fence)?.idle() : undefined;
@@ -113,7 +116,10 @@ export class ShardAttempts {
     else if (state !== 'suspect') this.#forget(fence);
     else if (attempt !== undefined) Object.assign(attempt, { state, clock: clockAfter(attempt.clock, {}, this.#context.clock.now()) });
     this.pacer.changed();
-    this.#commitEnd({ ...reported, index, fence, state, reason, checkpointMs: attempt?.checkpointMs });
+    const end = { ...reported, index, fence, state, reason, checkpointMs: attempt?.checkpointMs };
+    if (state !== 'expired' || !isSession(this.#args.job.spec)) return this.#commitEnd(end);
+    const expiry = this.#expiries.get(fence.seq) ?? this.#context.after(RETURN_MS, () => this.#commitEnd(end));
+    this.#expiries.set(fence.seq, expiry);
   }
 
   /** The slots become free only when the shard can be leased again, or less urgent work would take them. */
@@ -165,6 +171,8 @@ export class ShardAttempts {
   }
 
   #add(attempt: LiveAttempt): void {
+    this.#expiries.get(attempt.fence.seq)?.cancel();
+    this.#expiries.delete(attempt.fence.seq);
     this.live.add(attempt);
     this.checkpoints.open([attempt]);
     this.pacer.changed();

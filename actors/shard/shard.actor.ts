@@ -62,7 +62,7 @@ export const shardActor = defineActor({
       recall: ({ fences, why }) => attempts.recall(fences, why),
       checkpoint(event) {
         const attempt = live.get(event.message.fence);
-        if (attempt === undefined) return;
+        if (attempt === undefined || args.isReplaced?.(attempt.fence) === true) return;
         if (event.message.event === 'stored') attempts.pacer.saved(attempt);
         checkpoints.take(event, (reason) => attempts.end(attempt, 'failed', reason, { failure: { cause: 'other', message: reason } }));
       },
@@ -90,6 +90,10 @@ export const shardActor = defineActor({
           attempts.release(ofShard, 'a user restarted the shard', () => reply.resolve(ofShard.length));
           if (ofShard.length > 0) attempts.pacer.pastOf(index).losses.clear();
         }),
+      endSession() {
+        for (const { device, fence } of live.all()) device.endSession(fence);
+        return live.all().length > 0;
+      },
       running: () =>
         live.all().flatMap(({ index, state, stored }) => (state === 'leased' && stored ? { index, device: stored.device } : [])),
       ended(reason) {

@@ -176,6 +176,7 @@ export const attemptActor = defineActor({
           made: (file, steps) => void context.self.checkpointMade({ file, steps }),
           started: (makeOne) => void (suspension.makeCheckpoint = makeOne),
         },
+        possibleLosses: uploader.possibleLosses,
         refuse: (from, reason) => refuseCheckpoint(args, from, reason),
       });
       const stored = result.ok ? undefined : await storeFailedFiles();

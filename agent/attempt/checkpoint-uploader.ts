@@ -27,6 +27,8 @@ export interface CheckpointUploader {
   offerAgain(): void;
   /** Whether every checkpoint is stored or skipped. */
   isIdle(): boolean;
+  /** Counts the failed uploads and the new sessions of the link. After each, the grid may lack the last checkpoint. */
+  readonly possibleLosses: () => number;
 }
 
 interface Offered {
@@ -45,6 +47,7 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn, on
   let latest: { readonly file: string; readonly steps: number } | null = null;
   let offered: Offered | null = null;
   let busy = false;
+  let losses = 0;
 
   function next(): void {
     if (busy || latest === null) return;
@@ -91,12 +94,19 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn, on
         busy = false;
         forget(file);
         if (result.ok) tell({ type: 'checkpoint', fence, event: 'stored', checkpoint: object, steps });
-        else warn(result.error);
+        else {
+          losses += 1;
+          warn(result.error);
+        }
         next();
         onIdle?.();
       });
     },
-    offerAgain: offer,
+    offerAgain() {
+      losses += 1;
+      offer();
+    },
+    possibleLosses: () => losses,
     isIdle: () => !busy && latest === null && offered === null,
   };
 }

@@ -28,10 +28,11 @@ export interface Collection extends Search {
   readonly tooLarge?: (() => void) | undefined;
   /** Tells the user what the outputs lose on their way, and which of them are unchanged inputs. */
   readonly warn?: ((warning: ShardWarning) => void) | undefined;
-  /** The program has failed, so outputs may be missing, and those beyond the limit are left out. */
+  /** The program has not succeeded, so outputs may be missing, and those beyond the limit are left out. */
   readonly isPartial?: boolean;
 }
 
+const NO_OUTPUTS = 'there are no outputs';
 const MAX_NOTES = 10;
 /** An upper bound for what a file adds to the listing, apart from its path. */
 const LISTING_BYTES = 256;
@@ -48,7 +49,7 @@ export async function collectOutputs(collection: Collection): Promise<string | n
   try {
     const entries = await describeOutputs(collection, leaveOut);
     if (leftOut > MAX_NOTES) collection.note?.(`warning: ${leftOut - MAX_NOTES} more outputs are left out`);
-    if (collection.isPartial === true && entries.length === 0) return 'there are no outputs';
+    if (collection.isPartial === true && entries.length === 0) return NO_OUTPUTS;
     await writeFileSet(collection.outputPath, entries, collection.outgoing);
     return null;
   } catch (error) {
@@ -58,11 +59,16 @@ export async function collectOutputs(collection: Collection): Promise<string | n
   }
 }
 
-/** Writes what a failed program has left of its declared outputs. The file appears only if there are any, and only when it is complete. */
-export async function collectFailedOutputs(collection: Collection): Promise<void> {
+/**
+ * Writes what a failed or frozen program has of its declared outputs. The file appears only if there are any, and only when it is complete.
+ *
+ * @throws if they cannot be collected
+ */
+export async function collectPartialOutputs(collection: Collection): Promise<void> {
   const outputPath = `${collection.outputPath}.partial`;
   const problem = await collectOutputs({ ...collection, outputPath, isPartial: true, movable: undefined });
   if (problem === null) await rename(outputPath, collection.outputPath);
+  else if (problem !== NO_OUTPUTS) throw new BadOutput(problem);
 }
 
 async function describeOutputs(collection: Collection, leaveOut: (name: string, reason: string) => void): Promise<OutputFile[]> {
@@ -102,6 +108,10 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
       unchanged.push(name);
     }
     const problem = outputPathProblem(name);
+    if (problem !== null && isPartial) {
+      leaveOut(name, `cannot be collected: ${problem}`);
+      continue;
+    }
     if (problem !== null) throw new BadOutput(`the output ${quoted(name)} cannot be collected: ${problem}`);
     bytes += size;
     listingBytes += listed;

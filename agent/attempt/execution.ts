@@ -3,7 +3,7 @@ import { mkdir, open } from 'node:fs/promises';
 import path from 'node:path';
 
 import { type BuildCache, openBuildCache } from '#agent/bundle/build-cache.ts';
-import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
+import { type BundleCache, fetchTree } from '#agent/bundle/bundle-cache.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';
@@ -15,6 +15,7 @@ import type {
   LeasedCalls,
   PreparedAttempt,
   PreparedProcess,
+  PreparedSession,
   PreparedWorker,
   WorkerSeat,
 } from '#agent/drivers/driver.ts';
@@ -29,7 +30,7 @@ import type { Body } from '#contract/primitives.ts';
 import type { AttemptFiles } from './attempt-files.ts';
 import { runChecked } from './checked-run.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
-import { keepWorkerFiles, withPreparedProcess } from './prepare-process.ts';
+import { keepWorkerFiles, type ProcessPlace, withPreparedProcess } from './prepare-process.ts';
 
 export interface ExecutionArgs {
   readonly command: AttemptSpec;
@@ -41,6 +42,7 @@ export interface ExecutionArgs {
   readonly seats?: Pick<WorkerSeats, 'take'> | undefined;
   /** Present if the attempt is the lease of a worker. */
   readonly calls?: LeasedCalls | undefined;
+  readonly user?: Pick<PreparedSession, 'inputs' | 'isConnected'>;
   /** The command has succeeded, and its output files are being packed. */
   readonly onCollect?: (() => void) | undefined;
   /** Must resolve before the session is told how the program has ended (host-signal.ts). */
@@ -58,6 +60,7 @@ interface Surroundings extends Required<Pick<PreparedAttempt, 'buildCache' | 'lo
   readonly warn: PreparedProcess['warn'];
   readonly record: PreparedProcess['record'];
   readonly checkpoints: Pick<DriverCheckpoints, 'made' | 'started'>;
+  readonly possibleLosses: PreparedSession['possibleLosses'];
   /** Tells the grid that no other attempt shall start from this checkpoint. */
   readonly refuse: (from: Body, reason: string) => void;
 }
@@ -140,7 +143,25 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
   mkdirSync(path.dirname(folder), { recursive: true, mode: 0o700 });
   if (!files.isPiped) await files.writeInput(command, transfer, bundles);
   const input = files.isPiped ? undefined : await FileSnapshot.take(inputPath);
-  return order === undefined ? runInTurn() : withPreparedProcess(order, place, runInTurn);
+  const session = order?.session && (await prepareSession(order.session.idleSeconds, args, around));
+  return order === undefined ? runInTurn() : withPreparedProcess(order, { ...place, session }, runInTurn);
+}
+
+/** Fetches the last saved files. The attempt fails without them, because its first checkpoint would replace them. */
+async function prepareSession(
+  idleSeconds: number,
+  { command, user }: ExecutionArgs,
+  around: Surroundings,
+): Promise<ProcessPlace['session']> {
+  const { files, transfer, log, possibleLosses } = around;
+  const body = command.checkpoint?.from;
+  const folder = path.join(files.folder, 'restored');
+  const entries = body && (await fetchTree({ body, listed: null }, folder, transfer));
+  const tree = entries && { folder, entries, snapshot: await FileSnapshot.take(folder, entries) };
+  const time = 1_000 * around.now();
+  if (tree !== undefined)
+    log?.('stderr', Buffer.from('corpgrid: the session starts again with its last saved files; later changes and its memory are lost\n'));
+  return user && { ...user, idleSeconds, possibleLosses, restored: tree && { ...tree, isOwn: true, timeOf: () => time } };
 }
 
 /** Runs a request with the checkpoints that its command asks for, and from the command's checkpoint if that is valid. */
@@ -162,6 +183,7 @@ async function runWithCheckpoints(
     inputDigest: command.inputDigest,
     ...around.checkpoints,
   };
+  if (request.process?.session !== undefined) return runner.run({ ...request, checkpoints });
   const from = checkpoint.from === undefined ? null : await fetchCheckpoint(checkpoint.from, command, around);
   if (checkpoint.from === undefined || from === null) return runner.run({ ...request, checkpoints });
   const result = await runner.run({ ...request, checkpoints: { ...checkpoints, from } });

@@ -36,6 +36,8 @@ export interface Search {
   readonly changes?: string | undefined;
   /** What the working directory started with. */
   readonly layers: readonly Layer[];
+  /** The saved outputs with which a session has started again. They count as written by the program. */
+  readonly restored?: Layer | undefined;
   readonly patterns: readonly string[];
 }
 
@@ -75,6 +77,7 @@ export class OutputFinder {
   readonly #literals: ReadonlySet<string>;
   /** The folders that patterns name before their first wildcard. */
   readonly #named: ReadonlySet<string>;
+  readonly #restored: ReadonlySet<string>;
   readonly #leaveOut: (name: string, reason: string) => void;
   readonly #files = new Map<string, FoundOutput>();
   readonly #folders = new Set<string>();
@@ -82,13 +85,14 @@ export class OutputFinder {
   /** The entries that were visited below links. Many links to one folder must not multiply the work. */
   #linked = 0;
 
-  constructor({ workdir, changes, layers, patterns }: Search, leaveOut: (name: string, reason: string) => void) {
+  constructor({ workdir, changes, layers, restored, patterns }: Search, leaveOut: (name: string, reason: string) => void) {
     this.workdir = workdir;
     this.#changes = changes;
     this.#given = new Map(layers.flatMap((layer) => layer.entries.map((entry) => [entry.path, { entry, layer }] as const)));
     this.#matches = globMatcher(patterns);
     this.#literals = new Set(patterns.flatMap((pattern) => literalOf(pattern) ?? []));
     this.#named = new Set(patterns.flatMap((pattern) => parentsOf(`${literalStartOf(pattern)}/`)));
+    this.#restored = new Set(restored?.entries.flatMap((entry) => parentsOf(`${entry.path}/`)));
     this.#leaveOut = leaveOut;
   }
 
@@ -125,7 +129,7 @@ export class OutputFinder {
         return this.#leaveOut(folder.name, `is behind a symbolic link, and links lead to more than ${MAX_FILE_SET_ENTRIES} files`);
       const below = (parent: string): string => (parent === '' ? entry.name : `${parent}/${entry.name}`);
       const name = below(folder.name);
-      if (changed?.has(entry.name) === false && !this.#named.has(name)) continue;
+      if (changed?.has(entry.name) === false && !this.#named.has(name) && !this.#restored.has(name)) continue;
       await this.#take({ name, real: below(folder.real), isTaken: folder.isTaken || this.#matches(name) }, entry);
     }
   }

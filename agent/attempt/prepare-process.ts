@@ -6,18 +6,18 @@ import { type BundleCache, fetchTree, type Tree } from '#agent/bundle/bundle-cac
 import { isListed } from '#agent/bundle/fetch-listed.ts';
 import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
-import type { Environment, Layer, PreparedProcess } from '#agent/drivers/driver.ts';
+import type { Environment, Layer, PreparedProcess, PreparedSession } from '#agent/drivers/driver.ts';
 import { stampOf } from '#agent/drivers/process/overlay-layers.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { remoteArchive } from '#agent/environments/fetch-packs.ts';
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
 import type { EnvironmentOrder } from '#contract/environments/built-environment.ts';
 import type { Limits } from '#contract/jobs/spec/limits.ts';
-import { MIB } from '#contract/primitives.ts';
+import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
 
-import { collectFailedOutputs, collectOutputs } from './collect-outputs.ts';
+import { collectOutputs, collectPartialOutputs } from './collect-outputs.ts';
 import { type JobTimes, readJobTimes } from './job-times.ts';
 
 export interface ProcessPlace {
@@ -35,6 +35,7 @@ export interface ProcessPlace {
   /** For the outputs. */
   readonly outgoing?: Transfer | undefined;
   readonly onCollect?: (() => void) | undefined;
+  readonly session?: (Omit<PreparedSession, 'save'> & { readonly restored: Layer | undefined }) | undefined;
 }
 
 /** Fetches the files of a process spec and calls `run` with the driver's request. What it uses stays cached until it has settled. */
@@ -99,23 +100,40 @@ export async function keepWorkerFiles(order: ProcessSpec, place: ProcessPlace, u
 export function preparedProcessOf(
   { argv, env, outputs: patterns, okExitCodes, cores, gpus, build }: Omit<ProcessSpec, 'bundles'>,
   layers: readonly Layer[],
-  { outputPath, failedPath, limits, warn, outgoing, onCollect }: Omit<ProcessPlace, 'folder' | 'bundles' | 'environments' | 'transfer'>,
+  {
+    outputPath,
+    failedPath,
+    limits,
+    warn,
+    outgoing,
+    onCollect,
+    session,
+  }: Omit<ProcessPlace, 'folder' | 'bundles' | 'environments' | 'transfer'>,
 ): PreparedProcess {
   const maxBytes = limits.outputMiB * MIB;
+  const restored = session?.restored;
+  const search = { layers, restored, patterns: patterns ?? [] };
   const collect: PreparedProcess['collect'] =
     patterns &&
     ((files, note, tooLarge, onWarning) => {
       onCollect?.();
       // A local run reads its output as one file.
       const movable = outgoing && files.movable;
-      return collectOutputs({ ...files, movable, layers, patterns, maxBytes, outputPath, note, tooLarge, warn: onWarning, outgoing });
+      return collectOutputs({ ...files, ...search, movable, maxBytes, outputPath, note, tooLarge, warn: onWarning, outgoing });
     });
   const collectFailed: PreparedProcess['collectFailed'] =
     patterns === undefined || failedPath === undefined
       ? undefined
-      : (files, note) => collectFailedOutputs({ ...files, layers, patterns, maxBytes, outputPath: failedPath, note, outgoing });
+      : (files, note) => collectPartialOutputs({ ...files, ...search, maxBytes, outputPath: failedPath, note, outgoing });
+  const save: PreparedSession['save'] = (files, file, note) =>
+    collectPartialOutputs({ ...files, ...search, maxBytes: Math.min(maxBytes, SINGLE_UPLOAD_LIMIT), outputPath: file, note });
   const isCommand = argv !== undefined && build === undefined;
-  return { argv, env, layers, okExitCodes, cores, gpus, build, collect, collectFailed, outputs: patterns, ...(isCommand && { warn }) };
+  const prepared = { argv, env, layers, okExitCodes, cores, gpus, build, collect, collectFailed, outputs: patterns };
+  return {
+    ...prepared,
+    ...(isCommand && { warn }),
+    ...(session && { session: { ...session, save }, layers: layers.concat(restored ?? []) }),
+  };
 }
 
 async function withOwnTrees<T>(

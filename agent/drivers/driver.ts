@@ -57,6 +57,8 @@ export interface Place {
 export interface DriverContext extends Place {
   /** Null if jobs may not use the GPUs. */
   readonly gpus: MachineGpus | null;
+  /** The folder that stands for `/` when sensors are read. */
+  readonly systemRoot?: string | undefined;
   /** The machine's owner allows CUDA and Metal kernels. */
   readonly nativeKernels?: boolean | undefined;
   /** An existing private folder for trial runs and sandboxes, on the same file system as the files of attempts. */
@@ -141,6 +143,7 @@ export interface PreparedProcess {
   readonly sharedFolders?: TreeOptions['sharedFolders'];
   /** The command is a persistent worker. It gets the layers of the attempt's own as `files`. */
   readonly worker?: PreparedWorker | undefined;
+  readonly session?: PreparedSession | undefined;
   /** Values that are masked in the log, in the standard output of a command and in the reason for a failure. */
   readonly secrets?: readonly string[] | undefined;
   /**
@@ -172,6 +175,18 @@ export interface PreparedProcess {
    * are collected, and after any failure. Never rejects.
    */
   readonly shell?: ((sandbox: Pick<ProcessTree, 'enter'>, hasFailed: boolean) => Promise<void>) | undefined;
+}
+
+/** A command that a person works with. An end by its time limit, by idleness or by `RunningProcess.finish` is a success. */
+export interface PreparedSession {
+  readonly idleSeconds: number;
+  /** A number that grows with each input of its user. */
+  readonly inputs: () => number;
+  readonly isConnected: () => boolean;
+  /** A number that grows whenever the grid may have missed a checkpoint, which is then made again. */
+  readonly possibleLosses: () => number;
+  /** Writes the outputs of the frozen program to `file`, if there are any. @throws if they cannot be collected */
+  readonly save: (files: TreeFiles, file: string, note: (text: string) => void) => Promise<void>;
 }
 
 export interface PreparedWorker {
@@ -232,6 +247,8 @@ export interface RunningProcess {
   isPaused?(): boolean;
   /** For a command with checkpoints: takes one at the lowest priority. Resolves to what went wrong, if anything did. */
   readonly save?: (() => Promise<string | undefined>) | undefined;
+  /** Ends the program of a session, also a paused one, so that its outputs become the result. */
+  readonly finish?: () => void;
   /** Measures a command. Undefined once it has ended. */
   readonly sample?: () => Promise<TreeUsage | undefined>;
   /** The sandbox of a command; null after its end. */

@@ -2,6 +2,7 @@ import type { AttemptOwner, AttemptRef } from '#agent/attempt/attempt.protocol.t
 import { createVoteSigner, type VoteSigner } from '#agent/attempt/vote-signer.ts';
 import { WorkerLease } from '#agent/attempt/worker-lease.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
+import { UserInput } from '#agent/interactive/user-input.ts';
 import {
   type AgentHello,
   type CheckpointMessage,
@@ -33,6 +34,8 @@ export function pauseReason({ outsideHours }: Vitals): string {
 
 interface Held extends MeasuredAttempt {
   readonly lease: WorkerLease | undefined;
+  /** Present for a job with `publish`. */
+  readonly input: UserInput | undefined;
   /** Undefined while the attempt is too far back in the queue to fetch its files. */
   ref?: AttemptRef;
   /** Wall clock, ms. */
@@ -219,7 +222,7 @@ export class SessionAttempts {
   add(command: AttemptSpec): void {
     // Placement keeps to the limits, but may have leased this attempt before it learnt of new ones.
     if (!this.#fits(command, command.slots === undefined ? undefined : [])) return this.release(command, LIMITED);
-    const held = { command, lease: this.#leaseFor(command) };
+    const held = { command, lease: this.#leaseFor(command), input: command.process?.session && new UserInput() };
     this.#held.set(fenceText(command.fence), held);
     this.#queue.add(held);
     if (this.#queue.isWaiting(held)) this.#advance(command.job);
@@ -268,6 +271,13 @@ export class SessionAttempts {
   release({ fence, job, shard }: AttemptName, reason: string): void {
     this.#parts.uplink.send({ type: 'attemptReleased', fence, job, shard, reason });
     this.stop(fence);
+  }
+
+  endSession(fence: Fence): void {
+    const held = this.heldOf(fence);
+    if (held?.input === undefined) return;
+    if (held.process === undefined) this.release(held.command, 'the session was ended before its program started');
+    else held.process.finish?.();
   }
 
   releaseAll(reason: string): void {
@@ -404,7 +414,8 @@ export class SessionAttempts {
       held.isFinishing = true;
       collected = confirmEnd?.();
     };
-    const own = { command, isQueued, isLeaving, onSaved, isStopping: () => this.isStopping, onStarted, onMemory, calls: held.lease };
+    const user = { inputs: () => held.input?.count ?? 0, isConnected: () => this.#parts.uplink.isConnected };
+    const own = { command, isQueued, isLeaving, onSaved, isStopping: () => this.isStopping, onStarted, onMemory, calls: held.lease, user };
     const ref = this.#context.spawn({
       id: `attempt-${fenceText(fence)}`,
       actor: this.#args.attempt,

@@ -1,3 +1,4 @@
+import type { UserInput } from '#agent/interactive/user-input.ts';
 import { forbidsExec } from '#contract/agent/machine-limits.ts';
 import { EXEC_IDLE_MS, EXEC_WAIT_MS, type ExecAnswer, type ExecOrder } from '#contract/exec/exec.ts';
 import type { Cancellable, Scheduler } from '#runtime/actor/host.ts';
@@ -9,7 +10,7 @@ import type { Uplink } from './uplink.ts';
 
 const MAX_SESSIONS = 64;
 
-type ExecSession = Pick<PublishedPorts, 'channel'> & Partial<PublishedPorts>;
+type ExecSession = Pick<PublishedPorts, 'channel'> & Partial<PublishedPorts> & { readonly input?: UserInput | undefined };
 
 export interface Execs {
   readonly answer: (order: ExecOrder) => Promise<ExecAnswer>;
@@ -42,11 +43,13 @@ export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, aft
     if (ports?.some((port) => sandbox.isProxyPort?.(port)) === true) return { refusal: 'proxy-port' };
     if (start === undefined) return {};
     const { session } = start;
-    if (ports === undefined) keep(session, { channel: sandbox.enter(start) });
+    const { input } = held;
+    if (ports === undefined) keep(session, { channel: sandbox.enter(start), input });
     else {
       const loopback = sandbox.loopback?.();
       if (!loopback) return { refusal: 'not-running' };
-      keep(session, publishPorts(loopback, ports, { send: (frame) => report({ type: 'tunnel', session, frame }) }));
+      const send = (frame: Uint8Array): void => report({ type: 'tunnel', session, frame });
+      keep(session, publishPorts(loopback, ports, { send, onData: input?.received.bind(input) }));
     }
     held.runsAgain ||= start.runsAgain;
     // An entered worker serves no further call.
@@ -62,6 +65,7 @@ export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, aft
     if ('fence' in order) return enter(order);
     const session = sessions.get(order.session);
     if (session === undefined) return { refusal: 'unknown' };
+    if (order.step.action === 'write' && session.input !== undefined) session.input.count += 1;
     if (order.step.action === 'close') close(order.session);
     else keep(order.session, session);
     const late = Promise.withResolvers<ExecAnswer>();

@@ -124,7 +124,9 @@ export async function failureSummary(
     advice === null ? [] : `  ${onOneLine(advice)}`,
     `  logs:  ${CLI} logs ${shortId(job.id)} --stdout --stderr --shard ${first.shard}`,
     local === undefined ? [] : `  here:  ${local}`,
-    isStep ? [] : `  retry: ${CLI} retry ${shortId(job.id)} --failed${raisedLimits(failed.map(shardFailureOf))}`,
+    isStep
+      ? []
+      : `  retry: ${CLI} retry ${shortId(job.id)} --failed${job.session ? ' --update' : ''}${raisedLimits(failed.map(shardFailureOf))}`,
   ];
   return { lines: lines.flat(), hasFiles: failed.some(({ failedOutput }) => failedOutput !== undefined) };
 }

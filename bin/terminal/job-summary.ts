@@ -3,6 +3,7 @@ import { hasResultsInBucket, isGrowing, NO_MATCH, soFar } from '#contract/api/jo
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
+import { connectArguments } from '#contract/exec/session.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { counted, sizeText } from '#sdk/client/pack/amounts.ts';
 import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';
@@ -29,7 +30,7 @@ const BEFORE_CHANGE = '; shards.json and the receipts say which ran with earlier
 export function jobLines(job: JobSummary, waiting: string | null = null, hasFlags = job.open === undefined): string[] {
   const accepted = job.counts.sealed + job.counts.provisional;
   const rule = job.maxError === undefined ? `quorum ${job.quorum}` : `error at most ${job.maxError}`;
-  const ranOnce = repetitionsText(job.interruptions) === null ? ` (each ran once${hasFlags ? COMPARE : ''})` : '';
+  const ranOnce = repetitionsText(job.interruptions) === null && !job.session ? ` (each ran once${hasFlags ? COMPARE : ''})` : '';
   const done = job.state === 'done' ? '' : ' done';
   const checks = job.verified ? `${done}, ${counted(job.votes, 'vote')}, ${rule}` : done || ranOnce;
   const reasons = job.reasons.map(({ reason, shards }) => `${shards > 1 && job.state !== 'failed' ? `${shards} shards: ` : ''}${reason}`);
@@ -41,6 +42,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     job.schedule === undefined ? [] : `a run of the schedule ${job.schedule.name}, due at ${new Date(job.schedule.dueAt).toISOString()}`,
     hasResultsInBucket(job) ? `its results are in ${job.buckets?.out}` : [],
     isGrowing(job) ? 'open: its client may append more shards' : [],
+    job.session && job.finishedAt === null ? `connect: ${CLI} ${connectArguments(shortId(job.id), job.session.ports)}` : [],
     progressNote(job) ?? [],
     (isSuspended(job) ? repetitionsText : interruptionsText)(job.interruptions) ?? [],
     job.inherited === undefined

@@ -18,7 +18,7 @@ export interface MissedField {
 }
 
 /** Says on stderr what the job's shards missed. */
-export async function showMissed(client: GridClient, job: Pick<JobSummary, 'id'>, step?: string): Promise<MissedField> {
+export async function showMissed(client: GridClient, job: Parameters<typeof missedBy>[1], step?: string): Promise<MissedField> {
   const missed = await missedBy(client, job);
   const lines = missedLines(missed, step);
   for (const line of lines) note(line);

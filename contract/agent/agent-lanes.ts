@@ -16,6 +16,7 @@ const COMMANDS: { readonly [T in ToAgent['type']]: Lane } = {
   endWorkers: 'data',
   call: 'data',
   endLease: 'data',
+  endSession: 'data',
   stop: 'control',
   voteSettled: 'control',
   votesAccepted: 'data',

@@ -43,6 +43,9 @@ export const CHAT_REVISION_2 = 'chat-revision-2';
 /** The agent understands `ports` in an order of exec, and the message `tunnel`. */
 export const TUNNELS = 'tunnels';
 
+/** The agent understands `session` in a command, and the message `endSession`. */
+export const SESSIONS = 'sessions';
+
 /** The agent checks a loaded model on the order `tryModel`. */
 export const MODEL_TRIALS = 'model-trials';
 
@@ -62,7 +65,7 @@ const LEVELS: readonly (readonly string[])[] = [
     PLAIN_RESULTS,
     PLACEMENT_REPORTS,
   ],
-  [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, CHAT_REVISION_2, MODEL_TRIALS, ONNX_MODELS],
+  [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, SESSIONS, CHAT_REVISION_2, MODEL_TRIALS, ONNX_MODELS],
 ];
 
 /** From this level on, an agent delivers no result after one of its cached files was damaged. */

@@ -74,6 +74,8 @@ export const JobSummary = z.strictObject({
   isOfDeployment: z.literal(true).optional(),
   /** Present if each shard's result is a set of declared files instead of its standard output. */
   hasOutputs: z.literal(true).optional(),
+  /** Present for a session: the ports of its command, and the idle time after which it ends. */
+  session: z.strictObject({ ports: z.array(z.int()), idleSeconds: z.int() }).optional(),
   /** The job that this one retries, and the number of shards whose results it kept. Their votes are not in `votes`. */
   inherited: z
     .strictObject({

@@ -12,3 +12,10 @@ export function wasEntered(job: { spec: JobSpec; entered?: readonly EnteredAttem
   const resumes = job.spec.checkpoint !== undefined && !isVerified(job.spec);
   return job.entered?.some(({ shard, attempt }) => shard === index && (resumes ? attempt <= seq : attempt === seq)) === true;
 }
+
+export const REPLACED = 'the session has continued on another machine';
+
+/** Whether the user of a session has entered a later attempt. The files of this one must not overwrite that work. */
+export function isReplaced(job: { spec: JobSpec; entered?: readonly EnteredAttempt[] }, { seq }: { seq: number }): boolean {
+  return job.spec.publish !== undefined && job.entered?.some(({ attempt }) => attempt > seq) === true;
+}

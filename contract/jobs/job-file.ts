@@ -5,6 +5,7 @@ import { URL_FIX, urlProblem } from '#runtime/files/relative-path.ts';
 import { Notify } from '../api/notices.ts';
 import { BucketUrl, isBucketUrl, JobBuckets, PrefixUrl } from '../data/buckets.ts';
 import { EnvironmentFields } from '../environments/environment-fields.ts';
+import { fitsSession, SESSION_FIELDS } from '../exec/session.ts';
 import { oneForm } from '../one-form.ts';
 import { Label, MAX_SHARDS, SINGLE_UPLOAD_LIMIT } from '../primitives.ts';
 import { KernelSettings } from './kernels/gpu-kernel.ts';
@@ -123,6 +124,7 @@ const Work = {
   environment: EnvironmentFields.optional(),
   okExitCodes: OkExitCodes.optional(),
   ...ACCESS_FIELDS,
+  ...SESSION_FIELDS,
   kernel: KernelSettings.optional(),
   shards: oneForm(
     {
@@ -189,6 +191,7 @@ const Version = z.literal(1, {
 });
 
 function checkWork(work: z.output<z.ZodObject<typeof Work>>, context: z.RefinementCtx): void {
+  fitsSession(work, context);
   fitsKind(work, context);
   const refuse = (path: string[], message: string): void => context.addIssue({ code: 'custom', path, message });
   if (work.quorum !== undefined && work.trust !== undefined) refuse(['trust'], 'replaces quorum: remove one of the two');

@@ -5,6 +5,7 @@ import { JobBuckets } from '../data/buckets.ts';
 import { BuiltEnvironment } from '../environments/built-environment.ts';
 import { type BuildOrder, EnvironmentRequest } from '../environments/environment-request.ts';
 import { type EnvironmentBuild, type EnvironmentForm, fitsPlatforms } from '../environments/job-platforms.ts';
+import { fitsSession, SESSION_FIELDS } from '../exec/session.ts';
 import { JobId, Label, MAX_SHARDS, ObjectRef } from '../primitives.ts';
 import { findUnstorableText } from '../unstorable-text.ts';
 import { FileTimesRef } from './file-times.ts';
@@ -78,6 +79,7 @@ const Fields = z.strictObject({
   /** Default: 0. */
   okExitCodes: OkExitCodes.optional(),
   ...ACCESS_FIELDS,
+  ...SESSION_FIELDS,
   kernel: KernelLaunch.optional(),
   shards: Shards,
   /** In place of `shards`: the client appends them while the job runs. */
@@ -125,6 +127,7 @@ const MAX_FILLED = 64 * 4096;
 
 const CheckedFields = Fields.superRefine(fitsKind).superRefine((spec, context) => {
   fitsOpen(spec, context);
+  fitsSession(spec, context);
   checkWhen(spec, (path, message) => context.addIssue({ code: 'custom', path, message }));
   const { shards, args } = spec;
   const path = findUnstorableText(spec);

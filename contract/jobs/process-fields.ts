@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { isSession, SESSION_DEFAULTS } from '../exec/session.ts';
 import { isRecord } from '../json-value.ts';
 import { ObjectRef } from '../primitives.ts';
 import { DEFAULT_RUN_MIB } from '../agent/auto-memory.ts';
@@ -93,7 +94,7 @@ export function withRunDefaults(job: unknown): unknown {
   if (!isRecord(job) || job['run'] === undefined) return job;
   const { limits = {}, trust, resources } = job;
   const { quorum: _quorum, ...withoutQuorum } = RUN_DEFAULTS;
-  const filled = withDefaults(job, trust === undefined ? RUN_DEFAULTS : withoutQuorum);
+  const filled = withDefaults(job, { ...(trust === undefined ? RUN_DEFAULTS : withoutQuorum), ...(isSession(job) && SESSION_DEFAULTS) });
   if (![limits, resources].some((given) => isRecord(given) && given['memoryMiB'] !== undefined)) filled['autoMemory'] = true;
   return { ...filled, limits: isRecord(limits) ? withDefaults(limits, RUN_LIMITS) : limits };
 }

@@ -27,6 +27,7 @@ export const DEVICE_REASONS = [
   'site',
   'excluded',
   'sandbox',
+  'exec',
   'driver',
   'backend',
   'coresTotal',
@@ -82,6 +83,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   site: 'are at another site',
   excluded: 'are excluded by the job',
   sandbox: 'have a weaker sandbox than the job asks for',
+  exec: 'cannot be entered: a session needs the full Linux sandbox, and a user and a pool that allow `corpgrid exec`',
   driver: 'have an NVIDIA driver that is too old for the CUDA packages of the job’s environment',
   backend: 'have too few GPUs of the kind that the job needs',
   coresTotal: 'have too few cores',
@@ -179,4 +181,4 @@ export const JobWait = z.strictObject({
 export type JobWait = z.infer<typeof JobWait>;
 
 /** Why running work makes no room for a job. `progress`: long attempts keep their memory or GPUs. `effects`: they have a network or secrets. */
-export type Obstacle = 'share' | 'priority' | 'progress' | 'effects' | 'pool' | 'agentVersion';
+export type Obstacle = 'share' | 'priority' | 'progress' | 'effects' | 'session' | 'pool' | 'agentVersion';

@@ -31,6 +31,7 @@ function gpuRequirement({ gpus, backend, minDriver, gpuChoice: { searchText, min
 const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => string>>> = {
   kind: ({ kind }) => `can run ${kind === 'process' ? 'commands' : `${kind} jobs`}`,
   builder: () => 'is a builder of environments: an admin adds one with `corpgrid builders add DEVICE`',
+  exec: () => 'allows `corpgrid exec`, which a session needs',
   agentVersion: () => 'has an agent that is new enough for this job',
   os: ({ constraints }) =>
     constraints.os?.length === 0

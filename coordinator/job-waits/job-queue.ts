@@ -25,6 +25,7 @@ const OBSTACLES: Readonly<Record<Obstacle, string>> = {
   progress:
     'long shards would lose their progress if they gave up their memory or GPU; ask for less, or ask their owner to save checkpoints',
   effects: 'shards with a network or secrets are interrupted only if their owner gave `--retries`',
+  session: 'sessions are never interrupted; they end when they are idle, or when their owner cancels them',
   pool: 'the machines’ pool forbids it; an admin allows it with `corpgrid pools set POOL --make-room on`',
   agentVersion: 'the agents are too old to suspend shards for it; an admin can upgrade them',
 };

@@ -73,6 +73,7 @@ export function execRoutes(serve: Serve, { jobs, deviceService, services: { stor
       for (const attempt of live.sort((a, b) => (a.suspendedAt ?? a.endedAt ?? 0) - (b.suspendedAt ?? b.endedAt ?? 0))) {
         const answer = await deviceService.exec(attempt.device, { fence: attempt.fence, ...published });
         if (answer !== null && answer.refusal === undefined && answer.pending !== true) return attempt;
+        if (answer === null && attempt.state === 'leased' && published.ports !== undefined) first = 'offline';
         if (first === 'not-running') first = attempt.reason === DISPLACED ? 'displaced' : (answer?.refusal ?? first);
       }
     }

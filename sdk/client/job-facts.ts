@@ -94,7 +94,16 @@ export function jobFacts(description: JobDescription, summary: JobSummary): JobF
       ),
     },
     { label: 'Files', text: joined([filesText(description), joined(inputs)], '; ') },
-    { label: 'Outputs', text: joined([joined(description.outputs ?? []), out && `destination: ${out}`], '; ') },
+    {
+      label: 'Outputs',
+      text: joined(
+        [
+          joined((description.outputs ?? []).map((pattern) => (pattern === '.' ? 'all changed files' : pattern))),
+          out && `destination: ${out}`,
+        ],
+        '; ',
+      ),
+    },
     { label: 'Environment', text: summary.environment?.name ?? '' },
     { label: 'Variables', text: joined(variables, ' ') },
     { label: 'Limits', text: limitsText(description, summary) },

@@ -10,7 +10,8 @@ import { chunkedAttempts } from './shards/chunks.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 
-const FINISHED = sql`('done', 'failed', 'cancelled')`;
+/** Whether the job `j` is open, or is a session without a result, whose user gets its last checkpoint instead. */
+export const KEEPS_CHECKPOINTS = sql`(j.state <> 'done' and (j.state not in ('failed', 'cancelled') or j.spec->'publish' is not null))`;
 
 /**
  * Every object that something refers to. Anything in a spec that looks like a hash counts as a reference, so new kinds of inputs are safe
@@ -24,7 +25,7 @@ export const WANTED = sql`
   union all select sha256 from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
   union all select sha256 from (${REUSED_OBJECTS}) r
   union all select sha256 from (${APPENDED_OBJECTS}) i
-  union all select c.sha256 from checkpoints c join jobs j on j.id = c.job_id where j.state not in ${FINISHED}
+  union all select c.sha256 from checkpoints c join jobs j on j.id = c.job_id where ${KEEPS_CHECKPOINTS}
   union all select failed_files->>'sha256' from attempt_reports where failed_files is not null
   union all select sha256 from stored_models
   union all select chunks from stored_models
@@ -166,7 +167,7 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
         return rows.length === 1;
       }),
     async pruneCheckpoints(dryRun) {
-      const over = sql`not exists (select from jobs j where j.id = c.job_id and j.state not in ${FINISHED})`;
+      const over = sql`not exists (select from jobs j where j.id = c.job_id and ${KEEPS_CHECKPOINTS})`;
       const { rows } = await (
         dryRun ? sql`select c.device from checkpoints c where ${over}` : sql`delete from checkpoints c where ${over} returning c.device`
       ).execute(db);

@@ -4,6 +4,7 @@ import { STORAGE_KINDS, type TenantStorage } from '#contract/data/storage.ts';
 
 import { MAX_LARGEST, MEASURED_MS, RESERVED_MS, type StorageLevel, type StorageMethods } from '../tenant-policy.ts';
 import { ADVISORY_LOCKS } from './advisory-locks.ts';
+import { KEEPS_CHECKPOINTS } from './objects.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
@@ -45,7 +46,7 @@ function partsOf(tenant: string) {
       union all select job_id, 'outputs', sha256, null from (${REUSED_OBJECTS}) r
       union all select job_id, 'outputs', null, octet_length(votes::text) from reused_shards
       union all select job_id, 'outputs', failed_files ->> 'sha256', null from attempt_reports where failed_files is not null
-      union all select job_id, 'outputs', null, size from checkpoints join jobs j on j.id = job_id where j.finished_at is null
+      union all select job_id, 'outputs', null, size from checkpoints join jobs j on j.id = job_id where ${KEEPS_CHECKPOINTS}
       union all select job_id, 'logs', null, octet_length(bytes) from attempt_logs
       union all select job_id, 'logs', null, pg_column_size(record) from attempt_reports where record is not null
     ) p (job, kind, sha256, bytes) join own on own.id = p.job left join deployed d on d.id = own.deployment

@@ -195,6 +195,24 @@ export function storeObjectsContract(open: OpenStore): void {
       );
     });
 
+    it('include the last checkpoint of a session that has ended without a result', async () => {
+      const scene = await Scene.open(open);
+      const { id } = await scene.runningJob({
+        kind: 'process',
+        module: undefined,
+        args: [],
+        run: ['true'],
+        publish: [80],
+        quorum: 1,
+        shards: { count: 1 },
+      });
+      await scene.store.recordObjects([object('saved')], 1);
+      const saved = { job: id, index: 0, device: 'dev-a', fence: { epoch: 1, seq: 1 }, object: object('saved'), steps: 1, at: 1 };
+      await scene.store.saveCheckpoint(saved, scene.epoch(id));
+      await scene.move(['running'], 'cancelled');
+      expect([await scene.store.pruneCheckpoints(false), await swept(scene)]).toEqual([0, []]);
+    });
+
     it('that are needed during their sweep make the caller wait and then see that they are gone', async () => {
       const { store } = await Scene.open(open);
       await store.recordObjects([object('a')], 1);

@@ -24,6 +24,13 @@ beforeAll(async () => {
 });
 afterAll(() => endWithoutLeak(grid));
 
+it.runIf(hasFullSandbox)('a cancelled session delivers its changed files as its result', async () => {
+  const job = await startWaitingJob(grid.url, grid.adminKey, { publish: [8_888], run: 'echo draft > notes; echo started; exec sleep 999' });
+  await job.cancel();
+  const { folder } = await job.download(path.join(grid.folder, 'session'));
+  expect(await readFile(path.join(folder, 'notes'), 'utf8')).toBe('draft\n');
+});
+
 it('runs a script on each file, delivers the good shards of a failed job with receipts, and retries only the bad one', async () => {
   const { folder, corpgrid } = await userFolder(grid, {
     'in/a.txt': 'pear\nfig\npear\n',

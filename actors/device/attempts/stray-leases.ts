@@ -1,4 +1,5 @@
 import type { Services } from '#actors/services.ts';
+import { RETURN_MS } from '#contract/exec/session.ts';
 import { fenceText } from '#contract/primitives.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
@@ -23,11 +24,15 @@ export function strayLeaseScan(
   sessions: ReadonlyMap<string, { readonly ref: DeviceRef }>,
 ): () => void {
   let before: ReadonlySet<string> = new Set();
+  let awaitedUntil: ReadonlyMap<number, number> = new Map();
   return () =>
     context.pipe(services.store.leasedAttempts([...sessions.keys()]), (result) => {
       if (!result.ok) return services.log.warn({ error: result.error }, 'leases could not be read');
+      const now = context.clock.now();
+      const awaiting = result.value.filter(({ awaitsDevice }) => awaitsDevice === true);
+      awaitedUntil = new Map(awaiting.map(({ fence: { seq } }) => [seq, awaitedUntil.get(seq) ?? now + RETURN_MS]));
       // The holder of a lease that was also recorded at the previous scan has had time to learn of it.
-      const settled = result.value.filter(({ fence }) => before.has(fenceText(fence)));
+      const settled = result.value.filter(({ fence }) => before.has(fenceText(fence)) && (awaitedUntil.get(fence.seq) ?? now) <= now);
       before = new Set(result.value.map(({ fence }) => fenceText(fence)));
       let room = TAKEN_BACK_AT_ONCE;
       for (const [device, attempts] of Map.groupBy(settled, (attempt) => attempt.device)) {

@@ -1,4 +1,5 @@
 import type { ProcessSpec } from '#contract/agent/agent-link.ts';
+import { DEFAULT_IDLE_SECONDS } from '#contract/exec/session.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -57,6 +58,7 @@ export async function processSpecOf(
     ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
     ...(spec.build && { build: spec.build }),
     ...(outputs && { outputs }),
+    ...(spec.publish && { session: { idleSeconds: spec.idleStopSeconds ?? DEFAULT_IDLE_SECONDS } }),
     ...(spec.worker && {
       worker: {
         ...spec.worker,

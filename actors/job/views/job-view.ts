@@ -16,7 +16,10 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
   const entered = job.entered && [...new Set(job.entered.map(({ shard }) => shard))].sort((a, b) => a - b);
   const effect = outline.verified ? 'an entered attempt does not count, and its shard runs again' : 'a user may have changed the result';
   const { warnings: stored, notes } = splitNotes(job.warning);
-  const warnings = [stored, entered ? `entered with \`corpgrid exec\`: shard ${entered.join(', ')}; ${effect}` : []].flat();
+  const warnings = [
+    stored,
+    entered && outline.session === undefined ? `entered with \`corpgrid exec\`: shard ${entered.join(', ')}; ${effect}` : [],
+  ].flat();
   const displaced = tally.interruptions?.displaced;
   const text = isSuspended({ ...tally, state: job.state }) && suspensionText(shardActivity(tally).suspended, displaced);
   return {

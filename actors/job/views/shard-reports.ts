@@ -1,10 +1,12 @@
 import type { Services } from '#actors/services.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { wasEntered } from '#contract/exec/entered.ts';
+import { isSession } from '#contract/exec/session.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
 import { shardCommandOf, shardInputOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { AttemptReportRow } from '#store/attempt-reports.ts';
 import type { AttemptRow, JobRow, ShardRow, VoteRow } from '#store/rows.ts';
@@ -12,12 +14,16 @@ import { marksOf } from '#store/rules/attempt-rules.ts';
 
 import { earlierRunOf } from '../earlier-runs.ts';
 import { originOf, provingVotes, type VoteSource } from '../evidence/proving-votes.ts';
+import { lastSavedFiles } from '../attempts/checkpoints.ts';
 import { TableRows } from '../attempts/table-rows.ts';
 
 /** A client pages through the shards of a job, and each page needs the index of the same table. */
 const MAX_CACHED_TABLES = 8;
 
-type Places = Pick<Services<keyof VoteSource | 'shardsOf' | 'attemptsOf' | 'listDevices' | 'attemptReports'>, 'store' | 'objects'>;
+type Places = Pick<
+  Services<keyof VoteSource | 'shardsOf' | 'attemptsOf' | 'listDevices' | 'attemptReports' | 'checkpointsOf'>,
+  'store' | 'objects'
+>;
 
 interface Range {
   readonly from: number;
@@ -45,6 +51,7 @@ export class ShardReports {
       attempts: Map.groupBy(attempts, ({ index }) => index),
       usage: new Map(usage.map((row) => [row.attempt, row])),
       names: new Map(devices.map(({ id, name }) => [id, name])),
+      saved: isSession(job.spec) ? await lastSavedFiles(store, job.id) : undefined,
     };
     const rows = this.#rowsOf(job);
     const reports: ShardReport[] = [];
@@ -70,6 +77,8 @@ interface Known {
   readonly attempts: ReadonlyMap<number, readonly AttemptRow[]>;
   readonly usage: ReadonlyMap<number, AttemptReportRow>;
   readonly names: ReadonlyMap<string, string>;
+  /** The last files of a session. */
+  readonly saved: ObjectRef | undefined;
 }
 
 const NO_USAGE = { exitCode: null, seconds: null, peakMemoryBytes: null, progress: null };
@@ -85,7 +94,7 @@ function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow
   const reported = leased.flatMap(({ fence }) => known.usage.get(fence.seq)?.progress ?? []);
   const attempt = vote ?? (state === 'failed' ? failed : undefined) ?? running ?? last;
   const { exitCode, seconds, peakMemoryBytes, progress } = (attempt && known.usage.get(attempt.fence.seq)) ?? NO_USAGE;
-  const failedOutput = output === null ? failed && known.usage.get(failed.fence.seq)?.failedFiles : undefined;
+  const failedOutput = output === null ? (known.saved ?? (failed && known.usage.get(failed.fence.seq)?.failedFiles)) : undefined;
   const { okExitCodes = [0] } = spec;
   const outputPatterns = spec.outputs && shardCommandOf(spec, index, row).outputs;
   return {

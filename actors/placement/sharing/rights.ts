@@ -11,7 +11,8 @@ import { type Shares, type Usage, usageOf } from './shares.ts';
 /** Who may take room from whom (decision 0096). In each rule, `lost` is all that the holder's party would lose. */
 
 /** Why the job's attempts on this machine are never interrupted for other work; null if they may be. */
-export function interruptionBar(node: FleetNode, { mayInterrupt }: Demand): Obstacle | null {
+export function interruptionBar(node: FleetNode, { mayInterrupt, isSession }: Demand): Obstacle | null {
+  if (isSession === true) return 'session';
   if (!makesRoom(node.membership)) return 'pool';
   if (!node.displaces) return 'agentVersion';
   return mayInterrupt ? null : 'effects';

@@ -70,5 +70,6 @@ export function environmentOf(
   // The CLI recommends these values for Slurm scripts, and a sandbox without mounts has the folders elsewhere.
   if (given?.['SLURM_SUBMIT_DIR'] === '/work') given = { ...given, SLURM_SUBMIT_DIR: settings['PWD'] ?? '.' };
   if (given?.['SLURM_TMPDIR'] === '/tmp') given = { ...given, SLURM_TMPDIR: settings['TMPDIR'] ?? '.' };
-  return withSettings(settings, { ...own, ...(checkpoints !== undefined && { CORPGRID_CHECKPOINT_DIR: tree.checkpointPath }), ...given });
+  const hasDirectory = checkpoints !== undefined && process?.session === undefined;
+  return withSettings(settings, { ...own, ...(hasDirectory && { CORPGRID_CHECKPOINT_DIR: tree.checkpointPath }), ...given });
 }

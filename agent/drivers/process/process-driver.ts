@@ -1,5 +1,6 @@
 import { platform } from 'node:process';
 
+import { isAnyGpuBusy } from '#agent/interactive/gpu-work.ts';
 import { grantedAccess } from '#agent/sandbox/gpu-access.ts';
 import { LAYOUT_FEATURES } from '#contract/environments/built-environment.ts';
 import { FileSetError } from '#runtime/files/file-set.ts';
@@ -32,7 +33,17 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     const hidesDevices = context.sandbox.own === undefined;
     const gpus = (request.process?.gpus ?? 0) > 0 ? context.gpus && grantedAccess(context.gpus, request.gpus, hidesDevices) : undefined;
     if (gpus === null) return { ok: false, reason: 'this machine does not let jobs use its GPUs', machineFailed: true };
-    const needs = { request, limits: programLimits(request.limits), gpus, checkpointFolder: store?.directory, isOverDiskLimit, own };
+    const granted = request.gpus?.flatMap(({ index }) => context.gpus?.each?.[index] ?? []) ?? [];
+    const isGpuBusy = (): Promise<boolean> => isAnyGpuBusy(granted, context.systemRoot);
+    const needs = {
+      request,
+      limits: programLimits(request.limits),
+      gpus,
+      checkpointFolder: store?.directory,
+      isOverDiskLimit,
+      isGpuBusy,
+      own,
+    };
     if (request.process?.worker !== undefined) return runInWorker(context.host, pool, needs);
     for (let mayBeWarm = true; ; mayBeWarm = false) {
       const lease = await pool.acquire(needs, mayBeWarm);
@@ -64,7 +75,7 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     const layers = platform === 'win32' ? (process?.layers ?? []) : [];
     const unstorable = windowsNamesProblem(layers.flatMap(({ entries }) => entries.map(({ path }) => path)));
     if (unstorable !== null) return { ok: false, reason: oneLine(unstorable) };
-    if (checkpoints === undefined) return runInSandbox(request);
+    if (checkpoints === undefined || process?.session !== undefined) return runInSandbox(request);
     try {
       return await runInSandbox(request, await openCheckpointStore(checkpoints, limits));
     } catch (error) {

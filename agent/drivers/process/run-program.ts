@@ -1,11 +1,14 @@
 import { rm } from 'node:fs/promises';
 import { devNull } from 'node:os';
 
+import { savedOutputs } from '#agent/interactive/saved-outputs.ts';
+import { watchIdle } from '#agent/interactive/watch-idle.ts';
 import { createProxy } from '#agent/network/proxy.ts';
 import type { CommandEnd, Observed } from '#agent/sandbox/process-tree.ts';
 import { MAX_WARNING_LENGTH, type ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { MIB } from '#contract/primitives.ts';
+import type { Cancellable } from '#runtime/actor/host.ts';
 
 import type { Outcome } from '../complete-output.ts';
 import type { DriverHost, PreparedAttempt } from '../driver.ts';
@@ -21,6 +24,7 @@ import { machineDifferences } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
 import { createProgramOutput } from './program-output.ts';
+import type { Repeating } from './repeat.ts';
 import type { Lease, SandboxNeeds } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
 import { createSuspension } from './suspension.ts';
@@ -32,6 +36,9 @@ import { OVERLAY_WARNINGS } from './overlay-layers.ts';
 
 /** Errors that no program can cause at will. */
 const MACHINE_ERRORS: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM']);
+
+/** The time in which the program of a session may write its files after SIGTERM. */
+const TERMINATION_MS = 5_000;
 
 /** What is known about a program after it has ended. */
 interface Ran {
@@ -132,7 +139,10 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
     cause ??= why;
   }
   const stop = (): void => endFor('stopped');
-  const time = createTimeLimit(host, limits.timeoutSeconds * 1000, () => endFor('time'));
+  const { session, okExitCodes = [] } = request.process ?? {};
+  const time = createTimeLimit(host, limits.timeoutSeconds * 1000, () =>
+    session === undefined ? endFor('time') : finish('the session ended at its time limit (--time)'),
+  );
   const suspension = createSuspension(time);
   const output = createProgramOutput(request, limits, endFor);
   const scratch = createScratchMeter(host.clock, lease, needs, output.stdoutPath);
@@ -140,6 +150,16 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
   const observed: Observed[] = [];
   let watch: LimitWatch | undefined;
   let taker: CheckpointTaker | undefined;
+  let idleWatch: Repeating | undefined;
+  let finishing: Cancellable | undefined;
+
+  function finish(reason?: string): void {
+    if (finishing !== undefined || suspension.sandbox?.() === null) return;
+    if (reason !== undefined) noteOf(request)(reason);
+    const kill = (): void => tree.kill();
+    finishing = host.scheduler.after(suspension.isPaused() ? 0 : TERMINATION_MS, kill);
+    tree.signalHandlers('SIGTERM').then((handlers) => handlers === 0 && kill(), kill);
+  }
 
   function started(): void {
     lease.copied?.();
@@ -152,19 +172,29 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
       end: endFor,
       isPaused: () => suspension.isPaused(),
     });
-    if (order !== undefined && store !== undefined) {
-      const note = (text: string): void => output.note(text);
-      taker = takeCheckpoints(host, { order, store, tree, suspension, note, warn: (code, text) => warn(request, code, text) });
-    }
+    const note = (text: string): void => output.note(text);
+    const saved = order && session ? savedOutputs(session, tree.files(), order.folder, note) : store;
+    if (order !== undefined && saved !== undefined)
+      taker = takeCheckpoints(host, { order, store: saved, tree, suspension, note, warn: (code, text) => warn(request, code, text) });
+    if (session !== undefined)
+      idleWatch = watchIdle(host.scheduler, {
+        ...session,
+        timeoutSeconds: limits.timeoutSeconds,
+        ranSeconds: () => time.seconds(),
+        cpuSeconds: async () => (await tree.sample(true)).cpuSeconds ?? 0,
+        isGpuBusy: needs.isGpuBusy,
+        note,
+        end: finish,
+      });
     suspension.attach(tree);
-    request.started?.({ ...suspension, save: taker?.save });
+    request.started?.({ ...suspension, save: taker?.save, ...(session && { finish }) });
     order?.started?.(() => taker?.request());
   }
 
   signal.addEventListener('abort', stop);
   try {
     // If this rejects, the program has not started and nothing watches it.
-    const end = await tree.run({
+    let end = await tree.run({
       ...commandOf(request),
       env: environmentOf(tree, request, gpus),
       entries: [...lease.own.entries.values()],
@@ -179,7 +209,9 @@ async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, st
       output: (stream, bytes) => output.write(stream, bytes),
     });
     suspension.attach(null);
-    const [sampledBytes = 0] = await Promise.all([watch?.stop(), taker?.stop()]);
+    finishing?.cancel();
+    if (finishing !== undefined && end.kind === 'exit') end = { ...end, code: okExitCodes[0] ?? 0, signal: null, leftovers: 0 };
+    const [sampledBytes = 0] = await Promise.all([watch?.stop(), taker?.stop(), idleWatch?.stop().catch(() => undefined)]);
     const hasStarted = watch !== undefined;
     await output.follow();
     await output.flush();

@@ -28,6 +28,7 @@ export interface SandboxNeeds extends Pick<DriverContext, 'isOverDiskLimit'>, Pi
   readonly limits: ProgramLimits;
   readonly gpus: GpuAccess | undefined;
   readonly checkpointFolder: string | undefined;
+  readonly isGpuBusy?: () => Promise<boolean>;
 }
 
 /** A sandbox for one attempt. */

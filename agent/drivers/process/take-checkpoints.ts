@@ -43,6 +43,7 @@ export function takeCheckpoints(
   { clock, scheduler }: DriverHost,
   { order, store, tree, suspension, note, warn }: CheckpointParts,
 ): CheckpointTaker {
+  const subject = store.directory === undefined ? 'warning: the session’s files were' : 'the checkpoint directory was';
   const stopping = new AbortController();
   const noted = new Set<string>();
   let timer = scheduler.after(order.everyMs, onInterval);
@@ -110,7 +111,7 @@ export function takeCheckpoints(
     while (isRequested && !stopping.signal.aborted) {
       isRequested = false;
       await take().catch((error: Error) => {
-        if (!stopping.signal.aborted) noteOnce(oneLine(`the checkpoint directory was not saved: ${error.message}`, 500));
+        if (!stopping.signal.aborted) noteOnce(oneLine(`${subject} not saved: ${error.message}`, 500));
       });
     }
     // The user of a long job must learn this before its end. A program may need more than one interval for its first step.

@@ -6,6 +6,8 @@ import { servePorts } from '#sdk/client/publish/publish-ports.ts';
 
 import { interruptible } from '../interruptible.ts';
 import type { GridOptions } from '../settings.ts';
+import { followWithLogs } from './finish-run.ts';
+import { returnCommand } from './way-back.ts';
 
 /** `corpgrid exec --publish`. It runs until the shard ends or the user interrupts it, which leaves the job running. */
 export async function execPublish(
@@ -19,6 +21,9 @@ export async function execPublish(
   let isFirst = true;
   await interruptible(async (signal) => {
     note('connecting as soon as the shard runs; Ctrl-C disconnects, and the job continues');
+    const served = new AbortController();
+    // `servePorts` reports the errors that both meet.
+    const logs = showSessionLog(client, job, AbortSignal.any([signal, served.signal])).catch(() => undefined);
     await servePorts(client, job, local, {
       shard,
       signal,
@@ -30,8 +35,20 @@ export async function execPublish(
         else if (isFirst) for (const each of local.ports) print(`port ${each.port} is at http://127.0.0.1:${each.local}`);
         isFirst = false;
       },
+    }).catch((error: unknown) => {
+      served.abort();
+      throw error;
     });
+    await logs;
     signal.throwIfAborted();
     note('disconnected, because the attempt has ended');
   });
+}
+
+/** The log of a session has its program's token, and the warnings before its end. */
+async function showSessionLog(client: GridClient, id: string, signal: AbortSignal): Promise<void> {
+  const job = await client.job(id);
+  if (job.session === undefined) return;
+  await followWithLogs(client, job, { signal });
+  note(`the session has ended; get its files with: ${returnCommand(id, {})}`);
 }

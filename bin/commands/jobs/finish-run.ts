@@ -14,19 +14,21 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { followJob, isOver } from '#sdk/client/follow-job.ts';
+import { follow } from '#sdk/client/follow.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { ResultsChanged } from '#sdk/client/job-updates.ts';
 import { logReader } from '#sdk/client/read-logs.ts';
 import { type FetchedResults, fetchResults, outputOpener } from '#sdk/client/results/fetch-results.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
-import { type Destinations, type Following, prefixOf, returnCommand, whileFollowing } from './way-back.ts';
+import type { SessionOptions } from './run/run-session.ts';
+import { type Following, prefixOf, returnCommand, whileFollowing } from './way-back.ts';
 import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
 
 export const DEFAULT_OUT = 'results';
+const KEEP_FILES = '  to continue with the session’s files, copy them into your working directory; the next download replaces them';
 
-export interface RunDelivery extends Destinations {
-  readonly json?: boolean | undefined;
+export interface RunDelivery extends SessionOptions {
   /** The command that runs a shard of the job on this machine. */
   readonly localCommand?: (shard: number) => string | undefined;
 }
@@ -54,7 +56,8 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
   const prefix = prefixOf(options);
   const prints = isStdout && prefix === undefined && options.table !== TO_STDOUT;
   const staging = prefix === undefined && (!isStdout || options.out !== undefined) ? new Staging(folder) : undefined;
-  await whileFollowing(client, submitted, options, async (signal) => {
+  const attend = submitted.session && options.cancels ? (await import('./run/run-session.ts')).whileInSession : whileFollowing;
+  await attend(client, submitted, options, async (signal) => {
     const open = outputOpener(client, submitted.id, signal);
     const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
     const printer = prints ? new OutputPrinter(outputOpener(client, submitted.id, signal, untilOver), signal) : undefined;
@@ -66,12 +69,14 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
       const followed = await followToEnd(client, submitted, { signal, onReports, isMidLine: () => printer?.isMidLine === true });
       const job = followed instanceof ResultsChanged ? followed.job : followed;
       const failures = await failureSummary(client, job, { localCommand: options.localCommand });
-      const saves = staging !== undefined && (failures.hasFiles || job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
+      const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
+      const saves = staging !== undefined && (hasFiles || job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
       const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
       for (const line of [
         ...jobLines({ ...job, id: shortId(job.id) }),
         ...failures.lines,
         ...(results === undefined ? [] : resultsLines(results, job.warning)),
+        ...(job.session && (results?.files || results?.failedFiles) ? [KEEP_FILES] : []),
       ])
         note(line);
       const missed = await showMissed(client, job);
@@ -146,12 +151,13 @@ async function followToEnd(client: GridClient, job: JobSummary, options: Progres
 }
 
 /** A single shard shows its messages as a local program would. Its stdout is among them unless that is the result. */
-async function followWithLogs(client: GridClient, job: JobSummary, { signal, onReports }: Progress): Promise<JobSummary> {
+export async function followWithLogs(client: GridClient, job: JobSummary, { signal, onReports }: Progress): Promise<JobSummary> {
   const printer = new LogPrinter({ labelled: false, inOrder: false, output: process.stderr });
   const logs = logReader(client, job.id, { stream: job.hasOutputs === true ? undefined : 'stderr' }, (entry) => printer.print(entry));
   const reports: ShardReport[] = [];
   const keep = async (page: readonly ShardReport[]): Promise<void> => void reports.push(...page);
-  const summary = await showJobProgress(client, job.id, { signal, onlyWaiting: true, logs, onReports: keep });
+  const show = (): Promise<JobSummary> => showJobProgress(client, job.id, { signal, onlyWaiting: true, logs, onReports: keep });
+  const summary = await (job.session ? follow(show, isOver, {}, { maxOutageMs: Infinity, signal }) : show());
   // After its messages, so that the two do not mix on a terminal.
   await onReports?.(reports, summary);
   return summary;

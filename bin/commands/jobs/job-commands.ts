@@ -162,7 +162,11 @@ export function jobCommands(program: Command): void {
       await forEachJob(ids, options.json, async (id) => {
         const found = await findJob(client, id, CONTROLLED[options.now ? 'cancel' : action], note);
         const suspended = options.now && (await client.suspendJob(found));
-        const job = suspended ?? (await client.control(found, action));
+        let job = suspended ?? (await client.control(found, action));
+        if (action === 'cancel' && job.session !== undefined && job.finishedAt === null) {
+          note(`ending the session and saving its files; get them with: ${CLI} results ${found} --wait`);
+          job = await (await import('#sdk/client/follow-job.ts')).followJob(client, found);
+        }
         if (!options.json) printJob(job);
         if (!options.json && suspended) print(`  ${suspended.suspension.text}`);
         return job;

@@ -15,6 +15,7 @@ import { type PackedJob, packJobs } from '#sdk/client/pack-job.ts';
 import { notifyOf } from '#sdk/client/run-flags/job-of-flags.ts';
 
 import { finishPipeline } from './finish-pipeline.ts';
+import { finishRun } from './finish-run.ts';
 import { checkWritable, writtenPaths } from './run/destinations.ts';
 import { gridBuilder } from './run/grid-builder.ts';
 import { standardInput } from './run/standard-input.ts';
@@ -79,6 +80,7 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
     if (isPipeline && error instanceof GridError && error.status < 500) await withdraw(client, jobs);
     throw error;
   });
+  if (submitted.length === 1 && submitted[0]?.session !== undefined) return finishRun(client, submitted[0], options);
   if (isPipeline || out !== undefined) return finishPipeline(client, submitted, { ...options, out, file, prefix });
   return followJobs(client, submitted, options);
 }

@@ -4,6 +4,7 @@ import { EnvironmentOrder } from '../../environments/built-environment.ts';
 import { BuildOrder } from '../../environments/environment-request.ts';
 import { ExecMessage } from '../../exec/exec.ts';
 import { TunnelMessage } from '../../exec/publish.ts';
+import { EndSessionMessage, IdleSeconds } from '../../exec/session.ts';
 import { AdapterPart } from '../../inference/adapted-model.ts';
 import { GenerateMessage, GenerationId, ReattachMessage } from '../../inference/generation.ts';
 import { ComputeMessage } from '../../inference/model-task.ts';
@@ -61,6 +62,8 @@ const ProcessSpec = z.strictObject({
   fileSet: Body.optional(),
   outputs: z.array(z.string()).optional(),
   okExitCodes: OkExitCodes,
+  /** For agents with the feature `sessions`. The checkpoints of such an attempt are file sets of its outputs. */
+  session: z.strictObject({ idleSeconds: IdleSeconds }).optional(),
   /** For agents with the feature `workers`. The first `sharedBundles` bundles are the job's, and the others the shard's own. */
   worker: WorkerSettings.extend({
     sharedBundles: z.number().int().nonnegative(),
@@ -272,6 +275,7 @@ export const ToAgent = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('endWorkers'), job: JobId }),
   CallMessage,
   EndLeaseMessage,
+  EndSessionMessage,
   /** The vote is durable, or finally refused. The agent stops sending it, unless it is recalled. */
   z.strictObject({
     type: z.literal('voteSettled'),

@@ -44,12 +44,14 @@ function assumedOrigin(): JobOrigin {
 /** It makes the same one request, whatever this machine has. */
 export async function missedBy(
   client: Pick<GridClient, 'watchRecord'>,
-  { id }: Pick<JobSummary, 'id'>,
+  { id, session, state }: Pick<JobSummary, 'id'> & Partial<Pick<JobSummary, 'session' | 'state'>>,
   signal?: AbortSignal,
 ): Promise<Missed> {
   const origin = recallOrigin(id);
   try {
-    return compareRecord(await client.watchRecord(id, signal), origin ?? assumedOrigin());
+    const missed = compareRecord(await client.watchRecord(id, signal), origin ?? assumedOrigin());
+    // The user of a session has seen its results, and JupyterLab looks for the settings of tools that it does not need.
+    return session && state === 'done' ? { warnings: [], notes: [...missed.warnings, ...missed.notes] } : missed;
   } catch (error) {
     if (!(error instanceof GridError) || signal?.aborted === true) throw error;
     if (error.code !== 'NOT_FOUND') return { warnings: [], notes: [`the files that the shards missed are not known: ${error.message}`] };

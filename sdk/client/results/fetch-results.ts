@@ -101,6 +101,8 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     receipts: hasReceipts ? outputs : 0,
     ...(hasEnded && { missing }),
     ...(job.hasOutputs && files),
+    // A session need not change any file.
+    ...(job.session && { empty: 0 }),
     ...(replaced !== null && { replaced }),
     ...(kept && { kept }),
     ...(edited !== undefined && { edited }),

@@ -47,6 +47,8 @@ export interface JobFlags {
   readonly cache?: boolean;
   readonly checkpoint?: string;
   readonly checkpointSignal?: string;
+  readonly publish?: readonly string[];
+  readonly idleStop?: string;
   readonly os?: readonly string[];
   readonly power?: string;
   readonly pool?: readonly string[];

@@ -11,6 +11,7 @@ import { GridError } from '#runtime/errors.ts';
 import { existsSync, path } from '#runtime/files/file-platform.ts';
 
 import { OWN_STDIN } from '../pack/pack-stdin.ts';
+import { parsePortMapping } from '../publish/port-mapping.ts';
 import type { JobFlags } from './job-flags.ts';
 import { badFlag, parseMiB, parsePriority, parseSeconds, parseWhole } from './units.ts';
 
@@ -59,6 +60,8 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['cache', '--cache'],
   ['checkpoint.signal', '--checkpoint-signal'],
   ['checkpoint', '--checkpoint'],
+  ['publish', '--publish'],
+  ['idleStopSeconds', '--idle-stop'],
   ['quorum', '--quorum'],
   ['priority', '--priority'],
   ['name', '--name'],
@@ -149,6 +152,8 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
       everySeconds: given(options.checkpoint, (text) => parseSeconds(text, '--checkpoint', 1)),
       signal: given(options.checkpointSignal, signalOf),
     }),
+    publish: options.publish?.map((text) => parsePortMapping(text).port),
+    idleStopSeconds: given(options.idleStop, (text) => parseSeconds(text, '--idle-stop', 14)),
     quorum: given(options.quorum, (text) => parseWhole(text, '--quorum', 1, 9)),
     priority: given(options.priority, parsePriority),
     notify: notifyOf(options),

@@ -14,5 +14,18 @@ export async function leasedAttempts(db: Database, devices: readonly string[]): 
     select epoch, seq, job_id, device from (${chunkedAttempts(isWanted)}) a
     order by seq
   `.execute(db);
-  return rows.map(({ epoch, seq, job, device }) => ({ fence: { epoch, seq }, job, device }));
+  const present = new Set(devices);
+  const sessions = await sessionsAmong(db, new Set(rows.flatMap(({ job, device }) => (present.has(device) ? [] : job))));
+  return rows.map(({ epoch, seq, job, device }) => ({
+    fence: { epoch, seq },
+    job,
+    device,
+    ...(sessions.has(job) && !present.has(device) && { awaitsDevice: true }),
+  }));
+}
+
+async function sessionsAmong(db: Database, jobs: ReadonlySet<string>): Promise<ReadonlySet<string>> {
+  if (jobs.size === 0) return jobs;
+  const { rows } = await sql<{ id: string }>`select id from jobs where id = any(${[...jobs]}) and spec->'publish' is not null`.execute(db);
+  return new Set(rows.map(({ id }) => id));
 }

@@ -52,7 +52,7 @@ export function wanted(tables: Tables): ReadonlySet<string> {
     for (const hash of JSON.stringify(row.versions).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
   for (const { steps } of tables.schedules.values()) for (const hash of JSON.stringify(steps).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
   for (const checkpoint of tables.checkpoints.values())
-    if (checkpoint !== null && isOpen(tables, checkpoint.job)) all.add(checkpoint.object.sha256);
+    if (checkpoint !== null && keepsCheckpoints(tables, checkpoint.job)) all.add(checkpoint.object.sha256);
   for (const { adapter, projector, ...model } of tables.storedModels.values())
     for (const part of [model, adapter, projector]) if (part) all.add(part.sha256).add(part.chunks);
   for (const { rangeTable } of tables.storedModels.values()) if (rangeTable !== undefined) all.add(rangeTable);
@@ -62,9 +62,9 @@ export function wanted(tables: Tables): ReadonlySet<string> {
   return all;
 }
 
-function isOpen(tables: Tables, job: string): boolean {
+export function keepsCheckpoints(tables: Tables, job: string): boolean {
   const found = tables.jobs.get(job);
-  return found !== undefined && !FINAL.has(found.row.state);
+  return found !== undefined && (found.row.spec.publish === undefined ? !FINAL.has(found.row.state) : found.row.state !== 'done');
 }
 
 function sorted(objects: readonly ObjectRef[]): readonly ObjectRef[] {
@@ -165,7 +165,7 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
         await tx.statement();
         let forgotten = 0;
         for (const [name, row] of tables.checkpoints) {
-          if (row === null || isOpen(tables, row.job)) continue;
+          if (row === null || keepsCheckpoints(tables, row.job)) continue;
           forgotten += 1;
           if (dryRun) continue;
           await tx.lock('checkpoint', [name], 'update');

@@ -24,7 +24,12 @@ export function openWorkMethods(connection: Connection, tables: Tables): OpenWor
         return leased
           .filter(({ device }) => isAsked(device))
           .sort((a, b) => a.fence.seq - b.fence.seq)
-          .map(({ fence, job, device }) => ({ fence, job, device }));
+          .map(({ fence, job, device }) => ({
+            fence,
+            job,
+            device,
+            ...(!asked.has(device) && tables.jobs.get(job)?.row.spec.publish && { awaitsDevice: true }),
+          }));
       }),
   };
 }

@@ -2,6 +2,7 @@ import { STORAGE_KINDS, type StorageKind, type TenantStorage } from '#contract/d
 
 import { storedInputsOf } from '#store/appended-shards.ts';
 import { MAX_LARGEST, MEASURED_MS, RESERVED_MS, type StorageLevel, type StorageMethods } from '#store/tenant-policy.ts';
+import { keepsCheckpoints } from './objects.ts';
 import type { MemoryJob, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
@@ -14,7 +15,7 @@ const sum = (numbers: readonly number[]): number => numbers.reduce((total, each)
 const partsOf = (kind: StorageKind, held: readonly (string | number)[]): Part[] => held.map((each) => [kind, each]);
 
 function partsOfJob(tables: Tables, { row, votes, reused, appended, reports, logs }: MemoryJob): Part[] {
-  const checkpoints = [...tables.checkpoints.values()].filter((each) => each?.job === row.id && row.finishedAt === null);
+  const checkpoints = [...tables.checkpoints.values()].filter((each) => each?.job === row.id && keepsCheckpoints(tables, row.id));
   return [
     ...partsOf('inputs', [Buffer.byteLength(JSON.stringify(row.spec)), ...hashesIn(row.spec)]),
     ...partsOf('inputs', appended.flatMap((shard) => [shard.bytes?.length ?? 0, ...storedInputsOf(shard)])), // prettier-ignore

@@ -44,9 +44,11 @@ export async function runJob(operands: readonly string[], typed: readonly string
   if (options.local === true && !wait) throw badFlag('--no-wait', 'cannot be combined with --local', 'leave one of the two out');
   if (options.local === true && [options.input, options.each, options.out].flat().some((value) => isBucketUrl(value ?? '')))
     throw badFlag('--local', 'only the grid has the credentials of buckets', 'name local copies, or leave --local out');
+  if (options.local === true && options.publish !== undefined)
+    throw badFlag('--publish', 'a local run has no published ports', 'leave --local out, or start the program without corpgrid');
   if (options.local !== true && options.shard !== undefined) throw badFlag('--shard', 'it selects the shard of a local run', 'add --local');
   if (options.local === true && options.notify !== undefined) note('note: a local run sends no notice');
-  if (wait) checkWritable(options, options.output !== undefined);
+  if (wait) checkWritable(options, job.outputs !== undefined);
   noteExpansion(options.each ?? [], typed);
   warnOfUnreadInput(options);
   const pack = (): Promise<readonly [PackedJob]> =>
@@ -63,6 +65,8 @@ export async function runJob(operands: readonly string[], typed: readonly string
           }),
         ] as const,
     );
+  // Before the submission, so that a port that is in use leaves no job behind.
+  const ports = wait && options.publish ? await (await import('./run-session.ts')).listenFor(options.publish) : undefined;
   try {
     if (options.local === true) {
       const { runLocally } = await import('#bin/commands/jobs/run-locally.ts');
@@ -78,10 +82,13 @@ export async function runJob(operands: readonly string[], typed: readonly string
         table: options.table,
         json,
         wait,
-        localCommand: (shard) => localCommand(typed, shard),
+        ports,
+        localCommand: (shard) => (ports === undefined ? localCommand(typed, shard) : undefined),
       });
   } catch (error) {
     throw namingFlags(error);
+  } finally {
+    ports?.close();
   }
 }
 

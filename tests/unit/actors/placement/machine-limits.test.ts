@@ -2,6 +2,7 @@ import { expect, it } from 'vitest';
 
 import { charge, readVitals, refund } from '#actors/placement/fleet-node.ts';
 import { reputationBlock, roomBlock } from '#actors/placement/hard-filters.ts';
+import { interruptionBar } from '#actors/placement/sharing/rights.ts';
 import { limitedBy } from '#contract/agent/limited-vitals.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
@@ -22,6 +23,15 @@ it('names the limit that keeps a job from a machine, and applies the stricter of
   expect(block([{ diskMiB: 10 }, pool], { resources: { diskMiB: 11 } })).toBe('diskLimit');
   expect(block([{ hours: '19:00-07:00' }, pool])).toBe('hours');
   expect(block([{ hours: '19:00-07:00' }], {}, { paused: { until: null } })).toBe('paused');
+});
+
+it('places a session only where it can be entered, and never interrupts it', () => {
+  const demand = { ...job('j', {}).demand, isSession: true };
+  const current = { ...node('a'), os: 'linux', runsSessions: true };
+  const forbidding = { ...current, vitals: limitedBy(FINE, [{ pool: 'office', exec: 'forbid' }], MONDAY_NOON) };
+  const nodes = [current, { ...current, runsSessions: false }, { ...current, os: 'darwin' }, forbidding];
+  expect(nodes.map((each) => reputationBlock(each, demand, undefined, 0))).toEqual([null, 'agentVersion', 'exec', 'exec']);
+  expect(interruptionBar(current, demand)).toBe('session');
 });
 
 it('keeps a job with owner: any from a machine in use only where that is forbidden', () => {

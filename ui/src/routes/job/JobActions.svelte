@@ -43,7 +43,7 @@
   const stopped = $derived(isStopped(summary.state));
   const accepted = $derived(acceptedOf(summary.counts));
   const remaining = $derived(summary.shards - accepted);
-  const hasResults = $derived(summary.state === 'done' || (stopped && (accepted > 0 || (summary.hasOutputs === true && summary.counts.failed > 0))));
+  const hasResults = $derived(summary.state === 'done' || (stopped && (accepted > 0 || summary.session !== undefined || (summary.hasOutputs === true && summary.counts.failed > 0))));
 
   let buttons: HTMLElement | undefined;
   // If the focused button disappears with a change of state, the heading takes the focus.
@@ -100,7 +100,7 @@
   {#if isOpen && may(`POST /api/jobs/:id/${toggle}`)}
     <Button busy={action.busy} onclick={pauseOrResume}>{toggle === 'resume' ? 'Resume' : 'Pause'}</Button>
   {/if}
-  {#if isOpen && summary.counts.leased + summary.counts.voting > 0 && may('POST /api/jobs/:id/suspend')}
+  {#if isOpen && !summary.session && summary.counts.leased + summary.counts.voting > 0 && may('POST /api/jobs/:id/suspend')}
     <Button busy={action.busy} title="Pauses the job, and also suspends its running shards." onclick={() => interrupt('Suspend', suspend)}>Suspend</Button>
   {/if}
   {#if isOpen && may('PUT /api/jobs/:id/priority')}<Button onclick={() => priorityDialog.open()}>Priority</Button>{/if}

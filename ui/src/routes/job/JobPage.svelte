@@ -1,9 +1,12 @@
 <script lang="ts">
   import { onDestroy, untrack } from 'svelte';
 
+  import { roughDuration } from '#contract/api/interruptions.ts';
   import { failureOfJob } from '#contract/api/job-status.ts';
+  import { connectArguments } from '#contract/exec/session.ts';
   import { SHARD_STATES } from '#contract/jobs/job-states.ts';
   import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
+  import { shortId } from '#contract/jobs/short-id.ts';
 
   import { useSession } from '../../app/context.ts';
   import { param } from '../../app/query-params.ts';
@@ -12,6 +15,7 @@
   import { isTransient } from '../../live/problem.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
   import { inspectShard } from '../../live/shard-inspector.ts';
+  import Command from '../../parts/Command.svelte';
   import Problem from '../../parts/Problem.svelte';
   import Section from '../../parts/Section.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
@@ -110,6 +114,14 @@
       <Skeleton label="The command is loading" rows={2} />
     {/if}
     <JobProgress {summary} />
+    {#if summary.session && summary.finishedAt === null}
+      <Section title="Connect">
+        <div class="stack">
+          <Command text="corpgrid {connectArguments(shortId(id), summary.session.ports)}" />
+          <p class="quiet">Its owner and admins can connect. The session ends after {roughDuration(summary.session.idleSeconds)} without computing or input.</p>
+        </div>
+      </Section>
+    {/if}
     <JobFailure {summary} {report} />
     {#if summary.finishedAt !== null && description.value?.kind === 'command'}<JobRecord job={id} />{/if}
     <StepGraph {summary} />
@@ -138,7 +150,7 @@
             {:else if report?.output}
               {#key `${report.shard} ${report.output.sha256}`}<OutputPreview job={id} {report} />{/key}
             {:else if report?.failedOutput}
-              <p class="quiet">The failed shard left these files. They are not a result, and no receipt covers them.</p>
+              <p class="quiet">{summary.session ? 'These are the session’s last saved files.' : 'The failed shard left these files.'} They are not a result, and no receipt covers them.</p>
               {#key `${report.shard} ${report.failedOutput.sha256}`}<OutputPreview job={id} {report} />{/key}
             {:else if report}
               <p class="quiet">This shard has no result.</p>

@@ -77,7 +77,7 @@
       {#key detail.index}<WhyWaiting job={detail.job} shard={detail.index} />{/key}
     {/if}
     {#if detail && !showsProof}<ProofNotice proof={view.proof} {detail} onlyFaults />{/if}
-    {#if report?.entered}<p class="quiet">This shard was entered: a user ran a shell or a command in its sandbox.</p>{/if}
+    {#if report?.entered}<p class="quiet">This shard was entered: a user ran a shell or a command in its sandbox, or connected to a port.</p>{/if}
     <ShardShell {summary} {shard} isRunning={isCommand && detail?.attempts.some(({ state }) => state === 'leased' || state === 'suspect') === true} />
     {#each isRunning && resources.value?.index === shard ? resources.value.attempts : [] as use}<ResourceCharts {use} cpu="CPU on {use.deviceName}" />{/each}
     {@render children()}

@@ -1,0 +1,42 @@
+import { createHash } from 'node:crypto';
+import { createReadStream, existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import path from 'node:path';
+
+import type { PreparedSession } from '#agent/drivers/driver.ts';
+import type { CheckpointStore } from '#agent/drivers/process/checkpoint-set.ts';
+import { walkFolder } from '#agent/drivers/process/walk-folder.ts';
+import type { TreeFiles } from '#agent/sandbox/process-tree.ts';
+import { readFileSet } from '#runtime/files/file-set.ts';
+
+/** The checkpoints of a session, in `folder`. Each is the file set of its outputs, as its result would be. */
+export function savedOutputs(session: PreparedSession, files: TreeFiles, folder: string, note: (text: string) => void): CheckpointStore {
+  const noted = new Set<string>();
+  let step = 0;
+  let lastContents = '';
+
+  function noteOnce(text: string): void {
+    if (!noted.has(text)) note(text);
+    noted.add(text);
+  }
+
+  return {
+    async fingerprint() {
+      const hash = createHash('sha256').update(String(session.possibleLosses()));
+      await walkFolder(files.changes ?? files.workdir, (name, { ino, size, mtimeMs, ctimeMs }) => {
+        hash.update([name, ino, size, mtimeMs, ctimeMs, ''].join('\0'));
+        return true;
+      });
+      return hash.digest('hex');
+    },
+    async save() {
+      const file = path.join(folder, String((step += 1)));
+      await session.save(files, file, noteOnce);
+      if (!existsSync(file)) return null;
+      const contents = JSON.stringify([session.possibleLosses(), await readFileSet(createReadStream(file), ({ entries }) => entries)]);
+      if (contents === lastContents) return rm(file).then(() => null);
+      lastContents = contents;
+      return { file, step };
+    },
+  };
+}
