@@ -1,18 +1,23 @@
 import type { ServingMachine } from '#actors/model-pool/model-pool.protocol.ts';
 import { defaultUseOf } from '#contract/gguf/default-context.ts';
 import { ONNX_FILES } from '#contract/gguf/gguf-onnx.ts';
+import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
+import { llamaCppNote, ONNX_ADVICE } from '#contract/inference/engine-note.ts';
 import type { PullModel } from '#contract/inference/models.ts';
-import { isWeightFile } from '#contract/inference/safetensors-folder.ts';
-import { GridError } from '#runtime/errors.ts';
+import { weightFilesOf } from '#contract/inference/safetensors-folder.ts';
+import { type ErrorCode, GridError } from '#runtime/errors.ts';
 
+import { hasWeightsOf } from './graph-weights.ts';
 import type { HttpSession } from './http-session.ts';
+import { remoteFile } from './remote-file.ts';
 import { type ConversionPlace, type Inspected, inspectSafetensors, type SafetensorsRepository } from './safetensors-pull.ts';
 
 /** Chooses between ONNX Runtime and llama.cpp for a repository (decision 0103). */
 
 export interface ChoiceInputs extends Pick<PullModel, 'sha256' | 'contextSize'> {
   readonly machines: () => Promise<readonly ServingMachine[]>;
+  readonly onWarning?: (warning: string) => void;
 }
 
 /**
@@ -28,10 +33,10 @@ export async function withEngine<T>(
   place: ConversionPlace,
   use: (model: Inspected, engineNote?: string) => Promise<T>,
 ): Promise<T> {
+  const weights = wanted.files.get(weightFilesOf([...wanted.files.keys()], null).at(-1) ?? '');
   async function onLlamaCpp(why: string): Promise<T> {
     const model = await inspectSafetensors(session, { ...wanted, engine: 'llama.cpp' }, place);
-    const isEncoder = model.header.purpose === 'vectors' || model.header.purpose === 'scores';
-    return use(model, isEncoder ? `the model runs on llama.cpp, because ${why}` : undefined);
+    return use(model, llamaCppNote(model.header, why));
   }
   async function onOnnx(check?: (model: Inspected) => void): Promise<T> {
     const model = await inspectSafetensors(session, { ...wanted, engine: 'onnx' }, place);
@@ -42,24 +47,57 @@ export async function withEngine<T>(
         'pull the original repository, or add --engine onnx for mean pooling',
       );
     check?.(model);
-    return use(model, `the model runs on ONNX Runtime, on CPUs${isUnstated ? ', with mean pooling and without normalization' : ''}`);
+    async function convert(asProjector: boolean): Promise<ByteFile> {
+      const file = await model.convert(asProjector);
+      if (weights === undefined || (await hasWeightsOf(file, remoteFile(session, weights)))) return file;
+      const difference = `${ONNX_FILES.graph} does not have the weights of the repository’s safetensors`;
+      if (wanted.engine !== 'onnx') throw refusal(difference, 'add --engine onnx to use the graph anyway');
+      wanted.onWarning?.(`${difference}, so its results may differ`);
+      return file;
+    }
+    return use(
+      { ...model, convert },
+      `the model runs on ONNX Runtime, on CPUs${isUnstated ? ', with mean pooling and without normalization' : ''}`,
+    );
   }
 
   const obstacle = obstacleOf(wanted);
-  if (wanted.engine === 'onnx' || ![...wanted.files.keys()].some(isWeightFile)) {
+  if (wanted.engine === 'onnx' || weights === undefined) {
     if (obstacle === null) return onOnnx();
     if (wanted.engine === 'llama.cpp')
       throw refusal(`${wanted.repository} has no GGUF model and no safetensors`, 'pull the original repository');
-    throw refusal(`the model cannot run on ONNX Runtime, because ${obstacle}`, 'pull a repository with safetensors, without --engine');
+    throw refusal(
+      `the model cannot run on ONNX Runtime, because ${obstacle}`,
+      'pull the model’s safetensors or GGUF file with --engine llama.cpp',
+    );
   }
   if (obstacle !== null) return onLlamaCpp(obstacle);
   const machines = await wanted.machines();
   const preference = whyPreferLlamaCpp(wanted, machines);
-  if (preference === null)
-    return onOnnx((model) => checkMemory(model, wanted, machines)).catch((error: unknown) => onLlamaCpp(reasonOf(error, session)));
-  return onLlamaCpp(`${preference}; a pull with --engine onnx and another --name is faster on CPUs`).catch((error: unknown) => {
-    if (!(error instanceof GridError) || (error.code !== 'BAD_MODEL' && error.code !== 'BAD_CONFIGURATION')) throw error;
-    return onOnnx().catch((second: unknown) => Promise.reject(second instanceof GridError && second.code === 'BAD_MODEL' ? error : second));
+  /** A cancellation or a failed download must not decide the engine. */
+  function only(error: unknown, ...codes: ErrorCode[]): GridError {
+    if (!session.signal.aborted && error instanceof GridError && codes.includes(error.code)) return error;
+    throw error;
+  }
+  if (preference === null) {
+    return onOnnx((model) => checkMemory(model, wanted, machines)).catch((first: unknown) => {
+      const onnx = only(first, 'BAD_MODEL', 'MODEL_FAILED');
+      if (onnx.code === 'MODEL_FAILED')
+        throw new GridError(onnx.code, onnx.message, { fix: `${onnx.fix ?? 'pull again'}; or try --engine llama.cpp`, cause: onnx });
+      return onLlamaCpp(onnx.message).catch((second: unknown) => failBoth(only(second, 'BAD_MODEL', 'BAD_CONFIGURATION'), onnx));
+    });
+  }
+  return onLlamaCpp(`${preference}; ${ONNX_ADVICE}`).catch((first: unknown) => {
+    const llama = only(first, 'BAD_MODEL', 'BAD_CONFIGURATION');
+    return onOnnx().catch((second: unknown) => failBoth(llama, only(second, 'BAD_MODEL')));
+  });
+}
+
+function failBoth({ code, message, path = 'source', fix }: GridError, onnx: GridError): never {
+  const advisesFailedEngine = onnx.path === 'engine' && fix?.includes('--engine onnx') === true;
+  throw new GridError(code, `${message}; the ONNX graph is no alternative, because ${onnx.message}`, {
+    path,
+    fix: fix === undefined || advisesFailedEngine ? 'pull another repository of this model, or another model' : fix,
   });
 }
 
@@ -84,12 +122,6 @@ function checkMemory({ header }: Inspected, { contextSize }: ChoiceInputs, machi
   const bytes = estimateModelMemory(header, { ...use, contextSize: contextSize ?? use.contextSize });
   if (machines.some(({ memoryBytes }) => memoryBytes < bytes))
     throw new GridError('BAD_MODEL', 'a machine lacks the memory to run it on ONNX Runtime');
-}
-
-/** Throws an error that says nothing about the engine: a failed download must not decide it. */
-function reasonOf(error: unknown, { signal }: HttpSession): string {
-  if (!signal.aborted && error instanceof GridError && error.code === 'BAD_MODEL') return error.message;
-  throw error;
 }
 
 function refusal(why: string, fix: string): GridError {

@@ -1,3 +1,4 @@
+import { llamaCppNote } from '#contract/inference/engine-note.ts';
 import type { PullModel, PullReport } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
@@ -36,6 +37,7 @@ export async function fetchModel(pull: RunningPull, wanted: NamedPull, source: M
   if ('files' in found) return register(pull, wanted, fetchConverted(pull, wanted, found));
   const { projector, ...remote } = found;
   const row = await fetchFile(pull, wanted, remote);
+  update({ engineNote: llamaCppNote(row.header, 'its source is a GGUF file') });
   if (projector === undefined || wanted.withProjector === false || wanted.base !== undefined) return row;
   try {
     return await fetchFile(pull, { source: wanted.source, name: row.name, asProjector: true }, projector);
@@ -95,7 +97,13 @@ async function fetchConverted(
     return { ...files, projector: await store(true).catch(badModelOf) };
   }
   try {
-    return await withEngine(session, { ...repository, sha256, contextSize, machines: registry.machines }, place, convert);
+    const onWarning = (reason: string): void => update({ reason });
+    return await withEngine(
+      session,
+      { ...repository, sha256, contextSize, machines: registry.expectedMachines, onWarning },
+      place,
+      convert,
+    );
   } finally {
     // A retry uses only the downloads.
     await removeTree(place.workFolder);

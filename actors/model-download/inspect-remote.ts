@@ -22,7 +22,7 @@ const TIMEOUT_SECONDS = 45;
 export async function inspectRemoteModel(
   session: HttpSession,
   source: ModelSource,
-  { withProjector = true, engine, contextSize, machines }: Pick<PullModel, 'withProjector' | 'engine'> & ChoiceInputs,
+  { withProjector = true, engine, contextSize, sha256, machines }: Pick<PullModel, 'withProjector' | 'engine'> & ChoiceInputs,
   place: Omit<ConversionPlace, 'onStep'>,
 ): Promise<Omit<RemoteModel, 'missingDiskBytes'>> {
   const late = new AbortController();
@@ -33,9 +33,14 @@ export async function inspectRemoteModel(
     const found = await resolveSource(timed, source, { engine });
     if ('files' in found) {
       const onStep = (next: string): void => void (step = next);
-      const chosen = await withEngine(timed, { ...found, contextSize, machines }, { ...place, onStep }, async (model) => model);
-      const { header, projector, size, workBytes } = chosen;
-      return { name: source.name, file: null, header, projector: withProjector ? projector : undefined, size, workBytes };
+      const chosen = await withEngine(
+        timed,
+        { ...found, contextSize, sha256, machines },
+        { ...place, onStep },
+        async (model, engineNote) => ({ ...model, engineNote }),
+      );
+      const { header, projector, size, workBytes, engineNote } = chosen;
+      return { name: source.name, file: null, header, projector: withProjector ? projector : undefined, size, workBytes, engineNote };
     }
     const { url, file = null, projector: beside } = found;
     const parts = await probeParts(timed, url);

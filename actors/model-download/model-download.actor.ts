@@ -84,7 +84,7 @@ export const modelDownloadActor = defineActor({
         const model = await inspectRemoteModel(
           sessionOf(stopping.signal),
           source,
-          { ...wanted, machines: registry.machines },
+          { ...wanted, machines: registry.expectedMachines },
           placeOf(name),
         );
         const downloads = [...pulls.running, { ...model, received: 0 }];

@@ -11,7 +11,7 @@ export interface Uploader {
 }
 
 /** A model that has not been downloaded. */
-export interface RemoteModel extends Pick<ModelPreview, 'name' | 'file' | 'size' | 'missingDiskBytes'> {
+export interface RemoteModel extends Pick<ModelPreview, 'name' | 'file' | 'size' | 'missingDiskBytes' | 'engineNote'> {
   readonly header: GgufHeader;
   /** Only for safetensors: the disk space of their conversion. */
   readonly workBytes?: number;

@@ -1,4 +1,5 @@
 import { chooseContext } from '#actors/model-pool/choose-context.ts';
+import { recentMachines } from '#actors/model-pool/engine-support.ts';
 import { contextOf } from '#actors/model-pool/model-need.ts';
 import type { ModelsRef, ServingMachine } from '#actors/model-pool/model-pool.protocol.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
@@ -21,6 +22,7 @@ import type { Uploader } from './model-download.protocol.ts';
 
 export type RegistryServices = Services<
   | 'listStoredModels'
+  | 'listDevices'
   | 'storeModel'
   | 'changeModelSettings'
   | 'updateStoredModel'
@@ -227,7 +229,11 @@ export class ModelRegistry {
     return row;
   }
 
-  readonly machines = (): Promise<readonly ServingMachine[]> => this.#models().machines(undefined, ASK);
+  /** The connected machines and the recent ones, which may overlap. */
+  readonly expectedMachines = async (): Promise<readonly ServingMachine[]> => [
+    ...(await this.#models().machines(undefined, ASK)),
+    ...recentMachines(await this.#services.store.listDevices(), this.#clock.wall()),
+  ];
 
   readonly storeObject = async (bytes: AsyncIterable<Uint8Array>, ref: ObjectRef): Promise<void> => {
     await this.#services.store.recordObjects([ref], this.#clock.wall());
@@ -255,7 +261,7 @@ export class ModelRegistry {
   async #defaultContext(name: string, files: ModelParts, base: StoredModelRow | null): Promise<number> {
     if (base !== null) return contextOf(base);
     const { header, sha256 } = files;
-    const [machines, served] = await Promise.all([this.machines(), this.#models().find(name, ASK)]);
+    const [machines, served] = await Promise.all([this.#models().machines(undefined, ASK), this.#models().find(name, ASK)]);
     const offered = served?.model.sha256 === sha256 ? Math.min(served.model.contextSize, header.contextLength ?? 0) : 0;
     return Math.max(chooseContext(files, DEFAULT_SETTINGS, machines), offered);
   }

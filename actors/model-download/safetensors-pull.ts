@@ -126,7 +126,7 @@ function readIndex(folder: string): Promise<unknown> {
 }
 
 /** The start of a safetensors file, with its header unless that is invalid. */
-async function headerOf(file: ByteFile): Promise<Uint8Array> {
+export async function headerOf(file: ByteFile): Promise<Uint8Array> {
   const start = await readRange(file, 0, Math.min(file.size, FIRST_READ_BYTES));
   const end = start.length < 8 ? 0 : 8 + Number(new DataView(start.buffer).getBigUint64(0, true));
   return end > start.length && end <= Math.min(file.size, 8 + MAX_HEADER_BYTES) ? readRange(file, 0, end) : start;

@@ -42,10 +42,19 @@ export function modelFit(
 
 /** @param context the context size; undefined for the one that a pull would choose */
 export function previewOf(model: RemoteModel, context: number | undefined, machines: readonly ServingMachine[]): ModelPreview {
-  const { name, file, size, header, workBytes, missingDiskBytes } = model;
+  const { name, file, size, header, workBytes, missingDiskBytes, engineNote } = model;
   const contextSize = context ?? chooseContext(model, DEFAULT_SETTINGS, machines);
   const fit = modelFit(model, contextSize, DEFAULT_SETTINGS, machines);
-  return { name, file, size, ...(workBytes !== undefined && { isConverted: true }), facts: factsOf(header), missingDiskBytes, ...fit };
+  return {
+    name,
+    file,
+    size,
+    ...(workBytes !== undefined && { isConverted: true }),
+    facts: factsOf(header),
+    missingDiskBytes,
+    engineNote,
+    ...fit,
+  };
 }
 
 export function factsOf({ architecture, contextLength, vocabularySize, hasChatTemplate, purpose, weightBytes }: GgufHeader): ModelFacts {

@@ -91,7 +91,7 @@ export function runConfined(
 }
 
 /** Keeps the last `limit` bytes of a stream. */
-function keepLast(stream: ChildProcess['stdout'], limit: number): () => string {
+export function keepLast(stream: ChildProcess['stdout'], limit: number): () => string {
   let kept = Buffer.alloc(0);
   stream?.on('data', (chunk: Buffer) => {
     kept = Buffer.concat([kept, chunk.subarray(-limit)]).subarray(-limit);

@@ -1,10 +1,14 @@
+import { totalmem } from 'node:os';
+import path from 'node:path';
+
 import { checkModel } from '#actors/model-download/check-model.ts';
 import type { Conversion, ConversionPlan } from '#actors/model-download/model-converter.ts';
 import { isEngineInstalled } from '#agent/engines/engines.ts';
 import { installEngine } from '#agent/engines/install-engine.ts';
-import { OnnxModel } from '#agent/inference/onnx/onnx-model.ts';
-import { NO_TELEMETRY } from '#agent/inference/onnx/onnx-packages.ts';
-import { messageOf } from '#runtime/errors.ts';
+import { tryGraph } from '#agent/inference/onnx/onnx-trial.ts';
+import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
+import { installForSandbox } from '#bin/commands/agent/install-for-sandbox.ts';
+import { estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import { notForOnnx, packOnnx } from '#sdk/safetensors/onnx.ts';
 
 import { type OnStep, save } from './conversion.ts';
@@ -13,6 +17,7 @@ import { type OnStep, save } from './conversion.ts';
 
 /** Enough to reach the end of a usual table of positions. */
 const TRIAL_TOKENS = 520;
+const TRIAL_CPU_SECONDS = 120;
 
 export async function inspectOnnx({ source, quantize }: Conversion): Promise<ConversionPlan> {
   if (quantize !== undefined) throw notForOnnx(`${quantize} is a type of llama.cpp`);
@@ -22,17 +27,16 @@ export async function inspectOnnx({ source, quantize }: Conversion): Promise<Con
 
 /** Runs the graph, because exporters differ in its inputs and outputs, and a pull can still choose the other engine. */
 export async function convertOnnx({ source, workFolder }: Conversion, onStep: OnStep): Promise<string> {
-  const file = await save(await packOnnx(source), workFolder);
+  const packed = await packOnnx(source);
+  const file = path.resolve(await save(packed, workFolder));
   if (!isEngineInstalled('onnx')) onStep('installing ONNX Runtime');
-  await installEngine('onnx').catch((error: unknown) => Promise.reject(notForOnnx(messageOf(error))));
+  await installEngine('onnx');
   onStep('trying the ONNX graph');
-  Object.assign(process.env, NO_TELEMETRY);
-  try {
-    const model = await OnnxModel.open(file, { contextSize: TRIAL_TOKENS, threads: 1 });
-    await model.computeSample(1, model.text.contextSize);
-    await model.close();
-  } catch (error) {
-    throw notForOnnx(`ONNX Runtime cannot run the model: ${messageOf(error).trim().slice(0, 500)}`);
-  }
+  const estimate = estimateModelMemory(await checkModel(packed), { contextSize: TRIAL_TOKENS, sequences: 1 });
+  // The estimate depends on sizes that the repository states.
+  const memoryBytes = Math.min(2 * estimate, totalmem() / 2);
+  const { sandbox } = await findSandbox({ installForSandbox });
+  const failure = await tryGraph(sandbox, { file, contextSize: TRIAL_TOKENS, memoryBytes, cpuSeconds: TRIAL_CPU_SECONDS });
+  if (failure !== null) throw notForOnnx(`ONNX Runtime cannot run the model: ${failure}`);
   return file;
 }

@@ -19,8 +19,8 @@ const REASONING = /think>|<thought>|\[THINK\]|START_THINKING|enable_thinking|rea
 
 export function summaryOf(frame: GgufFrame): GgufSummary {
   const graph = frame.tensors.find(({ name }) => name === ONNX_FILES.graph);
-  // Nearly all of a graph's bytes are 32-bit weights.
-  if (graph !== undefined) return { parameters: Math.round(graph.size / 4), fileType: 'F32', hasReasoning: false };
+  // A graph states no type. The count assumes the usual 32-bit weights.
+  if (graph !== undefined) return { parameters: Math.round(graph.size / 4), fileType: null, hasReasoning: false };
   const fileType = FILE_TYPES[Number(frame.entries.get('general.file_type'))] ?? '-';
   return {
     parameters: frame.tensors.reduce((sum, { dimensions }) => sum + dimensions.reduce((product, length) => product * length, 1), 0),

@@ -17,7 +17,14 @@ export const FitQuery = z.strictObject({
   kvCache: KvCache.optional(),
 });
 
-export const PreviewModel = PullModel.pick({ source: true, contextSize: true, withProjector: true, quantize: true, engine: true });
+export const PreviewModel = PullModel.pick({
+  source: true,
+  contextSize: true,
+  withProjector: true,
+  quantize: true,
+  engine: true,
+  sha256: true,
+});
 export type PreviewModel = z.infer<typeof PreviewModel>;
 
 export interface DeviceFit {
@@ -52,6 +59,8 @@ export interface ModelPreview extends ModelFit {
   readonly size: number;
   /** Set if the download is safetensors, which the coordinator converts. With a quantization, the memory is an estimate. */
   readonly isConverted?: true | undefined;
+  /** For an encoder: its engine, and the reason. The pull still takes llama.cpp if the ONNX graph fails its checks. */
+  readonly engineNote?: string | undefined;
   readonly facts: ModelFacts;
   /** The space that the coordinator's disk lacks for the download; 0 if there is enough. */
   readonly missingDiskBytes: number;

@@ -18,7 +18,7 @@ const Tokenizer = z.object({ normalizer: z.object({ lowercase: z.boolean().optio
 const TokenizerConfig = z.object({ do_lower_case: z.boolean().nullish() });
 
 export function notForOnnx(why: string): GridError {
-  return unsupported('engine', why, 'leave out --engine');
+  return unsupported('engine', why, 'pull the model’s safetensors or GGUF file with --engine llama.cpp');
 }
 
 /**

@@ -1,7 +1,7 @@
+import { engineSupportOf } from '#actors/model-pool/engine-support.ts';
 import { singleTimer } from '#actors/single-timer.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
-import { CHAT_REVISION_2, MODEL_TRIALS, ONNX_MODELS } from '#contract/agent/protocol-level.ts';
-import { ONNX_PLATFORMS } from '#contract/gguf/gguf-onnx.ts';
+import { CHAT_REVISION_2, MODEL_TRIALS } from '#contract/agent/protocol-level.ts';
 import { PROJECTORS } from '#contract/inference/chat-image.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 
@@ -99,7 +99,7 @@ export class DeviceInference {
 
   announce(): void {
     const { context, args, status } = this.#parts;
-    const { kinds, sequences = 1, site, os, arch, gpus } = args.hello.capabilities;
+    const { kinds, sequences = 1, site } = args.hello.capabilities;
     if (!kinds.includes('inference')) return;
     const { row, condition } = status;
     args.models().serving({
@@ -113,8 +113,7 @@ export class DeviceInference {
       loadsProjectors: status.features.has(PROJECTORS),
       lacksChatRevision: !status.features.has(CHAT_REVISION_2),
       runsTrials: status.features.has(MODEL_TRIALS),
-      runsOnnx: status.features.has(ONNX_MODELS) && ONNX_PLATFORMS.includes(`${os}-${arch}`),
-      hasModelGpu: gpus.some(({ engine }) => engine !== undefined),
+      ...engineSupportOf(args.hello.capabilities),
       draining: condition.takesNothing,
       avoided: condition.wantedBack,
       coolsDown: condition.coolsDown,

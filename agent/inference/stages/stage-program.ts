@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-import { engineFolder } from '#agent/engines/engines.ts';
+import { engineFolder, type EngineName } from '#agent/engines/engines.ts';
 import type { ConfinedProgram, GpuAccess } from '#agent/sandbox/sandbox.ts';
 import { MIB } from '#contract/primitives.ts';
 import { ROOT } from '#runtime/programs/locations.js';
@@ -39,15 +39,12 @@ export interface StageAccess {
 /** A stage's process may read its slice, its code and the system's libraries. It may write nothing. */
 export function stageProgram({ slicePath, gpu, gpus, environment, memoryBytes, isDedicated }: StageAccess): ConfinedProgram {
   const engines = gpu === 'cuda' || gpu === 'vulkan' ? (['cpu', gpu] as const) : (['cpu'] as const);
-  const packages = [...engines.map((engine) => path.join(engineFolder(engine), 'node_modules')), ...dependencyFolders()];
-  // Its presence tells a clone from an installed package.
-  const lockfile = path.join(ROOT, 'package-lock.json');
   const own = gpu === false ? undefined : gpus;
   return {
     file: process.execPath,
     args: ['--no-warnings', SMALL_YOUNG_GENERATION, ...engineFlags(), PROGRAM],
     cwd: path.parse(PROGRAM).root,
-    reads: [...new Set([...SOURCES, lockfile, ...packages, ...runtimeFolders()])].filter((file) => existsSync(file)).concat(slicePath),
+    reads: [...codeOfEngines(engines), slicePath],
     writes: [],
     memoryMiB: memoryBytes / MIB,
     // Also without a GPU, because this shows the system's C++ library to the process.
@@ -55,6 +52,14 @@ export function stageProgram({ slicePath, gpu, gpus, environment, memoryBytes, i
     loadsCuda: gpu === 'cuda',
     hasNormalPriority: isDedicated,
   };
+}
+
+/** What a sandboxed process must read to run these engines. */
+export function codeOfEngines(engines: readonly EngineName[]): string[] {
+  const packages = [...engines.map((engine) => path.join(engineFolder(engine), 'node_modules')), ...dependencyFolders()];
+  // Its presence tells a clone from an installed package.
+  const lockfile = path.join(ROOT, 'package-lock.json');
+  return [...new Set([...SOURCES, lockfile, ...packages, ...runtimeFolders()])].filter((file) => existsSync(file));
 }
 
 /**

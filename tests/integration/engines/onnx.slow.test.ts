@@ -49,10 +49,15 @@ afterAll(async () => {
   await endWithoutLeak(grid);
 });
 
-it('previews and pulls the graph without the safetensors, and says so', async () => {
-  expect((await pull('hf:o/minilm', 'fast', '--dry-run')).stdout).toMatch(/embeddings \(onnx\) +onnx\/model.onnx/);
+it('previews and pulls the graph with only samples of the safetensors, and says so', async () => {
+  expect((await pull('hf:o/minilm', 'fast', '--dry-run')).stdout).toMatch(
+    /embeddings \(onnx\) +onnx\/model.onnx.*\nthe model runs on ONNX Runtime/,
+  );
   expect(await pull('hf:o/minilm', 'fast')).toMatchObject({ code: 0, stderr: expect.stringContaining('runs on ONNX Runtime') });
-  expect(hub.requests.filter((request) => request.path.endsWith('safetensors'))).toEqual([]);
+  for (const { range } of hub.requests.filter((request) => request.path.endsWith('safetensors'))) {
+    const [, first, last] = /(\d+)-(\d+)/.exec(range ?? '') ?? [];
+    expect(Number(last) - Number(first)).toBeLessThan(2 ** 16);
+  }
   expect((await pull('hf:o/minilm', 'fast', '--engine', 'llama.cpp')).stderr).toContain('already used for another file');
 }, 600_000);
 

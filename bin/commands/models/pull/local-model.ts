@@ -10,6 +10,7 @@ import { EXIT } from '#bin/terminal/print.ts';
 import type { Progress } from '#bin/terminal/progress.ts';
 import { partPathsOf, stemOf } from '#contract/gguf/gguf-split.ts';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
+import { llamaCppNote } from '#contract/inference/engine-note.ts';
 import { libraryNameFix } from '#contract/inference/hub-names.ts';
 import { GridError } from '#runtime/errors.ts';
 import { CACHE_FOLDER } from '#runtime/programs/locations.js';
@@ -50,7 +51,7 @@ export async function convertLocalModel(
   model: LocalModel,
   wanted: Pick<Conversion, 'quantize' | 'engine' | 'asProjector'>,
   progress: Progress,
-): Promise<{ file: ByteFile; hasProjector: boolean }> {
+): Promise<{ file: ByteFile; hasProjector: boolean; engineNote: string | undefined }> {
   await mkdir(CACHE_FOLDER, { recursive: true });
   const workFolder = await mkdtemp(path.join(CACHE_FOLDER, 'conversion-'));
   const stopping = new AbortController();
@@ -66,7 +67,12 @@ export async function convertLocalModel(
   }
   const events = { signal: stopping.signal, onStep };
   const plan = model.isSafetensors && wanted.asProjector !== true ? await modelConverter.inspect(conversion, events) : undefined;
-  return { file: await openLocalGguf(await modelConverter.convert(conversion, events)), hasProjector: plan?.projector !== undefined };
+  const engineNote = plan && wanted.engine === undefined ? llamaCppNote(plan.header, 'that is the default for a folder') : undefined;
+  return {
+    file: await openLocalGguf(await modelConverter.convert(conversion, events)),
+    hasProjector: plan?.projector !== undefined,
+    engineNote,
+  };
 }
 
 async function findInFolder(folder: string): Promise<LocalModel> {

@@ -20,6 +20,7 @@ export function printPreview({
   devices,
   split,
   missingDiskBytes,
+  engineNote,
 }: ModelPreview): void {
   const needs = [...new Set([modelSize(minBytes), modelSize(needsBytes)])].join(' to ');
   const converted = facts.architecture === ONNX ? ONNX_FILES.graph : 'safetensors';
@@ -27,6 +28,7 @@ export function printPreview({
     ['MODEL', 'KIND', 'FILE', 'DOWNLOAD', 'NEEDS', 'CONTEXT'],
     [[name, `${kindOf(facts)} (${facts.architecture})`, isConverted ? converted : file, modelSize(size), needs, contextSize]],
   );
+  if (engineNote !== undefined) print(engineNote);
   print('');
   if (devices.length === 0) print('no connected device serves models');
   else {

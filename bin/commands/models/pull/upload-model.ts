@@ -35,13 +35,17 @@ export async function uploadModel(client: GridClient, given: PullModel, progress
   if ((await client.whoami()).role !== 'admin') {
     throw new GridError('FORBIDDEN', 'adding a model requires an admin key', { fix: 'ask an administrator of the grid' });
   }
-  const { file: whole, hasProjector } =
-    opened === null || quantize !== undefined
-      ? await convertLocalModel(local, { quantize, engine, asProjector }, progress)
-      : { file: opened };
+  const {
+    file: whole,
+    hasProjector,
+    engineNote,
+  } = opened === null || quantize !== undefined
+    ? await convertLocalModel(local, { quantize, engine, asProjector }, progress)
+    : { file: opened };
   const file = await sendFile(client, whole, sha256, whole === opened && local.isSafetensors, progress);
   const before = sampling && (await client.models()).find((model) => model.name === name);
   await register(client, { ...wanted, name, file }, progress);
+  if (engineNote !== undefined) note(engineNote);
   if (sampling && before?.stored !== true) await client.configureModel(name, { sampling: { ...sampling, ...before?.settings.sampling } });
   if (withProjector && (hasProjector === true || local.projector !== undefined)) {
     await uploadModel(client, { source, name, asProjector: true }, progress).catch((error: unknown) =>

@@ -3,7 +3,7 @@
 
   import type { ModelPreview } from '#contract/inference/model-fit.ts';
   import { kindOf } from '#contract/inference/model-kind.ts';
-  import type { PullModel, PullReport } from '#contract/inference/models.ts';
+  import { PullEngine, type PullModel, type PullReport } from '#contract/inference/models.ts';
 
   import { Quantization } from '#contract/inference/quantization.ts';
   import { useSession } from '../../app/context.ts';
@@ -29,6 +29,7 @@
   let name = $state('');
   let contextSize = $state<number | null>(null);
   let quantize = $state<NonNullable<PullModel['quantize']> | ''>('');
+  let engine = $state<PullEngine | ''>('');
   let sha256 = $state('');
   let base = $state('');
   let withProjector = $state(true);
@@ -37,7 +38,14 @@
   let columns: HTMLElement;
   onMount(() => columns.querySelector('input')?.focus());
 
-  const wanted = $derived({ source: source.trim(), contextSize: contextSize ?? undefined, quantize: quantize || undefined, withProjector });
+  const wanted = $derived({
+    source: source.trim(),
+    contextSize: contextSize ?? undefined,
+    quantize: quantize || undefined,
+    engine: engine || undefined,
+    sha256: sha256.trim().toLowerCase() || undefined,
+    withProjector,
+  });
   const preview = $derived(last?.of === wanted && base === '' ? last.preview : null);
 
   async function readPreview(): Promise<void> {
@@ -46,7 +54,7 @@
     last = { of, preview: await http.previewModel(of) };
   }
   async function pull(): Promise<void> {
-    const more = { name: name.trim() || undefined, sha256: sha256.trim().toLowerCase() || undefined, base: base || undefined };
+    const more = { name: name.trim() || undefined, base: base || undefined };
     onstarted(await http.pullModel({ ...wanted, ...more, trial }));
   }
 </script>
@@ -62,9 +70,10 @@
           <TextField label="Name" name="name" maxlength={120} placeholder={preview?.name ?? 'from the source'} bind:value={name} />
           <NumberField label="Context in tokens" name="contextSize" min={64} max={1_048_576} step={1} placeholder={String(preview?.contextSize ?? 'as fits')} bind:value={contextSize} />
         </div>
-        <Fold title="More options" hint="checksum, adapter, projector">
+        <Fold title="More options" hint="checksum, adapter, engine, projector">
           <TextField label="Expected SHA-256" name="sha256" bind:value={sha256} />
           <SelectField label="LoRA adapter for" name="base" options={[{ value: '', text: 'Not an adapter' }, ...bases.map((value) => ({ value, text: value }))]} bind:value={base} />
+          <SelectField label="Engine for embeddings and reranking" name="engine" options={[{ value: '', text: 'Automatic' }, ...PullEngine.options.map((value) => ({ value, text: value }))]} bind:value={engine} />
           <CheckField label="Download the repository's projector for images" bind:checked={withProjector} />
           <CheckField label="Try it on a device after the download" bind:checked={trial} />
         </Fold>
@@ -82,6 +91,7 @@
         {#if preview}
           {@const { architecture, contextLength } = preview.facts}
           <p><b>{preview.file ?? preview.name}</b>: {bytes(preview.size)} to download{preview.isConverted ? ' and convert' : ''}, {kindOf(preview.facts)} ({architecture}){contextLength === null ? '' : `, trained for ${counted(contextLength, 'token')}`}</p>
+          {#if preview.engineNote}<p class="quiet">{preview.engineNote}</p>{/if}
           {#if preview.missingDiskBytes > 0}<Notice tone="bad"><p>The coordinator's disk lacks {bytes(preview.missingDiskBytes)} for this download.</p></Notice>{/if}
           <FitTable fit={preview} />
         {/if}
