@@ -64,6 +64,10 @@ export class Attempts {
     replicaRequest.queuedIn(null);
     if (phase.name === 'generating') phase.attempt.leaving = false;
     if (phase.name !== 'waiting') return;
+    if (history.lastResorts.length > 0 && this.#generation.log.tokens.length === 0) {
+      history.lastResorts = [];
+      return this.#requestReplica();
+    }
     const { lastFailure } = history;
     error.message = hideModels(error.message, this.#generation.args.modelScopes);
     if (lastFailure === null) return this.#end.failWith(error);

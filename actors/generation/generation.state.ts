@@ -53,13 +53,15 @@ export class AttemptHistory {
   readonly failedOn = new Set<string>();
   /** Devices that cannot or must not serve the request. */
   readonly unfit: Set<string>;
+  /** Excluded until the pool has no other replica. */
+  lastResorts: readonly string[] = [];
 
   constructor(excluded: readonly string[]) {
     this.unfit = new Set(excluded);
   }
 
   get excluded(): string[] {
-    return [...this.unfit, ...this.failedOn];
+    return [...this.unfit, ...this.failedOn, ...this.lastResorts];
   }
 }
 

@@ -41,6 +41,7 @@ export class Generation {
     this.quorum = args.quorum ?? 1;
     this.log = new TokenLog(args.shown !== undefined);
     this.history = new AttemptHistory(args.notOn ?? []);
+    this.history.lastResorts = args.lastResorts ?? [];
     this.replicaRequest = new ReplicaRequest(context.self, args, (ref) => this.watch(ref));
     this.deadline = new Deadline({ now: () => context.clock.now(), after: (ms, run) => context.after(ms, run) });
     this.estimatedPromptTokens = aboutTokens(

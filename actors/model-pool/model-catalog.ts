@@ -2,7 +2,7 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
 import { kindOf, type ModelKind } from '#contract/inference/model-kind.ts';
-import { DEFAULT_SETTINGS, type ModelSettings } from '#contract/inference/model-settings.ts';
+import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import { hasPassed, type ModelTrial } from '#contract/inference/model-trial.ts';
 import type { ActorDefinition, Context } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
@@ -11,8 +11,9 @@ import { adaptersOf, withBaseLimits } from '#store/rules/base-limits.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
 import { childId } from './child-id.ts';
+import { fitKindOf } from './fit-kind.ts';
 import { imageInputOf } from './image-support.ts';
-import { contextOf } from './model-need.ts';
+import { contextOf, minBytesOf, needOf } from './model-need.ts';
 import type { KnownModel, ModelPoolArgs } from './model-pool.actor.ts';
 import type {
   FoundModel,
@@ -239,12 +240,24 @@ export class ModelCatalog {
     });
   }
 
+  #agentsOf(model: ModelRow, row: Entry['stored']): FoundModel['agents'] {
+    const serving = [...this.#serving.values()];
+    if (!serving.some(({ lacksChatRevision }) => lacksChatRevision)) return undefined;
+    const settings = this.settingsOf(model.name);
+    const offering = new Set(this.#offersOf(model).map(({ device }) => device));
+    const need = row && needOf(model, row, undefined, settings);
+    const fits = (one: ServingDevice): boolean => need !== null && fitKindOf(one, minBytesOf(need), need.isOnnx) !== 'none';
+    const available = serving.filter((one) => permits(settings, one) && !one.draining && one.bar === undefined);
+    const hosts = available.filter((one) => offering.has(one.device) || fits(one));
+    const older = hosts.filter(({ lacksChatRevision }) => lacksChatRevision).map(({ device }) => device);
+    return older.length === 0 ? undefined : { older, revised: hosts.length - older.length };
+  }
+
   #foundOf({ ref, model, createdAt, stored: row, kind, offering, trial }: Entry): FoundModel {
     const settings = this.settingsOf(model.name);
     const own = row === null ? kind : kindOf(row.header);
-    const revised = [...this.#serving.values()].filter(({ lacksChatRevision }) => lacksChatRevision !== true).length;
     const traits = {
-      revisedAgents: revised < this.#serving.size ? revised : undefined,
+      agents: this.#agentsOf(model, row),
       kind: own === 'text' && settings?.template !== undefined ? 'chat' : own,
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),

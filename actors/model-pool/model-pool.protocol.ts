@@ -305,9 +305,9 @@ export interface FoundModel {
   readonly settings?: ModelSettings | undefined;
   /** Undefined if neither a stored file nor a device tells it. */
   readonly kind?: ModelKind | undefined;
-  /** While some serving agents lack `chatRevision`: how many have it. */
-  readonly revisedAgents?: number | undefined;
-  /** That of a stored file. */
+  /** Of the devices that may hold the model: those that lack `chatRevision`, if there are any, and the number of the others. */
+  readonly agents?: { readonly older: readonly string[]; readonly revised: number } | undefined;
+  /** The architecture of a stored file. */
   readonly architecture?: string | undefined;
   /** Left out by coordinators of an older version. */
   readonly images?: ImageInput | undefined;

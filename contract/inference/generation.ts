@@ -145,12 +145,14 @@ const requestFields = {
   templateArguments: z.string().max(MAX_TEMPLATE_ARGUMENTS).optional(),
   /**
    * Selects the prompts and grammars that are newer than version 0.2.0: the nearest effort that the template has, numbers with all their
-   * digits, `\u` escapes, documents and MiniMax M3's calls. Only for agents with the feature `chat-revision-2`. The next two fields and
+   * digits, `\u` escapes, documents and MiniMax M3's calls. Only for agents with the feature `chat-revision-2`. The next three fields and
    * the efforts beyond `COMMON_LEVELS` need it.
    */
   chatRevision: z.literal(2).optional(),
   /** After this many tokens the engine closes the reasoning, and the answer follows. */
   reasoningBudget: Count.min(1).optional(),
+  /** The template variable `documents` must reach the model, even if the template ignores it. */
+  needsDocuments: z.literal(true).optional(),
   /** Replaces the chat template in the model's file. */
   template: Text.optional(),
   /** Runs alone in its batch: the same request gives the same bytes on the same build. */

@@ -125,9 +125,11 @@ async function accept<Parsed extends WholeCompletion>(
     ...ignoredHeader(schemaNotes, SCHEMA_HEADER),
     ...(isFallback && { [FALLBACK_HEADER]: model }),
   };
-  /** An agent of version 0.2.0 has no budget, and its grammar for calls has neither long numbers nor `\u` escapes. */
+  /** An agent of version 0.2.0 has no budget and may drop documents, and its grammar for calls has neither long numbers nor `\u` escapes. */
   function downgraded(): void {
-    if (requests.some(({ reasoningBudget }) => reasoningBudget)) Object.assign(headers, ignoredHeader(['reasoning_budget', ...ignored]));
+    if (requests.some(({ reasoningBudget }) => reasoningBudget)) ignored.unshift('reasoning_budget');
+    if (requests.some(({ needsDocuments }) => needsDocuments)) ignored.unshift('documents');
+    Object.assign(headers, ignoredHeader(ignored));
     if (requests.some(mayCallTools)) Object.assign(headers, ignoredHeader(['narrowed=older-agent', ...schemaNotes], SCHEMA_HEADER));
   }
   return {

@@ -163,8 +163,8 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
   const refused = (why: Failure): Error => new ModelRefused(why, found.model.contextSize);
   const reply = openReply({ choices: requests.length * n, n, sink, refused });
   requests.forEach((asked, prompt) => {
-    // A quorum that needs agents of version 0.2.0 must use a form that they can audit.
-    const older = options.quorum > 1 && options.quorum > (found.revisedAgents ?? Infinity) ? atLevelOne(asked) : null;
+    // A completion that needs agents of version 0.2.0, as its author or its auditors, gets their form from the start.
+    const older = options.quorum > (found.agents?.revised ?? Infinity) ? atLevelOne(asked) : null;
     if (older !== null) options.downgraded?.();
     const request: GenerationRequest = {
       ...(older ?? asked),
@@ -190,6 +190,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
         deviceLimits: by.deviceLimits,
         sharesPrompt: choice > 0 || options.isPromptCharged === true,
         quorum: options.quorum,
+        ...(request.chatRevision && found.agents && { lastResorts: found.agents.older }),
         drafts: found.settings?.drafts !== false,
         ...waitingAs(options.tier),
         ...(resumeState === undefined ? {} : { shown: resumeState(index) }),

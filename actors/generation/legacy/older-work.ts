@@ -31,7 +31,12 @@ export function asOlderAgentsDo(work: Work): Work | null {
 }
 
 /** An agent of version 0.2.0 has three efforts and no budget. Null if the request has that form, or cannot have it. */
-export function atLevelOne({ chatRevision, reasoningBudget: _reasoningBudget, ...request }: GenerationRequest): GenerationRequest | null {
+export function atLevelOne({
+  chatRevision,
+  reasoningBudget: _reasoningBudget,
+  needsDocuments: _needsDocuments,
+  ...request
+}: GenerationRequest): GenerationRequest | null {
   if (chatRevision === undefined || request.template !== undefined) return null;
   return isLevel(request.thinking) ? { ...request, thinking: nearestLevels(request.thinking, COMMON_LEVELS)[0] } : request;
 }

@@ -34,7 +34,8 @@ export function elementReader(prefix: string, typesOf: TypesOf): ArgumentReader 
         const end = start < 0 ? -1 : held.indexOf('>', start + prefix.length);
         if (end < 0) return { json };
         const name = held.slice(start + prefix.length + 1, end);
-        if (name.startsWith('/')) {
+        // A key may begin with a slash too. No element opens after text.
+        if (name === `/${open.at(-1)?.name ?? 'invoke'}` || start > 0) {
           const element = open.pop();
           if (element === undefined) return { json: json + (count === 0 ? '{}' : '}'), rest: held };
           element.text = held.slice(0, start);

@@ -18,7 +18,16 @@ import { legacyTraits, type TemplateTraits, traitsOf } from './template-traits.t
 
 export type ChatRequest = Pick<
   GenerationRequest,
-  'messages' | 'toolUse' | 'plainResults' | 'thinking' | 'templateArguments' | 'grammar' | 'jsonSchema' | 'chatRevision' | 'template'
+  | 'messages'
+  | 'toolUse'
+  | 'plainResults'
+  | 'thinking'
+  | 'templateArguments'
+  | 'grammar'
+  | 'jsonSchema'
+  | 'chatRevision'
+  | 'needsDocuments'
+  | 'template'
 >;
 
 export interface ChatPrompt {
@@ -113,7 +122,7 @@ export class ModelChat {
     const isRevised = request.chatRevision !== undefined;
     const parse = isRevised ? parseExactJson : parseJson;
     const variables = parse(request.templateArguments ?? '{}') as Record<string, unknown>;
-    const messages = isRevised && !this.traits.showsDocuments ? withDocuments(given, variables['documents']) : given;
+    const messages = request.needsDocuments && !this.traits.showsDocuments ? withDocuments(given, variables['documents']) : given;
     const last = messages.at(-1);
     const prefill = prefillOf(messages);
     const continues = prefill !== undefined;

@@ -1,4 +1,5 @@
 import type { GenerationRequest } from '#contract/inference/generation.ts';
+import { EFFORT_LEVELS } from '#contract/inference/reasoning-effort.ts';
 import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { REASONING_CLOSE, REASONING_OPEN } from '#contract/inference/reasoning-text.ts';
 import { callsAsText } from '#contract/inference/tool-text.ts';
@@ -10,6 +11,7 @@ import { UpstreamCalls } from './upstream-calls.ts';
 import { type Choice, type Chunk, type ChunkStream, openAiChunks } from './upstream-chunks.ts';
 import { controlledChunks } from './upstream-reasoning.ts';
 import { refuseUnsupported, type ServerKind, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
+import type { UpstreamTraits } from './upstream-traits.ts';
 
 /** Relays the completion of a server that reports text and no tokens. No other device can continue such a completion. */
 
@@ -113,7 +115,7 @@ function countsOf(usage: Chunk['usage'], pieces: number): Omit<CompletionEnd, 'o
   };
 }
 
-export interface UpstreamModel {
+export interface UpstreamModel extends Pick<UpstreamTraits, 'efforts'> {
   readonly host: Pick<Host, 'scheduler'>;
   readonly http: HttpClient;
   /** The upstream's name for it. */
@@ -123,12 +125,14 @@ export interface UpstreamModel {
 
 /** One completion through OpenAI's paths. @throws ServedError */
 export async function completeByUpstream(
-  { host, http, model, kind = 'other' }: UpstreamModel,
+  { host, http, model, kind = 'other', efforts }: UpstreamModel,
   completion: Completion,
 ): Promise<CompletionEnd> {
   const asked = withDocumentsAsText(completion.request);
   refuseUnsupported(asked, kind);
-  const chunks = controlledChunks(asked, (request) => openAiChunks(http, upstreamCall(model, request, kind)));
+  // vLLM validates the effort, where other servers may print any word into the prompt.
+  const levels = kind === 'vllm' ? EFFORT_LEVELS : efforts;
+  const chunks = controlledChunks(asked, (request) => openAiChunks(http, upstreamCall(model, request, kind)), levels);
   const end = await relayCompletion(host, chunks, completion);
   // The upstream has one cache for all tenants, so its count would reveal their prompts.
   return { ...end, cachedTokens: 0 };

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { ModelChat } from '../chat/model-chat.ts';
 import { createHttpClient, type HttpClient } from '../http-engine/http-client.ts';
 import { ollamaModels } from './ollama-models.ts';
 import { rootOf, UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
@@ -26,6 +27,7 @@ export const ModelList = z.object({ data: z.array(Card).max(10_000) });
 
 const Props = z.object({
   default_generation_settings: z.object({ n_ctx: Tokens }).optional(),
+  chat_template: z.string().optional().catch(undefined),
   modalities: z.object({ vision: z.boolean() }).optional(),
 });
 
@@ -36,10 +38,12 @@ export interface ListedModel extends UpstreamTraits {
 async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Promise<ListedModel[]> {
   // Older releases report the context only here. A proxy may not pass this path on.
   const props = await root.get('/props', Props, AbortSignal.timeout(QUERY_TIMEOUT_MS)).catch(() => null);
+  const { efforts = [] } = ModelChat.of(props?.chat_template ?? '', { controlNames: [], bos: '', eos: '', isSpaced: false })?.traits ?? {};
   return cards.map(({ id, meta }) => ({
     ...UNKNOWN_TRAITS,
     id,
     kind: 'llama-server',
+    ...(efforts.length > 0 && { efforts }),
     contextSize: meta?.n_ctx ?? props?.default_generation_settings?.n_ctx,
     takesImages: props?.modalities?.vision ?? true,
   }));

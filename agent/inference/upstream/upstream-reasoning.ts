@@ -1,5 +1,5 @@
-import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { EFFORT_LEVELS, isLevel, nearestLevels } from '#contract/inference/reasoning-effort.ts';
+import { type GenerationRequest, type Thinking } from '#contract/inference/generation.ts';
+import { COMMON_LEVELS, EFFORT_LEVELS, type EffortLevel, isLevel, nearestLevels } from '#contract/inference/reasoning-effort.ts';
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
@@ -9,18 +9,18 @@ import type { ChunkStream } from './upstream-chunks.ts';
 
 type Start = (request: GenerationRequest) => ChunkStream;
 
-/** Tries the levels from the nearest on, for as long as the server refuses them. */
-function atNearestLevel(request: GenerationRequest, start: Start): ChunkStream {
-  const { thinking: wanted } = request;
-  if (!isLevel(wanted)) return start(request);
+/** Tries the efforts in their order, for as long as the server refuses them. */
+function atFirstAccepted(request: GenerationRequest, start: Start, efforts: readonly Thinking[]): ChunkStream {
   return async function* chunks(signal, onProgress) {
     let refusal: unknown;
-    for (const thinking of nearestLevels(wanted, EFFORT_LEVELS)) {
+    for (const thinking of efforts) {
       try {
         return yield* start({ ...request, thinking })(signal, onProgress);
       } catch (error) {
         // Only an error before the stream has a status.
-        if (!(error instanceof ServedError && error.status !== undefined && /effort|think value/i.test(error.message))) throw error;
+        if (!(error instanceof ServedError) || error.status === undefined) throw error;
+        const isRare = !COMMON_LEVELS.some((level) => level === thinking);
+        if (!/effort|think value/i.test(error.message) && !(isRare && error.code === 'PROMPT')) throw error;
         refusal ??= error;
       }
     }
@@ -28,10 +28,15 @@ function atNearestLevel(request: GenerationRequest, start: Start): ChunkStream {
   };
 }
 
-/** Counts each event of the reasoning as a token. Beyond the budget, a second request without reasoning gets the answer. */
-export function controlledChunks(request: GenerationRequest, start: Start): ChunkStream {
-  const { reasoningBudget: budget } = request;
-  const first = atNearestLevel(request, start);
+/**
+ * Counts each event of the reasoning as a token. Beyond the budget, a second request without reasoning gets the answer.
+ *
+ * @param levels the first attempt has the nearest of these
+ */
+export function controlledChunks(request: GenerationRequest, start: Start, levels: readonly EffortLevel[] = COMMON_LEVELS): ChunkStream {
+  const { reasoningBudget: budget, thinking } = request;
+  const efforts = isLevel(thinking) ? [...nearestLevels(thinking, levels).slice(0, 1), ...nearestLevels(thinking, EFFORT_LEVELS)] : [];
+  const first = efforts.length === 0 ? start(request) : atFirstAccepted(request, start, [...new Set(efforts)]);
   if (budget === undefined) return first;
   return async function* chunks(signal, onProgress) {
     const thoughts: string[] = [];
@@ -44,7 +49,8 @@ export function controlledChunks(request: GenerationRequest, start: Start): Chun
       yield chunk;
     }
     if (thoughts.length <= budget) return;
-    for await (const { usage, ...chunk } of start(answerRequest(request, thoughts.slice(0, budget)))(signal, onProgress))
+    const answer = atFirstAccepted(answerRequest(request, thoughts.slice(0, budget)), start, ['none', ...COMMON_LEVELS]);
+    for await (const { usage, ...chunk } of answer(signal, onProgress))
       yield { ...chunk, usage: usage && { ...usage, completion_tokens: usage.completion_tokens && usage.completion_tokens + budget } };
   };
 }
@@ -56,6 +62,5 @@ function answerRequest({ messages = [], sampling, ...request }: GenerationReques
     ...request,
     messages: messages.map((message, at) => (at === messages.length - 1 ? { ...message, content: message.content + note } : message)),
     sampling: { ...sampling, maxTokens },
-    thinking: 'none',
   };
 }

@@ -21,7 +21,7 @@ function templateArgumentsOf({ templateArguments = '{}' }: GenerationRequest): R
 /** The agent cannot tell whether a server's template renders documents, so they go into the system message. */
 export function withDocumentsAsText(request: GenerationRequest): GenerationRequest {
   const { documents, ...others } = templateArgumentsOf(request);
-  if (!Array.isArray(documents) || request.messages === undefined) return request;
+  if (request.needsDocuments !== true || request.messages === undefined) return request;
   return { ...request, messages: [...withDocuments(request.messages, documents)], templateArguments: JSON.stringify(others) };
 }
 

@@ -1,3 +1,5 @@
+import type { EffortLevel } from '#contract/inference/reasoning-effort.ts';
+
 import type { ServerKind } from './upstream-request.ts';
 
 /** What an upstream reveals about one of its models. */
@@ -8,6 +10,8 @@ export interface UpstreamTraits {
   /** These two are true unless the server denies it. */
   readonly takesImages: boolean;
   readonly canReason: boolean;
+  /** The levels of its template, if the server reveals that. */
+  readonly efforts?: readonly EffortLevel[] | undefined;
 }
 
 export const UNKNOWN_TRAITS: UpstreamTraits = { kind: 'other', contextSize: undefined, takesImages: true, canReason: true };

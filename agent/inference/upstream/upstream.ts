@@ -31,14 +31,14 @@ function createBackend(
   { host, url, key, model, traits = UNKNOWN_TRAITS }: UpstreamOptions,
   onExit: (reason: string) => void,
 ): ServedBackend {
-  const { kind, canReason } = traits;
+  const { kind, canReason, efforts } = traits;
   const http = createHttpClient(url, key);
   const server = { host, ping: (signal: AbortSignal) => http.get('/models', ModelList, signal) };
   const compute = (task: ServedTask): ReturnType<typeof computeByHttp> => computeByHttp(http, { model, prefix: '' }, task);
   const complete = (completion: Completion): Promise<CompletionEnd> =>
     kind === 'ollama'
       ? completeByOllama({ host, http: createHttpClient(rootOf(url), key), model, canReason }, completion)
-      : completeByUpstream({ host, http, model, kind }, completion);
+      : completeByUpstream({ host, http, model, kind, efforts }, completion);
   return {
     pid: undefined,
     async open({ contextSize }, signal) {

@@ -87,7 +87,7 @@ function grammarOf(
   if (isLoose) gbnf.notes.add('unenforced=schema');
   // Where a family writes strings without quotes, one with such limits cannot contain the first character of its closing mark.
   const isLimited = (shape: ValueShape): boolean =>
-    shape.type === 'string' && (shape.automaton !== undefined || Number.isFinite(shape.max));
+    shape.type === 'string' && (shape.automaton !== undefined || Number.isFinite(shape.max) || (shape.min ?? 0) > 0);
   if (callable?.tools.some(({ strict }) => strict) && [...gbnf.shapes.values()].some(isLimited)) gbnf.notes.add('narrowed=strict');
   onNotes?.([...gbnf.notes]);
   return gbnf.toString();

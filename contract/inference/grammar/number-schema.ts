@@ -22,10 +22,10 @@ type Bound = NumberBounds['from'];
 const LEGACY_NUMBER = '"-"? ("0" | [1-9] [0-9]{0,14}) ("." [0-9]{1,15})? ([eE] [-+]? [0-9]{1,2})?';
 const USUAL_NUMBER = '("0" | [1-9] [0-9]*) ("." [0-9]+)? ([eE] ("-" [0-9]{1,3} | "+"? [0-9]{1,2}))?';
 /** Clients read a larger exponent as infinity. */
-const NUMBER = `"-"? ${either([USUAL_NUMBER, ...withExponent(1e100, Number.MAX_VALUE)])}`;
+const UNSIGNED_NUMBER = either([USUAL_NUMBER, ...withExponent(1e100, Number.MAX_VALUE)]);
 
 export function anyNumber(gbnf: Gbnf): string {
-  return gbnf.isLegacy ? LEGACY_NUMBER : gbnf.once('number', () => gbnf.rule('number', NUMBER));
+  return gbnf.isLegacy ? LEGACY_NUMBER : gbnf.once('number', () => gbnf.rule('number', `"-"? ${UNSIGNED_NUMBER}`));
 }
 
 /** OpenAPI's older schemas write `exclusiveMinimum: true` beside a `minimum`. */
@@ -69,6 +69,8 @@ export function numberRule(
   // Version 0.2.0 has no bounds for 64-bit formats.
   const isBounded = [bounds.from, bounds.to].some((bound) => Number.isFinite(isLegacy ? bound : Number(bound)));
   if (!isInteger && !isBounded && step === undefined) return anyNumber(gbnf);
+  const isUnsigned = bounds.from === 0 && !bounds.above && bounds.to === Infinity;
+  if (!isInteger && isUnsigned && step === undefined && !isLegacy) return UNSIGNED_NUMBER;
   if (step !== undefined && Number.isInteger(step) && step > 1) {
     const listed = multiples(stepsBetween(bounds, 0, isLegacy), BigInt(step));
     if (listed !== undefined) return listed;

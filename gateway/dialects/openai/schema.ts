@@ -217,6 +217,7 @@ export function parseChatRequest(body: unknown, randomSeed: () => number, images
     }),
     ...reasoningFieldsOf(thinking, budgetOf(data)),
     ...templateArgumentsOf(data, refuse),
+    ...(data.documents?.length ? { needsDocuments: true as const } : {}),
     ...runOf(data),
     ...outputFieldsOf(output, ignored),
   };

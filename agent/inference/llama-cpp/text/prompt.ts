@@ -36,6 +36,7 @@ export type PromptRequest = Pick<
   | 'plainResults'
   | 'templateArguments'
   | 'chatRevision'
+  | 'needsDocuments'
   | 'template'
   | 'messages'
   | 'prompt'

@@ -122,8 +122,8 @@ describe('on an agent of version 0.2.0', () => {
   withAgents(released);
 
   it.each([false, true])('the response names what is lost (stream: %s)', async (stream) => {
-    const { status, headers } = await chat({ ...FORCED, reasoning_effort: 'minimal', thinking_budget: 9, stream });
-    expect([status, headers.get('x-corpgrid-ignored')]).toEqual([200, 'reasoning_budget']);
+    const { status, headers } = await chat({ ...FORCED, reasoning_effort: 'minimal', thinking_budget: 9, documents: ['a'], stream });
+    expect([status, headers.get('x-corpgrid-ignored')]).toEqual([200, 'documents, reasoning_budget']);
     expect(headers.get('x-corpgrid-schema')).toContain('narrowed=older-agent');
   });
 
@@ -136,6 +136,10 @@ describe('on an agent of version 0.2.0', () => {
 
   describe('beside a current one', () => {
     withAgents(current);
+
+    it('a call goes to the current agent, although only the older one has the model loaded', async () => {
+      await expect.poll(async () => (await chat({ ...FORCED, reasoning_effort: 'none' })).text, { timeout: 90_000 }).toContain(ID);
+    });
 
     it('a quorum confirms calls, whichever of them writes', async () => {
       const request = { ...FORCED, reasoning_effort: 'none', quorum: 2 };

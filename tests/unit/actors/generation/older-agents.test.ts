@@ -241,3 +241,17 @@ it.each([
     expect(asked.map((message) => [message.resume?.tokens, message.drafts])).toEqual([[[100, 101], drafts]]);
   });
 });
+
+it('a last resort gets a completion only when no other device can take it', async () => {
+  await withSystem(async (stage) => {
+    const old = heldDevice(stage, 'a');
+    const young = heldDevice(stage, 'b');
+    const play = await setUp(stage, [old, young]);
+    play.ask(1, 'key', {}, { lastResorts: [old.name] });
+    await stage.host.settle();
+    expect([old.asked.length, young.asked.length]).toEqual([0, 1]);
+    young.end(UNFIT);
+    await stage.host.settle();
+    expect(old.asked).toHaveLength(1);
+  });
+});

@@ -71,7 +71,9 @@ describe.each([
   });
 
   it('shows documents once', () => {
-    expect(promptOf(chat, { templateArguments: '{"documents":[{"text":"closes at five"}]}' }).split('closes at five')).toHaveLength(2);
+    expect(
+      promptOf(chat, { needsDocuments: true, templateArguments: '{"documents":[{"text":"closes at five"}]}' }).split('closes at five'),
+    ).toHaveLength(2);
   });
 
   if (reasoning === undefined) return;
@@ -93,6 +95,12 @@ describe('MiniMax M3', () => {
     const reply = `<tool_call>\n<invoke name="put">${elements}</invoke>\n</tool_call>`.replaceAll('<', ']<]minimax[>[<');
     expect(read(chat, request, `</mm:think>${reply}`)).toContain('{"rows": [{"item": "7"}, {"invoke": 7}, {}], "none": []}');
     expect(read(chat, request, reply.replace('<invoke>7', '<invoke>x'))).toBeNull();
+  });
+
+  it('does not take a key that begins with a slash for a closing tag', () => {
+    const request = { toolUse: { ...toolUse, tools: [{ name: 'put', parameters: '{"type":"object"}' }] } };
+    const reply = '<tool_call>\n<invoke name="put"><files></etc/a>x<//etc/a></files><mode>w</mode></invoke>\n</tool_call>';
+    expect(read(chat, request, reply.replaceAll('<', ']<]minimax[>[<'))).toContain('{"files": {"/etc/a": "x"}, "mode": "w"}');
   });
 
   it('does not show the closing mark before an answer without reasoning', () => expect(read(chat, {}, '</mm:think>Yes')).toBe('Yes'));

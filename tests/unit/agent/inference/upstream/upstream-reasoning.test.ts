@@ -47,6 +47,18 @@ it('an upstream that refuses an effort gets the nearest one that it takes', asyn
   await expect(ask(refusal, { thinking: 'high' })).rejects.toMatchObject({ code: 'PROMPT' });
 });
 
+it('an unknown upstream gets a common level, and the variable `documents` unchanged', async () => {
+  const { calls } = await ask(ANSWER, { thinking: 'max', templateArguments: '{"documents":["five"]}' });
+  expect(calls).toMatchObject([{ body: { reasoning_effort: 'high', chat_template_kwargs: { documents: ['five'] } } }]);
+});
+
+it('an upstream that cannot turn reasoning off answers at its lowest level after the budget', async () => {
+  const endless = events(Array.from('abc', (reasoning) => ({ choices: [{ delta: { reasoning } }] })));
+  const replies: Record<string, Reply> = { high: endless, none: json({ error: 'Invalid value' }, 400), low: ANSWER };
+  const reply: Reply = (response, call) => replies[String(effortOf(call))]?.(response, call);
+  expect(await ask(reply, { thinking: 'high', reasoningBudget: 1 })).toMatchObject({ text: '<think>a</think>Yes' });
+});
+
 it('an upstream that reasons beyond the budget is asked for its answer', async () => {
   const endless = events(
     Array.from('abcde', (reasoning) => ({ choices: [{ delta: { reasoning } }] })),
@@ -62,7 +74,11 @@ it('an upstream that reasons beyond the budget is asked for its answer', async (
 
 it('Ollama gets documents as text, and its calls keep their digits', async () => {
   const line = '{"message":{"tool_calls":[{"function":{"name":"f","arguments":{"id":1846512345678901234}}}]},"done":true}\n';
-  const { text, calls } = await ask((response) => response.end(line), { templateArguments: '{"documents":["five"]}' }, completeByOllama);
+  const { text, calls } = await ask(
+    (response) => response.end(line),
+    { needsDocuments: true, templateArguments: '{"documents":["five"]}' },
+    completeByOllama,
+  );
   expect(text).toContain('{"id":1846512345678901234}');
   expect(calls[0]?.body).toMatchObject({ messages: [{ role: 'system', content: expect.stringContaining('five') }, {}] });
 });

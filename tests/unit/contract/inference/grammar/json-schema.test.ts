@@ -48,6 +48,7 @@ const words: [schema: unknown, good: string[], bad: string[]][] = [
   [{ type: ['integer', 'string'], format: 'date' }, ['7', '"2026-11-24"'], ['"soon"']],
   [{ type: ['number', 'null'], format: 'double', example: 1 }, ['1.5', '-7', 'null'], ['"1"']],
   [{ type: 'number', exclusiveMinimum: 0, maximum: 1 }, ['0.5', '1', '1.0', '0.001', '5e-1'], ['0', '0.0', '1.01', '-0.5', '5e1', '1e-400']],
+  [{ type: 'number', minimum: 0 }, ['0', '50e-6', '0.5e-3'], ['-1', '-1e-3']],
   [{ type: 'number', minimum: 0, multipleOf: 0.01 }, ['0', '12.5', '3.99'], ['3.999', '-1']],
   [{ allOf: [{ type: 'object', properties: { a: { type: 'null' } }, required: ['a'] }, { properties: { b: { type: 'null' } }, type: 'object' }] }, ['{"a":null}', '{"a":null,"b":null}'], ['{"b":null}']],
 ]; // prettier-ignore
