@@ -137,8 +137,8 @@ class DiskJournal implements Journal {
     const latest = new Map(found.map((one) => [fenceText(one.vote.fence), one]));
     for (const [key, one] of [...latest].sort(([, a], [, b]) => a.at - b.at || a.vote.fence.seq - b.vote.fence.seq)) {
       if (one.isAcknowledged) this.#acknowledged.set(key, one.at);
-      // A vote has neither a file nor bytes if its output was uploaded already.
-      else this.#keep(one, files.has(key) ? path.join(this.#outputs, key) : null);
+      // A missing output was uploaded already, or another program has removed it. The reply to its offer tells which.
+      else this.#keep(one, files.has(key) || one.vote.bytes === undefined ? path.join(this.#outputs, key) : null);
     }
     for (const name of files) if (!this.#pending.get(wholeOf(name))?.file) await rm(path.join(this.#outputs, name), { force: true });
     await this.tidy();

@@ -181,7 +181,7 @@ describe.each(DAMAGES)('an agent that starts with a file that is %s', (kind) => 
     ];
     for (const pattern of patterns) await damage(pick(pattern), kind, random);
     agent = await grid.startAgent('desk');
-    await untilDone(grid.client, job);
+    await waitUntil('the job is done', async () => (await grid.client.job(job.id)).state === 'done', 60_000, 100);
     expect((await grid.client.shard(job.id, 0)).output?.sha256).toBe(sha256Hex(result));
     await run();
     await run('module');

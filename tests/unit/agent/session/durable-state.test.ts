@@ -107,6 +107,12 @@ describe('the journal of votes', () => {
     expect(await logged()).toEqual([3, 4]);
   });
 
+  it('does not take an output that was removed before a restart for an uploaded one', async () => {
+    const { bytes: _bytes, ...large } = vote(1);
+    await (await openJournal(folder, log, { clock })).add(large);
+    expect((await openJournal(folder, log, { clock })).outputOf(large.fence)).toBe(path.join(folder, 'outputs', '1.1'));
+  });
+
   it('keeps large outputs beside their votes, also over a restart, and removes them with them', async () => {
     const { bytes: _bytes, ...large } = { ...vote(1), output: { sha256: 'a'.repeat(64), size: 6 } };
     const made = path.join(folder, 'made');
