@@ -1,3 +1,5 @@
+import { DEPLOYMENT } from './testing/deployment-tools.ts';
+import { hasPackages, inSystem, IS_X64, onPath } from './testing/tool-checks.ts';
 import type { Tool } from './testing/tool.ts';
 
 /** The programs that tests need: how to check each, which files use it, and how `npm run tools` installs it. */
@@ -5,7 +7,6 @@ import type { Tool } from './testing/tool.ts';
 const EVERY_FILE = '**/*';
 const GIVEN_SERVERS = 'integration/given-servers.slow';
 const NETWORK = 'faults/network.slow';
-const CONTAINERS = 'integration/deploy/containers.slow';
 const MANUAL = 'integration/manual.slow';
 const OLLAMA_CLIENTS = 'conformance/ollama-clients.slow';
 const CODING_AGENTS = 'conformance/coding-agents.slow';
@@ -16,12 +17,6 @@ const BUILDS = 'integration/builds/{conda,packages,images,notebook,pypi,function
 const TRANSCRIPTION = '{integration/transcription/*,e2e/ui-transcription}.slow';
 const IN_SANDBOX = 'integration/{built-environments,commands,sdk,workers,functions,references,package}.slow';
 
-const IS_X64 = 'test "$(uname -m)" = x86_64';
-const onPath = (names: string): string => `for name in ${names}; do command -v $name || exit; done`;
-/** A sandbox sees only the system's programs. */
-const inSystem = (names: string): string => `for name in ${names}; do test -x /usr/bin/$name || exit; done`;
-const hasPackages = (variable: string, names: string): string =>
-  `"\${${variable}:-python3}" -c "import sys, importlib.metadata as m; list(map(m.version, sys.argv[1:]))" ${names}`;
 /** The engine's lockfile has the versions. */
 const installEngine = (name: string): string => `npm ci --prefix "$ROOT/agent/engines/${name}" --ignore-scripts --no-audit --no-fund`;
 
@@ -461,50 +456,6 @@ const PLATFORMS: readonly Tool[] = [
   },
   { name: 'wixl', check: onPath('wixl'), files: ['integration/platforms/msi.slow'], recipe: { apt: 'wixl' } },
   { name: 'msibuild', check: onPath('msibuild'), files: ['integration/platforms/msi.slow'], recipe: { apt: 'msitools' } },
-];
-
-const DEPLOYMENT: readonly Tool[] = [
-  {
-    name: 'slurm',
-    check: 'ip -V && strace -V && unshare --net "$CORPGRID_SLURM/usr/sbin/slurmd-wlm" -V',
-    files: ['integration/deploy/slurm.slow'],
-    needs: ['namespaces', 'micromamba'],
-    variable: ['CORPGRID_SLURM', '.'],
-    recipe: { apt: 'slurm-wlm-basic-plugins libreadline8 strace', unpack: 'slurmctld slurmd slurm-client munge' },
-  },
-  {
-    name: 'podman',
-    check: `${onPath('runc catatonit iptables debootstrap')}; unshare --net "\${CORPGRID_PODMAN:-/usr/bin/podman}" --version`,
-    files: [CONTAINERS],
-    needs: ['namespaces', 'debootstrap', 'garage'],
-    variable: ['CORPGRID_PODMAN', 'usr/bin/podman'],
-    recipe: {
-      apt: 'conmon golang-github-containers-common libdevmapper1.02.1 libgpgme11 libsubid4 runc catatonit netavark aardvark-dns iptables',
-      unpack: 'podman',
-    },
-  },
-  {
-    name: 'compose',
-    check: '"${CORPGRID_COMPOSE:-docker-compose}" version',
-    files: [CONTAINERS],
-    variable: ['CORPGRID_COMPOSE', 'bin/docker-compose'],
-    recipe: { conda: 'docker-compose=5.5.1' },
-  },
-  {
-    name: 'kubernetes',
-    check: 'cd "${CORPGRID_KUBERNETES:?}" && ls etcd kube-apiserver kube-controller-manager kubectl helm',
-    files: [/CORPGRID_KUBERNETES/],
-    needs: ['jq', 'curl'],
-    variable: ['CORPGRID_KUBERNETES', 'bin'],
-    recipe: { conda: 'kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16' },
-  },
-  {
-    name: 'prometheus',
-    check: '"${CORPGRID_PROMETHEUS:-prometheus}" --version',
-    files: [/CORPGRID_PROMETHEUS/],
-    variable: ['CORPGRID_PROMETHEUS', 'usr/bin/prometheus'],
-    recipe: { unpack: 'prometheus' },
-  },
 ];
 
 export const TOOLS: readonly Tool[] = [...SYSTEM, ...SERVERS, ...WORKLOADS, ...GPUS, ...MODELS, ...PLATFORMS, ...DEPLOYMENT];

@@ -24,7 +24,7 @@ export function jumpMeter(clock: Clock): () => number {
 function withoutLast(jumps: ClockRecord['jumps'], ms: number): ClockRecord['jumps'] {
   const last = jumps.at(-1);
   if (last === undefined) return [];
-  return last.ms > ms ? jumps.with(-1, { ...last, ms: last.ms - ms }) : withoutLast(jumps.slice(0, -1), ms - last.ms);
+  return last.ms > ms ? jumps.with(jumps.length - 1, { ...last, ms: last.ms - ms }) : withoutLast(jumps.slice(0, -1), ms - last.ms);
 }
 
 /** The record after a check at `wall`, by a coordinator that has run for `ranMs` since its own last check. */

@@ -60,8 +60,6 @@ const SPACE_CHECK_BYTES = 64 * 1024 ** 2;
 /** Longer than any request waits for the rest of its body. */
 const ABANDONED_MS = 3_600_000;
 const IDLE_MS = 600_000;
-/** How long a refused object makes the store count as short. */
-const REFUSED_MS = 3_600_000;
 const MAX_PARALLEL_RENAMES = 8;
 /** A client could notice the time that reading or deleting a larger file takes. */
 const LARGE_BYTES = 1024 ** 2;
@@ -88,18 +86,11 @@ export async function openDiskObjects({
   const folderOf = (sha256: string): string => dirname(fileOf(sha256));
   const stagedFileOf = (area: string, sha256: string): string => join(staged, `${area}-${checkedName(sha256)}`);
 
-  /** The last object that did not fit. */
-  let refused = { bytes: 0, at: 0 };
-  async function hasRoom(bytes: number): Promise<boolean> {
-    const { free, total } = await diskOf(uploads);
-    const fits = free - bytes >= (reserveBytes ?? objectReserve(total));
-    if (!fits && bytes < total) refused = { bytes, at: clock.wall() };
-    return fits;
-  }
+  const room = diskRoom(uploads, { clock, reserveBytes });
 
   /** @throws GridError UNREACHABLE if writing this many bytes would use up the reserve */
   async function checkFreeSpace(bytes: number): Promise<void> {
-    if (!(await hasRoom(bytes))) throw noSpace(folder);
+    if (!(await room.hasRoom(bytes))) throw noSpace(folder);
   }
 
   /** Moves a file into the store. A large copy that it replaces is freed in the background. */
@@ -156,15 +147,9 @@ export async function openDiskObjects({
   const objects: Objects = {
     ...diskReader(folder),
     put: async (source, expected) => (await store(source instanceof Uint8Array ? source : copied(source), expected)).ref,
-    resume: (owner, ref) => resumeOnDisk({ folder: partial, hasRoom, storeThrough }, owner, ref),
+    resume: (owner, ref) => resumeOnDisk({ folder: partial, hasRoom: room.hasRoom, storeThrough }, owner, ref),
 
-    async verify(sha256) {
-      const file = await openToRead(fileOf(sha256));
-      if (file === null) return false;
-      const hash = createHash('sha256');
-      for await (const chunk of file.createReadStream()) hash.update(chunk as Buffer);
-      return hash.digest('hex') === sha256;
-    },
+    verify: (sha256) => hasHash(fileOf(sha256), sha256),
 
     async quarantine(sha256) {
       const target = quarantineFile(folder, sha256);
@@ -194,12 +179,7 @@ export async function openDiskObjects({
       }
     },
 
-    hasRoom,
-    capacity: () => diskOf(uploads).then(({ total }) => total - objectReserve(total)),
-    async isShort() {
-      const disk = await diskOf(uploads);
-      return isShort(disk) || (clock.wall() - refused.at < REFUSED_MS && disk.free - refused.bytes < objectReserve(disk.total));
-    },
+    ...room,
     endUploads: async (before, unfinishedBefore = before) =>
       (await removeOlder(uploads, before)) + (await removeOlder(staged, before)) + (await removeOlder(partial, unfinishedBefore)),
 
@@ -324,4 +304,37 @@ function noSpace(folder: string, cause?: unknown): GridError {
     fix: FREE_SPACE_FIX,
     cause,
   });
+}
+
+/** How long a refused object makes the store count as short. */
+const REFUSED_MS = 3_600_000;
+
+/** What the disk of this folder can still take. */
+function diskRoom(
+  folder: string,
+  { clock, reserveBytes }: Readonly<{ clock: DiskObjectsOptions['clock']; reserveBytes: number | undefined }>,
+) {
+  /** The last object that did not fit. */
+  let refused = { bytes: 0, at: 0 };
+  return {
+    hasRoom: async (bytes: number): Promise<boolean> => {
+      const { free, total } = await diskOf(folder);
+      const fits = free - bytes >= (reserveBytes ?? objectReserve(total));
+      if (!fits && bytes < total) refused = { bytes, at: clock.wall() };
+      return fits;
+    },
+    capacity: (): Promise<number> => diskOf(folder).then(({ total }) => total - objectReserve(total)),
+    async isShort(): Promise<boolean> {
+      const disk = await diskOf(folder);
+      return isShort(disk) || (clock.wall() - refused.at < REFUSED_MS && disk.free - refused.bytes < objectReserve(disk.total));
+    },
+  };
+}
+
+async function hasHash(path: string, sha256: string): Promise<boolean> {
+  const file = await openToRead(path);
+  if (file === null) return false;
+  const hash = createHash('sha256');
+  for await (const chunk of file.createReadStream()) hash.update(chunk as Buffer);
+  return hash.digest('hex') === sha256;
 }

@@ -72,6 +72,8 @@ export function llamaServer(options: LlamaServerOptions): StartEngine {
   return (events, visible) => serveEngine(options.host, events, (onExit) => createBackend({ ...options, visible }, events, onExit));
 }
 
+const FIXED_FLAGS = ['--jinja', '--offline', '--no-webui', '--no-slots'];
+
 type Launch = LlamaServerOptions & { readonly visible: Readonly<Record<string, string>> | undefined };
 
 function createBackend(
@@ -106,14 +108,7 @@ function createBackend(
       ...(adapter && { '--lora-scaled': `${path.relative('', adapter.path)}:${adapter.scale}` }),
     };
     const purpose = readModelPurpose(modelPath);
-    const args = [
-      ...Object.entries(settings).flat(),
-      ...forPurpose(purpose, contextSize),
-      '--jinja',
-      '--offline',
-      '--no-webui',
-      '--no-slots',
-    ];
+    const args = [...Object.entries(settings).flat(), ...forPurpose(purpose, contextSize), ...FIXED_FLAGS];
     // Without layers, the server would still compute large batches on a GPU.
     args.push(...forProjector(load), ...(gpu === false ? ['--device', 'none'] : []));
     const env = {

@@ -13,6 +13,22 @@ import { MODEL, type Scene, TENANT } from './scene.ts';
 
 type Holder = KeySummary & { readonly key: string; readonly client: GridClient };
 
+const MODEL_REQUESTS = {
+  '/v1/chat/completions': CHAT,
+  '/v1/completions': COMPLETION,
+  '/v1/responses': RESPONSE,
+  '/v1/responses/compact': RESPONSE,
+  '/v1/responses/input_tokens': RESPONSE,
+  '/apply-template': CHAT,
+  '/v1/messages': MESSAGE,
+  '/v1/messages/count_tokens': MESSAGE,
+  '/tokenize': { model: MODEL, content: 'a' },
+  '/detokenize': { model: MODEL, tokens: [300] },
+  '/v1/embeddings': { model: MODEL, input: 'a' },
+  '/v1/rerank': { model: MODEL, query: 'a', documents: ['a'] },
+  '/v1/score': { model: MODEL, text_1: 'a', text_2: 'a' },
+};
+
 export function rolesSuite(sceneOf: () => Scene): void {
   async function newKey(settings: object): Promise<Holder> {
     const { admin, url } = sceneOf();
@@ -55,22 +71,7 @@ export function rolesSuite(sceneOf: () => Scene): void {
   describe('model scopes', () => {
     it('hide other models from every endpoint and list', async () => {
       const { client } = await newKey({ role: 'submitter', models: ['another', `${MODEL}-*`] });
-      const requests = {
-        '/v1/chat/completions': CHAT,
-        '/v1/completions': COMPLETION,
-        '/v1/responses': RESPONSE,
-        '/v1/responses/compact': RESPONSE,
-        '/v1/responses/input_tokens': RESPONSE,
-        '/apply-template': CHAT,
-        '/v1/messages': MESSAGE,
-        '/v1/messages/count_tokens': MESSAGE,
-        '/tokenize': { model: MODEL, content: 'a' },
-        '/detokenize': { model: MODEL, tokens: [300] },
-        '/v1/embeddings': { model: MODEL, input: 'a' },
-        '/v1/rerank': { model: MODEL, query: 'a', documents: ['a'] },
-        '/v1/score': { model: MODEL, text_1: 'a', text_2: 'a' },
-      };
-      for (const [path, body] of Object.entries(requests))
+      for (const [path, body] of Object.entries(MODEL_REQUESTS))
         await expect(client.post(path, body), path).rejects.toMatchObject({ code: 'NOT_FOUND' });
       await expect(client.get(`/v1/models/${MODEL}`)).rejects.toMatchObject({ code: 'NOT_FOUND' });
       expect(await listed(client, '/v1/models')).toEqual([]);

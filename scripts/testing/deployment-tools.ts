@@ -1,0 +1,49 @@
+import { onPath } from './tool-checks.ts';
+import type { Tool } from './tool.ts';
+
+const CONTAINERS = 'integration/deploy/containers.slow';
+
+/** The tools that test the files in deploy/. */
+export const DEPLOYMENT: readonly Tool[] = [
+  {
+    name: 'slurm',
+    check: 'ip -V && strace -V && unshare --net "$CORPGRID_SLURM/usr/sbin/slurmd-wlm" -V',
+    files: ['integration/deploy/slurm.slow'],
+    needs: ['namespaces', 'micromamba'],
+    variable: ['CORPGRID_SLURM', '.'],
+    recipe: { apt: 'slurm-wlm-basic-plugins libreadline8 strace', unpack: 'slurmctld slurmd slurm-client munge' },
+  },
+  {
+    name: 'podman',
+    check: `${onPath('runc catatonit iptables debootstrap')}; unshare --net "\${CORPGRID_PODMAN:-/usr/bin/podman}" --version`,
+    files: [CONTAINERS],
+    needs: ['namespaces', 'debootstrap', 'garage'],
+    variable: ['CORPGRID_PODMAN', 'usr/bin/podman'],
+    recipe: {
+      apt: 'conmon golang-github-containers-common libdevmapper1.02.1 libgpgme11 libsubid4 runc catatonit netavark aardvark-dns iptables',
+      unpack: 'podman',
+    },
+  },
+  {
+    name: 'compose',
+    check: '"${CORPGRID_COMPOSE:-docker-compose}" version',
+    files: [CONTAINERS],
+    variable: ['CORPGRID_COMPOSE', 'bin/docker-compose'],
+    recipe: { conda: 'docker-compose=5.5.1' },
+  },
+  {
+    name: 'kubernetes',
+    check: 'cd "${CORPGRID_KUBERNETES:?}" && ls etcd kube-apiserver kube-controller-manager kubectl helm',
+    files: [/CORPGRID_KUBERNETES/],
+    needs: ['jq', 'curl'],
+    variable: ['CORPGRID_KUBERNETES', 'bin'],
+    recipe: { conda: 'kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16' },
+  },
+  {
+    name: 'prometheus',
+    check: '"${CORPGRID_PROMETHEUS:-prometheus}" --version',
+    files: [/CORPGRID_PROMETHEUS/],
+    variable: ['CORPGRID_PROMETHEUS', 'usr/bin/prometheus'],
+    recipe: { unpack: 'prometheus' },
+  },
+];
