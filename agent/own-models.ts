@@ -11,7 +11,7 @@ import { upstream } from '#agent/inference/upstream/upstream.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
 import type { OfferedModel, OfferedUpstream } from '#agent/models/offered-model.ts';
 import { isProjectorName, withProjectors } from '#agent/models/own-projectors.ts';
-import { memoryBytes } from '#agent/telemetry/memory.ts';
+import { usableMemoryBytes } from '#agent/telemetry/group-kill.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { defaultUseOf } from '#contract/gguf/default-context.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
@@ -32,7 +32,7 @@ export function sized(
   const gpuBytes = gpus.reduce((sum, gpu) => sum + (gpu.engine === undefined || gpu.unified === true ? 0 : gpu.memoryBytes), 0);
   return {
     ...model,
-    ...defaultUseOf(model.file.header, [{ memoryBytes: Math.min(memoryBytes(), maxMemoryBytes), gpuBytes }], { sequences }),
+    ...defaultUseOf(model.file.header, [{ memoryBytes: Math.min(usableMemoryBytes(), maxMemoryBytes), gpuBytes }], { sequences }),
   };
 }
 

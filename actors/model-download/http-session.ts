@@ -71,13 +71,18 @@ export async function get(
   for (let hop = 0; hop <= MAX_REDIRECTS; hop++) {
     isHub &&= hub !== undefined && at.origin === URL.parse(hub.url)?.origin;
     const token = isHub ? hub?.token : undefined;
-    const response = await fetch(at, { headers: { ...headers, ...authorization(token) }, redirect: 'manual', signal });
+    const { host } = at;
+    const init = { headers: { ...headers, ...authorization(token) }, redirect: 'manual', signal } as const;
+    const response = await fetch(at, init).catch((error: unknown) => {
+      throw signal.aborted ? error : new Error(`the coordinator cannot reach ${host}: ${reasonOf(error)}`);
+    });
     sha256 ??= /^"?([0-9a-f]{64})"?$/.exec(response.headers.get('x-linked-etag') ?? '')?.[1];
     if (response.status === 200 || response.status === 206) return { response, url: at.href, sha256 };
     await response.body?.cancel();
     const location = response.headers.get('location');
     if (response.status < 300 || response.status >= 400 || location === null) {
-      throw retryableError(response) ?? (isHub ? hubRefusal(response, token !== undefined) : null) ?? refusal(response.status);
+      const known = retryableError(response) ?? (isHub ? hubRefusal(response, token !== undefined) : null);
+      throw known ?? refusal(response.status, host, new URL(url).host);
     }
     at = new URL(location, at);
     if (!/^https?:$/.test(at.protocol)) throw new GridError('MODEL_FAILED', 'the server redirects to a URL that is not http(s)');
@@ -117,11 +122,17 @@ function hubRefusal({ status, headers }: Response, hasToken: boolean): GridError
   return status === 403 && hasToken ? refuse('HF_TOKEN has no access to the repository', SET_TOKEN) : null;
 }
 
-function refusal(status: number): GridError {
-  return new GridError('MODEL_FAILED', `the server answered ${status}`, {
-    path: 'source',
-    fix: status === 401 || status === 403 ? 'the file is not public; download it yourself and give the local file' : 'check the address',
-  });
+/** A firewall may answer 403 in the name of any host. */
+function refusal(status: number, host: string, firstHost: string): GridError {
+  const isRedirected = host !== firstHost;
+  const byHand = 'download it yourself and give the local file';
+  const allow = `check that your firewall or proxy lets the coordinator reach ${host}`;
+  const fixes: Readonly<Record<number, string>> = {
+    401: `the file is not public; ${byHand}`,
+    403: isRedirected ? allow : `${allow}; if the file is not public, ${byHand}`,
+  };
+  const server = isRedirected ? `${firstHost} redirects to ${host}, which` : host;
+  return new GridError('MODEL_FAILED', `${server} answered ${status}`, { path: 'source', fix: fixes[status] ?? 'check the address' });
 }
 
 function reasonOf(error: unknown): string {

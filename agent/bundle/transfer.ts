@@ -38,6 +38,9 @@ export class OutageError extends Error {}
 /** The store refused the signed URL, which may have expired. The grid issues a new one on request. */
 export class AddressError extends TransferError {}
 
+/** The temporary credentials that signed the URL have ended. A new URL works once the coordinator has renewed them. */
+export class ExpiredCredentialsError extends AddressError {}
+
 const STALL_MS = 10_000;
 /** The consecutive failures without progress that end a transfer: enough for a coordinator to restart. */
 const TRIES = 8;
@@ -98,10 +101,13 @@ export function storedBytes(
 /** Throws for a failed response: a plain Error if it is worth retrying, and otherwise a TransferError. */
 export async function expectOk(response: Response, what: string): Promise<void> {
   if (response.ok) return;
-  // Garage reports an expired address with 400, other stores with 403.
-  const isAddress = response.status === 400 ? (await response.text()).includes('Date is too old') : response.status === 403;
+  const body = response.status === 400 ? await response.text() : '';
   if (!response.bodyUsed) await response.body?.cancel();
   const message = storeAnswered(what, response.status);
   if (response.status >= 500 || response.status === 429) throw new Error(message);
-  throw new (isAddress ? AddressError : TransferError)(message, { failure: { code: 'transfer' } });
+  const options = { failure: { code: 'transfer' } } as const;
+  if (/<Code>(?:ExpiredToken|TokenRefreshRequired)</.test(body)) throw new ExpiredCredentialsError(message, options);
+  // Garage reports an expired address with 400, other stores with 403.
+  const isAddress = response.status === 403 || body.includes('Date is too old');
+  throw new (isAddress ? AddressError : TransferError)(message, options);
 }

@@ -9,7 +9,7 @@ import { IS_CLONE } from '#runtime/programs/locations.js';
 
 import { type EngineName, ENGINES, installCommand, isEngineInstalled } from './engines.ts';
 
-/** The most that each takes on disk. `cpu` and `webgpu` count as parts of the agent. */
+/** The most that each takes on disk. `cpu`, `libstdcxx` and `webgpu` count as parts of the agent. */
 const DISK_MIB: Readonly<Partial<Record<EngineName, number>>> = {
   cuda: 560,
   vulkan: 100,
@@ -24,6 +24,8 @@ const bytesOf = (engine: EngineName): number => (DISK_MIB[engine] ?? 0) * MIB;
 const POLL_MS = 500;
 /** Otherwise each load would wait for the same failure. */
 const RETRY_MS = 300_000;
+/** Each load tries these again, because it fails without them. */
+const WITHOUT_FALLBACK: readonly EngineName[] = ['cpu', 'libstdcxx', 'onnx'];
 
 interface InstallsArgs {
   readonly bulk: BulkWork;
@@ -69,7 +71,7 @@ export class EngineInstalls {
   async need(engine: EngineName, { signal, onProgress }: Waiter, isOptional = false): Promise<void> {
     const { bulk } = this.#args;
     const { end } = this.#installs.get(engine) ?? {};
-    if (end && (engine === 'cpu' || engine === 'onnx' || bulk.host.clock.now() - end.at > RETRY_MS)) this.#installs.delete(engine);
+    if (end && (WITHOUT_FALLBACK.includes(engine) || bulk.host.clock.now() - end.at > RETRY_MS)) this.#installs.delete(engine);
     while (!isEngineInstalled(engine)) {
       const install = this.#installs.get(engine) ?? this.#start(engine);
       if (install.end) throw install.end.error;

@@ -12,7 +12,7 @@ import { type PinnedBuild, pinnedBuilds } from '#runtime/release/pinned-archives
 export const CUDA_RUNTIMES = ['cuda-12', 'cuda-13'] as const;
 /** In the order of preference. On Linux, the first is tested, the second is the newest, and the third is large and slow on a CPU. */
 export const SERVERS = ['llama-server', 'llama-server-new', 'llama-server-mkl'] as const;
-const FROM_ARCHIVES = [...SERVERS, ...CUDA_RUNTIMES] as const;
+const FROM_ARCHIVES = [...SERVERS, ...CUDA_RUNTIMES, 'libstdcxx'] as const;
 export const ENGINES = ['cpu', 'cuda', 'vulkan', 'webgpu', ...FROM_ARCHIVES, 'onnx'] as const;
 export type EngineName = (typeof ENGINES)[number];
 

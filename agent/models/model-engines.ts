@@ -2,6 +2,7 @@ import path from 'node:path';
 
 import type { EngineInstalls, Waiter } from '#agent/engines/engine-installs.ts';
 import { engineFiles, type EngineName, isEngineInstalled, SERVER_PROGRAM } from '#agent/engines/engines.ts';
+import { cxxRuntime } from '#agent/engines/system-needs.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { type GpuPlan, planGpus, type PlanOptions, unusedText } from '#agent/inference/gpu-plan.ts';
 import { installingTrial, tryLlamaServer, tryOwnEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
@@ -49,7 +50,7 @@ export class ModelEngines {
   /** @param gpus those that the grid has chosen. It never chooses one without a known memory of its own. */
   async builtIn(gpus: readonly number[], waiter: Waiter): Promise<ReadyEngine> {
     const { installs, plan: advertised } = this.#args;
-    await installs.need('cpu', waiter);
+    await this.#needCpu(waiter);
     if (!this.#isFinal && (gpus.length + this.#lacking.length > 0 || advertised.gpus.some(({ memoryBytes }) => memoryBytes === 0))) {
       const lacking = new Set<EngineName>();
       const install = async (name: EngineName): Promise<void> => {
@@ -66,7 +67,7 @@ export class ModelEngines {
   }
 
   async server(name: EngineName, file: ModelFile, waiter: Waiter): Promise<ReadyEngine> {
-    await this.#args.installs.need('cpu', waiter);
+    await this.#needCpu(waiter);
     await this.#args.installs.need(name, waiter, true);
     const vocabulary = this.#samples.get(file) ?? (await sampleVocabulary(file.path, waiter.signal));
     this.#samples.set(file, vocabulary);
@@ -83,6 +84,10 @@ export class ModelEngines {
 
   close(): Promise<void> {
     return this.#args.installs.close();
+  }
+
+  async #needCpu(waiter: Waiter): Promise<void> {
+    for (const name of ['cpu' as const, ...cxxRuntime()]) await this.#args.installs.need(name, waiter);
   }
 
   #planWith(tryEngine: PlanOptions['tryEngine']): Promise<GpuPlan> {

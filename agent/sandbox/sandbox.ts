@@ -3,6 +3,7 @@ import { constants } from 'node:os';
 
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 import type { SandboxGrade } from '#contract/jobs/requirements.ts';
+import { withNodeLibraries } from '#runtime/os/node-libraries.ts';
 import { lowerPriority } from '#runtime/os/priority.ts';
 
 import type { GpuAccess, ProcessTree, TreeOptions } from './process-tree.ts';
@@ -79,7 +80,8 @@ export const bareProcess: Sandbox = {
   spawn({ file, args, cwd, gpus, hasNormalPriority }) {
     // The child gets its own process group, so that Ctrl-C reaches only the agent, which then stops its attempts in order.
     const detached = process.platform !== 'win32';
-    const child = spawn(file, args, { env: { ...gpus?.environment }, cwd, stdio: ['pipe', 'pipe', 'pipe'], detached, windowsHide: true });
+    const env = withNodeLibraries(gpus?.environment);
+    const child = spawn(file, args, { env, cwd, stdio: ['pipe', 'pipe', 'pipe'], detached, windowsHide: true });
     if (hasNormalPriority !== true) lowerPriority(child.pid);
     return child;
   },

@@ -1,5 +1,5 @@
 import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
-import { AddressError, TransferError } from '#agent/bundle/transfer.ts';
+import { AddressError, ExpiredCredentialsError, TransferError } from '#agent/bundle/transfer.ts';
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
 import type { Settled, Timer } from '#runtime/actor/actor.ts';
@@ -143,7 +143,8 @@ export function createOutbox(options: OutboxOptions): Outbox {
         if (result.ok) return hasIt(key);
         const { error } = result;
         // The URL may have expired during a sleep, a pause or a slow upload. If a new one is refused at once, the refusal is final.
-        const mayHaveExpired = error instanceof AddressError && (!unaddressed.has(key) || now() - since >= RESEND_MS);
+        const wasNew = unaddressed.has(key) && now() - since < RESEND_MS;
+        const mayHaveExpired = error instanceof ExpiredCredentialsError || (error instanceof AddressError && !wasNew);
         if (error instanceof DamagedFileError || (error instanceof TransferError && !mayHaveExpired)) return refused(vote, error);
         if (mayHaveExpired) unaddressed.add(key);
         else unaddressed.delete(key);

@@ -39,7 +39,7 @@ import { GridError } from '#runtime/errors.ts';
 import { PROTOCOL_LEVEL } from '#contract/agent/protocol-level.ts';
 
 import { readCpuFamily } from './cpu-family.ts';
-import { memoryBytes } from './memory.ts';
+import { usableMemoryBytes } from './group-kill.ts';
 import { allocatedBytes, allocatedCores } from './allocation.ts';
 
 /** What released coordinators expect every agent to list. Add nothing here: a new feature goes into contract/agent/protocol-level.ts. */
@@ -138,7 +138,7 @@ export function readCapabilities(options: {
     arch: process.arch,
     cpu: readCpuFamily(process.platform),
     cores,
-    memoryBytes: Math.min(memoryBytes(), allocatedBytes(), options.maxMemoryBytes ?? Infinity),
+    memoryBytes: Math.min(usableMemoryBytes(), allocatedBytes(), options.maxMemoryBytes ?? Infinity),
     slots,
     kinds: [...(slots > 0 ? kinds : []), ...(options.takesModels || options.models.length > 0 ? ['inference'] : [])],
     gpus: options.gpus,

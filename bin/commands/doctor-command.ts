@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 
-import { SELF_TEST } from '#bin/doctor/options.ts';
+import { REPORT_FILE, SELF_TEST } from '#bin/doctor/options.ts';
 
 import type { DoctorOptions } from './run-doctor.ts';
 import { DATA_FOLDER, DEFAULT_PORT, STATE_FOLDER } from './settings.ts';
@@ -16,6 +16,7 @@ export function doctorCommand(program: Command): void {
     .option('--url <url>', 'URL of the grid that this machine belongs to (or CORPGRID_URL)')
     .option('--pin <pin>', 'pin of the grid’s TLS certificate (or CORPGRID_PIN)')
     .option('--self-test', SELF_TEST)
+    .option('--report <file>', REPORT_FILE)
     .option('--json', 'print one JSON document')
     // Loaded on demand, so that other commands do not load a database driver.
     .action(async (options: DoctorOptions) => (await import('./run-doctor.ts')).runDoctor(options));

@@ -7,6 +7,7 @@ import { checkGrids } from '#bin/doctor/grid.ts';
 import { checkJobAccess } from '#bin/doctor/job-access.ts';
 import { rateNode } from '#bin/doctor/thresholds.ts';
 import { checkDisk, checkFolder, checkKey, checkPort } from '#bin/doctor/folder-and-port.ts';
+import type { SelfTestOptions } from '#bin/doctor/options.ts';
 import { reportFindings } from '#bin/doctor/report.ts';
 import { checkSecretsKey } from '#bin/doctor/secrets-key.ts';
 import { runSelfTest } from '#bin/doctor/self-test.ts';
@@ -18,20 +19,18 @@ import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
 import { parseWhole } from './settings.ts';
 
-export interface DoctorOptions {
+export interface DoctorOptions extends SelfTestOptions {
   readonly data: string;
   readonly state: string;
   readonly listen: string;
   readonly port: string;
   readonly url?: string;
   readonly pin?: string;
-  readonly selfTest?: boolean;
-  readonly json?: boolean;
 }
 
 /** Runs every check in the order in which a start depends on them. The exit code is 1 if a check failed. */
 export async function runDoctor(options: DoctorOptions): Promise<void> {
-  if (options.selfTest === true) return reportFindings(await runSelfTest(), options);
+  if (options.selfTest === true || options.report !== undefined) return runSelfTest(options);
   const [data, state] = [path.resolve(options.data), path.resolve(options.state)];
   const port = parseWhole(options.port, '--port', 1, 65_535);
   const connection = connectionOf(options);

@@ -1,4 +1,5 @@
 import { installCommand, isEngineInstalled } from '#agent/engines/engines.ts';
+import { cxxRuntime, systemProblem } from '#agent/engines/system-needs.ts';
 import { planGpus } from '#agent/inference/gpu-plan.ts';
 import { installingTrial, loadEngine } from '#agent/inference/llama-cpp/engine-trial.ts';
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
@@ -18,6 +19,7 @@ import { checkIdleDetection, checkPower, sensorsOfMachine } from './sensors.ts';
 /** Checks what an agent finds out at its start. */
 
 export const findMachineSandbox = (): Promise<FoundSandbox> => findSandbox({ installForSandbox, own: 'fallback' });
+export const hasCpuEngine = (): boolean => isEngineInstalled('cpu') && cxxRuntime().every(isEngineInstalled);
 export const systemRoot = (): string | undefined => process.env['CORPGRID_SYSTEM_ROOT'];
 
 export async function checkAgent(sandbox: Promise<FoundSandbox> = findMachineSandbox()): Promise<Finding[]> {
@@ -36,11 +38,13 @@ export async function checkAgent(sandbox: Promise<FoundSandbox> = findMachineSan
 }
 
 export async function checkModelEngine(): Promise<Verdict> {
-  if (!isEngineInstalled('cpu')) return ok(`not installed yet; the first model installs it, as does \`${installCommand('cpu')}\``);
-  const { gpu } = await loadEngine();
-  if (gpu !== null) return ok(gpu === false ? 'the engine loads; it computes on the CPU' : `the engine loads; it computes with ${gpu}`);
+  const problem = systemProblem();
+  if (problem !== undefined) return warn(problem.reason, problem.fix);
+  if (!hasCpuEngine()) return ok(`not installed yet; the first model installs it, as does \`${installCommand('cpu')}\``);
+  const loaded = await loadEngine();
+  if (loaded.gpu !== null) return ok(`the engine loads; it computes ${loaded.gpu === false ? 'on the CPU' : `with ${loaded.gpu}`}`);
   const fix = 'install it again with optional packages, or serve models with --llama-server or --upstream; jobs do not need the engine';
-  return warn('the model engine cannot be loaded on this machine', fix);
+  return warn(`the model engine cannot be loaded on this machine: ${loaded.reason}`, fix);
 }
 
 /** Rates the result of the sandbox's self-test. */

@@ -17,7 +17,7 @@ export const warn = (detail: string, fix: string): Verdict => ({ state: 'warn', 
 export const fail = (detail: string, fix: string): Verdict => ({ state: 'fail', detail, fix });
 
 /** The fix for a failed self-test. */
-export const REPORT = 'attach this report to a bug';
+export const REPORT = 'attach the output of `corpgrid doctor --report -` to a bug';
 const UNEXPECTED = 'unexpected error: the message above names the operation that failed';
 
 /** Runs a check and turns an error that it throws into its finding, so that the other checks still run. `advice` is for an error without a fix. */

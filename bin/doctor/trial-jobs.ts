@@ -1,7 +1,8 @@
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driver.ts';
+import type { Driver, DriverContext, PreparedAttempt, RunningProcess } from '#agent/drivers/driver.ts';
 import { createProcessDriver } from '#agent/drivers/process/process-driver.ts';
 import { createWasmDriver } from '#agent/drivers/wasm/wasm-driver.ts';
 
@@ -28,6 +29,8 @@ const MODULE = Uint8Array.from(
   ].flat(),
 );
 
+const NO_SANDBOX = ok('not run: this machine has no sandbox for commands');
+
 export const TRIAL_PROCESS = { env: {}, layers: [], okExitCodes: [0], cores: 1, gpus: 0 };
 
 export function runTrialModule(context: DriverContext): Promise<Verdict> {
@@ -35,10 +38,37 @@ export function runTrialModule(context: DriverContext): Promise<Verdict> {
 }
 
 export function runTrialCommand(context: DriverContext): Promise<Verdict> {
-  if (!context.sandbox.takesPrograms) return Promise.resolve(ok('not run: this machine has no sandbox for commands'));
+  if (!context.sandbox.takesPrograms) return Promise.resolve(NO_SANDBOX);
   const argv =
     process.platform === 'win32' ? ['cmd', '/d', '/c', 'echo ok>file && type file'] : ['/bin/sh', '-c', 'echo ok >file && cat file'];
   return runTrial(createProcessDriver(context), context.trialFolder, { process: { ...TRIAL_PROCESS, argv } });
+}
+
+/** Suspends a command for twice as long as it takes. It must print nothing meanwhile, and finish afterwards. */
+export async function runTrialSuspension(context: DriverContext): Promise<Verdict> {
+  if (!context.sandbox.takesPrograms) return NO_SANDBOX;
+  // Windows has no program that waits without a console or a network.
+  const argv =
+    process.platform === 'win32'
+      ? ['cmd', '/d', '/c', '(for /l %i in (1,1,30000) do @cd .) & echo ok']
+      : ['/bin/sh', '-c', '(sleep 1; echo ok) & wait'];
+  const command = { process: { ...TRIAL_PROCESS, argv } };
+  const { seconds } = await outputOfTrial(createProcessDriver(context), context.trialFolder, command);
+  let isResumed = false;
+  let hasPrintedEarly = false;
+  async function suspend(running: RunningProcess): Promise<void> {
+    running.pause();
+    await sleep(2_000 * seconds);
+    isResumed = true;
+    running.resume();
+  }
+  await runTrial(createProcessDriver(context), context.trialFolder, {
+    ...command,
+    started: (running) => void suspend(running),
+    log: () => void (hasPrintedEarly ||= !isResumed),
+  });
+  if (hasPrintedEarly || !isResumed) throw new Error('a suspended command continued to run');
+  return ok('a command stopped while it was suspended, and finished afterwards');
 }
 
 async function runTrial(...trial: Parameters<typeof outputOfTrial>): Promise<Verdict> {
@@ -48,19 +78,19 @@ async function runTrial(...trial: Parameters<typeof outputOfTrial>): Promise<Ver
 }
 
 /** Runs one attempt, and closes the driver. @throws with the reason of its failure */
-export async function outputOfTrial(driver: Required<Driver>, parent: string, request: Pick<PreparedAttempt, 'process'>) {
+export async function outputOfTrial(driver: Required<Driver>, parent: string, request: Partial<PreparedAttempt>) {
   const folder = await mkdtemp(path.join(parent, 'job-'));
   const [modulePath, inputPath, outputPath] = [path.join(folder, 'module'), path.join(folder, 'input'), path.join(folder, 'output')];
   await Promise.all([writeFile(modulePath, MODULE), writeFile(inputPath, '')]);
   const limits = { memoryMiB: 256, timeoutSeconds: 30, outputMiB: 1 };
   const result = await driver.run({
-    ...request,
     modulePath,
     inputPath,
     outputPath,
     args: [],
     limits,
     signal: new AbortController().signal,
+    ...request,
   });
   await driver.close();
   if (!result.ok) throw new Error(result.reason);

@@ -9,6 +9,7 @@ import { runCheck } from '#bin/doctor/finding.ts';
 import { checkGrids } from '#bin/doctor/grid.ts';
 import { checkJobAccess } from '#bin/doctor/job-access.ts';
 import { checkDisk, checkFolder, checkKey } from '#bin/doctor/folder-and-port.ts';
+import type { SelfTestOptions } from '#bin/doctor/options.ts';
 import { reportFindings } from '#bin/doctor/report.ts';
 import { runSelfTest } from '#bin/doctor/self-test.ts';
 import { pinOrigins } from '#runtime/net/pinned.ts';
@@ -21,8 +22,8 @@ async function savedAccess(): Promise<OwnerAccess> {
 }
 
 /** `corpgrid doctor` on a joined machine, which runs no coordinator. */
-export async function doctor(options: { readonly selfTest?: boolean; readonly json?: boolean }): Promise<void> {
-  if (options.selfTest === true) return reportFindings(await runSelfTest(), options);
+export async function doctor(options: SelfTestOptions): Promise<void> {
+  if (options.selfTest === true || options.report !== undefined) return runSelfTest(options);
   const membership = await readMembership(STATE_FOLDER);
   const urls = membership === null ? [] : [membership.url, ...(membership.more ?? [])];
   pinOrigins(urls, membership?.pin);

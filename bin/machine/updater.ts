@@ -114,7 +114,7 @@ async function restart(folder: string): Promise<void> {
 /** The new release may have other versions of the engines. They are installed at the update's pace, while the old one is still working. */
 async function installEngines(release: string, paced: Transfer): Promise<void> {
   // Beside a user, the large engines would delay the update for hours. The first model that needs one installs it.
-  const early: readonly EngineName[] = paced.pace?.bulk.isWatched === true ? ['cpu', 'webgpu'] : ENGINES;
+  const early: readonly EngineName[] = paced.pace?.bulk.isWatched === true ? ['cpu', 'libstdcxx', 'webgpu'] : ENGINES;
   for (const engine of early.filter(isEngineInstalled))
     if (existsSync(pinsOf(engine, release))) await installEngine(engine, { ...paced, release });
 }

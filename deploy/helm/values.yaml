@@ -16,6 +16,13 @@ coordinators:
   resources:
     requests: { cpu: 500m, memory: 1536Mi }
   service: { type: ClusterIP, port: 7070, annotations: {} }
+  # An existing service account, such as one with a role for S3.
+  serviceAccountName: ''
+  # Further volumes and their mounts, such as a Secret with a certificate authority.
+  volumes: []
+  volumeMounts: []
+  # Further fields of the pod's spec.
+  pod: {}
 
 # A release has an autoscaler if `pool` is set.
 agents:
@@ -28,6 +35,8 @@ agents:
   sandbox: full
   # For `full` with NVIDIA's GPUs: mounts the node's /proc in a folder that the agent cannot enter, and gives up `hostUsers: false`.
   hostProc: false
+  # An AppArmor profile that the nodes have loaded. On Ubuntu 24.04, `full` needs `corpgrid-agent` of deploy/debian/apparmor-profile.
+  appArmorProfile: ''
   idleExit: 5m
   lifetimeSeconds: 86400
   # A Job whose pod has not started by then is deleted.
@@ -35,7 +44,11 @@ agents:
   # Further options of `corpgrid agent`, and further entries of its `env`.
   args: []
   env: []
-  # An agent offers its limits.
+  # As for the coordinators.
+  serviceAccountName: ''
+  volumes: []
+  volumeMounts: []
+  # An agent offers its limits, less a margin of memory.
   resources:
     limits: { cpu: 4, memory: 8Gi }
   # Further fields of the pod's spec, such as nodeSelector, tolerations and priorityClassName.

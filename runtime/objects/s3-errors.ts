@@ -8,6 +8,7 @@ const FIXES: Record<string, string> = {
   InvalidAccessKeyId: 'The server does not know this key: correct S3_ACCESS_KEY_ID.',
   SignatureDoesNotMatch: 'The secret is wrong: correct S3_SECRET_ACCESS_KEY.',
   AccessDenied: 'The key may not use this bucket: check S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY and the policy of the bucket.',
+  ExpiredToken: 'The temporary credentials have ended: renew them, or use a role, whose credentials renew themselves.',
   NoSuchBucket: 'Create the bucket, or correct S3_BUCKET.',
   RequestTimeTooSkewed: 'The clocks of this machine and the server differ: synchronise them.',
   ECONNREFUSED: 'Nothing listens there: start the server, or correct S3_ENDPOINT.',
@@ -18,6 +19,7 @@ const FIXES: Record<string, string> = {
 const SILENT = new Set(['TimeoutError', 'AbortError']);
 
 const BY_STATUS: Record<number, string> = {
+  301: 'The bucket is at another endpoint: set S3_ENDPOINT and S3_REGION to those of its region.',
   400: 'Check that S3_REGION is the region of the server: "auto" for R2, the s3_region of its configuration for Garage.',
   403: 'The server refuses the key: check S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY and the policy of the bucket.',
   404: 'Create the bucket, or correct S3_BUCKET.',
@@ -28,6 +30,19 @@ export function statusOfS3(error: unknown): number | undefined {
   return (error as { $metadata?: { httpStatusCode?: number } }).$metadata?.httpStatusCode;
 }
 
+/** The bucket's region, if the server names it in a refusal that a wrong region or endpoint can cause. */
+export function bucketRegionIn(error: unknown): string | undefined {
+  const { $response } = error as { $response?: { headers?: Record<string, string> } };
+  if (![301, 307, 400].includes(statusOfS3(error) ?? 0)) return undefined;
+  return /^[\w-]{1,40}$/.exec($response?.headers?.['x-amz-bucket-region'] ?? '')?.[0];
+}
+
+function regionFix(error: unknown, configured: string): string | undefined {
+  const region = bucketRegionIn(error);
+  if (region === undefined || (region === configured && statusOfS3(error) === 400)) return undefined;
+  return `The bucket is in ${region}: set S3_REGION=${region} and, on AWS, S3_ENDPOINT=https://s3.${region}.amazonaws.com`;
+}
+
 const PATH = 'S3_ENDPOINT';
 
 /** Whether any S3 request failed. A retry may succeed. */
@@ -36,7 +51,7 @@ export function isStoreUnavailable(error: unknown): boolean {
 }
 
 /** Describes a failure of the server or the connection for users. The SDK's error is omitted, because it contains the request. */
-export function unreachable(error: unknown, { endpoint, bucket }: S3Settings): GridError {
+export function unreachable(error: unknown, { endpoint, bucket, region }: S3Settings): GridError {
   const { name = '', code = '', message = '' } = error as { name?: string; code?: string; message?: string };
   if (name === 'CredentialsProviderError') {
     return new GridError('UNREACHABLE', `There are no credentials for the object store at ${endpoint}.`, {
@@ -47,7 +62,12 @@ export function unreachable(error: unknown, { endpoint, bucket }: S3Settings): G
   const status = statusOfS3(error);
   const silence = SILENT.has(name) ? 'it does not respond' : code || message;
   const why = status === undefined ? silence : `${name === 'Unknown' || name === '' ? 'HTTP' : name} ${status}`;
-  const fix = FIXES[name] ?? FIXES[code] ?? BY_STATUS[status ?? 0] ?? 'Check that the server runs and can be reached from here.';
+  const fix =
+    FIXES[name] ??
+    FIXES[code] ??
+    regionFix(error, region) ??
+    BY_STATUS[status ?? 0] ??
+    'Check that the server runs and can be reached from here.';
   return new GridError('UNREACHABLE', `The object store at ${endpoint}, bucket ${bucket}, does not work: ${why}${viaProxy(endpoint)}.`, {
     path: PATH,
     fix,

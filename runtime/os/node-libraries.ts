@@ -1,13 +1,44 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 
-/** The shared libraries of this process, at the paths where the loader found them. Deleted ones are left out, because a sandbox cannot mount them. */
-export function librariesOfNode(): readonly string[] {
+interface Report {
+  readonly header: { readonly glibcVersionRuntime?: string };
+  readonly sharedObjects: readonly string[];
+}
+
+/** The loader searches these without its cache and without any variable. */
+const DEFAULT_FOLDER = /^(?:\/usr)?\/lib(?:64|\/\w+-linux-gnu)?$/;
+
+function reportOfNode(): Report {
   const report = process.report as NodeJS.ProcessReport & { excludeNetwork: boolean };
   const { excludeNetwork } = report;
   // The report would otherwise look up the names of this machine's addresses.
   report.excludeNetwork = true;
-  const { sharedObjects } = report.getReport() as unknown as { readonly sharedObjects: readonly string[] };
+  const content = report.getReport() as Report;
   report.excludeNetwork = excludeNetwork;
-  return sharedObjects.filter((file) => path.isAbsolute(file) && existsSync(file)).map((file) => path.resolve(file));
+  return content;
+}
+
+/** The shared libraries of this process, at the paths where the loader found them. Deleted ones are left out, because a sandbox cannot mount them. */
+export function librariesOfNode(): readonly string[] {
+  // Only the kernel's vDSO has a name without a folder. A relative entry of LD_LIBRARY_PATH gives relative paths.
+  const files = reportOfNode().sharedObjects.filter((file) => file.includes(path.sep) && existsSync(file));
+  return files.map((file) => path.resolve(file));
+}
+
+export function glibcVersion(): string | undefined {
+  return reportOfNode().header.glibcVersionRuntime;
+}
+
+let unusualFolders: readonly string[] | undefined;
+
+/** Lets a Node with this environment find the libraries that this one has found through LD_LIBRARY_PATH or ld.so.conf, as after `module load gcc`. */
+export function withNodeLibraries(environment: Readonly<Record<string, string>> = {}): Record<string, string> {
+  if (process.platform !== 'linux') return { ...environment };
+  unusualFolders ??= librariesOfNode()
+    .filter((file) => !file.endsWith('.node') && !file.includes('/node_modules/'))
+    .map((file) => path.dirname(file))
+    .filter((folder) => !DEFAULT_FOLDER.test(folder) && folder !== path.resolve(process.execPath, '../../lib'));
+  const folders = [...new Set([environment['LD_LIBRARY_PATH'], ...unusualFolders])].filter(Boolean);
+  return { ...environment, ...(folders.length > 0 && { LD_LIBRARY_PATH: folders.join(':') }) };
 }

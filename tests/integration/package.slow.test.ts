@@ -239,7 +239,7 @@ describe('the git URL', () => {
   });
 
   it('works globally', async () => {
-    await user.run(['npm', 'install', '--global', '--prefix', at('global-git'), url()]);
+    await user.run(['npm', 'install', '--global', '--allow-git=all', '--prefix', at('global-git'), url()]);
     await useGrid(at('global-git'), at('global-git/bin/corpgrid'));
   });
 

@@ -1,4 +1,5 @@
 import { GridError } from '#runtime/errors.ts';
+import { bucketRegionIn } from '#runtime/objects/s3-errors.ts';
 
 /** A bucket cannot be used. Only UNREACHABLE may end by itself. */
 export class BucketError extends GridError {}
@@ -19,7 +20,7 @@ const BY_STATUS: Readonly<Record<number, readonly [GridError['code'], string]>> 
 const REDIRECT = ['BAD_CONFIGURATION', 'redirects are not followed, so put the bucket’s own endpoint and region into its secret'] as const;
 const TRANSIENT = new Set(['RequestTimeout', 'ConditionalRequestConflict', 'SlowDown']);
 
-/** Describes a failed request. Of the server's response only the status and the error code are kept. */
+/** Describes a failed request. Of the server's response only the status, the error code and the region are kept. */
 export function requestError(error: unknown, url: string, endpoint: string): BucketError {
   if (error instanceof BucketError) return error;
   const { name = '', code, $metadata } = error as { name?: string; code?: string; $metadata?: { httpStatusCode?: number } };
@@ -35,5 +36,6 @@ export function requestError(error: unknown, url: string, endpoint: string): Buc
     return new BucketError('UNREACHABLE', message, { fix: 'try again when the server is back' });
   const [kind, fix] =
     status >= 300 && status < 400 ? REDIRECT : (BY_STATUS[status] ?? ['BAD_CONFIGURATION', 'check that it is an S3 server']);
-  return new BucketError(kind, message, { fix });
+  const region = bucketRegionIn(error);
+  return new BucketError(kind, message, { fix: region === undefined ? fix : `${fix}; the bucket is in ${region}` });
 }

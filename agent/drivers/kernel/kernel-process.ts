@@ -8,7 +8,7 @@ import { factsOfExit, parseLine, parseVerdict, type Verdict, verdictOfExit } fro
 import type { PreparedAttempt, Place } from '#agent/drivers/driver.ts';
 import { exceeded } from '#agent/drivers/limit-reasons.ts';
 import { type Ended, runConfined, RUNTIME_ALLOWANCE_MIB } from '#agent/drivers/run-confined.ts';
-import { engineFolder } from '#agent/engines/engines.ts';
+import { engineFiles, engineFolder, isEngineInstalled } from '#agent/engines/engines.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
 import type { KernelBackend } from '#contract/jobs/kernels/kernel-sources.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -63,14 +63,15 @@ export async function runKernelProcess(place: Place, options: KernelProcess): Pr
   const marker = randomUUID();
   const request: KernelRequest = { marker, backend, webgpu: WEBGPU_URL, memoryMiB, processMiB: memoryMiB + PROCESS_OVERHEAD_MIB, task };
   const existing = (files: readonly (string | undefined)[]): string[] => files.filter((file) => file !== undefined);
+  const runtime = backend === 'webgpu' && isEngineInstalled('libstdcxx') ? engineFiles('libstdcxx') : undefined;
   const program = {
     file: process.execPath,
     args: ['--no-warnings', MAIN],
     cwd: path.parse(MAIN).root,
-    reads: existing([...SOURCES, ...(backend === 'webgpu' ? [WEBGPU] : koffiFolders()), task?.inputPath, task?.checkpoints?.from]),
+    reads: existing([...SOURCES, ...(backend === 'webgpu' ? [WEBGPU] : koffiFolders()), runtime, task?.inputPath, task?.checkpoints?.from]),
     writes: existing([task?.outputPath, task?.checkpoints?.folder]),
     memoryMiB: memoryMiB + RUNTIME_ALLOWANCE_MIB + bufferBytes / MIB,
-    gpus: backend === 'cuda' ? withCudaSettings(gpus) : gpus,
+    gpus: backend === 'cuda' ? withCudaSettings(gpus) : withLibraryFolder(gpus, runtime),
     loadsCuda: backend === 'cuda',
   };
   let verdict = null as Verdict | null;
@@ -110,4 +111,10 @@ function verdictOfEnd(ended: Ended): Verdict {
   if (because !== undefined && limit !== undefined) return failure(limit === 'memoryMiB' ? 'KERNEL_MEMORY' : 'KERNEL_TIMEOUT', because);
   const verdict = verdictOfExit(ended);
   return verdict.ok || because !== undefined ? verdict : { ...verdict, ...failure('KERNEL_CRASH', verdict.reason) };
+}
+
+function withLibraryFolder(gpus: GpuAccess, folder: string | undefined): GpuAccess {
+  if (folder === undefined) return gpus;
+  const LD_LIBRARY_PATH = [folder, gpus.environment['LD_LIBRARY_PATH']].filter(Boolean).join(':');
+  return { ...gpus, environment: { ...gpus.environment, LD_LIBRARY_PATH } };
 }

@@ -1,4 +1,5 @@
 import type { ProcessTree } from '#agent/sandbox/process-tree.ts';
+import { GROUP_KILL, GROWTH_BYTES_PER_MS } from '#agent/telemetry/group-kill.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { DriverHost } from '../driver.ts';
@@ -19,8 +20,6 @@ const MIN_INTERVAL_MS = 15;
 const MIN_STEADY_INTERVAL_MS = 50;
 const PAUSED_INTERVAL_MS = 500;
 const MAX_INTERVAL_MS = 1000;
-/** About as fast as one core can fill new memory. While a program grows, the next sample comes before it could reach its limit. */
-const GROWTH_BYTES_PER_MS = 4 * MIB;
 /** The time between two samples of a large tree, as a multiple of the last one's duration. */
 const REST = 10;
 
@@ -43,7 +42,7 @@ export interface LimitWatch {
 }
 
 /** Polls a running program, and ends it when it exceeds a limit. The checks run independently, because each may be slow. */
-export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched): LimitWatch {
+export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched, groupKill = GROUP_KILL): LimitWatch {
   const { tree, limits, scratch, output, oomKills, isPaused, end } = watched;
   const within = (ms: number): number => Math.min(INTERVAL_MS, Math.max(MIN_INTERVAL_MS, ms));
   const untilFullMs = (bytes: number): number => within((limits.memoryMiB * MIB - bytes) / GROWTH_BYTES_PER_MS);
@@ -57,8 +56,15 @@ export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched):
     const isGrowing = memoryBytes > lastBytes + MIB;
     lastBytes = memoryBytes;
     peakBytes = Math.max(peakBytes, memoryBytes);
+    // While a program grows, the next sample comes before it could reach its limit.
     if (isGrowing) return untilFullMs(memoryBytes);
     return Math.min(MAX_INTERVAL_MS, Math.max(MIN_STEADY_INTERVAL_MS, untilFullMs(0), (clock.now() - since) * REST));
+  }
+
+  /** Half of the time until the container could be full is left for ending the program. */
+  async function checkWithinContainer(): Promise<number> {
+    const [ownMs, containerMs = Infinity] = await Promise.all([checkProcesses(), groupKill?.untilFullMs()]);
+    return Math.min(ownMs, Math.max(MIN_INTERVAL_MS, containerMs / 2));
   }
 
   async function checkScratch(): Promise<number> {
@@ -89,7 +95,7 @@ export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched):
 
   const failed = (): void => tree.kill();
   const checks = [
-    repeat(scheduler, untilFullMs(0), resting(checkProcesses), failed),
+    repeat(scheduler, groupKill === null ? untilFullMs(0) : MIN_INTERVAL_MS, resting(checkWithinContainer), failed),
     repeat(scheduler, INTERVAL_MS, resting(checkScratch), failed),
     repeat(scheduler, OOM_SAMPLE_MS, sampleOomKills, failed),
     ...(output.stdoutPath === undefined ? [] : [repeat(scheduler, FOLLOW_INTERVAL_MS, resting(followOutput), failed)]),

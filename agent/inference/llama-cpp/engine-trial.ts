@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import { z } from 'zod';
 
 import { engineFiles, type EngineName, isEngineInstalled } from '#agent/engines/engines.ts';
+import { cxxRuntime } from '#agent/engines/system-needs.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import { ifPossible, messageOf } from '#runtime/errors.ts';
@@ -94,7 +95,7 @@ export function installingTrial(
     if (!isPublished(engine)) return { reason: `there is no ${engine} engine for ${process.platform}-${process.arch}` };
     const runtime = engine === 'cuda' ? cudaRuntimeFor(gpus) : [];
     if (runtime === undefined) return { reason: 'the cuda engine needs NVIDIA’s driver 550 or newer' };
-    for (const name of ['cpu' as const, engine === 'metal' ? [] : engine, runtime].flat()) {
+    for (const name of ['cpu' as const, cxxRuntime(), engine === 'metal' ? [] : engine, runtime].flat()) {
       // The machine may have a CUDA runtime of its own.
       if (has(name) || computes(trial)) continue;
       if (install === undefined) return { missing: name };

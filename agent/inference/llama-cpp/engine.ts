@@ -1,13 +1,4 @@
-import {
-  getLlama,
-  GgmlType,
-  GgufInsights,
-  type Llama,
-  LlamaLogLevel,
-  LlamaLogLevelGreaterThan,
-  readGgufFileInfo,
-  type Token,
-} from 'node-llama-cpp';
+import { GgmlType, GgufInsights, type Llama, LlamaLogLevel, LlamaLogLevelGreaterThan, readGgufFileInfo, type Token } from 'node-llama-cpp';
 
 import { encoderSettingsOf } from '#contract/gguf/gguf-encoder.ts';
 import { architectureOf, type GgufFrame } from '#contract/gguf/gguf-frame.ts';
@@ -23,6 +14,7 @@ import { addonContextOf } from './addon.ts';
 import { Batches } from './batches.ts';
 import type { Evaluating } from './evaluating.ts';
 import { binaryFor, findGpuPackages } from './gpu-packages.ts';
+import { openLlama } from './open-llama.ts';
 import { createGrammars } from './grammar.ts';
 import { type LoadedModel, modelTextOf } from './loaded-model.ts';
 import { createNumberContexts, type NumberContext, type Taken, takenBy } from './number-contexts.ts';
@@ -169,11 +161,8 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
 export async function startEngine(gpu: LoadOptions['gpu'], options: EngineOptions): Promise<Engine> {
   const { log } = options;
   findGpuPackages();
-  const llama = await getLlama({
+  const llama = await openLlama({
     gpu: binaryFor(gpu),
-    build: 'never',
-    skipDownload: true,
-    progressLogs: false,
     logger: (level, text) => log(LlamaLogLevelGreaterThan(level, LlamaLogLevel.info) ? 'warn' : 'info', text.trim()),
     // The ledger decides how much GPU memory may be used.
     vramPadding: 0,

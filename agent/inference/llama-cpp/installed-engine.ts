@@ -19,7 +19,7 @@ export function engineEnvironment(given: Readonly<Record<string, string>>): Reco
   return { ...given, ...cache, ...(folders.length > 0 && { [search]: folders.join(path.delimiter) }) };
 }
 
-/** The installed CUDA runtimes. */
+/** The installed runtimes of CUDA and C++. */
 export function runtimeFolders(): string[] {
-  return CUDA_RUNTIMES.filter(isEngineInstalled).map((runtime) => engineFiles(runtime));
+  return [...CUDA_RUNTIMES, 'libstdcxx' as const].filter(isEngineInstalled).map((runtime) => engineFiles(runtime));
 }

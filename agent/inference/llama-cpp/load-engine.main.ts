@@ -1,9 +1,8 @@
-import { getLlama } from 'node-llama-cpp';
-
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import { messageOf } from '#runtime/errors.ts';
 
 import { findGpuPackages, missingLibrary } from './gpu-packages.ts';
+import { openLlama } from './open-llama.ts';
 import { runTestKernel } from './test-kernel.ts';
 
 /** Loads the native library as the agent does, prints its backend and GPUs or the error as JSON, and runs a test kernel on these GPUs. */
@@ -12,7 +11,7 @@ const answer = (value: object): Promise<unknown> => new Promise((written) => pro
 
 findGpuPackages();
 try {
-  const llama = await getLlama({ gpu: engine ?? 'auto', build: 'never', skipDownload: true, progressLogs: false });
+  const llama = await openLlama({ gpu: engine ?? 'auto' });
   const { total, free, unifiedSize } = await llama.getVramState();
   const memory = { memoryBytes: total, freeBytes: free, integrated: total > 0 && unifiedSize >= total };
   await answer({ gpu: llama.gpu, names: await llama.getGpuDeviceNames(), ...memory });

@@ -1,6 +1,7 @@
-import { getLlama, type Token } from 'node-llama-cpp';
+import type { Token } from 'node-llama-cpp';
 
 import { binaryFor } from '../llama-cpp/gpu-packages.ts';
+import { openLlama } from '../llama-cpp/open-llama.ts';
 import type { VocabularySample } from './vocabulary-check.ts';
 
 /** Loads only the vocabulary of a model file in the built-in engine, and prints its `VocabularySample` as JSON. */
@@ -8,7 +9,7 @@ import type { VocabularySample } from './vocabulary-check.ts';
 const PIECES = 2_000;
 const PROSE = `Although twelve of them weren't there, it's 1234567.89 €.\n\n\tif (a_b) {\n    x = "José";  }\r\n 你好，世界 Привет नमस्ते 🙂`;
 
-const llama = await getLlama({ gpu: binaryFor(false), build: 'never', skipDownload: true, progressLogs: false, logger() {} });
+const llama = await openLlama({ gpu: binaryFor(false), logger() {} });
 const model = await llama.loadModel({ modelPath: process.argv[2] ?? '', vocabOnly: true, gpuLayers: 0 });
 const all = model.fileInfo.metadata.tokenizer.ggml.tokens.map((_, id) => id as Token);
 const ends = all.filter((id) => model.isEogToken(id));

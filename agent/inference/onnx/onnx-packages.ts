@@ -1,6 +1,7 @@
 import { createRequire } from 'node:module';
 
 import { engineFiles } from '#agent/engines/engines.ts';
+import { visualCppProblem } from '#runtime/os/windows/visual-cpp.ts';
 
 /** The packages of the engine `onnx`, as far as they are used. They are installed on demand, so their own types are not available. */
 
@@ -34,5 +35,10 @@ interface Packages {
 }
 
 export function onnxPackage<Name extends keyof Packages>(name: Name): Packages[Name] {
-  return createRequire(engineFiles('onnx'))(name) as Packages[Name];
+  try {
+    return createRequire(engineFiles('onnx'))(name) as Packages[Name];
+  } catch (cause) {
+    const lack = process.platform === 'win32' ? visualCppProblem() : undefined;
+    throw lack === undefined ? cause : new Error(`${lack.reason}: ${lack.fix}`, { cause });
+  }
 }

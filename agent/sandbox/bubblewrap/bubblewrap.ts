@@ -1,7 +1,7 @@
 import type { ChildProcess } from 'node:child_process';
 
 import { MIB } from '#contract/primitives.ts';
-import { librariesOfNode } from '#runtime/os/node-libraries.ts';
+import { librariesOfNode, withNodeLibraries } from '#runtime/os/node-libraries.ts';
 import { messageOf } from '#runtime/errors.ts';
 
 import type { FilteredArch } from '../calls/filter-program.ts';
@@ -35,8 +35,7 @@ function argumentsOf(
 ): readonly string[] {
   const system = gpus === undefined ? null : systemLibraries();
   const given = [file, ...libraries, ...reads].filter((each) => system === null || !isOfSystem(each));
-  const environment: Record<string, string> =
-    gpus === undefined ? {} : { PATH: '/usr/bin:/bin', LANG: 'C.UTF-8', HOME: '/', ...gpus.environment };
+  const environment = withNodeLibraries(gpus && { PATH: '/usr/bin:/bin', LANG: 'C.UTF-8', HOME: '/', ...gpus.environment });
   return [
     ...['--uid', '--gid'].flatMap((option) => [option, String(JOB_USER)]),
     ...SYSTEM,

@@ -61,7 +61,9 @@ export function userNamespaceFix(
     const ofHost = read(APPARMOR_SWITCH) === '1' ? [...off, `${APPARMOR_SWITCH}=0`] : off;
     const host = ofHost.length === 0 ? '' : `, and allow user namespaces on its whole host: \`sudo sysctl ${ofHost.join(' ')}\``;
     const options = engines.map((engine) => `${engine}’s options \`${CONTAINER_OPTIONS[engine]}\``).join(' or ');
-    return { obstacle: 'forbidden', fix: `start this container with ${options}${host}` };
+    const takesProfile = engines.includes('Kubernetes') && off.length === 0 && ofHost.length > 0;
+    const profile = takesProfile ? ', or only for this pod with the chart’s `agents.appArmorProfile`' : '';
+    return { obstacle: 'forbidden', fix: `start this container with ${options}${host}${profile}` };
   }
   if (off.length > 0) {
     const command = `printf '%s\\n' ${off.join(' ')} | sudo tee ${SETTINGS_FILE} && sudo sysctl -p ${SETTINGS_FILE}`;

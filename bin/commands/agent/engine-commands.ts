@@ -2,6 +2,7 @@ import { Argument, type Command } from 'commander';
 
 import { engineFolder, type EngineName, ENGINES, isEngineInstalled } from '#agent/engines/engines.ts';
 import { installEngine } from '#agent/engines/install-engine.ts';
+import { cxxRuntime } from '#agent/engines/system-needs.ts';
 import { note, print, printJson, printTable } from '#bin/terminal/print.ts';
 
 const reportOf = (name: EngineName) => ({ name, installed: isEngineInstalled(name), folder: engineFolder(name) });
@@ -25,7 +26,7 @@ export function engineCommands(program: Command): void {
     .addArgument(
       new Argument(
         '[engine]',
-        'cpu, cuda or vulkan for models; onnx for embeddings on CPUs; cuda-12 or cuda-13 for NVIDIA’s runtime; llama-server, llama-server-new or llama-server-mkl for images; webgpu for GPU kernels',
+        'cpu, cuda or vulkan for models; onnx for embeddings on CPUs; cuda-12 or cuda-13 for NVIDIA’s runtime; llama-server, llama-server-new or llama-server-mkl for images; webgpu for GPU kernels; libstdcxx for a newer C++ library',
       ).choices(ENGINES),
     )
     .description('download an engine; without a name, the one that runs models on this machine’s GPUs')
@@ -42,6 +43,7 @@ export function engineCommands(program: Command): void {
 async function install(name: EngineName): Promise<void> {
   // The GPU binaries are loaded by node-llama-cpp.
   const needed: EngineName[] = name === 'cuda' || name === 'vulkan' ? ['cpu', name] : [name];
+  if (needed.includes('cpu') || name === 'webgpu') needed.push(...cxxRuntime());
   for (const engine of needed.filter((each) => !isEngineInstalled(each))) {
     note(`installing the ${engine} engine ...`);
     await installEngine(engine);

@@ -19,38 +19,7 @@ spec:
     metadata:
       labels: {{ $labels }}
     spec:
-      {{- include "corpgrid.pod" . | nindent 6 }}
-      automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 60
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{ $labels }}
-      volumes: [{ name: data, emptyDir: {} }]
-      containers:
-        - name: coordinator
-          image: {{ include "corpgrid.image" . }}
-          args: {{ concat (splitList " " "up --data /data/grid --listen 0.0.0.0 --tls auto --advertise https://$(POD_IP):7070 --hide-key") $own.args | toJson }}
-          envFrom: [{ secretRef: { name: {{ quote $own.secret }} } }]
-          env:
-            - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
-            - { name: CORPGRID_PUBLIC_URL, value: {{ include "corpgrid.url" . }} }
-            # Otherwise every new pod would create an admin key.
-            - { name: CORPGRID_CREDENTIALS, value: none }
-            # A pod must not start without these, because it would keep the grid's data in its temporary volume.
-            {{- range list "DATABASE_URL" "REDIS_URL" "S3_ENDPOINT" "S3_BUCKET" "CORPGRID_SECRETS_KEY" }}
-            - { name: {{ . }}, valueFrom: { secretKeyRef: { name: {{ quote $own.secret }}, key: {{ . }} } } }
-            {{- end }}
-          ports: [{ name: https, containerPort: 7070 }]
-          # The first start of a new version migrates the database.
-          startupProbe: { httpGet: { path: /healthz, port: https, scheme: HTTPS }, periodSeconds: 2, failureThreshold: 900 }
-          livenessProbe: { httpGet: { path: /healthz, port: https, scheme: HTTPS }, timeoutSeconds: 10, failureThreshold: 6 }
-          readinessProbe: { httpGet: { path: /readyz, port: https, scheme: HTTPS }, timeoutSeconds: 5, periodSeconds: 5 }
-          resources: {{ toJson $own.resources }}
-          volumeMounts: [{ name: data, mountPath: /data }]
-          {{- include "corpgrid.unprivileged" . | nindent 10 }}
+      {{- mergeOverwrite (include "corpgrid.coordinator" . | fromYaml) (default (dict) $own.pod) | toYaml | nindent 6 }}
 ---
 apiVersion: v1
 kind: Service

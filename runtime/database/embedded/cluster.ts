@@ -5,6 +5,7 @@ import path from 'node:path';
 import { GridError } from '#runtime/errors.ts';
 import { readIfPresent } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
+import { visualCppProblem } from '#runtime/os/windows/visual-cpp.ts';
 import type { DatabaseLog } from '../database-log.ts';
 import { type Binaries, findBinaries } from './binaries.ts';
 import { type ClusterFolder, DATABASE, MAJOR, ROLE } from './cluster-folder.ts';
@@ -112,6 +113,8 @@ async function makeCluster({ binaries, runAs, data, secret }: NewCluster): Promi
     const settings = ['-U', ROLE, '-A', 'scram-sha-256', '--encoding=UTF8', '--no-locale', `--pwfile=${passwordFile}`];
     const result = await runProgram([...runAs.prefix, binaries.initdb, '-D', draft, ...settings], runAs.ids);
     if (result.status !== 0) {
+      const lack = process.platform === 'win32' && result.stderr === '' ? visualCppProblem() : undefined;
+      if (lack !== undefined) throw new GridError('DATABASE', `PostgreSQL does not start: ${lack.reason}.`, { fix: lack.fix });
       throw new GridError('DATABASE', `PostgreSQL could not create its files in ${data}: ${result.stderr.trim() || result.code}`, {
         path: data,
         fix: 'Check that the folder can be written and the disk has 100 MB left, or set DATABASE_URL to a PostgreSQL 15 or newer.',

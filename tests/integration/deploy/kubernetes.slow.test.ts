@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { parseAllDocuments } from 'yaml';
 
 import { choosePort } from '#runtime/database/embedded/free-port.ts';
 import { realHost } from '#runtime/host.ts';
@@ -123,6 +124,23 @@ it.each([
   [`${AGENTS} --kube-version 1.32.0`, 'set agents.sandbox=own'],
 ])('the chart refuses wrong values (%#)', async (values, message) => {
   await expect(run(`helm template ${values}`)).rejects.toThrow(message);
+});
+
+it('the pods take volumes, a service account, an AppArmor profile and further fields', async () => {
+  const volume = { name: 'authority', secret: { secretName: 'authority' } };
+  const mount = { name: 'authority', mountPath: '/authority' };
+  const pod = { nodeSelector: { disk: 'ssd' } };
+  const values = JSON.stringify({ serviceAccountName: 'role', volumes: [volume], volumeMounts: [mount], pod });
+  const flags = `${AGENTS},coordinators.secret=grid,agents.appArmorProfile=mine --set-json 'agents=${values},coordinators=${values}'`;
+  const documents = parseAllDocuments(await run(`helm template grid ${flags}`));
+  const job = documents.map((each) => each.getIn(['data', 'job.json'])).find(Boolean) as string;
+  const coordinators = documents.find((each) => each.get('kind') === 'Deployment' && each.getIn(['metadata', 'name']) === 'grid');
+  const containers = [{ volumeMounts: [{ name: 'data' }, mount] }];
+  const expected = {
+    spec: { template: { spec: { ...pod, serviceAccountName: 'role', volumes: [{ name: 'data' }, volume], containers } } },
+  };
+  expect([coordinators?.toJS(), JSON.parse(job)]).toMatchObject([expected, expected]);
+  expect(job).toContain('{"localhostProfile":"mine","type":"Localhost"}');
 });
 
 it('the coordinators’ pods are admitted, and their commands form one grid on PostgreSQL, Redis and S3', async () => {

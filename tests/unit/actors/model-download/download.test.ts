@@ -3,6 +3,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
+import Fastify from 'fastify';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
 import { download, type Download, forget } from '#actors/model-download/download.ts';
@@ -158,6 +159,17 @@ describe('a download', () => {
     server.status = 401;
     await expect(download(order())).rejects.toMatchObject({ fix: expect.stringContaining('not public') });
     expect(server.requests).toHaveLength(2);
+  });
+
+  it('names the host behind a redirect that a firewall blocks', async () => {
+    await using hub = Fastify({ forceCloseConnections: true });
+    hub.get('/', (_, reply) => reply.redirect(`${server.url}/x.gguf`));
+    const url = await hub.listen({ host: '127.0.0.1', port: 0 });
+    const named = expect.stringContaining(`reach ${new URL(server.url).host}`);
+    server.status = 403;
+    await expect(download(order({ url }))).rejects.toMatchObject({ fix: named });
+    await server.close();
+    await expect(download(order({ url }))).rejects.toMatchObject({ message: named });
   });
 
   it('retries server errors a few times, then reports them', async () => {

@@ -9,7 +9,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { attemptEndOf } from '#actors/device/attempts/attempt-ends.ts';
 import { failureOf } from '#agent/attempt/attempt-failure.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
-import { AddressError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
+import { AddressError, ExpiredCredentialsError, type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import { uploadFile } from '#agent/bundle/upload-file.ts';
 import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -85,10 +85,10 @@ const halfThenSilence: Answer = (_, response) => {
   response.write(BYTES.subarray(0, BYTES.length / 2));
 };
 const status =
-  (code: number): Answer =>
+  (code: number, body = ''): Answer =>
   (request, response) => {
     request.resume();
-    response.writeHead(code).end();
+    response.writeHead(code).end(body);
   };
 
 async function fetchFrom(transfer: Transfer): Promise<Buffer> {
@@ -215,4 +215,12 @@ it('an upload to an expired URL reports that, and is not retried there', async (
   const { transfer, ranges } = await storeThat(status(403));
   await expect(uploadFile(await output(), PUT, transfer)).rejects.toThrow(AddressError);
   expect(ranges.length).toBe(1);
+});
+
+it.each([
+  ['ExpiredToken', ExpiredCredentialsError],
+  ['BadDigest', TransferError],
+])('only an expired token makes the status 400 an expired URL: %s', async (code, kind) => {
+  const { transfer } = await storeThat(status(400, `<Error><Code>${code}</Code></Error>`));
+  await expect(uploadFile(await output(), PUT, transfer)).rejects.toSatisfy((error: Error) => error.constructor === kind);
 });

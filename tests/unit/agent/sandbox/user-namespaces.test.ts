@@ -16,4 +16,5 @@ it('a container gets the options of its engine, and no AppArmor command that wor
   const { fix } = userNamespaceFix(() => '1', true, ['Docker']);
   expect(fix).toMatch(/systempaths=unconfined`.* host: `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`$/);
   expect(fix).not.toContain('apparmor_parser');
+  expect(userNamespaceFix(() => '1', true, ['Kubernetes']).fix).toContain('agents.appArmorProfile');
 });

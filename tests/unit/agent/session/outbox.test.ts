@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { AddressError, TransferError } from '#agent/bundle/transfer.ts';
+import { AddressError, ExpiredCredentialsError, TransferError } from '#agent/bundle/transfer.ts';
 import { openJournal } from '#agent/session/journal.ts';
 import { createOutbox } from '#agent/session/outbox.ts';
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
@@ -76,6 +76,16 @@ it('an output whose URL has expired is offered again to get a new one', async ()
   expect(reported).toEqual(['offer', 'offer']);
   await upload();
   expect(reported).toEqual(['offer', 'offer', 'vote']);
+});
+
+it('an output is kept while the coordinator signs with expired credentials', async () => {
+  const expired = new ExpiredCredentialsError('the store answered 400');
+  const { reported, refused, pass, upload } = await holdingOutput(expired, expired, expired, null);
+  for (let round = 0; round < 4; round++) {
+    pass(61_000);
+    await upload();
+  }
+  expect([reported.at(-1), refused]).toEqual(['vote', []]);
 });
 
 it('an output that the store cannot take now is offered once a minute', async () => {

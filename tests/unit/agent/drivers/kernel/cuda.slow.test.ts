@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { listKernelBackends, runKnownKernel } from '#agent/drivers/kernel/backends.ts';
 import { faultOf } from '#agent/drivers/kernel/child/cuda/cuda.ts';
@@ -11,6 +11,7 @@ import { KNOWN_ARGS, KNOWN_LAUNCH, KNOWN_SOURCES } from '#agent/drivers/kernel/k
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
 import { checkKernels } from '#bin/doctor/kernels.ts';
+import { runGpuCommands } from '#bin/doctor/trial-gpus.ts';
 import { encodeSources } from '#contract/jobs/kernels/kernel-sources.ts';
 import { MIB } from '#contract/primitives.ts';
 import { ROOT } from '#runtime/programs/locations.js';
@@ -199,4 +200,14 @@ describe.each([
     const { status, stderr } = spawnSync(PTXAS, ['--gpu-name', gpu, '--output-file', `${file}.cubin`, file], { encoding: 'utf8' });
     expect([status, stderr]).toEqual([0, '']);
   });
+});
+
+it('the self-test runs a command with each GPU, and names the CUDA call that fails', async () => {
+  vi.stubEnv('LD_LIBRARY_PATH', machine.folder);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const gpus = (machine.gpus?.each ?? []).map((gpu, at) => (at === 0 ? gpu : { ...gpu, uuid: 'GPU-gone' }));
+  expect(await runGpuCommands(machine, gpus, machine.folder)).toMatchObject([
+    { state: 'ok', detail: 'CUDA sees one GPU, and writes to its memory' },
+    { state: 'fail', detail: expect.stringContaining('cuInit failed with CUDA error 100') },
+  ]);
 });

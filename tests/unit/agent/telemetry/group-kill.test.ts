@@ -1,0 +1,44 @@
+import { expect, it } from 'vitest';
+
+import { programLimits } from '#agent/drivers/process/program-limits.ts';
+import { type Watched, watchLimits } from '#agent/drivers/process/watch-limits.ts';
+import { findGroupKill } from '#agent/telemetry/group-kill.ts';
+import { MIB } from '#contract/primitives.ts';
+import { realHost } from '#runtime/host.ts';
+
+it.each([
+  [1, 8192 * MIB, 768 * MIB],
+  [1, 1024 * MIB, 256 * MIB],
+  [1, 'max', undefined],
+  [0, 8192 * MIB, undefined],
+])('a container with memory.oom.group %i and the limit %s has the margin %s', (group, limit, margin) => {
+  const files: Record<string, string> = {
+    '/proc/self/cgroup': '0::/pod\n',
+    '/sys/fs/cgroup/pod/memory.oom.group': `${group}\n`,
+    '/sys/fs/cgroup/pod/memory.max': `${limit}\n`,
+  };
+  expect(findGroupKill((file) => files[file] ?? '', 4)?.marginBytes).toBe(margin);
+});
+
+it.each([
+  [60, 30],
+  [0, 15],
+  [10_000, 200],
+])('a shard that could fill its container in %i ms is sampled again after %i ms', async (ms, expected) => {
+  const timers: { ms: number; run: () => void }[] = [];
+  const { clock, scheduler } = realHost();
+  const after: typeof scheduler.after = (delay, run) => {
+    timers.push({ ms: delay, run });
+    return { cancel() {} };
+  };
+  const watched = {
+    tree: { sample: async () => ({ memoryBytes: 0, exceeded: null }) },
+    limits: programLimits({ memoryMiB: 4096, timeoutSeconds: 60, outputMiB: 1 }),
+    output: {},
+  } as Watched;
+  const host = { clock: { ...clock, now: () => 0 }, scheduler: { ...scheduler, after } };
+  const watch = watchLimits(host, watched, { marginBytes: 0, untilFullMs: async () => ms });
+  timers.splice(0)[0]?.run();
+  await expect.poll(() => timers[0]?.ms).toBe(expected);
+  await watch.stop();
+});
