@@ -9,7 +9,7 @@ import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { MIB } from '#contract/primitives.ts';
 import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
-import { outputPathProblem } from '#runtime/files/relative-path.ts';
+import { outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import { BadOutput, OutputFinder, quoted, readable, type Search } from './find-outputs.ts';
@@ -28,8 +28,6 @@ export interface Collection extends Search {
   readonly tooLarge?: (() => void) | undefined;
   /** Tells the user what the outputs lose on their way, and which of them are unchanged inputs. */
   readonly warn?: ((warning: ShardWarning) => void) | undefined;
-  /** The program has not succeeded, so outputs may be missing, and those beyond the limit are left out. */
-  readonly isPartial?: boolean;
 }
 
 const NO_OUTPUTS = 'there are no outputs';
@@ -83,6 +81,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     );
   }
   const entries: OutputFile[] = [];
+  const folders = new Set<string>();
   const unchanged: string[] = [];
   const linkTargets = new Set(files.flatMap(({ isLinked, location }) => (isLinked ? location : [])));
   let [bytes, listingBytes] = [0, LISTING_BYTES];
@@ -95,9 +94,11 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     const { size, mtimeMs, mode, nlink, ino } = await readable(name, lstat(location));
     const mayBeUnchanged = original?.type === 'file' && original.size === size && hasTime(mtimeMs, time);
     const listed = LISTING_BYTES + Buffer.byteLength(JSON.stringify(name));
-    if ((isOptional || isPartial) && (bytes + size + listingBytes + listed > maxBytes || entries.length >= MAX_FILE_SET_ENTRIES)) {
-      if (!mayBeUnchanged)
-        leaveOut(name, `${isOptional ? 'is the copy of a linked file, and ' : ''}would exceed the limit of the outputs (--max-output)`);
+    const newFolders = parentsOf(name).filter((folder) => !folders.has(folder));
+    const isTooMany = entries.length + folders.size + newFolders.length >= MAX_FILE_SET_ENTRIES;
+    if ((isOptional || isPartial) && (bytes + size + listingBytes + listed > maxBytes || isTooMany)) {
+      const limit = isTooMany ? `${MAX_FILE_SET_ENTRIES} files and folders` : 'the outputs (--max-output)';
+      if (!mayBeUnchanged) leaveOut(name, `${isOptional ? 'is the copy of a linked file, and ' : ''}would exceed the limit of ${limit}`);
       continue;
     }
     // Before hashing: a sparse file can claim any size.
@@ -115,6 +116,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     if (problem !== null) throw new BadOutput(`the output ${quoted(name)} cannot be collected: ${problem}`);
     bytes += size;
     listingBytes += listed;
+    for (const folder of newFolders) folders.add(folder);
     // Through a second name, a later command could change the file after it is hashed.
     const moves = movable !== undefined && size >= MIN_PART_BYTES && nlink === 1 && !linkTargets.has(location);
     entries.push({ ...entry, location, moveFrom: moves ? path.join(movable, name) : undefined });

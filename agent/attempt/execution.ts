@@ -160,7 +160,12 @@ async function prepareSession(
   const tree = entries && { folder, entries, snapshot: await FileSnapshot.take(folder, entries) };
   const time = 1_000 * around.now();
   if (tree !== undefined)
-    log?.('stderr', Buffer.from('corpgrid: the session starts again with its last saved files; later changes and its memory are lost\n'));
+    log?.(
+      'stderr',
+      Buffer.from(
+        'corpgrid: the session starts again with its last saved files and all its inputs; later changes and its memory are lost\n',
+      ),
+    );
   return user && { ...user, idleSeconds, possibleLosses, restored: tree && { ...tree, isOwn: true, timeOf: () => time } };
 }
 

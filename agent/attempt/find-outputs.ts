@@ -39,6 +39,8 @@ export interface Search {
   /** The saved outputs with which a session has started again. They count as written by the program. */
   readonly restored?: Layer | undefined;
   readonly patterns: readonly string[];
+  /** The program has not succeeded, so outputs may be missing, and those beyond the limit are left out. */
+  readonly isPartial?: boolean;
 }
 
 export const quoted = (name: string): string => JSON.stringify(name.slice(0, 300));
@@ -78,6 +80,9 @@ export class OutputFinder {
   /** The folders that patterns name before their first wildcard. */
   readonly #named: ReadonlySet<string>;
   readonly #restored: ReadonlySet<string>;
+  readonly #isPartial: boolean;
+  /** A partial search is breadth-first, so that an unpacked data set does not use up the limits before a notebook is found. */
+  readonly #queued: Place[] = [];
   readonly #leaveOut: (name: string, reason: string) => void;
   readonly #files = new Map<string, FoundOutput>();
   readonly #folders = new Set<string>();
@@ -85,7 +90,7 @@ export class OutputFinder {
   /** The entries that were visited below links. Many links to one folder must not multiply the work. */
   #linked = 0;
 
-  constructor({ workdir, changes, layers, restored, patterns }: Search, leaveOut: (name: string, reason: string) => void) {
+  constructor({ workdir, changes, layers, restored, patterns, isPartial }: Search, leaveOut: (name: string, reason: string) => void) {
     this.workdir = workdir;
     this.#changes = changes;
     this.#given = new Map(layers.flatMap((layer) => layer.entries.map((entry) => [entry.path, { entry, layer }] as const)));
@@ -93,17 +98,21 @@ export class OutputFinder {
     this.#literals = new Set(patterns.flatMap((pattern) => literalOf(pattern) ?? []));
     this.#named = new Set(patterns.flatMap((pattern) => parentsOf(`${literalStartOf(pattern)}/`)));
     this.#restored = new Set(restored?.entries.flatMap((entry) => parentsOf(`${entry.path}/`)));
+    this.#isPartial = isPartial === true;
     this.#leaveOut = leaveOut;
   }
 
   /** The optional files come last. `missing` are the paths without wildcards that the program did not write. @throws BadOutput */
   async find(): Promise<{ readonly files: FoundOutput[]; readonly missing: string[] }> {
     await this.#visit({ name: '', real: '', isTaken: this.#literals.has('') });
+    for (const folder of this.#queued) await this.#visit(folder);
     const missing = [...this.#literals].filter((name) => !this.#files.has(name) && !this.#folders.has(name));
     return { files: [...this.#files.values()].sort((a, b) => Number(a.isOptional) - Number(b.isOptional)), missing };
   }
 
   #add(name: string, location: string, original: Entry | undefined, isLinked: boolean): void {
+    if (this.#isPartial && original === undefined && this.#required >= MAX_FILE_SET_ENTRIES)
+      return this.#leaveOut(name, `would exceed the limit of ${MAX_FILE_SET_ENTRIES} files and folders`);
     const isNamed = this.#literals.has(name);
     const isOptional = isLinked && !isNamed;
     const time = original && this.#given.get(original.path)?.layer.timeOf?.(original.path);
@@ -136,7 +145,7 @@ export class OutputFinder {
 
   async #take(place: Place, entry: Dirent): Promise<void> {
     const { name, real, isTaken } = place;
-    if (entry.isDirectory()) return this.#visit(place);
+    if (entry.isDirectory()) return this.#isPartial ? void this.#queued.push(place) : this.#visit(place);
     if (!isTaken && !this.#named.has(name)) return;
     const original = this.#given.get(real)?.entry;
     if (entry.isSymbolicLink()) return this.#follow(place, original);

@@ -13,6 +13,8 @@ import { readFileSet } from '#runtime/files/file-set.ts';
 export function savedOutputs(session: PreparedSession, files: TreeFiles, folder: string, note: (text: string) => void): CheckpointStore {
   const noted = new Set<string>();
   let step = 0;
+  /** Part of the fingerprint, so that a failed save is repeated even if no file changes. */
+  let failures = 0;
   let lastContents = '';
 
   function noteOnce(text: string): void {
@@ -22,7 +24,7 @@ export function savedOutputs(session: PreparedSession, files: TreeFiles, folder:
 
   return {
     async fingerprint() {
-      const hash = createHash('sha256').update(String(session.possibleLosses()));
+      const hash = createHash('sha256').update(String(session.possibleLosses() + failures));
       await walkFolder(files.changes ?? files.workdir, (name, { ino, size, mtimeMs, ctimeMs }) => {
         hash.update([name, ino, size, mtimeMs, ctimeMs, ''].join('\0'));
         return true;
@@ -31,7 +33,11 @@ export function savedOutputs(session: PreparedSession, files: TreeFiles, folder:
     },
     async save() {
       const file = path.join(folder, String((step += 1)));
-      await session.save(files, file, noteOnce);
+      await session.save(files, file, noteOnce).catch(async (error: unknown) => {
+        failures += 1;
+        await rm(`${file}.partial`, { force: true });
+        throw error;
+      });
       if (!existsSync(file)) return null;
       const contents = JSON.stringify([session.possibleLosses(), await readFileSet(createReadStream(file), ({ entries }) => entries)]);
       if (contents === lastContents) return rm(file).then(() => null);

@@ -3,21 +3,28 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import type { JobParts } from '../job-parts.ts';
 
 const EVERY_MS = 1_000;
-/** After a restart of the coordinator, an agent needs a moment to report its attempt. */
-const RECONNECT_MS = 5_000;
+/** The last report or the result of an attempt that has just ended may still be on its way. */
+const SETTLE_MS = 5_000;
 /** For the upload of the outputs. */
 const DELIVERY_MS = 30 * 60_000;
 
 /** Asks the agent of a session for its result until the job has ended. Calls `giveUp` if no agent has the session, or none delivers. */
-export function endSession({ context, job, shards }: JobParts, giveUp: () => void): void {
+export function endSession({ context, args, job, shards }: JobParts, giveUp: () => void): void {
   const since = context.clock.now();
   let heldAt = since;
 
+  async function isHeld(): Promise<boolean> {
+    if (await shards.endSession(undefined, ASK)) return true;
+    // After an outage, the stored lease lasts for as long as the grid waits for the agent to reconnect.
+    const attempts = await args.services.store.attemptsOf(job.row.id, 0);
+    return attempts.some(({ state }) => state === 'leased');
+  }
+
   function ask(): void {
-    context.pipe(shards.endSession(undefined, ASK), (result) => {
+    context.pipe(isHeld(), (result) => {
       const now = context.clock.now();
       if (!result.ok || result.value || job.shards.isComplete) heldAt = now;
-      if (now - heldAt >= RECONNECT_MS || now - since >= DELIVERY_MS) giveUp();
+      if (now - heldAt >= SETTLE_MS || now - since >= DELIVERY_MS) giveUp();
       else context.after(EVERY_MS, ask);
     });
   }
