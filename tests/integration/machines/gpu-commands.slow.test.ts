@@ -34,7 +34,9 @@ async function writeMachine({ folder }: Grid, files: Readonly<Record<string, str
 }
 
 async function startInContainer(grid: Grid, mounts: string, own = false): Promise<AgentProcess> {
-  const wrapper = ['unshare', '--map-root-user', '--mount', 'sh', '-ec', `${mounts}; exec "$@"`, 'sh'];
+  // The real root needs the user `nobody`, which such a user namespace lacks.
+  const asRoot = process.getuid?.() === 0 ? [] : ['--map-root-user'];
+  const wrapper = ['unshare', ...asRoot, '--mount', 'sh', '-ec', `${mounts}; exec "$@"`, 'sh'];
   const agent = await grid.startAgent('pod', { systemRoot: await writeMachine(grid, NVIDIA), wrapper, own });
   await untilPresent(grid, [agent.device]);
   return agent;
