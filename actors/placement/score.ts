@@ -64,6 +64,8 @@ function gpuCost(node: FleetNode, demand: Demand, coresPerGpu: number): number {
   let tightest = Number.POSITIVE_INFINITY;
   let taken = 0;
   for (const gpu of node.gpus) {
+    // A GPU of unknown size would make the score NaN, and the machine would get no work at all.
+    if (gpu.totalMiB === 0) continue;
     const left = freeVramMiB(gpu);
     free += left / gpu.totalMiB;
     if (demand.gpus === 0 || !fitsGpu(demand, gpu)) continue;

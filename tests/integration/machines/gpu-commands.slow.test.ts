@@ -28,7 +28,8 @@ async function writeMachine({ folder }: Grid, files: Readonly<Record<string, str
   await mkdir(path.join(root, 'sys/class/power_supply'), { recursive: true });
   for (const [name, text] of Object.entries(files)) {
     await mkdir(path.dirname(path.join(root, name)), { recursive: true });
-    await writeFile(path.join(root, name), text, { mode: 0o755 });
+    await writeFile(path.join(root, name), text);
+    await chmod(path.join(root, name), 0o777);
   }
   return root;
 }
