@@ -167,6 +167,7 @@ export async function openScene({
             load: () => undefined,
             unload: () => undefined,
             unloadNow: () => undefined,
+            tryModel: () => undefined,
             unloadAll: () => void (machine.unloads += 1),
             cancelLoads: () => undefined,
             unloadIdle: () => undefined,
