@@ -117,7 +117,7 @@ const rules = [
     to: {
       path: '^runtime/',
       pathNot: [
-        '^runtime/(actor|chunks|environments|files|link|identity|net|observe|os|programs|release)/',
+        '^runtime/(actor|chunks|environments|files|link|identity|net|observe|os|programs|release|tunnel)/',
         '^runtime/(host|errors|evict-oldest|listen-url|map-bounded|one-at-a-time)\\.ts$',
       ],
     },

@@ -1,7 +1,7 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
-import { jumpMeter } from '#actors/retention/clock-watch.ts';
 import type { Services } from '#actors/services.ts';
 import type { Context } from '#runtime/actor/actor.ts';
+import { jumpMeter } from '#runtime/jump-meter.ts';
 import { RETIRE_AFTER_MS } from '#contract/agent/temporary-token.ts';
 
 import { deviceSummary } from './device-view.ts';

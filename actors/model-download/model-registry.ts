@@ -1,5 +1,5 @@
 import { chooseContext } from '#actors/model-pool/choose-context.ts';
-import { recentMachines } from '#actors/model-pool/engine-support.ts';
+import { recentMachines } from '#actors/services/models/engine-support.ts';
 import { contextOf } from '#actors/model-pool/model-need.ts';
 import type { ModelsRef, ServingMachine } from '#actors/model-pool/model-pool.protocol.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';

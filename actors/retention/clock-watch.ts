@@ -1,6 +1,7 @@
 import type { SweepReport } from '#contract/api/sweep-report.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
+import { jumpMeter } from '#runtime/jump-meter.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { ClockMethods, ClockRecord } from '#store/clock/clock-record.ts';
 
@@ -9,16 +10,6 @@ import { MAX_SKEW_MS } from './retention.protocol.ts';
 const HOUR_MS = 3_600_000;
 /** The running time after which a jump of the clock counts as time that has really passed. */
 export const JUMP_HOLD_MS = 24 * HOUR_MS;
-
-/** Returns a function that tells by how much the wall clock has jumped since its last call, compared with the monotonic clock. */
-export function jumpMeter(clock: Clock): () => number {
-  let offset = clock.wall() - clock.now();
-  return () => {
-    const before = offset;
-    offset = clock.wall() - clock.now();
-    return offset - before;
-  };
-}
 
 /** A step back by `ms` corrects the latest forward jumps. */
 function withoutLast(jumps: ClockRecord['jumps'], ms: number): ClockRecord['jumps'] {

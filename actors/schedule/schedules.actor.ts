@@ -1,6 +1,6 @@
-import { jumpMeter } from '#actors/retention/clock-watch.ts';
 import { MAX_SKEW_MS } from '#actors/retention/retention.protocol.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
+import { jumpMeter } from '#runtime/jump-meter.ts';
 import { protocol } from '#runtime/actor/protocol.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { Log } from '#runtime/observe/log.ts';

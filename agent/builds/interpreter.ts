@@ -45,9 +45,11 @@ export async function installInterpreter(workspace: BuildWorkspace, packages: re
     workspace.note('copying the interpreter of an earlier build');
     // The cached file's name ends in its hash, and each build that finds it sets its time.
     const snapshot = await FileSnapshot.take(inputPath, [{ path: '', sha256: kept?.slice(-64) }], { onlyContents: true });
-    await workspace.run({ ...step, argv: ['/bin/tar', '-xmof', '-', '-C', ENVIRONMENT_PATH], inputPath }).finally(async () => {
-      const damage = await snapshot.damage();
-      if (damage !== null) throw damage;
-    });
+    const unpacking = workspace.run({ ...step, argv: ['/bin/tar', '-xmof', '-', '-C', ENVIRONMENT_PATH], inputPath });
+    await Promise.allSettled([unpacking]);
+    // Damage also explains a failure of tar.
+    const damage = await snapshot.damage();
+    if (damage !== null) throw damage;
+    await unpacking;
   }
 }

@@ -1,4 +1,4 @@
-import { open } from 'node:fs/promises';
+import { access, constants, open } from 'node:fs/promises';
 
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 import { messageOf } from '#runtime/errors.ts';
@@ -41,10 +41,20 @@ export function deviceTrial(gpus: readonly FoundGpu[], sandbox: Sandbox, root = 
     const needed = NEEDED.wsl.every(fileOf) ? NEEDED.wsl : NEEDED[vendor];
     const missing = needed.find((name) => fileOf(name) === undefined);
     if (missing !== undefined) return { reason: `the agent finds no device file ${missing} for it`, fix: SUPPLY[vendor] };
+    // The grade `own` lets CUDA write to /proc, where root could change the kernel's settings.
+    if (sandbox.own !== undefined && needed !== NEEDED.other && (await canSetKernel()))
+      return { reason: 'in the grade "own", its jobs could change the kernel’s settings', fix: 'run the agent as an ordinary user' };
     const files = needed.flatMap((name) => fileOf(name) ?? []);
     const failure = await (sandbox.takesPrograms ? testDevices(sandbox, files) : openAsAgent(files)).catch(messageOf);
     return failure === null ? null : { reason: `a job cannot open its device: ${failure}`, fix: PERMIT };
   };
+}
+
+function canSetKernel(): Promise<boolean> {
+  return access('/proc/sys/kernel/core_pattern', constants.W_OK).then(
+    () => true,
+    () => false,
+  );
 }
 
 /** Where no commands run, only kernels use a GPU, and they run as the agent's user. */

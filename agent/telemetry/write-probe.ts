@@ -22,7 +22,11 @@ export function writeProbe(
       mkdirSync(work, { recursive: true, mode: 0o700 });
       accessSync(work, constants.W_OK);
       if (clock.now() < dueAt) return {};
-      await writeFile(probe, '.').finally(() => rm(probe, { force: true }));
+      try {
+        await writeFile(probe, '.');
+      } finally {
+        await rm(probe, { force: true });
+      }
       dueAt = clock.now() + WRITE_EVERY_MS;
       return {};
     } catch (error) {

@@ -22,7 +22,16 @@ export interface GpuChoice {
 
 export const INTEGRATED_ON_REQUEST = 'commands get an integrated GPU only with `--gpu-type integrated`';
 
-const searchTextOf = (name: string): string => name.toLowerCase().replaceAll(/\((?:r|tm)\)|[^a-z\d]/g, '');
+/** Only letters and digits, and a space between two numbers. */
+function searchTextOf(name: string): string {
+  const words = name.toLowerCase().replaceAll(/(?:\((?:r|tm)\)|[^a-z\d])+/g, ' ');
+  return words.replaceAll(/(?<!\d) | (?!\d)/g, '');
+}
+
+/** A number must match to its end: an A1000 is no A100. */
+function hasPart(name: string, part: string): boolean {
+  return /\d$/.test(part) ? new RegExp(`${part}(?!\\d)`).test(name) : name.includes(part);
+}
 
 /** Error correction and firmware take up to 8% of a card whose size is a multiple of 4 GiB: an L4 of 24 GiB reports 22.5. */
 function nominalMiBOf(memoryBytes: number): number {
@@ -53,7 +62,7 @@ export function isChosenGpu({ searchText, minMemoryMiB, integrated }: GpuChoice,
   if (gpu.offered === 'never' || gpu.nominalMiB < minMemoryMiB) return false;
   if (integrated === 'required') return gpu.isIntegrated;
   if (integrated === 'refused' && gpu.isIntegrated) return false;
-  return gpu.offered === 'always' && gpu.searchText.includes(searchText);
+  return gpu.offered === 'always' && hasPart(gpu.searchText, searchText);
 }
 
 /** Why a command with a plain `--gpus` does not get this GPU; undefined if it does. */

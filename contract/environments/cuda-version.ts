@@ -16,12 +16,12 @@ export function firstDriverOf(cuda: number): number {
 
 /** The oldest major version of the CUDA runtimes in a lock, because a program may use only that one. */
 export function cudaOfLock({ conda = [], pip = [] }: Pick<EnvironmentLock, 'conda' | 'pip'>): number | undefined {
-  const majors = [
-    ...conda.map(({ file }) => /\/(?:cuda-cudart|cudatoolkit)-(\d+)\./.exec(file)?.[1]),
-    ...pip.map((line) => /^nvidia[-_]cuda[-_]runtime(?:[-_]cu\d+)?==(\d+)\./i.exec(line)?.[1]),
-    // These wheels contain the runtime, or use the machine's.
-    ...pip.map((line) => /^(?:(?:cupy|jax)[-_]cuda|\S+\+cu)(1\d)/i.exec(line)?.[1]),
-  ].flatMap((major) => (major === undefined ? [] : Number(major)));
+  const found = (texts: readonly string[], pattern: RegExp): number[] => texts.flatMap((text) => pattern.exec(text)?.[1] ?? []).map(Number);
+  const files = conda.map(({ file }) => file);
+  const runtimes = [...found(files, /\/cuda-cudart-(\d+)\./), ...found(pip, /^nvidia[-_]cuda[-_]runtime(?:[-_]cu\d+)?==(\d+)\./i)];
+  // These packages contain a runtime, or use the machine's. They must not hide a newer one that another package needs.
+  const others = [...found(files, /\/cudatoolkit-(\d+)\./), ...found(pip, /^(?:(?:cupy|jax)[-_]cuda|\S+\+cu)(1\d)/i)];
+  const majors = runtimes.length > 0 ? runtimes : others;
   return majors.length === 0 ? undefined : Math.min(...majors);
 }
 

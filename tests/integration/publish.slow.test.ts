@@ -72,7 +72,11 @@ beforeAll(async () => {
 });
 afterAll(async () => {
   await endAgent();
-  await endWithoutLeak(grid).finally(() => database.end());
+  try {
+    await endWithoutLeak(grid);
+  } finally {
+    await database.end();
+  }
 });
 
 it('`exec --publish` carries many connections beside a stopped reader, marks the result, and ends with the shard', async () => {

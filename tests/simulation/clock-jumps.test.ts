@@ -37,7 +37,7 @@ async function worldOf(seed: number) {
   await host.settle();
   return {
     host,
-    async jumpWhileDown(ms: number) {
+    jumpWhileDown: async (ms: number) => {
       await Promise.all([system.shutdown(), host.advance(1_000)]);
       host.skewWall(ms);
       system = boot();

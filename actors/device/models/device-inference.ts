@@ -1,4 +1,4 @@
-import { engineSupportOf } from '#actors/model-pool/engine-support.ts';
+import { engineSupportOf } from '#actors/services/models/engine-support.ts';
 import { singleTimer } from '#actors/single-timer.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import { CHAT_REVISION_2, MODEL_TRIALS } from '#contract/agent/protocol-level.ts';

@@ -46,7 +46,7 @@ export async function loadEngine(engine?: ModelEngine, visible?: Variables): Pro
   try {
     const { stdout, failure } = await promisify(execFile)(process.execPath, args, options).then(
       (printed) => ({ ...printed, failure: undefined }),
-      (error: Record<'stdout' | 'stderr', string>) => ({ stdout: error.stdout, failure: kernelFailureIn(error.stderr) }),
+      (error: { stdout: string; stderr: string; killed: boolean }) => ({ stdout: error.stdout, failure: kernelFailureIn(error) }),
     );
     // The native library may have written other output too.
     return Answer.parse({ ...JSON.parse(/\{"gpu".*/.exec(stdout)?.[0] ?? ''), failure });
@@ -55,8 +55,10 @@ export async function loadEngine(engine?: ModelEngine, visible?: Variables): Pro
   }
 }
 
-function kernelFailureIn(stderr: string): string {
-  return /(?<=error: |what\(\): +)\S.{0,200}/i.exec(stderr)?.[0] ?? `a test kernel crashed, or took longer than ${LOAD_MS / 1_000} s`;
+/** Undefined if the GPU was only full or busy, which says nothing about later loads. */
+function kernelFailureIn({ stderr, killed }: { stderr: string; killed: boolean }): string | undefined {
+  if (killed || /out of memory|OutOfDeviceMemory|busy or unavailable/.test(stderr)) return undefined;
+  return /(?<=error: |what\(\): +)\S.{0,200}/i.exec(stderr)?.[0] ?? 'a test kernel crashed';
 }
 
 /** The compute capabilities for which the CUDA 13 build has machine code. Others get PTX, which only driver 590 can compile. */
@@ -100,7 +102,7 @@ export function installingTrial(
       if (has(name) || computes(trial)) continue;
       if (install === undefined) return { missing: name };
       const failure = await install(name).catch(messageOf);
-      if (typeof failure === 'string') return { reason: failure };
+      if (typeof failure === 'string') return 'names' in trial ? trial : { reason: failure };
       trial = await tryEngine(engine);
     }
     if (runtime !== 'cuda-12' || !('names' in trial) || computes(trial)) return trial;

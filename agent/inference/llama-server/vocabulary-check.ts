@@ -11,7 +11,7 @@ import { detokenize, tokenize } from './llama-tokens.ts';
 
 /** A llama-server that is older than a model may load it, and still divide its text wrongly or miss its end tokens. */
 
-const PROGRAM = fileURLToPath(new URL('./vocabulary.main.ts', import.meta.url));
+const PROGRAM = fileURLToPath(new URL('../llama-cpp/vocabulary.main.ts', import.meta.url));
 const SAMPLE_MS = 120_000;
 
 export const DIFFERS = 'it differs from the built-in engine';

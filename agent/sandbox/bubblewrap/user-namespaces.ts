@@ -40,7 +40,7 @@ export function coveredProcFix(mounts = readKernelFile('/proc/self/mounts'), eng
   const how = engines.includes('Kubernetes')
     ? 'mount the hostPath /proc at /root/proc (in the chart, `--set agents.hostProc=true`)'
     : 'add `-v /proc:/root/proc` to the container’s options';
-  return `the mount on ${covered} keeps the sandbox from getting its own /proc: ${how}, or use \`--sandbox own\` in a pool of one tenant`;
+  return `the mount on ${covered} keeps the sandbox from getting its own /proc: ${how} and run the agent as an ordinary user, or use \`--sandbox own\` in a pool of one tenant`;
 }
 
 /**

@@ -44,16 +44,17 @@ export async function publishPorts(
 ): Promise<PublishedPorts> {
   const local = await LocalPorts.listen(mappings);
   const stop = new AbortController();
-  const connected = Promise.withResolvers<void>();
+  let resolveConnected: () => void;
+  const connected = new Promise<void>((resolve) => (resolveConnected = resolve));
   const ended = servePorts(client, job, local, {
     ...options,
     signal: AbortSignal.any([stop.signal, options.signal ?? []].flat()),
     onConnected(shard) {
       options.onConnected?.(shard);
-      connected.resolve();
+      resolveConnected();
     },
   });
-  await Promise.race([connected.promise, ended]);
+  await Promise.race([connected, ended]);
   options.signal?.throwIfAborted();
   function close(): Promise<void> {
     stop.abort();

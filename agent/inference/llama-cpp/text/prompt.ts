@@ -63,7 +63,9 @@ export function nativeFor(template: ChatTemplate, request: PromptRequest): Nativ
 }
 
 function nativeTemplatesOf(model: LlamaModel, source: string): Pick<ChatTemplate, 'native' | 'nativeOf'> {
-  const { tokens: pieces = [], token_type: types = [] } = model.fileInfo.metadata.tokenizer?.ggml ?? {};
+  const vocabulary = model.fileInfo.metadata.tokenizer?.ggml;
+  const pieces = vocabulary?.tokens ?? [];
+  const types = vocabulary?.token_type ?? [];
   const chatOf = ModelChat.chooser(source, {
     controlNames: controlNamesOf({ pieces, types }),
     bos: pieces[model.tokens.bos ?? -1] ?? '',

@@ -8,7 +8,7 @@ import { poolsOf } from '#actors/device/models/memory-pools.ts';
 import { withEngine } from '#actors/model-download/choose-engine.ts';
 import { resolveSource } from '#actors/model-download/hub-repository.ts';
 import { hubOf, parseModelSource } from '#actors/model-download/model-source.ts';
-import { recentMachines } from '#actors/model-pool/engine-support.ts';
+import { recentMachines } from '#actors/services/models/engine-support.ts';
 import { inspectOnnx } from '#bin/conversion/onnx-conversion.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { GridError } from '#runtime/errors.ts';

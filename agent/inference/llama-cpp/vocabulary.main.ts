@@ -1,8 +1,8 @@
 import type { Token } from 'node-llama-cpp';
 
-import { binaryFor } from '../llama-cpp/gpu-packages.ts';
-import { openLlama } from '../llama-cpp/open-llama.ts';
-import type { VocabularySample } from './vocabulary-check.ts';
+import { binaryFor } from './gpu-packages.ts';
+import { openLlama } from './open-llama.ts';
+import type { VocabularySample } from '../llama-server/vocabulary-check.ts';
 
 /** Loads only the vocabulary of a model file in the built-in engine, and prints its `VocabularySample` as JSON. */
 

@@ -3,7 +3,7 @@ import { featuresOfLevel, ONNX_MODELS } from '#contract/agent/protocol-level.ts'
 import { ONNX_PLATFORMS } from '#contract/gguf/gguf-onnx.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
-import type { ServingMachine } from './model-pool.protocol.ts';
+import type { ServingMachine } from '#actors/model-pool/model-pool.protocol.ts';
 
 /** A device that has been absent for longer is not expected back. */
 const RECENT_MS = 30 * 24 * 3_600_000;
