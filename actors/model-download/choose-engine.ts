@@ -12,6 +12,7 @@ import { hasWeightsOf } from './graph-weights.ts';
 import type { HttpSession } from './http-session.ts';
 import { remoteFile } from './remote-file.ts';
 import { type ConversionPlace, type Inspected, inspectSafetensors, type SafetensorsRepository } from './safetensors-pull.ts';
+import { noModel } from './quantizations.ts';
 
 /** Chooses between ONNX Runtime and llama.cpp for a repository (decision 0103). */
 
@@ -63,7 +64,12 @@ export async function withEngine<T>(
 
   const obstacle = obstacleOf(wanted);
   if (wanted.engine === 'onnx' || weights === undefined) {
-    if (obstacle === null) return onOnnx();
+    if (obstacle === null)
+      return onOnnx().catch((error: unknown) => {
+        const onnx = only(error, 'BAD_MODEL');
+        if (wanted.engine === 'onnx' || onnx.path !== 'engine') throw onnx;
+        return failBoth(noModel(wanted.repository, [...wanted.files.keys()]), onnx);
+      });
     if (wanted.engine === 'llama.cpp')
       throw refusal(`${wanted.repository} has no GGUF model and no safetensors`, 'pull the original repository');
     throw refusal(

@@ -84,7 +84,7 @@ function matching(all: readonly Candidate[], wanted: string): Candidate[] {
   return tests.map((test) => all.filter(test)).find((found) => found.length > 0) ?? [];
 }
 
-function noModel(repository: string, paths: readonly string[]): GridError {
+export function noModel(repository: string, paths: readonly string[]): GridError {
   if (paths.includes('adapter_config.json'))
     return refusal(`${repository} holds a PEFT adapter`, 'convert it with llama.cpp’s convert_lora_to_gguf.py, and pull it with --base');
   if (paths.some((path) => /\.(?:bin|pth?|ckpt)$/.test(path))) {

@@ -149,7 +149,7 @@ export async function openDiskObjects({
     put: async (source, expected) => (await store(source instanceof Uint8Array ? source : copied(source), expected)).ref,
     resume: (owner, ref) => resumeOnDisk({ folder: partial, hasRoom: room.hasRoom, storeThrough }, owner, ref),
 
-    verify: (sha256) => hasHash(fileOf(sha256), sha256),
+    verify: async (sha256) => hasHash(fileOf(sha256), sha256),
 
     async quarantine(sha256) {
       const target = quarantineFile(folder, sha256);
