@@ -1,4 +1,4 @@
-import type { BackupStatus } from '#contract/api/maintenance.ts';
+import type { BackupStatus } from '#contract/api/upkeep/maintenance.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';

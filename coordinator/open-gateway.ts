@@ -8,7 +8,7 @@ import { PoolService } from '#actors/services/pools/pool-service.ts';
 import { withEnvironmentNotes } from '#actors/job/evidence/environment-notes.ts';
 import { withSameOwnerNotes } from '#actors/quorum/same-owner.ts';
 import { schedulesActor } from '#actors/schedule/schedules.actor.ts';
-import type { Maintenance } from '#contract/api/maintenance.ts';
+import type { Maintenance } from '#contract/api/upkeep/maintenance.ts';
 import { createGateway } from '#gateway/gateway.ts';
 
 import { certificateActor } from './certificate.actor.ts';

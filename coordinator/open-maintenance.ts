@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 
-import type { Maintenance } from '#contract/api/maintenance.ts';
+import type { Maintenance } from '#contract/api/upkeep/maintenance.ts';
 import { privateKeyOf } from '#runtime/identity/keys.ts';
 import { diskOf, isShort } from '#runtime/os/disk-space.ts';
 import { backUpGrid } from '#store/dump/back-up-grid.ts';

@@ -20,7 +20,7 @@ import type { KnownKeys } from '#actors/tenant/known-keys.ts';
 import type { TenantRef } from '#actors/tenant/tenant.protocol.ts';
 import type { ActorCrash } from '#contract/api/actor-summary.ts';
 import type { CurrentUsage } from '#contract/api/current-usage.ts';
-import type { Maintenance } from '#contract/api/maintenance.ts';
+import type { Maintenance } from '#contract/api/upkeep/maintenance.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { System } from '#runtime/actor/system.ts';
 import type { Cluster } from '#runtime/cluster/cluster.ts';

@@ -1,4 +1,4 @@
-import type { ObjectFaults } from '#contract/api/object-faults.ts';
+import type { ObjectFaults } from '#contract/api/upkeep/object-faults.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 /** Queries for checks of the whole object store. */

@@ -1,4 +1,4 @@
-import type { SweepReport } from '#contract/api/sweep-report.ts';
+import type { SweepReport } from '#contract/api/upkeep/sweep-report.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import { jumpMeter } from '#runtime/jump-meter.ts';

@@ -1,6 +1,6 @@
 import type { FeedRef } from '#actors/feed/feed.protocol.ts';
 import type { Services } from '#actors/services.ts';
-import type { SweepReport } from '#contract/api/sweep-report.ts';
+import type { SweepReport } from '#contract/api/upkeep/sweep-report.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';

@@ -1,4 +1,4 @@
-import type { SweepOrder, SweepReport } from '#contract/api/sweep-report.ts';
+import type { SweepOrder, SweepReport } from '#contract/api/upkeep/sweep-report.ts';
 import { ask, protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 

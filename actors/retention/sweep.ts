@@ -1,4 +1,4 @@
-import type { SweepReport } from '#contract/api/sweep-report.ts';
+import type { SweepReport } from '#contract/api/upkeep/sweep-report.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import type { Unwanted } from '#store/objects.ts';
 import type { Store } from '#store/store.ts';

@@ -1,4 +1,4 @@
-import type { VerifyReport } from '#contract/api/object-faults.ts';
+import type { VerifyReport } from '#contract/api/upkeep/object-faults.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import { healthOfAbsent } from '#runtime/objects/verified-reads.ts';

@@ -6,7 +6,7 @@ import { ClusterReport } from '../api/cluster-report.ts';
 import { CoordinatorSummary } from '../api/coordinators.ts';
 import { DeviceActivity, DeviceAvailability, ResourceUse } from '../api/history.ts';
 import { DeviceSummary, DeviceTrust } from '../api/live.ts';
-import { Maintenance } from '../api/maintenance.ts';
+import { Maintenance } from '../api/upkeep/maintenance.ts';
 import { DeviceChange } from '../api/pools.ts';
 import { TrustReport } from '../api/trust-report.ts';
 import { Sha256 } from '../primitives.ts';

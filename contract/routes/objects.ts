@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
-import type { VerifyReport } from '../api/object-faults.ts';
-import { SweepOrder, type SweepReport } from '../api/sweep-report.ts';
+import type { VerifyReport } from '../api/upkeep/object-faults.ts';
+import { SweepOrder, type SweepReport } from '../api/upkeep/sweep-report.ts';
 import { type ObjectOffer, UploadQuery } from '../data/uploads.ts';
 import { ObjectRef, Sha256, SINGLE_UPLOAD_LIMIT } from '../primitives.ts';
 import { ADMINS, BINARY, json, NO_KEY, type Routes, SUBMITTERS } from './route.ts';

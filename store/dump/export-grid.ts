@@ -1,6 +1,6 @@
 import type { MikroORM } from '@mikro-orm/postgresql';
 
-import type { ObjectFaults } from '#contract/api/object-faults.ts';
+import type { ObjectFaults } from '#contract/api/upkeep/object-faults.ts';
 import { refuseNewer } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectReader, ObjectRef } from '#runtime/objects/objects.ts';

@@ -1,7 +1,7 @@
 import type { MikroORM } from '@mikro-orm/postgresql';
 import { z } from 'zod';
 
-import type { ObjectFault } from '#contract/api/object-faults.ts';
+import type { ObjectFault } from '#contract/api/upkeep/object-faults.ts';
 import { UNFINISHED_IMPORT } from '#runtime/database/orm.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectReader, Objects } from '#runtime/objects/objects.ts';

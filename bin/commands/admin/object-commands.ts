@@ -1,8 +1,8 @@
 import type { Command } from 'commander';
 
 import { print } from '#bin/terminal/print.ts';
-import type { VerifyReport } from '#contract/api/object-faults.ts';
-import type { SweepReport } from '#contract/api/sweep-report.ts';
+import type { VerifyReport } from '#contract/api/upkeep/object-faults.ts';
+import type { SweepReport } from '#contract/api/upkeep/sweep-report.ts';
 
 import { printResult } from '../../terminal/print.ts';
 import { withGrid } from '../jobs/job-commands.ts';

@@ -1,5 +1,5 @@
 import { EXIT, print } from '#bin/terminal/print.ts';
-import type { ObjectFaults } from '#contract/api/object-faults.ts';
+import type { ObjectFaults } from '#contract/api/upkeep/object-faults.ts';
 
 const MAX_USERS_SHOWN = 5;
 

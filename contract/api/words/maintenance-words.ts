@@ -1,6 +1,6 @@
 import { sizeText } from '../../data/size-text.ts';
 import { roughDuration } from '../interruptions.ts';
-import type { Maintenance } from '../maintenance.ts';
+import type { Maintenance } from '../upkeep/maintenance.ts';
 
 const DAY_MS = 86_400_000;
 /** As in deploy/prometheus-alerts.yaml. */
