@@ -59,11 +59,15 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
     const { ports } = JSON.parse(String((await once(cli.stdout, 'data'))[0])) as { ports: { local: number }[] };
     const own = ports.map(({ local }) => local);
     const ssh = existsSync(SSHD) ? await forwardWithSsh(grid.folder, (end) => ends.push(end)) : undefined;
+    const pids = { coordinator: grid.coordinator.pid, agent: agent.pid, cli: cli.pid ?? 0 };
     const figures: Record<string, number> = {};
     const ratios: Record<string, number> = {};
     for (const [name, measure] of Object.entries({ roundTripMs, downMBps, upMBps })) {
       note(name);
+      const cpuBefore = Object.entries(pids).map(([part, pid]) => ({ part, pid, seconds: usageOf([pid]).cpuSeconds }));
       const value = await measure(own, ms);
+      for (const { part, pid, seconds } of cpuBefore)
+        figures[`${name}.${part}Cores`] = rounded(((usageOf([pid]).cpuSeconds - seconds) * 1_000) / ms);
       figures[name] = rounded(value);
       if (ssh === undefined) continue;
       const peer = await measure(ssh, ms);
@@ -71,7 +75,7 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
       ratios[`${name}OfSsh`] = rounded(value / peer);
     }
     note('a reader that has stopped');
-    const residentMB = (): number => usageOf([grid.coordinator.pid, agent.pid, cli.pid ?? 0]).megabytes;
+    const residentMB = (): number => usageOf(Object.values(pids)).megabytes;
     const before = residentMB();
     const stopped = dial(own[1]);
     await sleep(ms);

@@ -3,7 +3,7 @@ import { hasResultsInBucket, isGrowing, NO_MATCH, soFar } from '#contract/api/jo
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
-import { connectArguments } from '#contract/exec/session.ts';
+import { connectArguments } from '#contract/exec/connect-arguments.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { counted, sizeText } from '#sdk/client/pack/amounts.ts';
 import type { FetchedResults } from '#sdk/client/results/fetch-results.ts';

@@ -27,11 +27,6 @@ export function isSession({ publish }: { readonly publish?: unknown }): boolean 
   return publish !== undefined;
 }
 
-/** The arguments of `corpgrid` that connect to a session. */
-export function connectArguments(job: string, ports: readonly number[]): string {
-  return ['exec', job, ...ports.map((port) => `--publish ${port}`)].join(' ');
-}
-
 /** The fields of a job, from a file or a spec, that `publish` restricts. */
 interface SessionFields extends Readonly<Partial<Record<keyof typeof SESSION_FIELDS | 'run' | 'worker' | 'open' | 'trust', unknown>>> {
   readonly shards: object;

@@ -3,7 +3,7 @@
 
   import { roughDuration } from '#contract/api/interruptions.ts';
   import { failureOfJob } from '#contract/api/job-status.ts';
-  import { connectArguments } from '#contract/exec/session.ts';
+  import { connectArguments } from '#contract/exec/connect-arguments.ts';
   import { SHARD_STATES } from '#contract/jobs/job-states.ts';
   import { shardFailureOf } from '#contract/jobs/legacy/failure-texts.ts';
   import { shortId } from '#contract/jobs/short-id.ts';
