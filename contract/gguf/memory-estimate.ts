@@ -73,10 +73,10 @@ export function memoryPartsOf(header: SizeFacts, given: ModelUse): MemoryParts {
   const use = purpose === 'text' ? given : { contextSize: given.contextSize, sequences: 1 };
   const batch = purpose === 'text' ? Math.min(BATCH_SIZE, padded(use.contextSize)) : use.contextSize;
   const cache = layout.layers.reduce((sum, layer) => sum + layerCacheBytes(layer, use), 0);
-  // The logits reuse the memory of the layers' activations and attention mask. An encoder computes none.
-  const layers = layout.activationValues * FLOAT_BYTES + padded(use.contextSize) * MASK_BYTES;
-  const logits = cache === 0 ? 0 : (vocabularySize + 2 * layout.width) * FLOAT_BYTES;
-  return { weights, cache, compute: batch * Math.max(layers, logits) };
+  // The logits reuse the memory of the layers' activations, but not that of the attention mask. An encoder computes none.
+  const logits = cache === 0 ? 0 : vocabularySize + 5 * layout.width;
+  const tokenBytes = Math.max(layout.activationValues, logits) * FLOAT_BYTES + padded(use.contextSize) * MASK_BYTES;
+  return { weights, cache, compute: batch * tokenBytes };
 }
 
 /** The memory of a loaded model in bytes, including its process. The ledger replaces it with the engine's own figure after the load. */

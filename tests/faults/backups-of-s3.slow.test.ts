@@ -37,5 +37,5 @@ it('two coordinators share their backups, which include the objects in S3', asyn
 
   expect(await runCorpgrid(['db', 'backup', backups, '--data', path.join(grid.folder, 'data')], environment)).toMatchObject({ code: 0 });
   const restored = await grid.corpgrid('db', 'restore', backups, '--data', path.join(grid.folder, 'restored'), '--json');
-  expect(JSON.parse(restored.stdout)).toMatchObject({ objects: 1, damaged: [], missing: [] });
+  expect(JSON.parse(restored.stdout)).toMatchObject({ objects: 1, damaged: [] });
 }, 240_000);

@@ -113,7 +113,7 @@ describe('the load of a model', () => {
     const { sent, seen, load } = device(64, [16], []);
     load({ sequences: 1, kvCache: 'q4_0' });
     expect(sent).toEqual([{ type: 'loadModel', model: 'x', sha256, gpus: [] }]);
-    expect(seen.taken.memoryMiB).toBe(4_960 + 4 * 4_096);
+    expect(seen.taken.memoryMiB).toBe(5_016 + 4 * 4_096);
   });
 });
 

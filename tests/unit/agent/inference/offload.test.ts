@@ -4,7 +4,7 @@ import { planOffload } from '#agent/inference/offload.ts';
 import { inventHeader } from '#tests/support/gguf/invented-header.ts';
 
 const MIB = 1024 ** 2;
-/** 16 MiB of cache per layer and 256 MiB to compute: 5,120 MiB on one GPU. */
+/** 16 MiB of cache per layer and 284 MiB to compute: 5,148 MiB on one GPU. */
 const USE = { contextSize: 4_096, sequences: 1 };
 const DENSE = inventHeader();
 const MOE = inventHeader({ expertBytes: 112 * MIB });
@@ -15,14 +15,14 @@ describe('a model that is too large for its GPU', () => {
     expect(planOffload(DENSE, USE, one(4_900))).toEqual({
       gpuLayers: 31,
       cpuExpertLayers: 0,
-      gpuBytes: (5_120 - 2 * 144) * MIB,
-      cpuBytes: (2 * 144 + 256 + 256 + 96) * MIB,
+      gpuBytes: (5_148 - 2 * 144) * MIB,
+      cpuBytes: (2 * 144 + 256 + 284 + 96) * MIB,
     });
   });
 
   it('leaves experts there first, if the engine can', () => {
-    expect(planOffload(MOE, USE, one(4_000))).toMatchObject({ gpuLayers: 33, cpuExpertLayers: 10, gpuBytes: 4_000 * MIB });
-    expect(planOffload(MOE, USE, one(4_000, false))).toMatchObject({ gpuLayers: 25, cpuExpertLayers: 0 });
+    expect(planOffload(MOE, USE, one(4_028))).toMatchObject({ gpuLayers: 33, cpuExpertLayers: 10, gpuBytes: 4_028 * MIB });
+    expect(planOffload(MOE, USE, one(4_028, false))).toMatchObject({ gpuLayers: 25, cpuExpertLayers: 0 });
   });
 
   it('leaves layers there too when all experts are not enough', () => {

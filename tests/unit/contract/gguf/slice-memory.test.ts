@@ -26,7 +26,7 @@ it('a slice has the weights and caches of its layers, and only the last has embe
     cache: 8 * 32 * MIB,
     compute: 512 * (4 * 55_296 + 2 * 4_096),
   });
-  expect(sliceMemoryParts(factsOf(), LAST, USE)).toEqual({ weights: (24 * 128 + 512) * MIB, cache: 24 * 32 * MIB, compute: 256 * MIB });
+  expect(sliceMemoryParts(factsOf(), LAST, USE)).toEqual({ weights: (24 * 128 + 512) * MIB, cache: 24 * 32 * MIB, compute: 284 * MIB });
   expect(sliceMemoryParts(factsOf(), FIRST, { ...USE, kvCache: 'q8_0' }).cache).toBe(8 * 17 * MIB);
 });
 
