@@ -27,8 +27,8 @@ export const KIND = {
 export const RESET = { broken: 0, refused: 1, overloaded: 2 } as const;
 
 const HEADER_BYTES = 11;
-/** What Node reads from a socket at once. */
-export const MAX_DATA_BYTES = 65_536;
+/** With this, a frame fits into one frame of the agent link. */
+export const MAX_DATA_BYTES = 65_000;
 export const MAX_FRAME_BYTES = HEADER_BYTES + MAX_DATA_BYTES;
 /** A fixed cost for each frame also bounds the number of small ones. */
 const FRAME_COST = 4_096;

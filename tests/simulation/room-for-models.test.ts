@@ -4,6 +4,9 @@ import { type MachineOptions, SplitWorld } from '#tests/support/split-world.ts';
 
 const statesIn = ({ machines }: SplitWorld): string[] => machines.flatMap(({ programs }) => programs.map(({ state }) => state));
 
+/** Room for a third of the split model beside a suspended shard. */
+const THIRD = { gib: 2.23, slots: 1 };
+
 /** Fills the machines' memory with shards that claim 2 GiB each, and use 16 MiB. */
 async function fill(world: SplitWorld, machines: Record<string, MachineOptions>, shards: number): Promise<string[]> {
   if (Object.values(machines).some(({ at }) => at === 'two')) await world.startCoordinator('two');
@@ -18,7 +21,7 @@ async function fill(world: SplitWorld, machines: Record<string, MachineOptions>,
 describe('while sleeping shards with default limits hold all memory', () => {
   it.each([
     ['whole', 'a', { m: { gib: 8, slots: 4, offers: ['a'] } }, 4, 1],
-    ['split', 'large', { m: { slots: 1 }, n: { slots: 1 }, o: { slots: 1, at: 'two' } }, 3, 3],
+    ['split', 'large', { m: THIRD, n: THIRD, o: { ...THIRD, at: 'two' } }, 3, 3],
   ])('a %s model answers within a minute, and the shards resume afterwards', (_, model, machines, shards, displaced) =>
     SplitWorld.run(async (world) => {
       const running = await fill(world, machines, shards);

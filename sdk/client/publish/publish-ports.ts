@@ -143,7 +143,9 @@ async function runTunnel(
   local: LocalPorts,
   { signal, onOpen, onProblem }: TunnelEvents,
 ): Promise<unknown> {
-  const ws = await client.openSocket(TUNNEL_PATH + session, { maxPayload: MAX_FRAME_BYTES, handshakeTimeout: SILENT_MS });
+  // A mask protects proxies that can read the bytes. Under TLS, it would only cost CPU time.
+  const mask = client.url.startsWith('https:') && { generateMask: (key: Buffer) => void key.fill(0) };
+  const ws = await client.openSocket(TUNNEL_PATH + session, { ...mask, maxPayload: MAX_FRAME_BYTES, handshakeTimeout: SILENT_MS });
   const tunnel = new TunnelEnd({
     send: (frame) => ws.send(frame),
     onProblem: (problem, port) =>
