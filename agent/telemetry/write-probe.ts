@@ -1,4 +1,4 @@
-import { accessSync, constants, mkdirSync } from 'node:fs';
+import { accessSync, constants, existsSync, mkdirSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -16,9 +16,13 @@ export function writeProbe(
 ): () => Promise<Partial<Pick<Vitals, 'cannotWrite' | 'diskFreeBytes'>>> {
   const probe = path.join(root, 'write-probe');
   let dueAt = -Infinity;
+  let isJustMissed = false;
   return async () => {
     try {
       accessSync(root, constants.W_OK);
+      // Someone may be removing the whole state folder, and would fail on a new entry. So this waits for the next reading.
+      isJustMissed = !isJustMissed && !existsSync(work);
+      if (isJustMissed) return {};
       mkdirSync(work, { recursive: true, mode: 0o700 });
       accessSync(work, constants.W_OK);
       if (clock.now() < dueAt) return {};

@@ -1,3 +1,6 @@
+import { mkdtemp } from 'node:fs/promises';
+import { join } from 'node:path';
+
 import OpenAI, { APIError } from 'openai';
 import { onTestFinished } from 'vitest';
 
@@ -47,6 +50,8 @@ export interface Scene {
 }
 
 export async function startScene(acts: readonly Act[]): Promise<Scene> {
+  // First, so that it is removed after the agents have stopped.
+  const states = await temporaryFolder('upstream');
   const grid = await startGridInTime();
   const leaving: (() => Promise<void>)[] = [];
   onTestFinished(async () => {
@@ -95,7 +100,7 @@ export async function startScene(acts: readonly Act[]): Promise<Scene> {
       const connected = Promise.withResolvers<void>();
       const agent = await startAgent({
 systemRoot: process.env['CORPGRID_SYSTEM_ROOT'],
-        url, host, token: await grid.newToken(), name: 'upstream', stateFolder: await temporaryFolder('upstream'),
+        url, host, token: await grid.newToken(), name: 'upstream', stateFolder: await mkdtemp(join(states, 'agent-')),
         upstreams: [`${server.url}/v1`], slots: 0, models: [], gpu: 'off', modelsDiskBytes: 0, contextSize: 4_096, sequences: 4,
         version: 'in time', whileInUse: true, log: grid.agentLog, onRefused: connected.reject, onState: () => connected.resolve(), onFailed: connected.reject,
       }); // prettier-ignore

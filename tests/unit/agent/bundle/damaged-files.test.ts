@@ -130,5 +130,6 @@ it('an agent reports that it cannot write, until it can', async () => {
   writeFileSync(work, '');
   expect(await probe()).toEqual({ diskFreeBytes: 0, cannotWrite: 'EEXIST: file already exists' });
   rmSync(work);
+  expect([await probe(), readdirSync(root)]).toEqual([{}, []]);
   expect([await probe(), readdirSync(root)]).toEqual([{}, ['work']]);
 });
