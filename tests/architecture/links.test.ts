@@ -66,7 +66,7 @@ it('every page and heading of the manual that any file names exists', () => {
 
 it('the manual has fewer than 76,000 words, without the decisions and the generated references', () => {
   const pages = filesOf('docs/*.md').filter(
-    (page) => !/^docs\/(decisions\/|reference\/(cli|configuration|database|metrics|routes)\.md)/.test(page),
+    (page) => !/^docs\/(decisions\/|reference\/(benchmarks|cli|configuration|database|metrics|routes)\.md)/.test(page),
   );
   const words = pages.flatMap((page) => readFileSync(path.join(ROOT, page), 'utf8').match(/\S+/g) ?? []);
   expect(pages).toContain('docs/start/tutorial.md');
