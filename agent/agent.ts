@@ -274,7 +274,8 @@ async function watchMachine(
   const endsAt = options.ending?.at;
   const vitals = async (): Promise<Vitals> => ({ ...(await sense()), ...(endsAt !== undefined && { endsAt }) });
   const read = (): Promise<Pause | null> => readPause(folder, host.clock.wall());
-  const [sensed, paused] = [await vitals(), await read()];
+  const sensed = await vitals();
+  const paused = await read();
   if (paused !== null) {
     const until = paused.until === null ? {} : { until: new Date(paused.until).toISOString() };
     options.log.warn(until, 'this machine is paused by its owner; resume it with `corpgrid agent resume`');

@@ -13,8 +13,10 @@ const RECONNECT_TIMEOUT_MS = 180_000;
 
 /** The peak memory and the average CPU use of the coordinator's process, without PostgreSQL. */
 async function measureIdle({ coordinator }: Grid, seconds: number): Promise<{ megabytes: number; cpuPercent: number }> {
-  const [before, startedAt] = [usageOf([coordinator.pid]), performance.now()];
-  let [last, megabytes] = [before, before.megabytes];
+  const before = usageOf([coordinator.pid]);
+  const startedAt = performance.now();
+  let last = before;
+  let megabytes = before.megabytes;
   for (let n = 0; n < seconds; n++) {
     await sleep(1_000);
     last = usageOf([coordinator.pid]);

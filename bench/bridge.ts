@@ -59,7 +59,11 @@ export const bridge: Benchmark = {
             { connections: CONNECTIONS, seconds },
           );
         }
-        note(`round ${n} of ${rounds}: ${Object.entries(round).map(([name, value]) => `${name} ${rounded(value)}`).join(', ')}`); // prettier-ignore
+        note(
+          `round ${n} of ${rounds}: ${Object.entries(round)
+            .map(([name, value]) => `${name} ${rounded(value)}`)
+            .join(', ')}`,
+        );
         measured.push(round);
       }
       note(`a key with ${GREEDY_STREAMS} streams beside another`);

@@ -34,8 +34,10 @@ async function logDelay({ grid, cwd }: Scene): Promise<Part> {
 
 async function largeSubmissions({ grid, cwd, quick }: Scene): Promise<Part> {
   const count = quick ? 10_000 : 100_000;
-  const [fewRows, rows] = [await submitRows(grid, cwd, count / 10), await submitRows(grid, cwd, count)];
-  const [fewFiles, files] = [await submitFiles(grid, cwd, count / 10), await submitFiles(grid, cwd, count)];
+  const fewRows = await submitRows(grid, cwd, count / 10);
+  const rows = await submitRows(grid, cwd, count);
+  const fewFiles = await submitFiles(grid, cwd, count / 10);
+  const files = await submitFiles(grid, cwd, count);
   return {
     figures: {
       rowsSeconds: rows.seconds,
@@ -57,7 +59,8 @@ async function largeSubmissions({ grid, cwd, quick }: Scene): Promise<Part> {
 
 async function largeFiles({ grid, cwd, quick }: Scene): Promise<Part> {
   const sizeMiB = quick ? 200 : 1_024;
-  const [small, large] = [await roundTrip(grid, cwd, Math.round(sizeMiB / 10)), await roundTrip(grid, cwd, sizeMiB)];
+  const small = await roundTrip(grid, cwd, Math.round(sizeMiB / 10));
+  const large = await roundTrip(grid, cwd, sizeMiB);
   return {
     figures: { largeFileSeconds: large.seconds, hashedCopySeconds: large.copySeconds, largeFilePeakMiB: large.peakMiB },
     ratios: {

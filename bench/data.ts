@@ -34,7 +34,8 @@ function largeFile(quick: boolean): Promise<Part> {
   return withGrid(async (grid, cwd) => {
     await grid.startAgent('bench');
     const sizeMiB = quick ? 288 : 4_608;
-    const [small, large] = [await roundTrip(grid, cwd, sizeMiB / 4.5), await roundTrip(grid, cwd, sizeMiB)];
+    const small = await roundTrip(grid, cwd, sizeMiB / 4.5);
+    const large = await roundTrip(grid, cwd, sizeMiB);
     return {
       figures: { sizeMiB, seconds: large.seconds, copySeconds: large.copySeconds, peakMiB: large.peakMiB, smallPeakMiB: small.peakMiB },
       ratios: { timeToCopy: large.seconds / large.copySeconds, memoryToSmall: large.peakMiB / small.peakMiB },
@@ -47,7 +48,8 @@ function largeFile(quick: boolean): Promise<Part> {
 function* version(sizeMiB: number, isEdited: boolean): Generator<Buffer> {
   const places = Array.from({ length: EDITS }, (_, n) => Math.floor(((n + 0.5) * sizeMiB) / EDITS));
   for (let n = 0; n < sizeMiB; n++) {
-    const [block, edit] = [seededBytes(MIB, n), isEdited ? places.indexOf(n) : -1];
+    const block = seededBytes(MIB, n);
+    const edit = isEdited ? places.indexOf(n) : -1;
     if (edit < 0) yield block;
     else yield* [block.subarray(0, MIB / 2), Buffer.from('an edit'), block.subarray(MIB / 2 + (edit % 2) * 'an edit'.length)];
   }
@@ -110,7 +112,9 @@ function unchangedFiles(quick: boolean): Promise<Part> {
       seconds.rsync.push(rsync.seconds);
     }
     await rm(cwd, { recursive: true });
-    const [secondRunSeconds, bareRunSeconds, rsyncSeconds] = [median(seconds.run), median(seconds.bare), median(seconds.rsync)];
+    const secondRunSeconds = median(seconds.run);
+    const bareRunSeconds = median(seconds.bare);
+    const rsyncSeconds = median(seconds.rsync);
     return {
       figures: { files, secondRunSeconds, bareRunSeconds, rsyncSeconds },
       ratios: { secondRunToRsync: secondRunSeconds / rsyncSeconds, addedTimeToRsync: (secondRunSeconds - bareRunSeconds) / rsyncSeconds },

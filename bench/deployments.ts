@@ -68,7 +68,8 @@ async function measureRates(grid: Grid, counters: Deployment, { rounds, seconds 
     return calls / ((performance.now() - started) / 1_000);
   }
   const bare = await openCommitRate(await databaseOf(grid), 1);
-  const [ours, commits]: [number[], number[]] = [[], []];
+  const ours: number[] = [];
+  const commits: number[] = [];
   try {
     await rate(CALLERS, () => add(counters, 'busy'));
     for (let round = 0; round < rounds; round++) {
@@ -92,7 +93,8 @@ async function memoryOf({ coordinator }: Grid): Promise<{ live: number; resident
 }
 
 async function measureIdleEntities(grid: Grid, counters: Deployment, { entities }: Sizes) {
-  const [before, known] = [await memoryOf(grid), (await counters.status()).entities];
+  const before = await memoryOf(grid);
+  const known = (await counters.status()).entities;
   await callWhile(
     256,
     (calls) => calls < entities,

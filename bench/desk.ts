@@ -37,7 +37,9 @@ type Round = Record<string, number>;
 
 /** Returns a function that gives the bytes per second since now, in the busier direction. */
 function meterOf({ up, down }: SharedLink): () => number {
-  const [since, sent, received] = [performance.now(), up.bytes, down.bytes];
+  const since = performance.now();
+  const sent = up.bytes;
+  const received = down.bytes;
   return () => (1_000 * Math.max(up.bytes - sent, down.bytes - received)) / (performance.now() - since);
 }
 
@@ -118,10 +120,13 @@ function cpuSecondsOf(pid: number): number {
 
 /** If the grid does not become quiet, it returns the time for which it has looked. */
 async function secondsUntilQuiet(pid: number): Promise<number> {
-  const [since, samples] = [performance.now(), [] as { at: number; cpu: number }[]];
+  const since = performance.now();
+  const samples = [] as { at: number; cpu: number }[];
   while (samples.length < QUIET.samples) {
-    const [next, cpu] = [setTimeout(QUIET.sampleMs), cpuSecondsOf(pid)];
-    const [at, first] = [(performance.now() - since) / 1_000, samples.at(-QUIET.window)];
+    const next = setTimeout(QUIET.sampleMs);
+    const cpu = cpuSecondsOf(pid);
+    const at = (performance.now() - since) / 1_000;
+    const first = samples.at(-QUIET.window);
     if (first !== undefined && cpu - first.cpu < QUIET.share * (at - first.at)) return first.at;
     samples.push({ at, cpu });
     await next;
@@ -133,10 +138,12 @@ async function besideAgent(scene: Scene, name: string): Promise<Round> {
   const { grid, link } = scene;
   const url = `http://127.0.0.1:${await link.reach(Number(new URL(grid.url).port))}`;
   const desktop = await startDesktop(grid, name, { url, slots: CORES + 2, more: ['--owner-any', 'forbid'] });
-  const [{ pid }, jobs] = [desktop.agent, await giveWork(grid, desktop)];
+  const { pid } = desktop.agent;
+  const jobs = await giveWork(grid, desktop);
   await desktop.user('present');
   const QuietSeconds = await secondsUntilQuiet(pid);
-  const [cpu, since] = [cpuSecondsOf(pid), performance.now()];
+  const cpu = cpuSecondsOf(pid);
+  const since = performance.now();
   const delays = await foreground(scene);
   const CorePercent = (100_000 * (cpuSecondsOf(pid) - cpu)) / (performance.now() - since);
   if ((await desktop.status()).transfers?.length !== 2) throw new Error('the input and the result should still be on their way');

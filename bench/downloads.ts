@@ -17,7 +17,8 @@ const LINK_BYTES_PER_SECOND = 20e6;
 const FILE_BYTES = 4e6;
 
 async function publishRandom({ client, folder: parent }: Grid, name: string, files: number): Promise<BuiltEnvironment> {
-  const [folder, output] = [path.join(parent, name), path.join(parent, `${name}.archive`)];
+  const folder = path.join(parent, name);
+  const output = path.join(parent, `${name}.archive`);
   for (let n = 0; n < files; n++) writeTree(folder, { [`lib/${n}`]: randomBytes(FILE_BYTES) });
   const { id } = await packFolder({ ...PREFIX, folder, output });
   return uploadEnvironment(client, { id, bytes: await readFile(output) });
@@ -55,7 +56,8 @@ async function downloadFromStore({ quick, note }: BenchmarkOptions): Promise<Fin
   try {
     for (const site of ['lone', ...sites]) await grid.startAgent(site, { url: proxy.url, slots: 2, more: ['--site', site] });
     await secondsUntilAll(grid, ['lone', ...sites]);
-    const [large, small] = [await publishRandom(grid, 'large', largeFiles), await publishRandom(grid, 'small', smallFiles)];
+    const large = await publishRandom(grid, 'large', largeFiles);
+    const small = await publishRandom(grid, 'small', smallFiles);
     note('one machine');
     const loneSeconds = await secondsUntilAll(grid, ['lone'], { builtEnvironment: large });
     note(`the first of ${agents} machines`);

@@ -34,7 +34,9 @@ const NGRAM_SETTINGS: Readonly<Record<string, readonly string[]>> = {
 const STAGES = ['a', 'b', 'c'];
 const HOP_MS = 5;
 const AGENT = { slots: 0, threads: 1 };
-const [ON, OFF, SERVER] = ['drafts', 'no drafts', 'llama-server'];
+const ON = 'drafts';
+const OFF = 'no drafts';
+const SERVER = 'llama-server';
 
 const FULL = { edits: 6, settings: 4, prose: 7, proseTokens: 64, batches: 5, batchTokens: 32, extractions: 5, splitEdits: 3 };
 const QUICK = { edits: 1, settings: 1, prose: 1, proseTokens: 48, batches: 1, batchTokens: 16, extractions: 1, splitEdits: 1 };
@@ -126,7 +128,8 @@ export const drafts: Benchmark = {
   about: `tokens per second with drafts, against llama-server and the grid without them; parts 1/4 to 4/4: ${MODELS.map(({ name }) => name).join(', ')}`,
   inParts: true,
   async run({ quick, note, share }) {
-    const [figures, ratios]: [Record<string, number>, Record<string, number>] = [{}, {}];
+    const figures: Record<string, number> = {};
+    const ratios: Record<string, number> = {};
     const targets: Record<string, Target> = {};
     const startedAt = performance.now();
     for (const { repository, weights, name: model } of share(MODELS).slice(0, quick ? 1 : undefined)) {

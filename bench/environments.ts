@@ -57,8 +57,10 @@ async function startTimes(grid: Grid, folder: string, builtEnvironment: BuiltEnv
     }
     await agent.stop();
   }
-  const [plainJobMs, cachedJobMs] = [median(times.plain), median(times.cached)];
-  const [readyMs, downloadAndTarMs] = [median(times.first) - cachedJobMs, median(times.baseline)];
+  const plainJobMs = median(times.plain);
+  const cachedJobMs = median(times.cached);
+  const readyMs = median(times.first) - cachedJobMs;
+  const downloadAndTarMs = median(times.baseline);
   return { plainJobMs, cachedAddsMs: cachedJobMs - plainJobMs, readyMs, downloadAndTarMs };
 }
 

@@ -82,7 +82,8 @@ function faultOfTokens(answer: Streamed): string | null {
 }
 
 function differenceOf(answer: Streamed, whole: Streamed): string | null {
-  const [text, unfailed] = [writtenOf(answer), writtenOf(whole)];
+  const text = writtenOf(answer);
+  const unfailed = writtenOf(whole);
   if (text !== unfailed || textOf(answer.tokens) !== textOf(whole.tokens)) {
     let at = 0;
     while (at < text.length && text[at] === unfailed[at]) at += 1;
@@ -303,7 +304,8 @@ export const failoverStream: Benchmark = {
 function trialsOf(count: number): readonly Trial[] {
   const random = randomFrom(2_026);
   return Array.from({ length: count }, (_, n) => {
-    const [kind = 'greedy', fault = 'host killed'] = [KINDS[n % KINDS.length], FAULTS[n % FAULTS.length]];
+    const kind = KINDS[n % KINDS.length] ?? 'greedy';
+    const fault = FAULTS[n % FAULTS.length] ?? 'host killed';
     // Half of the trials are deterministic, spread over all kinds and faults.
     const deterministic = Math.floor(n / (KINDS.length * FAULTS.length)) % 2 === n % 2;
     // Half use log-probabilities. The halves swap after each kind and fault has run both alone and batched.
@@ -350,6 +352,9 @@ function remarkOn({ wrong, movedAt, gapMs }: Outcome): string | null {
 }
 
 function p95(outcomes: readonly Outcome[], fault: Fault): number {
-  const gaps = outcomes.filter((o) => o.fault === fault && o.movedAt > 0).map(({ gapMs }) => gapMs).sort((a, b) => a - b); // prettier-ignore
+  const gaps = outcomes
+    .filter((o) => o.fault === fault && o.movedAt > 0)
+    .map(({ gapMs }) => gapMs)
+    .sort((a, b) => a - b);
   return quantile(gaps, 0.95);
 }

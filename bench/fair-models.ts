@@ -39,7 +39,8 @@ export const fairModels: Benchmark = {
         const { key } = (await grid.client.post('/api/keys', { name, tenant: name })) as { key: string };
         return { port: Number(new URL(grid.url).port), key };
       };
-      const [greedy, modest] = [await keyOf('greedy'), await keyOf('modest')];
+      const greedy = await keyOf('greedy');
+      const modest = await keyOf('modest');
       // A warm-up, which compiles the code and fills the caches.
       await firstWords(modest, questions());
       const alone: number[][] = [];

@@ -49,7 +49,8 @@ export const grammar: Benchmark = {
       await untilLoaded(grid, device, MODEL);
       // The model repeats itself, and would have drafts only while it is alone.
       await grid.client.put(`/api/models/${MODEL}/settings`, { drafts: false });
-      const [ours, theirs] = [await keyOf(grid, 'ours'), await keyOf(grid, 'theirs')];
+      const ours = await keyOf(grid, 'ours');
+      const theirs = await keyOf(grid, 'theirs');
       // The tiny model has random weights: the bias makes it open brackets wherever the grammar allows one.
       const bias = { [FIRST_BYTE_TOKEN + '['.charCodeAt(0)]: 100 };
 

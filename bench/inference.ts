@@ -75,7 +75,9 @@ async function completions(program: string | undefined, { quick, note }: Benchma
     }
   }
 
-  const [figures, ratios, targets]: [Record<string, number>, Record<string, number>, Record<string, Target>] = [{}, {}, {}];
+  const figures: Record<string, number> = {};
+  const ratios: Record<string, number> = {};
+  const targets: Record<string, Target> = {};
   for (const { name } of WORKLOADS) {
     const own = samples.filter(({ workload }) => workload === name).map(({ speeds }) => speeds);
     for (const [who] of contenders) figures[`${who}${name}PerSecond`] = rounded(median(own.map((speeds) => speeds[who] ?? Number.NaN)));

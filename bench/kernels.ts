@@ -27,7 +27,8 @@ export const kernels: Benchmark = {
   async run({ quick, note, share }) {
     const folder = await realpath(await mkdtemp(path.join(tmpdir(), 'corpgrid-kernels-')));
     try {
-      const [figures, ratios]: [Record<string, number>, Record<string, number>] = [{}, {}];
+      const figures: Record<string, number> = {};
+      const ratios: Record<string, number> = {};
       const targets: Record<string, Target> = {};
       for (const subject of share(await findSubjects(folder, note))) {
         const found = await measure(subject, quick ? 1 : 5);
@@ -53,10 +54,8 @@ async function measure(subject: Subject, rounds: number): Promise<Record<Figure,
   const perSecond = (ms: number): number => (2 * COPY_BYTES * 1000) / MIB / Math.max(ms, 1);
   const all: Record<Figure, number>[] = [];
   for (let round = 0; round < rounds; round++) {
-    const [long, empty] = [
-      { steps: 100, points },
-      { steps: 1000, points: 0 },
-    ];
+    const long = { steps: 100, points };
+    const empty = { steps: 1000, points: 0 };
     const emptyRun = await throughDriver(subject, empty);
     const bareEmpty = await throughBareApi(subject, { ...empty, copyBytes: COPY_BYTES });
     // An attempt's copies include reading the input file and writing the output file.
@@ -90,7 +89,8 @@ async function throughDriver(
   { steps, points, copyBytes }: Load,
 ): Promise<{ stepMs: number; otherMs: number }> {
   const launch = KernelSettings.parse((parse(await readFile(path.join(EXAMPLE, 'job.yaml'), 'utf8')) as { kernel: unknown }).kernel);
-  const [inputPath, outputPath] = [path.join(folder, 'input'), path.join(folder, 'output')];
+  const inputPath = path.join(folder, 'input');
+  const outputPath = path.join(folder, 'output');
   await writeFile(inputPath, Buffer.alloc(copyBytes ?? 0));
   const reports: number[] = [];
   const result = await driver.run({

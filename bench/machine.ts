@@ -49,9 +49,12 @@ export const machine: Benchmark = {
       const bare = startNode(['--eval', 'setInterval(() => {}, 60_000)']);
       await sleep(SETTLE_MS);
       const seconds = quick ? 20 : 120;
-      const [joinedBefore, launchedBefore] = [usageOfTree(agent.pid), usageOfTree(launched)];
+      const joinedBefore = usageOfTree(agent.pid);
+      const launchedBefore = usageOfTree(launched);
       await sleep(seconds * 1_000);
-      const [ofJoined, ofLaunched, ofBare] = [usageOfTree(agent.pid), usageOfTree(launched), usageOfTree(bare)];
+      const ofJoined = usageOfTree(agent.pid);
+      const ofLaunched = usageOfTree(launched);
+      const ofBare = usageOfTree(bare);
       return {
         figures: {
           joinSeconds: rounded(joinSeconds),

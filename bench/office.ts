@@ -73,7 +73,8 @@ export const office: Benchmark = {
     note(
       `${week.length} desks in virtual time, with simulated programs. Unless desks sleep, polls are stretched to ${PERIOD_MINUTES} minutes.`,
     );
-    const [figures, ratios]: [Record<string, number>, Record<string, number>] = [{}, {}];
+    const figures: Record<string, number> = {};
+    const ratios: Record<string, number> = {};
     const targets: Record<string, Target> = {};
     function ratio(name: string, value: number, atMost: number): void {
       ratios[name] = rounded(value);
@@ -84,10 +85,14 @@ export const office: Benchmark = {
     for (const { name, runs, useful, overReference, overFastAlone, overAwake } of share([...shifts, ...scenariosOf(week, submissions)])) {
       note(name);
       if (overAwake !== undefined) {
-        let [awake, woken, saved] = [0, 0, 0];
+        let awake = 0;
+        let woken = 0;
+        let saved = 0;
         for (const run of runs) {
           const { jobMinutes, hoursAsleep } = await night(run, true);
-          [awake, woken, saved] = [awake + (await night(run, false)).jobMinutes, woken + jobMinutes, saved + hoursAsleep];
+          awake = awake + (await night(run, false)).jobMinutes;
+          woken = woken + jobMinutes;
+          saved = saved + hoursAsleep;
         }
         figures[`${name}_awake_minutes`] = rounded(awake / runs.length);
         figures[`${name}_woken_minutes`] = rounded(woken / runs.length);

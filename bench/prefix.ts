@@ -157,12 +157,31 @@ async function prefilled(model: string, load: Load, choose: Choice): Promise<num
 function serverOf(modelPath: string, device: string): Server {
   const log = { info() {}, warn() {} };
   const host = createInferenceHost({
-    host: realHost(), modelPath, name: 'tiny', contextSize: CONTEXT, sequences: SEQUENCES, threads: 1, log, onState() {},
-  }); // prettier-ignore
+    host: realHost(),
+    modelPath,
+    name: 'tiny',
+    contextSize: CONTEXT,
+    sequences: SEQUENCES,
+    threads: 1,
+    log,
+    onState() {},
+  });
   return {
-    device, host, state: 'ready', memoryBytes: 0, engine: null, active: 0, failedAt: 0, retryMs: RETRY_MS, capacity: SEQUENCES, draining: false, avoided: false, retiring: false, reason: '',
+    device,
+    host,
+    state: 'ready',
+    memoryBytes: 0,
+    engine: null,
+    active: 0,
+    failedAt: 0,
+    retryMs: RETRY_MS,
+    capacity: SEQUENCES,
+    draining: false,
+    avoided: false,
+    retiring: false,
+    reason: '',
     warm: new WarmPrompts(SEQUENCES),
-  }; // prettier-ignore
+  };
 }
 
 /** Returns the completion's text and the number of prompt tokens that the engine computed. */

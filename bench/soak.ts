@@ -15,16 +15,25 @@ const SAMPLE_MS = 1_000;
 const FULL = { seconds: 1_800, maxFaultMs: 9_000, maxCalmMs: 8_000 };
 const QUICK = { seconds: 10, maxFaultMs: 2_000, maxCalmMs: 1_000 };
 const NEVER = [
-  'jobsLost', 'shardsWrong', 'shardsAcceptedTwice', 'attemptsLeftOpen', 'receiptsInvalid', 'logEntriesAmiss',
-  'completionsLost', 'completionsWrong', 'usageMissing', 'usageCountedTwice',
-]; // prettier-ignore
+  'jobsLost',
+  'shardsWrong',
+  'shardsAcceptedTwice',
+  'attemptsLeftOpen',
+  'receiptsInvalid',
+  'logEntriesAmiss',
+  'completionsLost',
+  'completionsWrong',
+  'usageMissing',
+  'usageCountedTwice',
+];
 
 export const soak: Benchmark = {
   about: 'jobs and completions on two coordinators while processes are killed and frozen: nothing lost or accepted twice, memory flat',
   async run({ quick, note }) {
     if (!hasRedis) return { figures: {}, ratios: {}, targets: {}, absent: { redis: 'redis-server is not installed' } };
     const { maxFaultMs, maxCalmMs, ...plan } = quick ? QUICK : FULL;
-    const [seconds, seed] = [setting('CORPGRID_SOAK_SECONDS', plan.seconds), setting('CORPGRID_SOAK_SEED', 1)];
+    const seconds = setting('CORPGRID_SOAK_SECONDS', plan.seconds);
+    const seed = setting('CORPGRID_SOAK_SEED', 1);
     await using stack = new AsyncDisposableStack();
     const cluster = await startSoakCluster(stack);
     const [jobs, completions] = await Promise.all([jobLoad(cluster, note), completionLoad(cluster, note)]);
@@ -58,7 +67,8 @@ export const soak: Benchmark = {
         throw error;
       }
     }
-    const [job, completion] = [() => jobs.next(), () => completions.next()];
+    const job = () => jobs.next();
+    const completion = () => completions.next();
     // Every loop ends before the processes are stopped, also when one of them fails.
     const loops = [strike, sample, job, job, completion, completion].map(repeat);
     await Promise.allSettled(loops);
@@ -78,7 +88,8 @@ export const soak: Benchmark = {
     const targets: Record<string, Target> = Object.fromEntries(NEVER.map((name) => [name, { atMost: 0 }]));
     for (const [name, samples] of Object.entries(memory)) {
       // The first quarter is the warm-up.
-      const [early, late] = [quarter(samples, 2), quarter(samples, 4)];
+      const early = quarter(samples, 2);
+      const late = quarter(samples, 4);
       figures[`${name}MiB`] = rounded(late / MIB);
       ratios[`${name} memory late/early`] = rounded(late / early);
       if (!quick) targets[`${name} memory late/early`] = { atMost: 1.1 };

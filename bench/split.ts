@@ -86,7 +86,8 @@ export const split: Benchmark = {
   about: 'a model split over three agents, against the same model on one: logits, speed, traffic, downloads, memory and kills',
   async run({ quick, note }) {
     const size = quick ? QUICK : FULL;
-    const [figures, ratios]: [Record<string, number>, Record<string, number>] = [{}, {}];
+    const figures: Record<string, number> = {};
+    const ratios: Record<string, number> = {};
     const targets: Record<string, Target> = {};
     const startedAt = performance.now();
     const recorderOf = (values: Record<string, number>) => (name: string, value: number, target?: Target) => {

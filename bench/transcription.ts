@@ -46,7 +46,8 @@ function megabytesOf(pids: readonly number[]): number {
 async function peakMegabytes(grid: Grid, agent: AgentProcess, speech: Recording, minutes: number, pieces: number): Promise<number> {
   const file = path.join(grid.folder, 'repeated.wav');
   await ffmpeg('-stream_loop', '-1', '-i', speech.file, '-t', String(minutes * 60), '-c', 'copy', file);
-  let [peak, done] = [0, 0];
+  let peak = 0;
+  let done = 0;
   const timer = setInterval(() => (peak = Math.max(peak, megabytesOf([process.pid, grid.coordinator.pid, ...familyOf(agent.pid)]))), 100);
   const enough = new AbortController();
   const onSegments = (): void => (++done === pieces ? enough.abort() : undefined);

@@ -144,7 +144,8 @@ export const trust: Benchmark = {
     }
     const jobs = quick ? 20 : 200;
     figure('quickLiarError', await quickLiarError({ maxError: MAX_ERROR }, true, jobs), MAX_ERROR);
-    const [racing, without] = [await quickLiarError({ quorum: 2 }, true, jobs), await quickLiarError({ quorum: 2 }, false, jobs)];
+    const racing = await quickLiarError({ quorum: 2 }, true, jobs);
+    const without = await quickLiarError({ quorum: 2 }, false, jobs);
     figure('quickLiarQuorum2Error', racing);
     ratios['quickLiar with/without copies'] = rounded(racing / without);
     // A quick run has too few shards for this ratio. The full run's sampling error is about 0.05.

@@ -17,7 +17,9 @@ import type { Store } from '#store/store.ts';
 import { type Benchmark, type Findings, median, rounded } from './benchmark.ts';
 
 const DEVICES = 1_000;
-const [TENANTS, KEYS, POOLS] = [10, 100, 20];
+const TENANTS = 10;
+const KEYS = 100;
+const POOLS = 20;
 const DAYS = 365;
 /** The year begins and ends inside a month, so that 30 days are read from the rows of days. */
 const FROM = Date.UTC(2026, 0, 16);
@@ -34,7 +36,8 @@ export const usage: Benchmark = {
       const orm = await openOrm({ url: server.url, entities, migrations, log: quiet });
       try {
         await migrate(orm);
-        const [db, store] = [orm.em.fork().getKysely<unknown>(), createPostgresStore(orm)];
+        const db = orm.em.fork().getKysely<unknown>();
+        const store = createPostgresStore(orm);
         const jobsPerDay = quick ? 1 : 3;
         note(`recording ${DAYS} days on which each of ${DEVICES} devices runs ${jobsPerDay} of the jobs of ${KEYS} keys`);
         await recordYear(db, store, jobsPerDay);

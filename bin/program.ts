@@ -15,7 +15,6 @@ export type CommandTable = Readonly<Record<string, readonly CommandModule[]>>;
  * The help shows the commands in this order. A call of the CLI loads only the module of its command, and that module imports
  * what is slow to load (a database driver, an engine) inside its action.
  */
-// prettier-ignore
 export const COMMANDS: CommandTable = {
   'Run a grid:': [
     ['up', async () => (await import('./commands/coordinator/up-command.ts')).upCommand],
@@ -69,9 +68,7 @@ export const COMMANDS: CommandTable = {
     ['actors', async () => (await import('./commands/admin/actors-command.ts')).actorsCommand],
     ['objects', async () => (await import('./commands/admin/object-commands.ts')).objectCommands],
   ],
-  'Shell:': [
-    ['completion', loadCompletion],
-  ],
+  'Shell:': [['completion', loadCompletion]],
 };
 
 const EVERYDAY = `Everyday commands:

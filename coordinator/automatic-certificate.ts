@@ -71,7 +71,8 @@ function deriveKey(seed: Uint8Array): KeyObject {
   const curve = createECDH('prime256v1');
   curve.setPrivateKey(secret);
   const point = curve.getPublicKey();
-  const [x, y] = [point.toString('base64url', 1, 33), point.toString('base64url', 33)];
+  const x = point.toString('base64url', 1, 33);
+  const y = point.toString('base64url', 33);
   return createPrivateKey({ format: 'jwk', key: { kty: 'EC', crv: 'P-256', d: secret.toString('base64url'), x, y } });
 }
 

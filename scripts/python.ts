@@ -36,10 +36,12 @@ function basePython(): string {
 export function pythonWith(group: Group): string {
   const requirements = path.join(PYTHON_CLIENT, 'requirements', `${group}.txt`);
   const folder = path.join(CACHE_FOLDER, `python-${group}-${sha256Hex(readFileSync(requirements)).slice(0, 8)}`);
-  const [python, complete] = [path.join(folder, 'bin', 'python'), path.join(folder, '.complete')];
+  const python = path.join(folder, 'bin', 'python');
+  const complete = path.join(folder, '.complete');
   const isInstalled = (): boolean => existsSync(complete) && existsSync(python);
   if (isInstalled()) return python;
-  const [base, uvFolder] = [basePython(), installProgram('uv')];
+  const base = basePython();
+  const uvFolder = installProgram('uv');
   const release = takeLock();
   try {
     if (isInstalled()) return python;

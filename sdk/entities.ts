@@ -223,7 +223,8 @@ function withEntity<P extends Protocol, State>(
           },
           cancelTimer,
           async delete() {
-            [isDeleted, current] = [true, null];
+            isDeleted = true;
+            current = null;
             await Promise.all([write(NO_BYTES), ...[...(allTimers.get(key.id)?.keys() ?? [])].map(cancelTimer)]);
           },
           get: (protocol, id) => refOf(directory, protocol, id, sender),

@@ -11,6 +11,7 @@ export function retentionEvent({ id, tenant }: { readonly id: string; readonly t
 
 /** One event for the whole erasure, because one for each machine would soon push all others out of the log. */
 export function erasedEvent({ id, tenant, reason, orderedAt, confirmed }: Omit<ErasureRow, 'open'>, at: number): NewAuditEvent {
-  const [requestId, details] = [`erasure-${id}-${orderedAt}`, { reason, machines: confirmed }];
+  const requestId = `erasure-${id}-${orderedAt}`;
+  const details = { reason, machines: confirmed };
   return { ...BY_THE_GRID, at, tenant: tenant || null, action: 'erasure confirmed', target: id, requestId, details };
 }

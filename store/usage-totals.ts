@@ -1,8 +1,14 @@
 import type { Prices } from '#contract/api/usage-totals.ts';
 
-// prettier-ignore
 export const AMOUNTS = [
-  'shards', 'coreSeconds', 'gpuSeconds', 'lostCoreSeconds', 'lostGpuSeconds', 'requests', 'promptTokens', 'completionTokens',
+  'shards',
+  'coreSeconds',
+  'gpuSeconds',
+  'lostCoreSeconds',
+  'lostGpuSeconds',
+  'requests',
+  'promptTokens',
+  'completionTokens',
 ] as const;
 export type Amounts = Record<(typeof AMOUNTS)[number], number>;
 

@@ -11,7 +11,8 @@ const ANSWER_LENGTH = 2 * MIB;
 
 /** The name under which entities of this kind are stored. @throws GridError NOT_FOUND, CONFLICT */
 function requireKind(row: DeploymentRow, name: string): string {
-  const [current, newest] = [currentVersion(row), row.versions?.[0]];
+  const current = currentVersion(row);
+  const newest = row.versions?.[0];
   if (current === undefined && newest?.state === 'failed') {
     throw new GridError('CONFLICT', `no version of ${row.name} has loaded: ${newest.reason}`, {
       fix: 'correct the module, and deploy it again',

@@ -36,7 +36,8 @@ export async function followParts(deployments: DeploymentService, of: Deployment
     if (run !== at.run && at.sent > 0) listener.restart();
     if (run !== at.run) at.sent = 0;
     if (first === at.sent) for (const value of values) listener.part(JSON.parse(value || 'null'), `${run}.${(at.sent += 1)}`);
-    [at.run, at.from] = [run, first + values.length];
+    at.run = run;
+    at.from = first + values.length;
   }
 
   // Not a race for each page: the pending call would keep every page in memory.
@@ -45,7 +46,8 @@ export async function followParts(deployments: DeploymentService, of: Deployment
   }
 
   // The deployment keeps parts only for a listener, so the first poll precedes the call.
-  const [following, answered] = [follow(), call.send().finally(() => void (at.hasEnded = true))];
+  const following = follow();
+  const answered = call.send().finally(() => void (at.hasEnded = true));
   const answer = await Promise.race([answered, following.then(() => answered)]);
   const last = await poll(0);
   if (last !== null) take(last);

@@ -102,7 +102,8 @@ export class Lane {
     const states = cold.length === 0 ? [] : await args.services.store.entityStates(changes.owner, cold);
     const stateOf = new Map(states.map((state, n) => [cold[n], state && Buffer.from(state).toString('base64')]));
     for (const entity of chosen) {
-      const [tag, state] = [this.warm.get(entity.name), stateOf.get(entity)];
+      const tag = this.warm.get(entity.name);
+      const state = stateOf.get(entity);
       const from = tag === undefined ? state !== undefined && { state } : { tag };
       if (from === false || room.length <= 0) continue;
       const messages = messagesOf(entity, room);
@@ -154,7 +155,8 @@ export class Lane {
     const tooLarge = await beyondSizeLimits(this.#parts, reported);
     this.wasReplaced = worker !== this.#worker;
     if (this.wasReplaced) this.warm.clear();
-    [this.#worker, this.device] = [worker, device];
+    this.#worker = worker;
+    this.device = device;
     for (const [n, entity] of this.#sent.entries()) {
       const step = steps[n];
       if (entity === null) continue;

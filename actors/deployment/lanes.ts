@@ -130,7 +130,8 @@ export class Lanes {
   #needsAnother(version: VersionRow): boolean {
     const { context, mailboxes } = this.#parts;
     const lanes = this.#of(version);
-    const [now, before] = [context.clock.now(), this.#delay];
+    const now = context.clock.now();
+    const before = this.#delay;
     this.#delay = { ms: 0, at: now };
     if (lanes.length === 0) return mailboxes.ready.size > 0;
     if (lanes.length >= (version.spec.maxParallel ?? DEFAULT_WORKERS) || lanes.some(({ phase }) => phase !== 'busy')) return false;

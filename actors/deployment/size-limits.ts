@@ -10,7 +10,8 @@ export async function beyondSizeLimits(
   reported: readonly { readonly entity: Active; readonly progress: Progress }[],
 ): Promise<ReadonlyMap<Active, string>> {
   const { name, limits } = changes.row;
-  const [maxEntities, maxBytes] = [limits.entities ?? Infinity, limits.bytes ?? Infinity];
+  const maxEntities = limits.entities ?? Infinity;
+  const maxBytes = limits.bytes ?? Infinity;
   let { entities, stateBytes } = changes.row;
   // Those of other lanes come first, and were accepted already.
   const stored = [
@@ -32,7 +33,10 @@ export async function beyondSizeLimits(
     if (entity !== null && before === null && entities >= maxEntities) refused.set(entity, full(`${maxEntities} entities`, '--entities N'));
     else if (entity !== null && growth > 0 && stateBytes + growth > maxBytes)
       refused.set(entity, full(`${maxBytes} bytes of state`, '--storage SIZE'));
-    else [entities, stateBytes] = [entities + Number(before === null), stateBytes + growth];
+    else {
+      entities = entities + Number(before === null);
+      stateBytes = stateBytes + growth;
+    }
   }
   return refused;
 }

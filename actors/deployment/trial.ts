@@ -11,8 +11,13 @@ export async function trialOf({ args, changes }: DeploymentParts): Promise<Trial
   const { store } = args.services;
   const kinds = currentVersion(changes.row)?.kinds ?? [];
   if (kinds.length === 0) return { states: [], messages: [] };
-  const sample = await store.sampleEntities(args.id, kinds.map(({ name }) => name), SAMPLED_AT_EACH_END); // prettier-ignore
-  const [states, messages] = [await store.entityStates(args.id, sample), await store.messageNames(args.id)];
+  const sample = await store.sampleEntities(
+    args.id,
+    kinds.map(({ name }) => name),
+    SAMPLED_AT_EACH_END,
+  );
+  const states = await store.entityStates(args.id, sample);
+  const messages = await store.messageNames(args.id);
   return {
     states: sample.flatMap((entity, n) => (states[n] ? { ...entity, state: Buffer.from(states[n]).toString('base64') } : [])),
     messages: messages.filter(({ kind, message }) =>

@@ -35,7 +35,8 @@ export function withOutcome(
 
 /** The machines that the deployment is limited to, by its newest version or else its current one. */
 export function limitsOf(versions: readonly VersionRow[]): Pick<Constraints, 'trusted' | 'pools'> {
-  const [newest, current] = [versions[0]?.spec.constraints, currentVersion({ versions })?.spec.constraints];
+  const newest = versions[0]?.spec.constraints;
+  const current = currentVersion({ versions })?.spec.constraints;
   const pools = newest?.pools ?? current?.pools;
   return { ...((newest?.trusted === true || current?.trusted === true) && { trusted: true }), ...(pools && { pools }) };
 }

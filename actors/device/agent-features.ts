@@ -171,7 +171,8 @@ export function commandFor(command: AttemptSpec, features: ReadonlySet<string>):
     needsRegularInputs: _systems,
     ...plain
   } = command;
-  const [takesChunks, outputMiB] = [features.has(CHUNKS), SINGLE_UPLOAD_LIMIT / MIB];
+  const takesChunks = features.has(CHUNKS);
+  const outputMiB = SINGLE_UPLOAD_LIMIT / MIB;
   return {
     ...plain,
     ...(chunkLists !== undefined && takesChunks ? { chunkLists } : {}),

@@ -33,8 +33,10 @@ export class Availability {
 
   /** The update's progress, with what it waits for. */
   get updateProgress(): UpdateProgress | undefined {
-    const [{ progress }, { attempts, status }] = [this.update, this.#parts];
-    const [count, suspended] = [attempts.held.working, status.condition.vitals.suspended?.length];
+    const { progress } = this.update;
+    const { attempts, status } = this.#parts;
+    const count = attempts.held.working;
+    const suspended = status.condition.vitals.suspended?.length;
     if (progress?.state === 'downloading' && status.condition.vitals.updateWaits) return { ...progress, reason: 'its user has paused it' };
     if (progress?.state !== 'draining' || count === 0) return progress;
     const cause = status.condition.vitals.displaced === undefined ? '' : ', for other work or by the pause of a job';
@@ -67,7 +69,8 @@ export class Availability {
 
   applyVitals(vitals: Vitals): void {
     const { status, inference } = this.#parts;
-    const [wasTooHot, { gpuBytes }] = [status.condition.tooHot, inference.models];
+    const wasTooHot = status.condition.tooHot;
+    const { gpuBytes } = inference.models;
     inference.models.limit(vitals);
     if (status.condition.received(vitals) || gpuBytes !== inference.models.gpuBytes) inference.availabilityChanged();
     if (wasTooHot !== status.condition.tooHot) status.changed();

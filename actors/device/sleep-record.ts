@@ -32,7 +32,8 @@ export class SleepRecord {
   }
 
   #write(note: SleepNote | undefined): void {
-    const [text, { args, id }] = [JSON.stringify(note), this.#parts];
+    const text = JSON.stringify(note);
+    const { args, id } = this.#parts;
     if (text === this.#stored) return;
     this.#stored = text;
     this.#writing = this.#writing

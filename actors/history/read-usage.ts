@@ -1,8 +1,15 @@
 import { dateOf, tokensOf } from '#contract/api/usage-format.ts';
 import {
-  DAY_MS, dayStart, NO_POOL,
-  type DeviceHistoryRow, type Prices, type UsageFigures, type UsageTotals, type UsageTotalsQuery, type UsageTotalsRow,
-} from '#contract/api/usage-totals.ts'; // prettier-ignore
+  DAY_MS,
+  dayStart,
+  NO_POOL,
+  type DeviceHistoryRow,
+  type Prices,
+  type UsageFigures,
+  type UsageTotals,
+  type UsageTotalsQuery,
+  type UsageTotalsRow,
+} from '#contract/api/usage-totals.ts';
 import { userOf } from '#contract/api/usage.ts';
 import { DeviceId } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -96,7 +103,8 @@ function figuresOf(amounts: Amounts, prices: Prices | null): UsageFigures {
   const { shards, requests, promptTokens, completionTokens } = amounts;
   // A reversed loss can leave a rounding error.
   const hours = (seconds: number): number => (seconds < 1e-6 ? 0 : seconds / HOUR_SECONDS);
-  const [coreHours, gpuHours] = [hours(amounts.coreSeconds), hours(amounts.gpuSeconds)];
+  const coreHours = hours(amounts.coreSeconds);
+  const gpuHours = hours(amounts.gpuSeconds);
   const worth =
     prices &&
     coreHours * prices.coreHour +

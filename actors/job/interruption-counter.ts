@@ -17,7 +17,10 @@ export class InterruptionCounter {
   #reads = 0;
 
   constructor(context: Context<typeof JobProtocol>, sums: JobInterruptions | null, read: () => Promise<typeof sums>, onChange: () => void) {
-    [this.#context, this.sums, this.#read, this.#onChange] = [context, sums, read, onChange];
+    this.#context = context;
+    this.sums = sums;
+    this.#read = read;
+    this.#onChange = onChange;
     this.#state = sums === null ? 'undisturbed' : 'counted';
   }
 
@@ -38,7 +41,8 @@ export class InterruptionCounter {
   #count(): void {
     if (this.#state === 'ended') return;
     this.#state = 'counted';
-    const [startedAt, read] = [this.#context.clock.now(), ++this.#reads];
+    const startedAt = this.#context.clock.now();
+    const read = ++this.#reads;
     this.#context.pipe(this.#read(), (result) => {
       this.#delayMs = Math.min(DELAY.maxMs, Math.max(DELAY.ms, DELAY.times * (this.#context.clock.now() - startedAt)));
       if (!result.ok) return this.changed();

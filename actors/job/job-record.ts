@@ -115,7 +115,8 @@ export class JobRecord {
     const losing = (this.row.warning ?? '').split('\n').flatMap((line) => (line.includes(LOSING) ? `warning: ${line}` : []));
     const notes = [text === null ? [] : [text, ...losing], this.#warnings.get('memory') ?? [], this.#warnings.get('faults') ?? []].flat();
     if (notes.length === 0) return {};
-    const [words, at] = [notes.join().replaceAll(/[\d.]+/g, ''), this.#options.context.clock.now()];
+    const words = notes.join().replaceAll(/[\d.]+/g, '');
+    const at = this.#options.context.clock.now();
     if (isIdle || words !== this.#noted?.words || at - this.#noted.at >= NOTE_FIGURES_MS) this.#noted = { notes, words, at };
     return { notes: this.#noted.notes };
   }
@@ -149,7 +150,8 @@ export class JobRecord {
   }
 
   summary(): JobSummary {
-    const [{ row, shards, votes, byTrusted }, now] = [this, this.#options.context.clock.now()];
+    const { row, shards, votes, byTrusted } = this;
+    const now = this.#options.context.clock.now();
     const tally = { counts: shards.counts(), votes, ...interruptionsField(this.interruptions.sums) };
     const view = jobSummary(row, { ...tally, ...(byTrusted !== undefined && { byTrusted }) });
     if (row.state !== 'running' || takesShards(row.spec) || view.shards === 0) return view;

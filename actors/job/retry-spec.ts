@@ -98,7 +98,8 @@ export async function withInheritance(services: Services, job: JobRow, spec: Job
   const hasOtherRows = table?.sha256 !== tableOf(spec)?.sha256;
   const conditionsOf = ({ bundles, fileTimes, limits, resources }: JobSpec): unknown => [bundles, fileTimes, limits, resources?.cores ?? 1];
   const isChanged = hasOtherRows || !isDeepStrictEqual(conditionsOf(before), conditionsOf(spec));
-  const [keyBefore, keyNow] = [inputKeys(before, services.objects), inputKeys(spec, services.objects)];
+  const keyBefore = inputKeys(before, services.objects);
+  const keyNow = inputKeys(spec, services.objects);
   const inherited: InheritedShard[] = [];
   const computedBy = new Set<string>();
   for await (const results of inheritableResults(services, job)) {

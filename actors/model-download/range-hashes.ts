@@ -33,9 +33,14 @@ export async function rangeTableOf(file: ByteFile, signal?: AbortSignal): Promis
     if (shared.has(key)) hyperparameters[key] = Buffer.from(await readRange(file, start, end)).toString('hex');
     else entries.push({ offset: start, size: end - start, hashes: [] });
   }
-  const tensors = frame.tensors.map(({ name, dimensions, type, offset, size }): RangeTable['tensors'][number] => (
-    { name, dimensions: [...dimensions], type, offset: frame.dataOffset + offset, size, hashes: [] }
-  )); // prettier-ignore
+  const tensors = frame.tensors.map(({ name, dimensions, type, offset, size }): RangeTable['tensors'][number] => ({
+    name,
+    dimensions: [...dimensions],
+    type,
+    offset: frame.dataOffset + offset,
+    size,
+    hashes: [],
+  }));
   await addHashes(file, [...entries, ...tensors], signal);
   const tokens = frame.entries.get('tokenizer.ggml.tokens');
   const vocabularySize = typeof tokens === 'object' ? tokens.length : 1;

@@ -60,7 +60,8 @@ export const modelPoolActor = defineActor({
     const splits = new Splits({ context, services, hosts, replicas, allModels, hasQueue: () => queues.size > 0, changed: serve });
     const parts = { context, hosts, replicas, splits, queues };
     const slots = new Slots(parts);
-    const [waits, turns] = [new MachineWaits(parts), new MemoryTurns(parts, slots)];
+    const waits = new MachineWaits(parts);
+    const turns = new MemoryTurns(parts, slots);
     const peers = new PeerPools(parts, slots, waits);
     const scheduler = new RequestScheduler(parts, slots, peers, waits);
     const size = new PoolSize(parts);

@@ -61,10 +61,29 @@ export function newEntry(
 ): Entry {
   const { draining = false, avoided = false, coolsDown = false } = serving ?? {};
   return {
-    device, ref, capacity, state: 'offered', memoryBytes: 0, engine: null, active: 0, failedAt: 0, retryMs: RETRY_MS, reason: '', draining,
-    avoided, coolsDown, retiring: false, crashes: 0, usedAt: 0, hasFile: false, arrival, loadingAt: 0, requestedAt: -Infinity, turnEndsAt: 0,
+    device,
+    ref,
+    capacity,
+    state: 'offered',
+    memoryBytes: 0,
+    engine: null,
+    active: 0,
+    failedAt: 0,
+    retryMs: RETRY_MS,
+    reason: '',
+    draining,
+    avoided,
+    coolsDown,
+    retiring: false,
+    crashes: 0,
+    usedAt: 0,
+    hasFile: false,
+    arrival,
+    loadingAt: 0,
+    requestedAt: -Infinity,
+    turnEndsAt: 0,
     warm: new WarmPrompts(Number.isFinite(capacity) ? capacity : ASSUMED_SEQUENCES),
-  }; // prettier-ignore
+  };
 }
 
 /** Marks a replica as failed. Returns whether to reload it after `retryMs`; one that crashes repeatedly is loaded only on demand. */

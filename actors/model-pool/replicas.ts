@@ -398,7 +398,8 @@ export class Replicas {
   report(waiting: number, split: readonly ReplicaReport[]): PoolReport {
     const { model, stored, report } = this.#hosts;
     const whole = [...this.#all.values()].filter(({ device }) => !split.some((replica) => replica.device === device));
-    const [slots, soon] = [new Map(this.open.map(({ device, capacity }) => [device, capacity])), this.#soon];
+    const slots = new Map(this.open.map(({ device, capacity }) => [device, capacity]));
+    const soon = this.#soon;
     return {
       ...report,
       replicas: [...split, ...whole.map((entry) => replicaReport(entry, (stored ?? model).size))],

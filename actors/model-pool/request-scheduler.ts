@@ -92,7 +92,8 @@ export class RequestScheduler {
     const free = bestFor(request.prompt ?? [], open, [], expectedMs);
     // A batch uses every slot, and a completion that moves must not pause.
     if (free === undefined || expectedMs === undefined || canWait(request) || request.exclude.length > 0) return free;
-    const [queued, waitedMs] = [Math.max(1, queues.of(false).size), context.clock.now() - request.since];
+    const queued = Math.max(1, queues.of(false).size);
+    const waitedMs = context.clock.now() - request.since;
     for (const full of open) {
       if (full.active < full.capacity || isLastResort(full) || !replicas.speeds.isFaster(full, free)) continue;
       // A longer queue needs the throughput of all replicas.

@@ -18,7 +18,8 @@ const TIMEOUT_MS = 15_000;
 const CLAIM_MS = 25_000;
 /** The delays grow from 5 s to an hour, so this is about three days. */
 const MAX_ATTEMPTS = 88;
-const [MAX_SENDING, MAX_PER_RECEIVER] = [256, 16];
+const MAX_SENDING = 256;
+const MAX_PER_RECEIVER = 16;
 
 /**
  * Delivers notices: due → claimed by one coordinator → delivered, due again later, or failed. The state is the notice's row, so a notice

@@ -53,7 +53,8 @@ async function sendMail({ services: { smtp }, gridUrl }: Sender, notice: NoticeR
   if (smtp === undefined) return { error: NO_MAIL };
   const { createTransport } = await import('nodemailer');
   const { url, from } = smtp;
-  const [host, secure] = [bare(url.hostname), url.protocol === 'smtps:'];
+  const host = bare(url.hostname);
+  const secure = url.protocol === 'smtps:';
   const auth = url.username === '' ? undefined : { user: decodeURIComponent(url.username), pass: decodeURIComponent(url.password) };
   // Nodemailer takes no signal, but its connection does.
   const connection = connect({ host, port: Number(url.port || (secure ? 465 : 25)), signal }).on('error', () => undefined);

@@ -126,7 +126,8 @@ export class ClaimLoop {
 
   /** A round for one shard that the claim itself stores, if no other job asks for capacity. See `PlacementProtocol.appendLeased`. */
   appendLeased(append: SingleAppend, answer: (isDone: boolean) => void): void {
-    const [placement, at] = [this.#placement, this.#context.clock.wall()];
+    const placement = this.#placement;
+    const at = this.#context.clock.wall();
     const { job: id, shard } = append;
     const job = placement.jobs.get(id);
     if (this.isClaiming || job?.demand.attempts !== 1 || job.demand.classBy !== null || placement.quotas.hasQuota(job))
@@ -167,7 +168,8 @@ export class ClaimLoop {
 
   /** Asks devices for the queued attempts that should not wait there, and for the leased workers that must give way. */
   reclaim(): void {
-    const [{ ahead }, at] = [this.#placement, this.#context.clock.wall()];
+    const { ahead } = this.#placement;
+    const at = this.#context.clock.wall();
     for (const { device, fences } of ahead.reclaims(at)) this.#sessions.refOf(device)?.reclaim(fences);
     for (const { device, fences } of ahead.recalls(at)) this.#sessions.refOf(device)?.endLeases(fences);
   }
@@ -254,7 +256,9 @@ export class ClaimLoop {
     { delivered, copies }: { delivered?: (leases: readonly Lease[]) => void; copies?: readonly Wanted[] } = {},
   ): void {
     const { services, others } = this.#args;
-    const [context, placement, sessions] = [this.#context, this.#placement, this.#sessions];
+    const context = this.#context;
+    const placement = this.#placement;
+    const sessions = this.#sessions;
     const startedAt = context.clock.now();
     // A job may close while its shards are claimed.
     const scopes = new Map(draws.flatMap(({ jobs }) => jobs.map((job) => [job, placement.jobs.get(job)?.demand.scope] as const)));

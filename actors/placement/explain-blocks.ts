@@ -30,7 +30,8 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
   const reasons = new Map<DeviceReason, number>();
   const busy = new Set<string>();
   let eligible = 0;
-  const [nodes, large] = [[...placement.nodes.values()], placement.failed.large(id, shard)];
+  const nodes = [...placement.nodes.values()];
+  const large = placement.failed.large(id, shard);
   const blocks = placement.blocks(job, at, bars);
   for (const [n, node] of nodes.entries()) {
     const block = blocks[n] ?? largeShardBlock(node, large);

@@ -74,7 +74,8 @@ export class Outlooks {
   speedScores({ job, demand }: OpenJob, index: number, at: number): (node: FleetNode) => number {
     if (demand.takesCalls === true || demand.followsWorker === true) return () => 0;
     const outlook = this.#ofJobs.get(job);
-    const [workMs, least] = [plannedWorkMs(outlook, index), demand.isVerified === true ? 1 : 0];
+    const workMs = plannedWorkMs(outlook, index);
+    const least = demand.isVerified === true ? 1 : 0;
     return ({ device, vitals }) => {
       const slowness = Math.max(least, outlook?.slowness.get(device) ?? this.#slowness.get(device) ?? 1);
       return speedScore(machineOf(vitals, slowness, at), workMs);

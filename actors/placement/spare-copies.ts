@@ -121,7 +121,9 @@ export class SpareCopies {
     request: ShardRequest,
     round: { at: number; random: () => number; taken: Set<FleetNode> },
   ): FleetNode | undefined {
-    const [fleet, { job, bars, candidate }, { at, taken }] = [this.#fleet, request, round];
+    const fleet = this.#fleet;
+    const { job, bars, candidate } = request;
+    const { at, taken } = round;
     const mayTake = ({ node }: Offer): boolean => !taken.has(node) && shardBlock(node, bars) === null;
     const machines = free.filter(mayTake).filter(({ node }) => fleet.nodes.get(node.device) === node && fleet.hasRoom(node, job, at));
     const mayCopy = candidate.wanted > 0 && !fleet.quotas.isOverQuota(job);
@@ -136,7 +138,8 @@ export class SpareCopies {
 
   #wantedBy(job: OpenJob, wishes: Outlook['wishes'], isSpare: (node: FleetNode) => boolean, at: number): Wanted[] {
     const fleet = this.#fleet;
-    const [free, occupied]: [Offer[], Offer[]] = [[], []];
+    const free: Offer[] = [];
+    const occupied: Offer[] = [];
     const mayQueue = wishes.some(({ move }) => move?.mayQueue);
     const offerOf = (node: FleetNode, busyMs = 0): Offer => ({ ...fleet.outlooks.machineOf(node, job.job, at), node, busyMs });
     for (const node of fleet.nodes.values()) {

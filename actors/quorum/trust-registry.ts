@@ -130,7 +130,8 @@ class Page implements AppTrust {
   }
 
   hasDeviceBesides(voters: Voters, counts = (_member: Member): boolean => true): boolean {
-    const [devices, sources] = [new Set(voters.map(({ device }) => device)), voters.map(({ principal }) => principal).filter(isTemporary)];
+    const devices = new Set(voters.map(({ device }) => device));
+    const sources = voters.map(({ principal }) => principal).filter(isTemporary);
     for (const member of this.#roster.members.values())
       if (counts(member) && this.#takesShards(member) && !devices.has(member.id) && !sources.includes(member.principal)) return true;
     return false;

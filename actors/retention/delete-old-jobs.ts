@@ -56,7 +56,8 @@ export async function previewOldJobs({
   keepMs,
 }: Omit<DeletionOptions, 'shouldContinue' | 'deleted'>): Promise<DeletedCounts> {
   if (keepMs === undefined) return NOTHING;
-  const [jobs, environments] = [await store.finishedJobs(agedAt - keepMs), await store.pruneEnvironments(agedAt - keepMs, true)];
+  const jobs = await store.finishedJobs(agedAt - keepMs);
+  const environments = await store.pruneEnvironments(agedAt - keepMs, true);
   return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(agedAt, keepMs), true)) };
 }
 

@@ -27,7 +27,8 @@ const LATE_MS = 300_000;
 
 /** Makes one transition. Returns the new row, or null if there was none to make or another coordinator has made it. */
 export async function advanceSchedule(parts: Advancing, row: ScheduleRow): Promise<ScheduleRow | null> {
-  const [{ store, now }, { state, nextAt: dueAt, lastRun, timeZone }] = [parts, row];
+  const { store, now } = parts;
+  const { state, nextAt: dueAt, lastRun, timeZone } = row;
   const key = await store.findApiKey(row.key.id);
   if (key === null || keyState(key, now) !== 'valid') {
     const reason = `its key ${row.key.name} ${key?.revokedAt === null ? 'has expired' : 'was revoked'}: replace the schedule, using another key`;
@@ -75,7 +76,8 @@ function afterClockJump(row: ScheduleRow, now: number): Partial<ScheduleRow> | n
 
 /** Makes the transition that a user requests. Returns null if the schedule has changed meanwhile. @throws GridError CONFLICT */
 export async function controlSchedule(parts: Advancing, row: ScheduleRow, action: 'run' | 'pause' | 'resume'): Promise<ScheduleRow | null> {
-  const [{ now }, { name, state }] = [parts, row];
+  const { now } = parts;
+  const { name, state } = row;
   if (state === 'stopped') throw new GridError('CONFLICT', `the schedule ${name} has stopped, because ${row.reason}`);
   if (action === 'pause') return save(parts, row, { isPaused: true, state: state === 'waiting' ? 'active' : state });
   if (action === 'resume') return row.isPaused === true ? save(parts, row, { isPaused: false, nextAt: nextDue(row, now) }) : row;

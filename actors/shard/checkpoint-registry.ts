@@ -140,7 +140,10 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
   return {
     given: (sha256) => void (from = sha256),
     suspended(at) {
-      if (at - suspendedAt >= SUSPENSIONS_APART_MS) [suspendedAt, leaves] = [at, Math.max(0, leaves - 1)];
+      if (at - suspendedAt >= SUSPENSIONS_APART_MS) {
+        suspendedAt = at;
+        leaves = Math.max(0, leaves - 1);
+      }
     },
     async take(event, at) {
       if (waiting >= MAX_WAITING) {

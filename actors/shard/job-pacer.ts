@@ -109,7 +109,8 @@ export class JobPacer {
 
   /** The attempt ends without a result or a failure. If it is only silent, it may still be `adopted`. */
   interrupted(attempt: LiveAttempt): void {
-    const [now, { index, fence }] = [this.#context.clock.now(), attempt];
+    const now = this.#context.clock.now();
+    const { index, fence } = attempt;
     const keptMs = Math.max(this.savedMs(index), ...this.#attempts.copiesOf(attempt).map((copy) => progressMs(copy, now)));
     const lostMs = progressMs(attempt, now) - keptMs;
     if (lostMs < LOSING.ms) return;
@@ -136,12 +137,16 @@ export class JobPacer {
   }
 
   #review(): void {
-    const [now, { spec }] = [this.#context.clock.now(), this.#args.job];
+    const now = this.#context.clock.now();
+    const { spec } = this.#args.job;
     const planned: PlannedAttempt[] = [];
-    let [deadlineInMs, oldestMs, waitedMs] = [Infinity, 0, Infinity];
+    let deadlineInMs = Infinity;
+    let oldestMs = 0;
+    let waitedMs = Infinity;
     for (const attempt of this.#attempts.all()) {
       const { fence, index, hasUser, clock, stored, state } = attempt;
-      const [ran, suspended] = [ranMs(clock, now), suspendedMs(clock, now)];
+      const ran = ranMs(clock, now);
+      const suspended = suspendedMs(clock, now);
       if (this.#wasPaused || this.#args.isPaused()) attempt.excusedMs = suspended;
       const countedMs = suspended - (attempt.excusedMs ?? 0);
       const currentMs = Math.min(now - clock.since, countedMs);

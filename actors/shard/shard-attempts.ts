@@ -91,7 +91,8 @@ export class ShardAttempts {
 
   /** An event of the attempt's session. */
   reported({ index, fence, event, reason, sessionEpoch = Infinity, ...reported }: AttemptEvent): void {
-    const [{ spec }, attempt] = [this.#args.job, this.live.get(fence)];
+    const { spec } = this.#args.job;
+    const attempt = this.live.get(fence);
     if (sessionEpoch < (attempt?.sessionEpoch ?? 0)) return;
     // The attempt is probably still running, so no second one starts before its session has ended. Callers wait for a
     // deployment, though, and only one of its attempts can commit.
@@ -190,7 +191,8 @@ export class ShardAttempts {
 
   /** Returns whether the store has to learn of the report. */
   #hold({ attempt: { index, fence }, device, session: { sessionEpoch }, hasUser, suspension, isRoutine }: AttemptReport): boolean {
-    const [now, known] = [this.#context.clock.now(), this.live.get(fence)];
+    const now = this.#context.clock.now();
+    const known = this.live.get(fence);
     if (sessionEpoch < (known?.sessionEpoch ?? 0)) return false;
     const clock = clockAfter(known?.clock ?? { since: now, ranMs: 0, suspendedMs: 0 }, suspension, now);
     const isSame = !known?.clock.suspension === !suspension && known?.clock.suspension?.isDisplaced === suspension?.isDisplaced;
@@ -206,7 +208,8 @@ export class ShardAttempts {
   }
 
   #stored(fence: Fence, { applied, shardState, attempts = [] }: Outcome): void {
-    const [attempt, own] = [this.live.get(fence), attempts.find((row) => row.fence.seq === fence.seq)];
+    const attempt = this.live.get(fence);
+    const own = attempts.find((row) => row.fence.seq === fence.seq);
     if (attempt === undefined) return;
     // The stop of an attempt that has ended may have been lost.
     if (own === undefined || shardState === null || !OPEN_SHARD_STATES.includes(shardState)) return this.supersede(attempt);
@@ -214,7 +217,8 @@ export class ShardAttempts {
     else attempt.state = 'suspect';
     if (attempt.stored === undefined) {
       const { clock } = this.#context;
-      const [at, since] = [clock.wall(), clock.now()];
+      const at = clock.wall();
+      const since = clock.now();
       const ranOf = (row: typeof own): number => Math.max(0, (row.endedAt ?? at) - row.leasedAt - suspendedUntil(row, at));
       attempt.clock = { ...attempt.clock, since, ranMs: ranOf(own), suspendedMs: suspendedUntil(own, at) };
       // The progress of checkpoints is not stored. A copy has probably resumed where its original was suspended.
@@ -233,7 +237,8 @@ export class ShardAttempts {
 
   /** A copy must not fail a shard whose original continues, and a suspension is not the program's fault. */
   #failed(attempt: LiveAttempt, reason: string, reported: Reported): void {
-    const [now, { clock, index }] = [this.#context.clock.now(), attempt];
+    const now = this.#context.clock.now();
+    const { clock, index } = attempt;
     if (this.#leasedCopies(attempt).some(({ fence }) => fence.seq < attempt.fence.seq)) {
       this.pacer.pastOf(index).hasFailedCopy = true;
       return this.end(attempt, 'released', `it was a spare copy, and failed: ${reason}`, reported);

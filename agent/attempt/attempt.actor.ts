@@ -106,7 +106,8 @@ export const attemptActor = defineActor({
       isMasked: command.process?.access !== undefined,
     });
     const suspension: Suspension = new Suspension(context, args, () => uploader.isIdle());
-    let [finished, isHashing] = [false, false];
+    let finished = false;
+    let isHashing = false;
     let sampling: Timer | undefined;
     /** Set while the report waits for the vote. */
     let report: OnlyReport | undefined;

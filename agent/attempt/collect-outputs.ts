@@ -73,7 +73,8 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
   const { maxBytes, movable, isPartial = false } = collection;
   const finder = new OutputFinder(collection, leaveOut);
   const { files, missing } = await finder.find();
-  const [links, privateFiles]: [string[], string[]] = [[], []];
+  const links: string[] = [];
+  const privateFiles: string[] = [];
   const hardLinks: { readonly name: string; readonly ino: number }[] = [];
   for (const name of isPartial ? [] : missing) {
     throw new BadOutput(
@@ -84,7 +85,8 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
   const folders = new Set<string>();
   const unchanged: string[] = [];
   const linkTargets = new Set(files.flatMap(({ isLinked, location }) => (isLinked ? location : [])));
-  let [bytes, listingBytes] = [0, LISTING_BYTES];
+  let bytes = 0;
+  let listingBytes = LISTING_BYTES;
   const checkSize = (size: number): void => {
     if (size <= maxBytes) return;
     collection.tooLarge?.();

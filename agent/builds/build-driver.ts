@@ -59,7 +59,8 @@ export function withBuilds(driver: Required<Driver>, context: DriverContext, mac
       });
       const target = { platform, output: request.outputPath };
       const image = imageOf(wanted);
-      const [started, ends] = [performance.now(), new Map<BuildStep, number>()];
+      const started = performance.now();
+      const ends = new Map<BuildStep, number>();
       const done = (step: BuildStep): void => {
         ends.set(step, performance.now() - started);
         request.log?.('stderr', Buffer.from(progressAfter(wanted, step)));

@@ -67,7 +67,8 @@ function installMicromamba(folder: string, sources: CondaSources): void {
   mkdirSync(path.dirname(folder), { recursive: true });
   const draft = mkdtempSync(`${folder}.installing-`);
   try {
-    const [library, cache] = [path.join(draft, 'library'), path.join(draft, 'cache')];
+    const library = path.join(draft, 'library');
+    const cache = path.join(draft, 'cache');
     const [python, ...pip] = findPip(draft);
     run(python, [...pip, ...PIP_INSTALL, '--require-hashes', '--only-binary', ':all:', '--target', library, '--requirement', RATTLER]);
     const { url, authorization, token = '', tokenAt = 0 } = sources.channel('conda-forge');

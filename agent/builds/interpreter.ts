@@ -34,8 +34,10 @@ for file in sorted(file for file in files if not re.search("/(tests?|idlelib|lib
 export async function installInterpreter(workspace: BuildWorkspace, packages: readonly LockedCondaPackage[]): Promise<void> {
   const { cache, hasMounts } = workspace;
   if (!cache || !hasMounts || !existsSync('/bin/tar') || packages.some(({ sha256 }) => !sha256)) return installConda(workspace, packages);
-  const [key, step] = [JSON.stringify(packages), { tool: 'micromamba', goal: 'copy the interpreter', isQuery: true } as const];
-  const [kept, inputPath] = [await cache.find(key), `${workspace.tree}.tar`];
+  const key = JSON.stringify(packages);
+  const step = { tool: 'micromamba', goal: 'copy the interpreter', isQuery: true } as const;
+  const kept = await cache.find(key);
+  const inputPath = `${workspace.tree}.tar`;
   // Another build may evict the file at any time.
   if (kept !== undefined) await link(kept, inputPath).catch(() => undefined);
   if (!existsSync(inputPath)) {

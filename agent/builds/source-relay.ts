@@ -93,7 +93,8 @@ export function createRelay(options: RelayOptions): Handler {
       const body = limited(paced, 'download', reply.body ?? []);
       if (sha256 && downloads) return await sendFile(reply, downloads.cache.keeping(sha256, body), response, source);
       if (!hasLinks || !isPage(reply, request)) return await sendFile(reply, body, response, source);
-      const [text, type] = [await readPage(body, base.origin, alias), reply.headers.get('content-type') ?? ''];
+      const text = await readPage(body, base.origin, alias);
+      const type = reply.headers.get('content-type') ?? '';
       const page = files === undefined ? text : text.replaceAll(`${files.origin}/`, `${files.alias}/`);
       for (const link of pageLinks(page, type)) {
         const target = URL.parse(link, alias + pathname);
@@ -123,7 +124,7 @@ async function fetchSource(
   const headers = Object.fromEntries(REQUEST_HEADERS.flatMap((name) => (typeof given[name] === 'string' ? [[name, given[name]]] : [])));
   // Never a range of a page: `readPage` removes credentials only from a whole one.
   if (PACKAGE_FILE.test(first.pathname)) Object.assign(headers, { 'accept-encoding': 'identity' }, given.range && { range: given.range });
-  for (let [url, hops] = [first, 0]; ; hops++) {
+  for (let url = first, hops = 0; ; hops++) {
     const proxy = settings && proxyFor(url, settings);
     let dispatcher = dispatchers.get(proxy);
     if (dispatcher === undefined) {

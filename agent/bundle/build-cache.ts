@@ -41,7 +41,8 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
 
   /** Passes a download on, and keeps it under `sha256` if that is its hash and the disk has room. */
   async function* keeping(sha256: string, bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    const [partial, hash] = [path.join(cache.folder, `${entryOf(sha256)}.${process.hrtime.bigint()}`), createHash('sha256')];
+    const partial = path.join(cache.folder, `${entryOf(sha256)}.${process.hrtime.bigint()}`);
+    const hash = createHash('sha256');
     hold(entryOf(sha256));
     using _pin = objectIndex.pin(partial);
     // The last chunk waits until the file is kept, because its reader leaves at once.

@@ -315,7 +315,8 @@ export class BundleCache implements SharedCache {
   async #keep(body: Body, listed: Listed, transfer: Transfer, own?: { target: string; mode: number | undefined }): Promise<Cached> {
     await this.#openOnce();
     const cached = this.#newSource(body, listed.use === undefined ? 'spare' : 'source', 'absent');
-    const [kept, fits] = [path.join(this.#placeOf(cached), KEPT.object), body.size <= this.#options.maxBytes];
+    const kept = path.join(this.#placeOf(cached), KEPT.object);
+    const fits = body.size <= this.#options.maxBytes;
     let stays = false;
     try {
       using _pin = this.#index.pin(cached.name);
@@ -324,7 +325,12 @@ export class BundleCache implements SharedCache {
       await using handle = await open(own?.target ?? kept, 'wx', own?.mode ?? 0o600);
       cached.state = own === undefined ? 'downloading' : 'linking';
       // Some file systems have no links.
-      stays = own === undefined || (await link(own.target, kept).then(() => true, () => false)); // prettier-ignore
+      stays =
+        own === undefined ||
+        (await link(own.target, kept).then(
+          () => true,
+          () => false,
+        ));
       const file = stays ? this.#fileOf(cached) : undefined;
       await receive({ body, listed, copies, file }, transfer, (bytes) => appendObject(body, handle, transfer, bytes));
       stays &&= fits;

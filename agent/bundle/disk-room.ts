@@ -58,7 +58,10 @@ export async function watchRoom(
   let cached = await measure();
   let measuring: Promise<unknown> | null = null;
   return async () => {
-    measuring ??= measure().then((bytes) => ([cached, measuring] = [bytes, null]));
+    measuring ??= measure().then((bytes) => {
+      cached = bytes;
+      measuring = null;
+    });
     const disk = await readDisk().catch(() => null);
     // It is rounded, so that it does not change with every heartbeat.
     return disk === null

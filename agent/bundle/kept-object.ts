@@ -53,7 +53,10 @@ export async function adoptFolder(place: string, folder: string, name: string): 
 async function openKept(place: string, size: number): Promise<ByteFile> {
   const at = (...names: string[]): string => path.join(place, ...names);
   const listingIn = (name: string) => readFileSet(createReadStream(at(name)), ({ entries }) => entries);
-  const isTree = await access(at(KEPT.files)).then(() => true, () => false); // prettier-ignore
+  const isTree = await access(at(KEPT.files)).then(
+    () => true,
+    () => false,
+  );
   if (!isTree) return diskFile(at(KEPT.object), size);
   const entries = await listingIn(KEPT.earlyListing).catch(() => listingIn(KEPT.listing));
   const files = entries.flatMap((entry) => (entry.type === 'file' ? [diskFile(at(KEPT.files, entry.path), entry.size)] : []));

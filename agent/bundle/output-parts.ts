@@ -25,7 +25,8 @@ export const wholeOf = (name: string): string => name.replace(/\+\d+$/, '');
 
 /** The parts of an output of this size, in order. */
 export function partsOf(file: string, size: number): { readonly part: string; readonly offset: number }[] {
-  const [folder, prefix] = [path.dirname(file), `${path.basename(file)}+`];
+  const folder = path.dirname(file);
+  const prefix = `${path.basename(file)}+`;
   const names = size > MIN_PART_BYTES && existsSync(folder) ? readdirSync(folder) : [];
   const offsets = names.flatMap((name) => (name.startsWith(prefix) ? Number(name.slice(prefix.length)) : []));
   return offsets.sort((a, b) => a - b).map((offset) => ({ part: partPath(file, offset), offset }));
@@ -43,7 +44,8 @@ export interface OpenedOutput extends ByteFile {
 
 export async function openOutput(file: string): Promise<OpenedOutput> {
   const { size } = await stat(file);
-  const [ranges, begun]: [ByteFile[], string[]] = [[], []];
+  const ranges: ByteFile[] = [];
+  const begun: string[] = [];
   let at = 0;
   function add(source: string, from: number, to: number): void {
     function read(start: number, end: number): AsyncIterable<Uint8Array> {

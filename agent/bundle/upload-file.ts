@@ -65,7 +65,8 @@ export async function uploadOutput(file: string, output: ObjectRef, put: SignedR
 
 async function upload(file: string, put: SignedRequest, transfer: Transfer): Promise<void> {
   const { pace } = transfer;
-  const [policy, content] = [retryPolicy(transfer), await openOutput(file)];
+  const policy = retryPolicy(transfer);
+  const content = await openOutput(file);
   const { size, begun } = content;
   await using eviction = evictionOf(pace, begun);
 

@@ -42,7 +42,8 @@ function threadsOf(pid: number): number[] {
 
 /** The threads of all descendants of a process. Orphans in a sandbox go to its first process, so they are among them. */
 function threadsBelow(root: number): number[] {
-  const [processes, found] = [new Set([root]), [] as number[]];
+  const processes = new Set([root]);
+  const found = [] as number[];
   for (const pid of processes) {
     for (const thread of threadsOf(pid)) {
       if (pid !== root) found.push(thread);

@@ -206,7 +206,8 @@ export class LocalControl {
   }
 
   async #status(session: SessionRef, limits: LimitsWatch): Promise<AgentStatus> {
-    const [caches, workBytes] = [await this.caches.usage(), await this.#workBytes()];
+    const caches = await this.caches.usage();
+    const workBytes = await this.#workBytes();
     const activity = await this.#look(session);
     const models = this.models.loaded();
     const { limitBytes } = this.caches;

@@ -65,7 +65,9 @@ export async function askAgent(state: string, verb: Verb): Promise<unknown> {
     for (;;) {
       await sleep(POLL_MS);
       // In the order of the states, so that none is missed.
-      const [waiting, taken, reply] = [await read(verb), await read('taken'), await read('reply')];
+      const waiting = await read(verb);
+      const taken = await read('taken');
+      const reply = await read('reply');
       if (reply !== null) return JSON.parse(reply);
       const isPending = waiting === null ? taken !== null && (await agentIn(state)) !== null : performance.now() < deadline;
       if (!isPending) return undefined;

@@ -106,7 +106,9 @@ export class EngineInstalls {
 
   async #run(engine: EngineName, install: Install): Promise<void> {
     const { bulk, caches, stateFolder, log } = this.#args;
-    const [pace, { signal }, bytes] = [bulk.pace(install.what, ENGINE_RULE), install.abort, bytesOf(engine)];
+    const pace = bulk.pace(install.what, ENGINE_RULE);
+    const { signal } = install.abort;
+    const bytes = bytesOf(engine);
     using _operation = bulk.begin(pace, 'download');
     await bulk.untilAllowed(pace, signal);
     // Its archives are on the disk too while they are unpacked.

@@ -70,7 +70,8 @@ export async function installEngine(engine: EngineName, options: InstallOptions 
 
 /** @param build undefined for an engine from npm */
 async function installBuild(engine: EngineName, build: PinnedBuild | undefined, options: InstallOptions): Promise<void> {
-  const [pins, target] = [pinsOf(engine, options.release), engineFiles(engine, options.release)];
+  const pins = pinsOf(engine, options.release);
+  const target = engineFiles(engine, options.release);
   const packages = build?.archives ?? (await lockedPackages(pins, { os: process.platform, cpu: process.arch }));
   if (packages.length === 0) return;
   const draft = await newDraft(path.dirname(target));

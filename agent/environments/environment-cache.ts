@@ -63,7 +63,9 @@ class Lock {
 
   /** If `signal` aborts before the task's turn, it rejects at once and the task never runs. */
   async run<T>(task: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-    const [earlier, done, aborted] = [this.#last, Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const earlier = this.#last;
+    const done = Promise.withResolvers<void>();
+    const aborted = Promise.withResolvers<void>();
     this.#last = earlier.then(() => done.promise);
     const listener = signal && addAbortListener(signal, () => aborted.resolve());
     try {
@@ -204,9 +206,13 @@ export class EnvironmentCache implements SharedCache {
   }
 
   #usage(): { readonly used: number; readonly reserved: number } {
-    let [used, reserved] = [0, 0];
+    let used = 0;
+    let reserved = 0;
     for (const { ownBytes } of this.#trees) used += ownBytes;
-    for (const { fileBytes, reservedBytes } of this.#stores.values()) [used, reserved] = [used + fileBytes, reserved + reservedBytes];
+    for (const { fileBytes, reservedBytes } of this.#stores.values()) {
+      used = used + fileBytes;
+      reserved = reserved + reservedBytes;
+    }
     return { used, reserved };
   }
 

@@ -86,7 +86,9 @@ export async function fetchPacks(
   try {
     for (const { first, end } of runsOf(packs)) {
       const frameOf = (pack: number): Uint8Array => new Uint8Array(offsetOf(pack + 1) - offsetOf(pack));
-      let [pack, frame, filled] = [first, frameOf(first), 0];
+      let pack = first;
+      let frame = frameOf(first);
+      let filled = 0;
       await source.read(offsetOf(first), offsetOf(end), async (chunk) => {
         for (let at = 0; at < chunk.length;) {
           const part = chunk.subarray(at, at + frame.length - filled);
@@ -96,7 +98,9 @@ export async function fetchPacks(
           const unpacked = unpack(pack, frame);
           // Its failure is reported when its turn comes.
           unpacked.catch(() => undefined);
-          [pack, frame, filled] = [pack + 1, frameOf(pack + 1), 0];
+          pack += 1;
+          frame = frameOf(pack);
+          filled = 0;
           if (queued.push(unpacked) > MAX_QUEUED_PACKS) await queued.shift();
         }
       });

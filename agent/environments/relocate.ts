@@ -6,7 +6,8 @@ import { CHUNK_BYTES } from '#runtime/environments/read-file.ts';
 import { renameSync } from '#runtime/programs/rename-sync.js';
 
 function offsetsOf(text: string, file: string, buffer: Buffer): number[] {
-  const [descriptor, offsets] = [fs.openSync(file, 'r'), [] as number[]];
+  const descriptor = fs.openSync(file, 'r');
+  const offsets = [] as number[];
   // The chunks overlap, so that each occurrence lies within exactly one.
   for (let start = 0, size = buffer.length; size === buffer.length; start += size - text.length + 1) {
     const chunk = buffer.subarray(0, (size = fs.readSync(descriptor, buffer, 0, buffer.length, start)));
@@ -27,8 +28,10 @@ function offsetsOf(text: string, file: string, buffer: Buffer): number[] {
  * @param originals a new folder. A file may be a hard link into the store, so it moves there, and a copy is changed
  */
 export function relocate(root: string, from: string, to: string, originals: string): number {
-  const [buffer, folders] = [Buffer.allocUnsafe(CHUNK_BYTES), [root]];
-  let [count, bytes] = [0, 0];
+  const buffer = Buffer.allocUnsafe(CHUNK_BYTES);
+  const folders = [root];
+  let count = 0;
+  let bytes = 0;
   fs.mkdirSync(originals);
   for (const folder of folders) {
     fs.chmodSync(folder, 0o755);
@@ -42,7 +45,8 @@ export function relocate(root: string, from: string, to: string, originals: stri
       }
       const offsets = entry.isFile() ? offsetsOf(from, file, buffer) : [];
       if (offsets.length === 0) continue;
-      const [original, { mode, size }] = [`${originals}/${(count += 1)}`, fs.statSync(file)];
+      const original = `${originals}/${(count += 1)}`;
+      const { mode, size } = fs.statSync(file);
       renameSync(file, original);
       fs.copyFileSync(original, file, fs.constants.COPYFILE_FICLONE);
       fs.chmodSync(file, mode | 0o200);

@@ -123,7 +123,8 @@ export class TreeBuilder {
       streamBytes += size;
     }
     this.#entries = mountableEntries(manifest);
-    let [ownBytes, fileBytes] = [2 * BLOCK_BYTES, 0];
+    let ownBytes = 2 * BLOCK_BYTES;
+    let fileBytes = 0;
     for (const entry of this.#entries) {
       ownBytes += entry.type === 'file' ? NAME_BYTES : BLOCK_BYTES;
       if (entry.type !== 'file' || entry.size === 0) continue;
@@ -162,7 +163,8 @@ export class TreeBuilder {
 
   /** In place of `linkStored`, for a tree that another builder has left at this progress. */
   resume(place: TreePlace, { missing, missingBytes }: Progress): number {
-    [this.#place, this.#verified] = [place, this.#contents.length];
+    this.#place = place;
+    this.#verified = this.#contents.length;
     for (const { files } of this.#contents) for (const file of files) file.isMissing = missing.has(file.name);
     return missingBytes;
   }
@@ -254,7 +256,8 @@ export class TreeBuilder {
   #writeWhole(content: Content, bytes: Uint8Array): void {
     checkHash(content, sha256Hex(bytes));
     for (const file of content.files.filter(({ isMissing }) => isMissing)) {
-      const [location, stored] = [`${this.#place.root}/${file.paths[0]}`, `${this.#place.store}/${file.name}`];
+      const location = `${this.#place.root}/${file.paths[0]}`;
+      const stored = `${this.#place.store}/${file.name}`;
       const descriptor = fs.openSync(location, 'wx', 0o600);
       fs.writeFileSync(descriptor, bytes);
       finishFile(descriptor, file.executable);

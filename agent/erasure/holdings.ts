@@ -102,7 +102,12 @@ export class Holdings {
     if (environment !== undefined && isListed(environment.archive)) entries.push(entryOf(environment.archive));
     const { group, sharedBundles = 0 } = process?.worker ?? {};
     const own = group === undefined ? entries : bundles.slice(sharedBundles);
-    if (group !== undefined) this.#hold(group, terms, entries.filter((entry) => !own.includes(entry))); // prettier-ignore
+    if (group !== undefined)
+      this.#hold(
+        group,
+        terms,
+        entries.filter((entry) => !own.includes(entry)),
+      );
     return this.#begin(this.#hold(job, terms, own), entries);
   }
 

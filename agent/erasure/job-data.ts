@@ -75,7 +75,8 @@ export class JobData {
    * It may be called again after it has rejected.
    */
   erase(orders: readonly EraseOrder[]): Promise<void> {
-    const [chosen, jobs] = [this.#chosenBy(orders), this.jobsOf(orders)];
+    const chosen = this.#chosenBy(orders);
+    const jobs = this.jobsOf(orders);
     const ended = Promise.all(chosen.flatMap(({ uses }) => [...uses]));
     return this.#inTurn(async () => {
       await ended;

@@ -25,7 +25,8 @@ export function matchVulkanDevices(found: readonly FoundGpu[], devices: readonly
 
   // On Windows, and for NVIDIA, both lists have the driver's names. Vulkan's loader sorts equal cards by PCI address.
   for (const name of new Set(devices.map((device) => plain(device.name)))) {
-    const [gpus, named] = [freeGpus().filter((gpu) => plain(gpu.name) === name), devices.filter((device) => plain(device.name) === name)];
+    const gpus = freeGpus().filter((gpu) => plain(gpu.name) === name);
+    const named = devices.filter((device) => plain(device.name) === name);
     // The registry of Windows also lists removed cards, which have no address. Any of the equal entries will do.
     if (gpus.length === named.length || gpus.every(({ pci }) => pci === null)) zip(gpus, named, matches);
   }

@@ -65,8 +65,14 @@ export interface HostLimits {
 }
 
 export const LIMITS: HostLimits = {
-  loadMs: 600_000, silenceMs: 60_000, frozenMs: 15_000, drainMs: 5_000, killMs: 10_000, credit: 256, overheadBytes: 1024 ** 3,
-}; // prettier-ignore
+  loadMs: 600_000,
+  silenceMs: 60_000,
+  frozenMs: 15_000,
+  drainMs: 5_000,
+  killMs: 10_000,
+  credit: 256,
+  overheadBytes: 1024 ** 3,
+};
 
 /** All cores but one, and at most 8, because further threads only wait for memory. */
 export function defaultThreads(): number {

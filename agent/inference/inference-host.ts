@@ -124,10 +124,20 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     session = own;
     const part = adapter && { path: adapter.file.path, size: adapter.file.size, scale: adapter.scale };
     const threads = (threadsNow = options.threads ?? defaultThreads());
-    await own.load({
-      modelPath: modelPath ?? '', contextSize, sequences, threads, gpu: loadedOn.engine, adapter: part, overheadBytes: limits.overheadBytes,
-      projector, kvCache, offload: loadedOn.offload,
-    }).catch((error: unknown) => retry ?? Promise.reject(error)); // prettier-ignore
+    await own
+      .load({
+        modelPath: modelPath ?? '',
+        contextSize,
+        sequences,
+        threads,
+        gpu: loadedOn.engine,
+        adapter: part,
+        overheadBytes: limits.overheadBytes,
+        projector,
+        kvCache,
+        offload: loadedOn.offload,
+      })
+      .catch((error: unknown) => retry ?? Promise.reject(error));
     // The file might have been replaced between the check and the moment when the engine opened it.
     const now = await Promise.all(files.map(({ path }) => fileIdentity(path).catch(() => undefined)));
     if (files.some(({ identity }, i) => identity !== now[i]?.identity))

@@ -53,7 +53,8 @@ function between(open: string, close: string): ReasoningForm {
   return {
     marks: [open, close],
     placeOf(end) {
-      const [openedAt, over] = [end.lastIndexOf(open), end.lastIndexOf(close)];
+      const openedAt = end.lastIndexOf(open);
+      const over = end.lastIndexOf(close);
       return openedAt > over ? 'open' : over >= 0 ? 'closed' : 'free';
     },
     close: (place) => (place === 'closed' ? '' : `${place === 'open' ? '' : `${open}\n`}\n${close}\n\n`),
@@ -68,7 +69,13 @@ class MarkTranslator implements Translator {
   #held: string;
 
   constructor(open: string, close: string, place: Place) {
-    this.#marks = place === 'closed' ? [] : [[open, REASONING_OPEN], [close, REASONING_CLOSE]]; // prettier-ignore
+    this.#marks =
+      place === 'closed'
+        ? []
+        : [
+            [open, REASONING_OPEN],
+            [close, REASONING_CLOSE],
+          ];
     // If the prompt has opened the reasoning, the output still needs the opening mark.
     this.#held = place === 'open' ? open : '';
   }

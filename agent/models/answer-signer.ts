@@ -49,7 +49,12 @@ export function createAnswerSigner(
     sign(end) {
       if (end.outcome === 'failed' || end.outcome === 'cancelled' || end.proof === undefined) return null;
       const statement: AnswerStatement = {
-        generation, device, model, ...(adapter && { adapter }), ...(stages && { stages: stages() }), ...end.proof,
+        generation,
+        device,
+        model,
+        ...(adapter && { adapter }),
+        ...(stages && { stages: stages() }),
+        ...end.proof,
         ...(hasImages(request) && { images: imageDigestsOf(request, sha256), ...(projector !== undefined && { projector }) }),
         request: requestDigestOf(request, sha256),
         seed: sampling.seed,
@@ -61,7 +66,7 @@ export function createAnswerSigner(
         tokensFrom: resume?.tokens.length ?? 0,
         textFrom: resume?.textLength ?? 0,
         outcome: end.outcome,
-      }; // prettier-ignore
+      };
       return { statement, signature: Buffer.from(key.sign(answerBytes(statement))).toString('hex') };
     },
   };

@@ -106,7 +106,10 @@ async function soundParts(file: FileHandle, parts: readonly SlicePart[], signal:
 async function* contentOf(parts: readonly SlicePart[], get: SignedRequest, transfer: Transfer): AsyncGenerator<Uint8Array> {
   const what = 'the model';
   const origin: ChunkSource = { read: (start, end, signal) => storedBytes(get, { start, end }, what, { ...transfer, signal }) };
-  const downloads = fetchChunks(parts.filter((part) => 'sha256' in part), { origin, signal: transfer.signal }); // prettier-ignore
+  const downloads = fetchChunks(
+    parts.filter((part) => 'sha256' in part),
+    { origin, signal: transfer.signal },
+  );
   try {
     for (const part of parts) {
       const next =

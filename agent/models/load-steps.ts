@@ -75,7 +75,8 @@ export class LoadSteps {
   #remember(key: string, failed?: z.infer<typeof Failed>): Promise<void> {
     if (failed === undefined) this.#failed.delete(key);
     else this.#failed.set(key, failed);
-    const [{ plansFile }, json] = [this.#args, JSON.stringify([...this.#failed])];
+    const { plansFile } = this.#args;
+    const json = JSON.stringify([...this.#failed]);
     return plansFile === undefined ? this.#onDisk : (this.#onDisk = this.#onDisk.then(() => replaceFile(plansFile, json)).catch(() => {}));
   }
 
@@ -150,7 +151,8 @@ export class LoadSteps {
   /** Returns the last failure. */
   async *#on(engine: ReadyEngine, load: Load, notes: readonly string[], needsGpu = false): AsyncGenerator<ComputeDevice, string, string> {
     const { clock, gpus: advertised, freeBytes } = this.#args;
-    const [{ plan, server }, { offer, use, order }] = [engine, load];
+    const { plan, server } = engine;
+    const { offer, use, order } = load;
     // The grid does not know the size of a GPU whose engine was installed after the agent started.
     const sized = [...advertised.gpus.keys()].filter(
       (at) => advertised.gpus[at]?.isSizeUnknown === true && typeof plan.uses[at] === 'string',
@@ -205,7 +207,9 @@ function serverKey(name: EngineName, { offer }: Load): string {
 
 /** The plans on GPUs, the largest first. Undefined stands for the whole model. */
 function offloadsOf(within: (gpuBytes: number) => Offload, room: number): (Offload | undefined)[] {
-  const [whole, first, none] = [within(Infinity), within(room), within(0)];
+  const whole = within(Infinity);
+  const first = within(room);
+  const none = within(0);
   const plans = SHARES.map((share) => (share === 1 ? first : within(none.gpuBytes + share * (first.gpuBytes - none.gpuBytes))));
   return plans
     .filter(({ gpuBytes }, at) => gpuBytes !== plans[at - 1]?.gpuBytes)

@@ -61,7 +61,9 @@ export class ModelEngines {
       };
       const plan = await this.#planWith(installingTrial(advertised.gpus, install));
       waiter.signal.throwIfAborted();
-      [this.#plan, this.#isFinal, this.#lacking] = [plan, lacking.size === 0, [...lacking]];
+      this.#plan = plan;
+      this.#isFinal = lacking.size === 0;
+      this.#lacking = [...lacking];
     }
     return { plan: this.#plan, tryEngine: tryOwnEngine };
   }

@@ -168,9 +168,18 @@ export class ModelStages {
     }
     if (known !== undefined) this.#drop(known);
     const held: Held = {
-      spec, slice: sliceKeyOf(slice), abort: new AbortController(), speed: new StageSpeed(readBytes, spec.isHead), id, isClaimed: true,
-      isRouted: false, isListed: false, route: 0, routes: [], frameAt: Number.NEGATIVE_INFINITY,
-    }; // prettier-ignore
+      spec,
+      slice: sliceKeyOf(slice),
+      abort: new AbortController(),
+      speed: new StageSpeed(readBytes, spec.isHead),
+      id,
+      isClaimed: true,
+      isRouted: false,
+      isListed: false,
+      route: 0,
+      routes: [],
+      frameAt: Number.NEGATIVE_INFINITY,
+    };
     this.#held.set(spec.model, held);
     this.#args.context.pipe(this.#start(held, command), (result) => {
       if (!result.ok) this.#fail(held, messageOf(result.error));
@@ -192,7 +201,15 @@ export class ModelStages {
     await files.used(held.slice, new Date(host.clock.wall()));
     const { plan = this.#args.gpus } = (await this.#args.engines?.builtIn(gpus, { signal })) ?? {};
     const stage = await start({
-      host, name, log, contextSize, sequences, kvCache, threads, isDedicated, slice,
+      host,
+      name,
+      log,
+      contextSize,
+      sequences,
+      kvCache,
+      threads,
+      isDedicated,
+      slice,
       onState: (state, memoryBytes, reason) => {
         if (state === 'loading') this.#tell(held, { state, memoryBytes });
         else if (state === 'ready') this.#tellReady(held, stage.model);
@@ -200,9 +217,10 @@ export class ModelStages {
       },
       onFrame: (frame) => this.#pass(held, frame),
       onRouteFailure: ({ route, code, reason }) => {
-        if (held.id !== null) this.#args.send({ type: 'routeFailed', stage: held.id, route, code, reason: reason.slice(0, MAX_REASON_LENGTH) });
+        if (held.id !== null)
+          this.#args.send({ type: 'routeFailed', stage: held.id, route, code, reason: reason.slice(0, MAX_REASON_LENGTH) });
       },
-    }); // prettier-ignore
+    });
     signal.throwIfAborted();
     held.stage = stage;
     await stage.model.load(plan.deviceFor(gpus));

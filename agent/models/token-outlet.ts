@@ -78,7 +78,11 @@ export class TokenOutlet {
 
   /** Sends the buffered output now, ahead of any later message. */
   flush(): void {
-    const [from, tokens, logprobs, text, used] = [this.#from, this.#tokens, this.#logprobs, this.#text, this.#credit];
+    const from = this.#from;
+    const tokens = this.#tokens;
+    const logprobs = this.#logprobs;
+    const text = this.#text;
+    const used = this.#credit;
     if (tokens.length === 0 && text === '') return;
     this.#tokens = [];
     this.#logprobs = [];

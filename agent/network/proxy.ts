@@ -141,7 +141,8 @@ export function createProxy(options: ProxyOptions): SandboxProxy {
     const rejection = await handle(incoming.socket, target === OWN_ADDRESS ? 'the grid' : (target ?? ''), async (signal) => {
       if (url === null || target === null)
         throw new Rejection(400, 'a request was refused: the proxy forwards only http:// URLs; use CONNECT for HTTPS and other protocols');
-      const [handler, paced] = [handlers?.get(target), { pace, signal }];
+      const handler = handlers?.get(target);
+      const paced = { pace, signal };
       if (handler !== undefined) return handler(incoming, response, { path: url.pathname + url.search, note, paced });
       const { socket, route } = await open(target, 'http', signal);
       const proxy = route.kind === 'upstream' ? route.proxy : null;

@@ -207,7 +207,8 @@ export class PeerDownloads {
     const replaced = new AbortController();
     async function* read(start: number, end: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
       for (let at = start; at < end && !replaced.signal.aborted;) {
-        const [renewal, used] = [new AbortController(), peer.given];
+        const renewal = new AbortController();
+        const used = peer.given;
         const timer = scheduler.after(REQUEST_MS, () => renewal.abort());
         try {
           for await (const bytes of readPeer(used, at, end, AbortSignal.any([signal, replaced.signal, renewal.signal]))) {

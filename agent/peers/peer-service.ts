@@ -154,7 +154,8 @@ export class PeerService {
   #addresses(): string[] {
     const { port: allowed, transfer } = this.#options;
     if (this.#server === null || allowed === undefined) return [];
-    const [{ host, advertised }, { port }] = [allowed, this.#server];
+    const { host, advertised } = allowed;
+    const { port } = this.#server;
     const own = Object.values(networkInterfaces()).flatMap((all = []) =>
       all.filter(({ family }) => family === 'IPv4').map(({ address }) => address),
     );
@@ -178,7 +179,8 @@ export class PeerService {
         'an object is too large for this cache, so peers may download it from the store; raise --bundles-disk',
       );
     }
-    const [body, abort] = [{ sha256, size, get }, new AbortController()];
+    const body = { sha256, size, get };
+    const abort = new AbortController();
     const work = 'job' in use ? { job: use.job, terms, chunkLists: [{ object: sha256, list, grant: use.grant }] } : undefined;
     const transfer = { ...this.#options.transfer(), signal: abort.signal, work, peers: this.downloads };
     const endUse = work && terms && holdings.seed(work.job, terms, body);

@@ -37,7 +37,11 @@ export class SharedObject {
   #readers = 0;
 
   constructor({ sha256, size, use, file }: ObjectOfWork, position: number) {
-    [this.sha256, this.size, this.use, this.file, this.position] = [sha256, size, use, file, position];
+    this.sha256 = sha256;
+    this.size = size;
+    this.use = use;
+    this.file = file;
+    this.position = position;
   }
 
   add(bytes: Uint8Array): void {

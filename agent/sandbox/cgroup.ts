@@ -150,7 +150,8 @@ function createCgroup(parent: string, { memoryBytes, tasks, hasNormalPriority }:
       const write = (name: string, bytes: number): Promise<void> =>
         writeFile(fileOf(name), String(bytes), { flag: 'r+' }).catch(() => undefined);
       for (let stalls = 0; stalls < RECLAIM_STALLS && numberIn('cgroup.freeze') === 1;) {
-        const [resident, swapped] = [numberIn('memory.current'), numberIn('memory.swap.current')];
+        const resident = numberIn('memory.current');
+        const swapped = numberIn('memory.swap.current');
         await write('memory.swap.max', swapped + RECLAIM_BYTES);
         await write('memory.reclaim', RECLAIM_BYTES / 2);
         stalls = numberIn('memory.current') < resident || numberIn('memory.swap.current') > swapped ? 0 : stalls + 1;

@@ -118,7 +118,9 @@ export async function testImage(sandbox: Sandbox): Promise<Violations> {
 export async function testOverlay(sandbox: Sandbox, perl: Perl, parentFolder: string): Promise<string | null> {
   const folder = await mkdtemp(path.join(parentFolder, 'corpgrid-self-test-'));
   try {
-    const [inner, file, owner] = [path.join(folder, 'a'), path.join(folder, 'a/file'), sandbox.overlays?.owner];
+    const inner = path.join(folder, 'a');
+    const file = path.join(folder, 'a/file');
+    const owner = sandbox.overlays?.owner;
     await mkdir(inner);
     await writeFile(file, '');
     if (owner !== undefined) for (const each of [inner, file]) await chown(each, owner, owner);
@@ -239,7 +241,8 @@ async function withListener<T>(use: (port: number) => Promise<T>): Promise<T> {
 
 async function withProbeSettings<T>(use: (settings: ProbeSettings) => Promise<T>): Promise<T> {
   const privateFolder = await mkdtemp(path.join(tmpdir(), 'corpgrid-self-test-'));
-  const [secret, writable] = [path.join(privateFolder, 'secret'), path.join(privateFolder, 'writable')];
+  const secret = path.join(privateFolder, 'secret');
+  const writable = path.join(privateFolder, 'writable');
   try {
     await Promise.all([writeFile(secret, 'secret'), mkdir(writable)]);
     return await withListener((port) => use({ isCommand: false, privateFolder, secret, writable, port, agent: process.pid }));

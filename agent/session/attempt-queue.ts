@@ -68,7 +68,8 @@ export class AttemptQueue<T extends Queued> {
   ): { readonly started: T[]; readonly next: T[] } {
     const { waiting = new Set<T>(), running = new Set<T>(), newest } = this.#jobs.get(job) ?? {};
     const slots = newest?.command.slots ?? 0;
-    const [started, next]: [T[], T[]] = [[], []];
+    const started: T[] = [];
+    const next: T[] = [];
     const displaced = waiting.size === 0 ? 0 : [...running].filter(({ displacement }) => displacement !== undefined).length;
     for (const attempt of waiting) {
       if (next.length >= slots * PREPARED_PER_SLOT || !mayStart(attempt)) break;

@@ -14,7 +14,7 @@ const DELIVERY_MS = 300_000;
 
 /** Before the agent stops: waits until its attempts have saved their checkpoints and the grid has them back. Never rejects. */
 export async function handBack(session: SessionRef, host: Host, mayDeliver = true): Promise<void> {
-  for (let [sendingMs, deliveryMs] = [0, 0]; sendingMs < SENDING_MS && deliveryMs < DELIVERY_MS; await pause(host, POLL_MS)) {
+  for (let sendingMs = 0, deliveryMs = 0; sendingMs < SENDING_MS && deliveryMs < DELIVERY_MS; await pause(host, POLL_MS)) {
     // The agent also stops when its session has crashed.
     const step = await session.handBack(undefined, { timeoutMs: 5_000 }).catch(() => 'done');
     if (step === 'done' || (step === 'delivering' && !mayDeliver)) return;

@@ -38,7 +38,8 @@ export function toRelease<T extends KeptAttempt>(suspended: readonly T[], machin
   function reasonFor(attempt: T): string | null {
     const share = attempt.suspendedMs >= GPU.graceMs ? GPU.afterGrace : GPU.atOnce;
     const isFull = (index: number): boolean => {
-      const [used = null, total = 0] = [vitals.gpuUsedBytes[index], gpus[index]?.memoryBytes];
+      const used = vitals.gpuUsedBytes[index] ?? null;
+      const total = gpus[index]?.memoryBytes ?? 0;
       return used === null ? share === GPU.afterGrace : used >= share * total;
     };
     if (isInUse && attempt.gpus.some(isFull)) return 'its machine’s user needed the GPU';

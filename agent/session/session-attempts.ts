@@ -91,7 +91,8 @@ export class SessionAttempts {
     });
     this.seats = new WorkerSeats({
       capacity() {
-        const [{ slots, cores, memoryBytes }, ceilings] = [args.capabilities, ceilingsOf(parts.heartbeat.vitals.limits)];
+        const { slots, cores, memoryBytes } = args.capabilities;
+        const ceilings = ceilingsOf(parts.heartbeat.vitals.limits);
         return {
           slots,
           cores: Math.min(Math.max(cores, slots), ceilings.cores),
@@ -331,7 +332,9 @@ export class SessionAttempts {
   }
 
   #leaseFor({ fence, process }: AttemptSpec): WorkerLease | undefined {
-    const [context, terms, send] = [this.#context, process?.worker?.lease, this.#parts.uplink.report];
+    const context = this.#context;
+    const terms = process?.worker?.lease;
+    const send = this.#parts.uplink.report;
     const confirm = this.#args.awaitHostSignal && ((maxMs: number) => this.#outlives(maxMs));
     return (
       terms && new WorkerLease({ fence, terms, send, confirm, now: () => context.clock.now(), after: (ms, run) => context.after(ms, run) })

@@ -131,7 +131,8 @@ export class SessionCommands {
   /** The coordinator of a later session has not asked, and may be too old to understand the reply. */
   async #exec({ request, order }: Extract<ToAgent, { type: 'exec' }>): Promise<void> {
     const { uplink, execs } = this.#parts;
-    const [session, answer] = [uplink.sessions, await execs.answer(order)];
+    const session = uplink.sessions;
+    const answer = await execs.answer(order);
     if (session === uplink.sessions) uplink.report({ type: 'execReply', request, answer });
   }
 

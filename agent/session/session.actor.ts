@@ -56,7 +56,8 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   // An unknown presence counts as present.
   const isInUse = (): boolean => heartbeat.vitals.owner === 'present' || heartbeat.vitals.owner === 'unknown';
   const room: ModelsArgs['room'] = () => {
-    const [{ cores, memoryMiB }, { reserved }] = [ceilingsOf(heartbeat.vitals.limits), attempts];
+    const { cores, memoryMiB } = ceilingsOf(heartbeat.vitals.limits);
+    const { reserved } = attempts;
     return { maxCores: cores, cores: cores - reserved.cores, memoryMiB: memoryMiB - reserved.memoryMiB };
   };
   const modelArgs = { ...args.modelArgs, send: uplink.report, logs, isInUse, room, contribute: args.contribute };

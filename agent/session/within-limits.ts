@@ -12,7 +12,8 @@ const TOLERANCE = 1e-6;
 
 /** What the attempts have reserved together. An older coordinator sends no `about`. */
 export function reservedBy(commands: readonly AttemptSpec[]): Reserved {
-  let [cores, memoryMiB] = [0, 0];
+  let cores = 0;
+  let memoryMiB = 0;
   for (const { about, process, limits } of commands) {
     cores += about?.cores ?? process?.cores ?? 1;
     memoryMiB += about?.memoryMiB ?? limits.memoryMiB;
@@ -27,7 +28,8 @@ export function isWithin(commands: readonly AttemptSpec[], ceilings: Reserved): 
 
 /** The attempts that must go so that the others fit. Those that come first stay, because they have the most work to lose. */
 export function excessOf(commands: readonly AttemptSpec[], ceilings: Reserved): AttemptSpec[] {
-  const [kept, excess]: [AttemptSpec[], AttemptSpec[]] = [[], []];
+  const kept: AttemptSpec[] = [];
+  const excess: AttemptSpec[] = [];
   for (const command of commands) (isWithin([...kept, command], ceilings) ? kept : excess).push(command);
   return excess;
 }

@@ -15,9 +15,12 @@ const MIN_OVERLAP_FRAMES = FRAMES_PER_SECOND;
 
 /** NaN if one of them is silent. */
 function correlation(one: Int16Array, other: Int16Array): number {
-  let [both, first, second] = [0, 0, 0];
+  let both = 0;
+  let first = 0;
+  let second = 0;
   for (let n = 0; n < one.length; n++) {
-    const [a = 0, b = 0] = [one[n], other[n]];
+    const a = one[n] ?? 0;
+    const b = other[n] ?? 0;
     both += a * b;
     first += a * a;
     second += b * b;
@@ -30,12 +33,18 @@ export function mixesOf(left: Int16Array, right: Int16Array): Mix[] {
   const alike = correlation(left, right);
   if (Number.isNaN(alike)) return [[1, 1]];
   if (Math.abs(alike) >= SAME_SAMPLES) return [[0.5, Math.sign(alike) * 0.5]];
-  const [ofLeft, ofRight] = [levelsOf([left], left.length), levelsOf([right], right.length)];
+  const ofLeft = levelsOf([left], left.length);
+  const ofRight = levelsOf([right], right.length);
   const changesOf = (levels: Uint8Array) => Int16Array.from(levels, (level, n) => level - (levels[n - CHANGE_FRAMES] ?? level));
   const heard = soundOf(ofRight);
   const overlap = soundOf(ofLeft).reduce((sum, sound, n) => sum + sound * (heard[n] ?? 0), 0);
   const areSeparate = overlap >= MIN_OVERLAP_FRAMES && correlation(changesOf(ofLeft), changesOf(ofRight)) < SAME_CHANGES;
-  return areSeparate ? [[1, 0], [0, 1]] : [[0.5, 0.5]]; // prettier-ignore
+  return areSeparate
+    ? [
+        [1, 0],
+        [0, 1],
+      ]
+    : [[0.5, 0.5]];
 }
 
 export function mixed([left, right]: readonly Int16Array[], [ofLeft, ofRight]: Mix): Int16Array {

@@ -7,7 +7,8 @@ const FRAME_SAMPLES = SAMPLE_RATE / FRAMES_PER_SECOND;
 /** A level is the mean of 100 ms, which keeps the level of steady noise steady. */
 const SMOOTHED_FRAMES = 5;
 /** One-pole filters that pass about 200 to 3,000 Hz, where speech has its energy and hum and hiss have little. */
-const [HIGH_PASS, LOW_PASS] = [0.925, 0.69];
+const HIGH_PASS = 0.925;
+const LOW_PASS = 0.69;
 /** Levels are in dB above one step of a sample, so full scale is 90. */
 const MIN_SOUND_LEVEL = 12;
 const MIN_DB_ABOVE_NOISE = 5;
@@ -30,7 +31,11 @@ const DB_PER_EARLIER_SECOND = 1.5;
 export function levelsOf(chunks: Iterable<Int16Array>, samples: number): Uint8Array {
   const levels = new Uint8Array(Math.ceil(samples / FRAME_SAMPLES));
   const recent = new Float64Array(SMOOTHED_FRAMES);
-  let [frame, filled, energy, drift, band] = [0, 0, 0, NaN, 0];
+  let frame = 0;
+  let filled = 0;
+  let energy = 0;
+  let drift = NaN;
+  let band = 0;
   for (const chunk of chunks) {
     if (Number.isNaN(drift)) drift = chunk[0] ?? 0;
     for (let i = 0; i < chunk.length; i++) {
@@ -56,7 +61,9 @@ export function levelsOf(chunks: Iterable<Int16Array>, samples: number): Uint8Ar
  */
 export function soundOf(levels: Uint8Array): Uint8Array {
   const seconds = Math.ceil(levels.length / FRAMES_PER_SECOND);
-  const lowest = Uint8Array.from({ length: seconds }, (_, s) => Math.min(...levels.subarray(s * FRAMES_PER_SECOND, (s + 1) * FRAMES_PER_SECOND))); // prettier-ignore
+  const lowest = Uint8Array.from({ length: seconds }, (_, s) =>
+    Math.min(...levels.subarray(s * FRAMES_PER_SECOND, (s + 1) * FRAMES_PER_SECOND)),
+  );
   const thresholds = lowest.map((_, s) => {
     const sides = [lowest.subarray(Math.max(0, s - NOISE_SECONDS), s + 1), lowest.subarray(s, s + NOISE_SECONDS + 1)];
     return Math.max(MIN_SOUND_LEVEL, ...sides.map((side) => Math.min(...side) + MIN_DB_ABOVE_NOISE));
@@ -74,7 +81,8 @@ export function findPieces(levels: Uint8Array, samples: number): Span[] {
   const maxFrames = MAX_PIECE_SECONDS * FRAMES_PER_SECOND;
   const pieces: Span[] = [];
   for (let first = sound.indexOf(1); first >= 0;) {
-    let [last, next] = [first, first];
+    let last = first;
+    let next = first;
     for (; next >= 0 && next - last <= MAX_PAUSE_FRAMES; next = sound.indexOf(1, last + 1)) last = next;
     const end = Math.min(levels.length, last + 1 + MARGIN_FRAMES);
     const isClick = countSound(sound, first, last + 1) < MIN_SOUND_FRAMES;

@@ -119,7 +119,9 @@ export const whisper = {
   segmentStart: bind<OfSegment<number>>('int64_t whisper_full_get_segment_t0(void *, int)'),
   segmentEnd: bind<OfSegment<number>>('int64_t whisper_full_get_segment_t1(void *, int)'),
   tokens: bind<OfSegment<number>>('int whisper_full_n_tokens(void *, int)'),
-  token: bind<(model: Pointer, segment: number, token: number) => TokenData>('whisper_token_data whisper_full_get_token_data(void *, int, int)'), // prettier-ignore
+  token: bind<(model: Pointer, segment: number, token: number) => TokenData>(
+    'whisper_token_data whisper_full_get_token_data(void *, int, int)',
+  ),
 };
 
 const vocabularySize = bind<OfModel<number>>('int whisper_n_vocab(void *)');
@@ -158,7 +160,8 @@ export async function withCallbacks(callbacks: Callbacks, use: (params: Params) 
 
 /** It also silences the engine, whose messages would be stored as the job's log. Call it once. */
 export function loadModel(file: WhisperFile): Pointer {
-  let [said, isAtEnd] = ['', false];
+  let said = '';
+  let isAtEnd = false;
   const log = (level: number, text: string): void => void (said = level === LOG_ERROR && said === '' ? text : said);
   bind<(callback: Pointer, data: null) => void>('void whisper_log_set(void *, void *)')(koffi.register(log, CALLBACKS.log), null);
   function read(_context: null, into: Pointer, size: number): number {
@@ -173,7 +176,9 @@ export function loadModel(file: WhisperFile): Pointer {
     close: koffi.register(() => {}, CALLBACKS.close),
   };
   const params = { ...bind<() => Params>('whisper_context_params whisper_context_default_params()')(), use_gpu: false };
-  const init = bind<(from: Params, params: Params) => Pointer | null>('void *whisper_init_with_params(whisper_model_loader *, whisper_context_params)'); // prettier-ignore
+  const init = bind<(from: Params, params: Params) => Pointer | null>(
+    'void *whisper_init_with_params(whisper_model_loader *, whisper_context_params)',
+  );
   const model = init(loader, params);
   if (model === null) throw new Error(`whisper.cpp cannot load the model: ${said.trim()}`);
   return model;

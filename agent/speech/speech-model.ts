@@ -59,7 +59,8 @@ export class SpeechModel {
   ): Promise<PieceReply> {
     const sound = soundOf(levelsOf([audio], audio.length));
     const segments: PieceSegment[] = [];
-    let [read, windows] = [0, 0];
+    let read = 0;
+    let windows = 0;
     const endWindow = (): void => {
       const count = whisper.segments(this.#model);
       if (count > read) segments.push(...this.#windowOf(read, count, audio, sound, hasWords));

@@ -4,7 +4,8 @@ import { SAMPLE_RATE } from '#contract/speech/speech-shards.ts';
 
 const WINDOW_SAMPLES = 0.04 * SAMPLE_RATE;
 /** The periods of pitches from 400 down to 60 Hz, in samples. */
-const [MIN_PERIOD, MAX_PERIOD] = [SAMPLE_RATE / 400, Math.round(SAMPLE_RATE / 60)];
+const MIN_PERIOD = SAMPLE_RATE / 400;
+const MAX_PERIOD = Math.round(SAMPLE_RATE / 60);
 /** Noise reaches about 0.2, and a short vowel 0.4. */
 const MIN_CORRELATION = 0.3;
 /** In a row, because the window at the edge of a noise may correlate by chance. */

@@ -22,11 +22,15 @@ type Part = Uint8Array | { readonly position: number; readonly length: number };
 
 export function openWhisperFile(file: string): WhisperFile {
   const descriptor = openSync(file, 'r');
-  const source: ByteSource = { size: fstatSync(descriptor).size, read: (into, position) => readSync(descriptor, into, 0, into.length, position) }; // prettier-ignore
+  const source: ByteSource = {
+    size: fstatSync(descriptor).size,
+    read: (into, position) => readSync(descriptor, into, 0, into.length, position),
+  };
   const frame = readGgufFrame(source);
   const tokens = readTokens(source, frame);
   const parts = partsOf(frame, tokens);
-  let [part, offset] = [parts.next().value, 0];
+  let part = parts.next().value;
+  let offset = 0;
   return {
     tokens,
     read(into) {
@@ -37,7 +41,10 @@ export function openWhisperFile(file: string): WhisperFile {
         else if (source.read(room, part.position + offset) < room.length) throw new Error('the model file is truncated');
         filled += room.length;
         offset += room.length;
-        if (offset === part.length) [part, offset] = [parts.next().value, 0];
+        if (offset === part.length) {
+          part = parts.next().value;
+          offset = 0;
+        }
       }
       return filled;
     },
@@ -84,8 +91,11 @@ export function melFilters(count: number): Float32Array {
     return mel < 15 ? (200 * mel) / 3 : 1_000 * Math.exp(logStep * (mel - 15));
   };
   return Float32Array.from({ length: count * FREQUENCIES }, (_, i) => {
-    const [filter, hertz] = [Math.floor(i / FREQUENCIES), ((i % FREQUENCIES) * SAMPLE_RATE) / 2 / (FREQUENCIES - 1)];
-    const [low, middle, high] = [edge(filter), edge(filter + 1), edge(filter + 2)];
+    const filter = Math.floor(i / FREQUENCIES);
+    const hertz = ((i % FREQUENCIES) * SAMPLE_RATE) / 2 / (FREQUENCIES - 1);
+    const low = edge(filter);
+    const middle = edge(filter + 1);
+    const high = edge(filter + 2);
     return (2 * Math.max(0, Math.min((hertz - low) / (middle - low), (high - hertz) / (high - middle)))) / (high - low);
   });
 }

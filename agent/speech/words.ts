@@ -21,7 +21,11 @@ export function wordsOf(tokens: readonly TimedToken[], segment: Pick<PieceSegmen
     const begins = last === undefined || bytes[0] === 0x20 || (isUtf8(last.bytes) && WITHOUT_SPACES.test(last.bytes.toString()));
     if (begins) groups.push({ bytes: Buffer.from(bytes), start, end });
     // The engine gives the pause after a word to its punctuation.
-    else Object.assign(last, { bytes: Buffer.concat([last.bytes, bytes]), end: /^[.,;:!?]+$/.test(Buffer.from(bytes).toString()) ? last.end : end }); // prettier-ignore
+    else
+      Object.assign(last, {
+        bytes: Buffer.concat([last.bytes, bytes]),
+        end: /^[.,;:!?]+$/.test(Buffer.from(bytes).toString()) ? last.end : end,
+      });
   }
   let reached = segment.start;
   const advance = (time: number): number => (reached = Math.min(segment.end, Math.max(reached, time)));

@@ -15,7 +15,8 @@ import { SpeechModel } from './speech-model.ts';
  * shard to the next.
  */
 
-const [REQUESTS, REPLIES] = [3, 4];
+const REQUESTS = 3;
+const REPLIES = 4;
 /** An order's line and the audio of a piece fit into one chunk. */
 const CHUNK_BYTES = 1024 ** 2;
 const CHUNK_SAMPLES = CHUNK_BYTES / SAMPLE_BYTES;
@@ -63,7 +64,8 @@ function piecesOf(recording: Recording): Span[] {
     for (let at = 0; at < samples; at += CHUNK_SAMPLES)
       yield* read(recording, [at, Math.min(samples, at + CHUNK_SAMPLES)]).slice(channel, channel + 1);
   }
-  const [left, right] = [levelsOf(chunksOf(0), samples), channels > 1 ? levelsOf(chunksOf(1), samples) : []];
+  const left = levelsOf(chunksOf(0), samples);
+  const right = channels > 1 ? levelsOf(chunksOf(1), samples) : [];
   return findPieces(
     left.map((level, n) => Math.max(level, right[n] ?? 0)),
     samples,
@@ -77,7 +79,8 @@ function decodeRequest(
 ): Recording & { readonly pieces: Span[]; readonly track: readonly [number, number] } {
   const folder = mkdtempSync(path.join(tmpdir(), 'recording-'));
   try {
-    const [from, to] = [path.join(folder, 'recording'), path.join(folder, 'decoded')];
+    const from = path.join(folder, 'recording');
+    const to = path.join(folder, 'decoded');
     const upload = openSync(from, 'w');
     writeAll(upload, first);
     for (let left = restBytes; left > 0; left -= CHUNK_BYTES) writeAll(upload, receive(Math.min(left, CHUNK_BYTES)));
@@ -85,7 +88,8 @@ function decodeRequest(
     const tracks = tracksOf(from);
     for (const [tried, track] of tracks.entries()) {
       const recording = { ...decodeAudio(from, to, track), descriptor: openSync(to, 'r') };
-      const [pieces, unread] = [piecesOf(recording), tracks.length - tried - 1];
+      const pieces = piecesOf(recording);
+      const unread = tracks.length - tried - 1;
       if (pieces.length > 0 || unread === 0 || tried >= MAX_TRACKS) return { ...recording, pieces, track: [track.index, unread] };
       closeSync(recording.descriptor);
     }
@@ -123,7 +127,8 @@ async function serve(bodyBytes: number): Promise<void> {
 send({ type: 'ready' });
 for (;;) {
   const sizes = receive(8);
-  const [headerBytes, bodyBytes] = [sizes.readUInt32LE(0), sizes.readUInt32LE(4)];
+  const headerBytes = sizes.readUInt32LE(0);
+  const bodyBytes = sizes.readUInt32LE(4);
   receive(headerBytes);
   try {
     await serve(bodyBytes);

@@ -21,7 +21,10 @@ export function inBackground<T>(read: () => Promise<T>): () => Promise<T> {
   let last: Promise<T> | undefined;
   let pending: Promise<T> | undefined;
   return () => {
-    pending ??= read().finally(() => ([last, pending] = [pending, undefined]));
+    pending ??= read().finally(() => {
+      last = pending;
+      pending = undefined;
+    });
     return last ?? pending;
   };
 }

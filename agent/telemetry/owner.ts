@@ -42,7 +42,8 @@ const RESUME_MS = 1_000;
 
 export function watchOwner(options: OwnerOptions): OwnerWatch {
   const { clock, windows, wsl } = options;
-  let [readAt, resumedAt] = [clock.wall(), -Infinity];
+  let readAt = clock.wall();
+  let resumedAt = -Infinity;
   // A system may reset its idle time when it resumes, so only later input counts.
   const poll = sessionReader(options, (ms) => (ms >= 0 && clock.now() - ms <= resumedAt + RESUME_MS ? AWAY_AFTER_MS : ms));
   let session: Owner = 'unknown';

@@ -43,7 +43,8 @@ export function linuxTable(root: string): ProcessTable {
     for (const pid of linuxPids(root)) {
       const stat = read(pid, 'stat');
       if (stat === '') continue;
-      const [name, fields] = [stat.slice(stat.indexOf('(') + 1, stat.lastIndexOf(')')), statFields(stat)];
+      const name = stat.slice(stat.indexOf('(') + 1, stat.lastIndexOf(')'));
+      const fields = statFields(stat);
       /** By its number in proc_pid_stat(5). */
       const field = (number: number): number => Number(fields[number - 3]);
       // A build's short processes appear only in the times of their parents. An init process also reaps the remains of sandboxes.

@@ -48,12 +48,14 @@ export interface Sensors {
 export function busyCoresMeter(read: () => readonly Pick<CpuInfo, 'times'>[] = cpus): () => number {
   let last = { busy: 0, idle: 0 };
   return () => {
-    const [cores, before] = [read(), last];
+    const cores = read();
+    const before = last;
     last = cores.reduce((sum, { times }) => ({ busy: sum.busy + times.user + times.sys, idle: sum.idle + times.idle }), {
       busy: 0,
       idle: 0,
     });
-    const [busy, idle] = [last.busy - before.busy, last.idle - before.idle];
+    const busy = last.busy - before.busy;
+    const idle = last.idle - before.idle;
     return busy > 0 && idle >= 0 ? Math.round((10 * cores.length * busy) / (busy + idle)) / 10 : 0;
   };
 }

@@ -29,7 +29,10 @@ export function userCores(table: ReadonlyMap<number, ProcessLoad>): number {
  * @param hostCores the load outside this virtual machine
  */
 export function watchLoad(clock: Clock, read: ProcessTable, isRelaxed: () => boolean, hostCores = (): number => 0): () => Promise<boolean> {
-  let [at, restMs, contrary, isBusy] = [-Infinity, EVERY_MS, 0, false];
+  let at = -Infinity;
+  let restMs = EVERY_MS;
+  let contrary = 0;
+  let isBusy = false;
   return async () => {
     const elapsedMs = clock.now() - at;
     if (elapsedMs < restMs * (isRelaxed() ? 3 : 1)) return isBusy;
@@ -38,7 +41,10 @@ export function watchLoad(clock: Clock, read: ProcessTable, isRelaxed: () => boo
     restMs = Math.max(EVERY_MS, table.size * REST_MS_PER_PROCESS);
     const isLoaded = userCores(table) + hostCores() >= BUSY_CORES;
     contrary = isLoaded === isBusy ? 0 : contrary + 1;
-    if (contrary === SAMPLES) [isBusy, contrary] = [isLoaded, 0];
+    if (contrary === SAMPLES) {
+      isBusy = isLoaded;
+      contrary = 0;
+    }
     return isBusy;
   };
 }

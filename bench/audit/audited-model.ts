@@ -73,9 +73,20 @@ async function auditedModel(options: AuditedModelOptions): Promise<AuditedModel>
               const { promptTokens, outcome } = end;
               const textFrom = request.resume?.textLength ?? 0;
               const seen = {
-                attempt: generation, began: Date.now(), device, model, request, tokens, text, textBefore: '', tokensFrom, textFrom,
-                promptTokens, contextSize, outcome,
-              }; // prettier-ignore
+                attempt: generation,
+                began: Date.now(),
+                device,
+                model,
+                request,
+                tokens,
+                text,
+                textBefore: '',
+                tokensFrom,
+                textFrom,
+                promptTokens,
+                contextSize,
+                outcome,
+              };
               resolve({ seen, receipt, likeliest, acceptedDrafts: end.drafts?.accepted ?? 0 });
             },
           },

@@ -56,8 +56,17 @@ function receipts(answers: readonly Answered[], { key }: AuditedModel, otherDevi
   const accepted = (change: (answer: Answered, n: number) => Answered): boolean[] =>
     answers.map((answer, n) => isAccepted(change(answer, n), key.publicKey));
   return {
-    honestAccepted: shareOf(accepted((answer) => answer), true),
-    forgedRefused: shareOf(accepted((answer, n) => forged(answer, otherDevice, n)), false),
-    replayedRefused: shareOf(accepted((answer, n) => replayed(answer, answers.at(n - 1) ?? answer, n)), false),
-  }; // prettier-ignore
+    honestAccepted: shareOf(
+      accepted((answer) => answer),
+      true,
+    ),
+    forgedRefused: shareOf(
+      accepted((answer, n) => forged(answer, otherDevice, n)),
+      false,
+    ),
+    replayedRefused: shareOf(
+      accepted((answer, n) => replayed(answer, answers.at(n - 1) ?? answer, n)),
+      false,
+    ),
+  };
 }

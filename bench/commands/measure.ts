@@ -40,9 +40,12 @@ interface Options {
 
 /** Runs a program to its end. @throws unless it exits with 0 */
 export async function measure(program: string, args: readonly string[], { cwd, env, onStdout }: Options): Promise<Measured> {
-  const [startedAt, cpuBefore] = [performance.now(), machineCpuMs()];
+  const startedAt = performance.now();
+  const cpuBefore = machineCpuMs();
   const child = spawn(program, args, { cwd, env: { ...process.env, ...env }, stdio: ['ignore', 'pipe', 'pipe'] });
-  let [stdout, stderr, peak] = ['', '', 0];
+  let stdout = '';
+  let stderr = '';
+  let peak = 0;
   child.stdout.setEncoding('utf8').on('data', (text: string) => {
     stdout += text;
     onStdout?.(text);

@@ -70,7 +70,9 @@ export async function shortCommands(scene: Scene): Promise<Part> {
     tenth: await one(scene, counts.tenth, commands.tenth),
     second: await one(scene, counts.second, commands.second),
   });
-  const [peer, ours, queue] = [await all(xargs), await all(run), await hyperQueue(counts, commands)];
+  const peer = await all(xargs);
+  const ours = await all(run);
+  const queue = await hyperQueue(counts, commands);
   const expected = Array.from({ length: counts.trivial }, (_, n) => `${n + 1}\n`).join('');
   if ([ours, queue].some(({ trivial }) => trivial.stdout !== expected))
     throw new Error('the commands did not print their indexes in order');

@@ -62,7 +62,8 @@ async function hashedCopy(file: string): Promise<{ seconds: number; sha256: stri
 
 /** One new input of this size goes to the agent, and comes back as a declared output. */
 export async function roundTrip(grid: Grid, cwd: string, sizeMiB: number): Promise<RoundTrip> {
-  const [file, id] = [path.join(cwd, 'large.bin'), randomUUID()];
+  const file = path.join(cwd, 'large.bin');
+  const id = randomUUID();
   function* blocks(): Generator<Buffer> {
     for (let n = 0; n < sizeMiB; n++) yield seededBytes(MIB, `${n} of ${id}`);
   }

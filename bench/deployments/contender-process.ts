@@ -31,7 +31,8 @@ function serve(script: string, args: readonly string[] = [], env: Record<string,
 }
 
 function poster(origin: string, headers: Record<string, string> = {}): <T = number>(at: string, body: unknown) => Promise<T> {
-  const [pool, all] = [new Pool(origin), { ...headers, 'content-type': 'application/json' }];
+  const pool = new Pool(origin);
+  const all = { ...headers, 'content-type': 'application/json' };
   return async <T>(at: string, body: unknown) => {
     const response = await pool.request({ method: 'POST', path: at, headers: all, body: JSON.stringify(body) });
     if (response.statusCode >= 300) throw new Error(`${at}: ${response.statusCode} ${await response.body.text()}`);
@@ -55,7 +56,8 @@ const SYSTEMS: Record<string, () => Promise<Clients>> = {
     const flags = '--bind-ip 127.0.0.1 --advertised-host 127.0.0.1 --listen-mode tcp --default-num-partitions 1'.split(' ');
     serve(bin('restate-server'), flags, { RESTATE_DISABLE_TELEMETRY: 'true', RESTATE_LOG_FILTER: 'warn' });
     serve(path.join(PEERS_FOLDER, 'restate.mjs'), [], { RESTATE_LOGGING: 'WARN' });
-    const [admin, post] = [poster('http://127.0.0.1:9070'), poster('http://127.0.0.1:8080')];
+    const admin = poster('http://127.0.0.1:9070');
+    const post = poster('http://127.0.0.1:8080');
     await untilServed(() => admin('/deployments', { uri: 'http://127.0.0.1:9080' }));
     return { http: (id) => post(`/counter/${id}/add`, 1) };
   },
@@ -79,7 +81,8 @@ let refusals = 0;
 
 /** Returns the call's duration in ms. */
 async function timed(client: keyof Clients, id: string): Promise<number> {
-  const [started, expected] = [performance.now(), (totals.get(id) ?? 0) + 1];
+  const started = performance.now();
+  const expected = (totals.get(id) ?? 0) + 1;
   const total = await clients[client]?.(id);
   if (total !== expected) throw new Error(`the counter ${id} is at ${total} after ${expected} calls`);
   totals.set(id, total);

@@ -38,7 +38,8 @@ const FILES = {
     setup({ use: { counter }, startEngine: true, engineHost: '127.0.0.1' }).start();`,
   'rivet-client.mjs': `
     import { createClient } from 'rivetkit/client';
-    const [client, connections] = [createClient('http://127.0.0.1:6420'), new Map()];
+    const client = createClient('http://127.0.0.1:6420');
+    const connections = new Map();
     export function add(id) {
       if (!connections.has(id)) connections.set(id, client.counter.getOrCreate([id]).connect());
       return connections.get(id).add(1);

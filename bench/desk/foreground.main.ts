@@ -15,7 +15,8 @@ const delays: Delays = { frame: [], read: [], roundTrip: [] };
 const end = performance.now() + 1_000 * Number(seconds);
 
 async function frames(): Promise<void> {
-  const [descriptor, part] = [openSync(file, 'r'), Buffer.alloc(2 * 1024 ** 2)];
+  const descriptor = openSync(file, 'r');
+  const part = Buffer.alloc(2 * 1024 ** 2);
   const { size } = fstatSync(descriptor);
   for (let due = performance.now(), at = 0; due < end; due = Math.max(due + FRAME_MS, performance.now()), at += part.length) {
     await setTimeout(Math.max(0, due - performance.now()));

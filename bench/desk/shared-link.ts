@@ -45,7 +45,8 @@ export class SharedLink implements Disposable {
   readonly #servers: Server[] = [];
 
   constructor(bytesPerSecond: number) {
-    [this.up, this.down] = [new Direction(bytesPerSecond), new Direction(bytesPerSecond)];
+    this.up = new Direction(bytesPerSecond);
+    this.down = new Direction(bytesPerSecond);
   }
 
   /** Returns a port that leads to this one through the link. */

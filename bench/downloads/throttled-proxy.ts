@@ -30,7 +30,9 @@ export async function startThrottledProxy(target: string, bytesPerSecond: number
     });
   }).listen(0, '127.0.0.1');
 
-  let [credit, at, sentBytes] = [0, performance.now(), 0];
+  let credit = 0;
+  let at = performance.now();
+  let sentBytes = 0;
   function serveRound(): boolean {
     let hasSent = false;
     for (const [far, near] of Array.from(lines)) {
@@ -39,7 +41,8 @@ export async function startThrottledProxy(target: string, bytesPerSecond: number
       if (bytes === null) continue;
       near.write(bytes);
       sentBytes += bytes.length;
-      [credit, hasSent] = [credit - bytes.length, true];
+      credit = credit - bytes.length;
+      hasSent = true;
       lines.delete(far);
       lines.set(far, near);
     }
@@ -47,7 +50,8 @@ export async function startThrottledProxy(target: string, bytesPerSecond: number
   }
   const timer = setInterval(() => {
     const now = performance.now();
-    [credit, at] = [Math.min(credit + ((now - at) * bytesPerSecond) / 1000, (MAX_BURST_MS * bytesPerSecond) / 1000), now];
+    credit = Math.min(credit + ((now - at) * bytesPerSecond) / 1000, (MAX_BURST_MS * bytesPerSecond) / 1000);
+    at = now;
     while (serveRound());
   }, TICK_MS);
 

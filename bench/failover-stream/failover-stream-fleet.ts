@@ -65,7 +65,10 @@ export async function startFleet(names: readonly string[]): Promise<Fleet> {
   }
 
   function sessionsOf(device: string): number {
-    return grid.coordinator.output().split('\n').filter((line) => line.includes(device) && line.includes('session opened')).length; // prettier-ignore
+    return grid.coordinator
+      .output()
+      .split('\n')
+      .filter((line) => line.includes(device) && line.includes('session opened')).length;
   }
 
   async function power(root: string, source: 'mains' | 'battery'): Promise<void> {

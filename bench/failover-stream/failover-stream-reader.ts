@@ -24,8 +24,14 @@ export interface Reader {
 export async function startReader(modelPath: string, question: string, contextSize: number): Promise<Reader> {
   const log = { info() {}, warn() {} };
   const engine = createInferenceHost({
-    host: realHost(), modelPath, name: 'reader', contextSize, sequences: 1, log, onState() {},
-  }); // prettier-ignore
+    host: realHost(),
+    modelPath,
+    name: 'reader',
+    contextSize,
+    sequences: 1,
+    log,
+    onState() {},
+  });
   await engine.load();
   const random = randomFrom(7);
   const pieces = tinyVocabulary().tokens.length - FIRST_PIECE_TOKEN;

@@ -115,7 +115,8 @@ export async function startIdleAgent({ url, token, index, heartbeatMs, onChange 
 
   function heartbeat(): void {
     if (!isConnected) return;
-    const [load, memoryFreeBytes] = [Math.round(Math.random() * 100) / 100, 16 * GIB + Math.round(Math.random() * GIB)];
+    const load = Math.round(Math.random() * 100) / 100;
+    const memoryFreeBytes = 16 * GIB + Math.round(Math.random() * GIB);
     link.send({ type: 'beat', load, memoryFreeBytes, running: 0, vitals: vitalsOf(capabilities) });
   }
   // Real machines do not start together.

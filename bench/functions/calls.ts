@@ -48,7 +48,8 @@ export async function measureOwnCalls(grid: Grid, options: BenchmarkOptions) {
     await ours.step('workers', CORES);
     return await measureCalls(ours, CALLS, options);
   }
-  const [durable, leased] = [await measure('durable'), await measure('leased')];
+  const durable = await measure('durable');
+  const leased = await measure('leased');
   return {
     ...durable,
     leasedCallsPerSecond: leased.callsPerSecond,

@@ -79,7 +79,8 @@ async function measureExample(grid: Grid, micromamba: string): Promise<{ seconds
   await writeFile(script, SQUARES);
   const seconds = await secondsOf(venv.python, [script], { ...loginTo(grid), PYTHONPATH: '' });
   const { stdout: python } = await venv.run(['-c', 'import sys; print("python=%d.%d" % sys.version_info[:2], end="")']);
-  const [root, channel] = [path.join(grid.folder, 'mamba'), mirrorOfCondaForge(readCondaSources(builderMachine())) ?? 'conda-forge'];
+  const root = path.join(grid.folder, 'mamba');
+  const channel = mirrorOfCondaForge(readCondaSources(builderMachine())) ?? 'conda-forge';
   const args = ['create', '--no-rc', '--yes', '--prefix', `${root}/env`, '--override-channels', '--channel', channel, python];
   const empty = { HOME: root, XDG_CACHE_HOME: root, MAMBA_ROOT_PREFIX: root, CONDA_PKGS_DIRS: `${root}/pkgs` };
   return { seconds, baseline: await secondsOf(micromamba, args, empty) };
@@ -87,7 +88,9 @@ async function measureExample(grid: Grid, micromamba: string): Promise<{ seconds
 
 async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
   const { first, more } = quick ? QUICK : FULL;
-  const [python, uv, micromamba] = [pythonWith('dev'), toolPath('uv'), toolPath('micromamba')];
+  const python = pythonWith('dev');
+  const uv = toolPath('uv');
+  const micromamba = toolPath('micromamba');
   note('the README’s example on a new grid');
   const example = await onNewGrid((grid) => measureExample(grid, micromamba));
   return onNewGrid(async (grid) => {
@@ -101,7 +104,8 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
     if (built === undefined) throw new Error('the grid has built no environment');
     const steps = await stepSeconds(grid, built.build);
     note('one more import');
-    const [oneMore, again] = [await program(...first, more), await program(...first)];
+    const oneMore = await program(...first, more);
+    const again = await program(...first);
     note('uv');
     const baseline = await uvSeconds(uv, grid, built.id);
     return {

@@ -55,8 +55,17 @@ async function singleStage(path: string): Promise<Contender> {
   const modelLayers = readSliceFacts(path).layout.layers.length;
   const { sandbox } = await findSandbox();
   const { model } = createStage({
-    host: realHost(), slice: { path, layers: { from: 0, to: modelLayers }, modelLayers }, sandbox, name: MODEL, contextSize: CONTEXT,
-    sequences: SEQUENCES, threads: 1, log: { info() {}, warn() {} }, onState() {}, onFrame() {}, onRouteFailure() {},
-  }); // prettier-ignore
+    host: realHost(),
+    slice: { path, layers: { from: 0, to: modelLayers }, modelLayers },
+    sandbox,
+    name: MODEL,
+    contextSize: CONTEXT,
+    sequences: SEQUENCES,
+    threads: 1,
+    log: { info() {}, warn() {} },
+    onState() {},
+    onFrame() {},
+    onRouteFailure() {},
+  });
   return hostContender(model);
 }

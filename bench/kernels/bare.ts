@@ -26,7 +26,8 @@ interface BareApi {
 }
 
 const ENTRY = 'countHits';
-const [GROUPS, THREADS] = [64, 64];
+const GROUPS = 64;
+const THREADS = 64;
 const order = JSON.parse(process.argv[2] ?? '') as BareOrder;
 const source = readFileSync(order.sourcePath, 'utf8');
 const size = Math.max(order.copyBytes ?? 0, 4 * GROUPS * THREADS);
@@ -108,7 +109,8 @@ function metal(): BareApi {
   const device = checked(listGpus(objc)[0]?.device ?? null, 'KERNEL_UNAVAILABLE', 'Metal finds no GPU');
   const pipeline = objc.pooled(() => newPipeline(objc, device, { source, entry: ENTRY }, () => undefined));
   const queue = checked(send.newCommandQueue(device), 'KERNEL_UNAVAILABLE', 'Metal returned no queue');
-  const [output, seeds] = [newBuffer(objc, device, size), newBuffer(objc, device, size)];
+  const output = newBuffer(objc, device, size);
+  const seeds = newBuffer(objc, device, size);
   return {
     steps: (count) =>
       submit(objc, queue, (encoder) => {

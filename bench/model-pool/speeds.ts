@@ -72,7 +72,8 @@ export async function speeds(grid: Grid, { quick, note }: BenchmarkOptions): Pro
     return slowDown(engine.pid, slowdown);
   });
   try {
-    const [pooled, fastest]: [number[], number[]] = [[], []];
+    const pooled: number[] = [];
+    const fastest: number[] = [];
     for (let round = 0; round < (quick ? 3 : 10); round++) {
       pooled.push(...(await times(all, 5)));
       for (const { alone } of replicas.slice(-1)) fastest.push(...(await times(alone, 5)));

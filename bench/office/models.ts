@@ -33,7 +33,8 @@ function play({ desks, shards, minutes, from }: Run, policy: Policy): number {
   const places = desks.map((desk) => ({ desk, idle: 0, attempt: null as Attempt | null }));
   /** The progress of the started shards that have no desk. */
   const waiting: number[] = [];
-  let [fresh, finished] = [shards, 0];
+  let fresh = shards;
+  let finished = 0;
   const end = from + (shards === Infinity ? 1 : 10) * ENDLESS_MINUTES;
   for (let minute = from - policy.startAfter; minute < end; minute++) {
     for (const place of places) {

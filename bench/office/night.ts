@@ -19,10 +19,12 @@ export async function night(
   const start = from - (maySleep ? NIGHT.before : 1);
   const seats = [];
   for (const desk of desks) seats.push({ desk, machine: await office.addMachine(), activeAt: start });
-  let [job, minutesAsleep] = ['', 0];
+  let job = '';
+  let minutesAsleep = 0;
   for (let minute = start; minute < from + NIGHT.after; minute++) {
     for (const [n, seat] of seats.entries()) {
-      const [{ machine }, present] = [seat, isPresent(seat.desk, minute)];
+      const { machine } = seat;
+      const present = isPresent(seat.desk, minute);
       if (present) machine.wake();
       if (machine.isAsleep) minutesAsleep += 1;
       else machine.senses({ owner: present ? 'present' : 'away' });

@@ -42,7 +42,9 @@ export async function completionLoad(
   const { key, id } = (await grid.client.post('/api/keys', { name: 'soak', tenant: 'soak' })) as { key: string; id: string };
   /** The tries that the client received completely. */
   const finished: { readonly receipt: string; readonly at: number }[] = [];
-  let [tries, completionsLost, completionsWrong] = [0, 0, 0];
+  let tries = 0;
+  let completionsLost = 0;
+  let completionsWrong = 0;
 
   const complete = (): Promise<string> =>
     withRetries('a completion', async () => {

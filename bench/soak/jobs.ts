@@ -34,7 +34,8 @@ export async function jobLoad({ grid, urls }: SoakCluster, note: (text: string) 
   const { tiles, result } = await paintAlone(PICTURE);
   const expected = [...tiles, result].map((bytes) => sha256Hex(bytes));
   const clientOf = (url: string): GridClient => createGridClient({ url, key: grid.adminKey });
-  const [first, second] = [clientOf(urls[0]), clientOf(urls[1])];
+  const first = clientOf(urls[0]);
+  const second = clientOf(urls[1]);
   const counts: JobCounts = { jobs: 0, jobsLost: 0, shardsWrong: 0, shardsAcceptedTwice: 0, attemptsLeftOpen: 0, receiptsInvalid: 0 };
 
   async function next(): Promise<void> {

@@ -77,7 +77,8 @@ export async function openOffice(stack: AsyncDisposableStack): Promise<Office> {
       const running = agents.get(name);
       agents.delete(name);
       await running?.stop();
-      const [url, variables] = [(index % 2 === 0 ? urls : urls.toReversed()).join(), { ...cache, ...options.environment }];
+      const url = (index % 2 === 0 ? urls : urls.toReversed()).join();
+      const variables = { ...cache, ...options.environment };
       agents.set(name, await grid.startAgent(name, { slots: 2, threads: 1, ...options, url, program, environment: variables }));
     }
   }

@@ -13,7 +13,10 @@ import { withRetries } from './with-retries.ts';
 
 /** What one tenant does in a day. Each result is compared with that of a run without a grid. */
 
-const [LONG_SHARDS, NIGHT_FILES, CALLS, REPEATS] = [3, 6, 20, 4];
+const LONG_SHARDS = 3;
+const NIGHT_FILES = 6;
+const CALLS = 20;
+const REPEATS = 4;
 const SUM = `awk -F, '{ s[$1] += $2 } END { for (k in s) print k "," s[k] }'`;
 const FILES = {
   // It needs 30 s of running time with a pause of 0.5.
@@ -57,10 +60,12 @@ export class Team {
   }
 
   async setUp(): Promise<void> {
-    const [{ grid, bucket, programs }, tenant] = [this.#office, this.#tenant];
+    const { grid, bucket, programs } = this.#office;
+    const tenant = this.#tenant;
     for (const name of ['commands', 'programs'] as const)
       this.#keys[name] = ((await grid.client.post('/api/keys', { name, tenant })) as { key: string }).key;
-    const [prefix, limits] = [`s3://${bucket.bucket}/${tenant}`, { memoryMiB: 64 }];
+    const prefix = `s3://${bucket.bucket}/${tenant}`;
+    const limits = { memoryMiB: 64 };
     const jobs = {
       sum: { shards: { each: `${prefix}/inbox/*.csv` }, run: 'sh sum.sh {file} > {stem}.sum', outputs: ['*.sum'], limits },
       merge: { from: ['sum'], run: 'sh sum.sh *.sum > totals.csv', outputs: ['totals.csv'], out: `${prefix}/report/`, limits },
@@ -153,7 +158,8 @@ export class Team {
 
   async checkUsage(): Promise<void> {
     const totalOf = async (key: string) => (await this.#office.grid.client.usageTotals({ tenant: this.#tenant, key })).total;
-    const [{ shards }, { promptTokens, completionTokens }] = [await totalOf('commands'), await totalOf('programs')];
+    const { shards } = await totalOf('commands');
+    const { promptTokens, completionTokens } = await totalOf('programs');
     this.#compare('usage', { shards, promptTokens, completionTokens }, this.#received);
   }
 

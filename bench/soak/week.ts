@@ -47,7 +47,8 @@ export const soakWeek: Benchmark = {
         compare(`the sum of ${name} by ${by}`, sum(rows.map((row) => row[name])), total[name]);
     }
     // The processes of the new version have then run for more than a day.
-    const [early, late] = [sizes.at(upgradeDay + 1) ?? {}, sizes.at(-1) ?? {}];
+    const early = sizes.at(upgradeDay + 1) ?? {};
+    const late = sizes.at(-1) ?? {};
     const growth = Object.entries(early).map(([name, mib]) => [`${name} late/early`, rounded((late[name] ?? NaN) / mib)] as const);
     const targets = { resultsWrong: { atMost: 0 }, ...Object.fromEntries(growth.map(([name]) => [name, { atMost: 1.1 }])) };
     return { figures, ratios: Object.fromEntries(growth), targets, absent: {} };

@@ -36,7 +36,8 @@ export async function measureTraffic(rig: SplitRig, record: Recorder): Promise<v
     return counters().map((bytes, leg) => bytes - (before[leg] ?? 0));
   }
   // A deterministic completion reuses no prefix, so the prompt cancels out of the difference.
-  const [short, long] = [await bytesFor(1), await bytesFor(1 + TRAFFIC_TOKENS)];
+  const short = await bytesFor(1);
+  const long = await bytesFor(1 + TRAFFIC_TOKENS);
   const perToken = long.map((bytes, leg) => (bytes - (short[leg] ?? 0)) / TRAFFIC_TOKENS);
   record.figure('bytes per token and hop beyond 4 x width', Math.max(...perToken) - 4 * WIDTH, { atMost: 128 });
 }

@@ -31,7 +31,8 @@ export async function measureKills(rig: SplitRig, record: Recorder, kills: numbe
 
   const random = randomFrom(SEED);
   const pauses: number[] = [];
-  let [wrong, agentKills] = [0, 0];
+  let wrong = 0;
+  let agentKills = 0;
   for (let kill = 1; kill <= kills; kill++) {
     const index = Math.floor(random() * rig.stages.length);
     const length = (random() * expected.text.length) / 2;

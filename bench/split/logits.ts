@@ -39,7 +39,8 @@ export async function compareLogprobs({ grid }: SplitRig, record: Recorder): Pro
     if (tops.length !== COMPLETION_TOKENS) throw new Error(`${model} returned the log probabilities of ${tops.length} tokens`);
     return tops;
   }
-  const [expected, actual] = [await logprobsOf(WHOLE), await logprobsOf(SPLIT)];
+  const expected = await logprobsOf(WHOLE);
+  const actual = await logprobsOf(SPLIT);
   const differing = expected.filter((top, token) => !isDeepStrictEqual(top, actual[token]));
   record.figure('tokens whose log probabilities differ', differing.length, { atMost: 0 });
 }

@@ -5,7 +5,11 @@ import { agentOf, streamFrom } from '#tests/support/split-grid.ts';
 import { type Recorder, SPLIT, type SplitRig, WHOLE } from './split-rig.ts';
 
 /** The share of the unsplit speed that one stream must reach, by the delay per hop in ms. They assume `MIN_TOKEN_MS`. */
-const SPEED_TARGETS = new Map([[0, 0.95], [1, 0.9], [5, 0.72]]); // prettier-ignore
+const SPEED_TARGETS = new Map([
+  [0, 0.95],
+  [1, 0.9],
+  [5, 0.72],
+]);
 const MIN_TOKEN_MS = 50;
 const TOKENS = 16;
 const STREAMS = 4;
@@ -36,7 +40,8 @@ export async function measureSpeed(rig: SplitRig, record: Recorder, { rounds, ha
   const samples: { delayMs: number; whole: number; split: number }[] = [];
   for (let round = 0; round < rounds; round++) {
     // The unsplit stream runs between the two with the tightest targets.
-    const [undelayed, whole] = [await tokenMs(SPLIT), await tokenMs(WHOLE)];
+    const undelayed = await tokenMs(SPLIT);
+    const whole = await tokenMs(WHOLE);
     for (const delayMs of SPEED_TARGETS.keys())
       samples.push({ delayMs, whole, split: delayMs === 0 ? undelayed : await tokenMs(SPLIT, delayMs) });
   }

@@ -12,7 +12,8 @@ const LIE = new TextEncoder().encode('a lie');
  * shard of each job is overdue. All actors are the real ones. Without `copies`, a suspended attempt can only move, so there is no race.
  */
 export async function quickLiarError(trust: Trust, copies: boolean, jobs: number): Promise<number> {
-  const [office, random] = [await officeGrid(1, 3 * STEP_MS), seededRandom(1)];
+  const office = await officeGrid(1, 3 * STEP_MS);
+  const random = seededRandom(1);
   const honest = [];
   await office.add({ trusted: true });
   for (let n = 0; n < FLEET.liars; n++) await office.add({ slowness: 0, answer: () => LIE });

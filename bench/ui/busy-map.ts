@@ -75,7 +75,8 @@ export async function measureBusyMap(
     }
 
     note(`measuring the frame rate with ${count} devices that change each second`);
-    const [blank, map]: [number[], number[]] = [[], []];
+    const blank: number[] = [];
+    const map: number[] = [];
     for (let round = 0; round < (quick ? 1 : 5); round++) {
       await page.goto(`${grid.url}/readyz`);
       blank.push(await framesPerSecond(page, quick ? 4 : 10));

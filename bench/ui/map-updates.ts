@@ -17,7 +17,8 @@ export interface MapUpdate {
 export function recordUpdates(page: Page): readonly MapUpdate[] {
   const updates: MapUpdate[] = [];
   page.on('websocket', (socket) => {
-    let [bytes, isUpdate] = [0, false];
+    let bytes = 0;
+    let isUpdate = false;
     socket.on('framereceived', ({ payload }) => {
       bytes += Buffer.byteLength(payload);
       if (typeof payload === 'string') return void (isUpdate = payload.startsWith('451-["map"'));

@@ -15,25 +15,44 @@ const HEAD_BYTES = 65_536;
 const SBATCH = /^[ \t]*#SBATCH\s/m;
 
 /** By name, or by content for YAML. `FILE` stands for the file's name in its folder, and `PATH` for its path as typed. */
-// prettier-ignore
 const KINDS: readonly (readonly [name: RegExp | null, content: RegExp | null, what: string, fix: string])[] = [
   [/\.py$/, /^#!.*python/, 'a Python program', 'corpgrid run OPTIONS-- python3 FILE'],
   [/\.(sbatch|slurm)$/, SBATCH, 'a Slurm script', 'corpgrid run OPTIONS-- bash FILE'],
   [/\.(ba)?sh$|\.pbs$/, /^#!.*\b(ba)?sh\b/, 'a shell script', 'corpgrid run OPTIONS-- bash FILE'],
   [/\.[cm]?[jt]s$/, null, 'a Node program', 'corpgrid run OPTIONS--conda nodejs -- node FILE'],
   [/\.r$/, null, 'an R program', 'corpgrid run OPTIONS--conda r-base -- Rscript FILE'],
-  [/\.ipynb$/, null, 'a notebook', "corpgrid run OPTIONS--pip nbconvert,ipykernel --output '*.nbconvert.ipynb' -- jupyter nbconvert --to notebook --execute FILE"],
+  [
+    /\.ipynb$/,
+    null,
+    'a notebook',
+    "corpgrid run OPTIONS--pip nbconvert,ipykernel --output '*.nbconvert.ipynb' -- jupyter nbconvert --to notebook --execute FILE",
+  ],
   [/^makefile$|\.mk$/, null, 'a Makefile', 'corpgrid run OPTIONS--output PATTERN -- make -f FILE'],
-  [/^(docker|container)file\b|\.dockerfile$/, null, 'a Dockerfile', 'build the image and push it to a registry, then: corpgrid run --image IMAGE -- COMMAND'],
+  [
+    /^(docker|container)file\b|\.dockerfile$/,
+    null,
+    'a Dockerfile',
+    'build the image and push it to a registry, then: corpgrid run --image IMAGE -- COMMAND',
+  ],
   [/^requirements.*\.txt$/, null, 'a list of Python packages', 'corpgrid run --pip PATH -- COMMAND'],
   [/^package(-lock)?\.json$/, null, 'a list of npm packages', 'corpgrid run --npm PATH -- COMMAND'],
   [/\.csv$/, null, 'a table', 'to run a command for each row: corpgrid run --csv PATH -- COMMAND {COLUMN}'],
-  [/\.jsonl$/, /^\{.*"custom_id".*\}\s*\n\{/, 'a file of JSON lines', 'for requests to a model: corpgrid batches run PATH --out answers; for a command on each line: corpgrid run --jsonl PATH -- COMMAND'],
+  [
+    /\.jsonl$/,
+    /^\{.*"custom_id".*\}\s*\n\{/,
+    'a file of JSON lines',
+    'for requests to a model: corpgrid batches run PATH --out answers; for a command on each line: corpgrid run --jsonl PATH -- COMMAND',
+  ],
   [/\.(gguf|safetensors)$/, null, 'a model', 'corpgrid models pull PATH'],
   [/\.(wasm|wgsl|cu|ptx|metal)$/, null, 'a module', 'name it as `module` in a job file, and submit that file'],
   [null, /^#!(?!.*corpgrid)/, 'a script', 'corpgrid run OPTIONS-- ./FILE'],
   [null, /^(?![^]*^(?:run|module|jobs):)[^]*^dependencies:/my, 'a conda environment', 'corpgrid run --conda PATH -- COMMAND'],
-  [null, /^(?![^]*^(?:run|module|jobs):)[^]*^(?:apiVersion|services):/my, 'a Kubernetes or Compose file', 'corpgrid run --image IMAGE -- COMMAND'],
+  [
+    null,
+    /^(?![^]*^(?:run|module|jobs):)[^]*^(?:apiVersion|services):/my,
+    'a Kubernetes or Compose file',
+    'corpgrid run --image IMAGE -- COMMAND',
+  ],
 ];
 
 /** The options of `run` that replace Slurm's directives and variables, and sentences about what they do not replace. */
@@ -64,7 +83,8 @@ function slurmAdvice(name: string, script: string): { flags: string[]; notes: st
 export async function otherKindError(file: string): Promise<GridError | null> {
   const head = await readText(createReadStream(file, { end: HEAD_BYTES })).catch(() => null);
   if (head === null) return null;
-  const [folder, name] = [path.dirname(file), path.basename(file)];
+  const folder = path.dirname(file);
+  const name = path.basename(file);
   const [, , what, fix] =
     KINDS.find(([named, content]) => named?.test(name.toLowerCase()) || (content !== null && head.search(content) >= 0)) ?? [];
   if (fix === undefined) return null;

@@ -31,7 +31,8 @@ export interface DoctorOptions extends SelfTestOptions {
 /** Runs every check in the order in which a start depends on them. The exit code is 1 if a check failed. */
 export async function runDoctor(options: DoctorOptions): Promise<void> {
   if (options.selfTest === true || options.report !== undefined) return runSelfTest(options);
-  const [data, state] = [path.resolve(options.data), path.resolve(options.state)];
+  const data = path.resolve(options.data);
+  const state = path.resolve(options.state);
   const port = parseWhole(options.port, '--port', 1, 65_535);
   const connection = connectionOf(options);
   const urls = checkGridUrls(connection.url);

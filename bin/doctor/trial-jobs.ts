@@ -80,7 +80,9 @@ async function runTrial(...trial: Parameters<typeof outputOfTrial>): Promise<Ver
 /** Runs one attempt, and closes the driver. @throws with the reason of its failure */
 export async function outputOfTrial(driver: Required<Driver>, parent: string, request: Partial<PreparedAttempt>) {
   const folder = await mkdtemp(path.join(parent, 'job-'));
-  const [modulePath, inputPath, outputPath] = [path.join(folder, 'module'), path.join(folder, 'input'), path.join(folder, 'output')];
+  const modulePath = path.join(folder, 'module');
+  const inputPath = path.join(folder, 'input');
+  const outputPath = path.join(folder, 'output');
   await Promise.all([writeFile(modulePath, MODULE), writeFile(inputPath, '')]);
   const limits = { memoryMiB: 256, timeoutSeconds: 30, outputMiB: 1 };
   const result = await driver.run({

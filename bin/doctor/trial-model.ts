@@ -18,7 +18,9 @@ const WIDTH = 64;
 const CONTROL_TOKENS = ['<unk>', '<s>', '</s>'];
 const TOKENS = [...CONTROL_TOKENS, ...Array.from({ length: 256 }, (_, byte) => `<0x${byte.toString(16).toUpperCase().padStart(2, '0')}>`)];
 /** llama.cpp's token types. */
-const [UNKNOWN, CONTROL, BYTE] = [2, 3, 6];
+const UNKNOWN = 2;
+const CONTROL = 3;
+const BYTE = 6;
 const PROMPT = [1, CONTROL_TOKENS.length + 'a'.charCodeAt(0)];
 const EXPECTED = 'bcdefghijklmnopq';
 const LAYER = ['attn_q', 'attn_k', 'attn_v', 'attn_output', 'ffn_gate', 'ffn_up', 'ffn_down'];

@@ -30,7 +30,8 @@ export function parseOptionsOf(add: (program: Command) => void, args: readonly s
 
   const given: GivenOptions = new Map();
   for (const option of command.options) {
-    const [flag = '', name] = [option.long, option.attributeName()];
+    const flag = option.long ?? '';
+    const name = option.attributeName();
     if (command.getOptionValueSource(name) !== 'cli') continue;
     if (flag === '--key')
       throw new GridError('BAD_CONFIGURATION', 'other users could read the key in the service’s definition', {

@@ -43,7 +43,8 @@ interface Flags {
 
 /** Enrols the machine, and checks the options, before they go into a service. */
 export function checkAgentOptions(entry: string, given: GivenOptions, signal?: AbortSignal): Promise<string> {
-  const [args, token] = [argumentsExcept(given, '--token'), textOption(given, '--token')];
+  const args = argumentsExcept(given, '--token');
+  const token = textOption(given, '--token');
   return checkAgent({ entry, args, token, timeoutMs: CONNECT_SECONDS.default * 1_000, onInstalling: note, ...(signal && { signal }) });
 }
 

@@ -62,7 +62,9 @@ export async function showPipelineProgress(
         lines.clear();
         note(line);
       }
-      [steps[n], whys[n], isUnreachable] = [job, why, false];
+      steps[n] = job;
+      whys[n] = why;
+      isUnreachable = false;
       draw();
     }
     function onUnreachable(): void {

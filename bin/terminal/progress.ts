@@ -42,7 +42,8 @@ export function createProgress(
     clear() {
       if (!open || !stream.isTTY) return;
       stream.write('\r\x1b[2K');
-      [open, last] = [false, ''];
+      open = false;
+      last = '';
     },
     end() {
       if (!open) return;

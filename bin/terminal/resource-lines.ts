@@ -12,7 +12,8 @@ export function unlessUnavailable(error: unknown): undefined {
 }
 
 function sparkline(label: string, values: readonly number[], text: (value: number) => string): string[] {
-  const [peak, perBar] = [Math.max(...values), Math.ceil(values.length / MAX_BARS)];
+  const peak = Math.max(...values);
+  const perBar = Math.ceil(values.length / MAX_BARS);
   const bars = values.flatMap((_, n) =>
     n % perBar === 0 ? BARS[Math.round((7 * Math.max(...values.slice(n, n + perBar))) / (peak || 1))] : [],
   );

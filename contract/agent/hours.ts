@@ -35,8 +35,10 @@ function minuteOf(time: string, latest: number): number {
 function periodsOfEntry(entry: string): Period[] {
   const [matched = '', first, last = first, from = '00:00', to = '24:00'] = ENTRY.exec(entry.toLowerCase().replaceAll(/\s+/g, ' ')) ?? [];
   if (matched === '') throw new RangeError(`${JSON.stringify(entry)} is not a range of days or times`);
-  const [firstDay, lastDay] = [dayOf(first ?? 'sun'), dayOf(last ?? 'sat')];
-  const [start, end] = [minuteOf(from, DAY - 1), minuteOf(to, DAY)];
+  const firstDay = dayOf(first ?? 'sun');
+  const lastDay = dayOf(last ?? 'sat');
+  const start = minuteOf(from, DAY - 1);
+  const end = minuteOf(to, DAY);
   if (start === end) throw new RangeError(`${from}-${to} is empty; omit the times for whole days`);
   const length = end > start ? end - start : end + DAY - start;
   return Array.from({ length: ((lastDay - firstDay + 7) % 7) + 1 }, (_, n) => ({ start: (firstDay + n) * DAY + start, length }));
@@ -83,7 +85,8 @@ export function describeHours(hours: string): string {
 
 /** The next period outside one of the valid `hours`, if there is one. It serves estimates, and ignores changes of the clocks. */
 export function nextClosing(hours: readonly string[], now: number): { readonly at: number; readonly until: number } | undefined {
-  const [all, date] = [hours.map(periodsOf), new Date(now)];
+  const all = hours.map(periodsOf);
+  const date = new Date(now);
   const minute = date.getDay() * DAY + date.getHours() * 60 + date.getMinutes();
   const isOpenIn = (wait: number): boolean =>
     all.every((periods) => periods.some(({ start, length }) => (minute + wait - start + 2 * WEEK) % WEEK < length));

@@ -54,7 +54,8 @@ export interface LowestReputation {
 
 export function cellOf(device: DeviceSummary, reputation: LowestReputation | undefined): MapCell {
   const load = loadShare(device);
-  let [used, measured] = [0, 0];
+  let used = 0;
+  let measured = 0;
   let watts: number | null = null;
   for (const gpu of device.gpus) {
     if (gpu.watts !== undefined) watts = (watts ?? 0) + gpu.watts;

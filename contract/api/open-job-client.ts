@@ -41,10 +41,12 @@ export class OpenJobClient {
 
   /** Uses as many requests as their limits require. */
   async append(shards: Iterable<NewShard> | AsyncIterable<NewShard>): Promise<void> {
-    let [batch, bytes]: [NewShard[], number] = [[], 0];
+    let batch: NewShard[] = [];
+    let bytes: number = 0;
     const send = async (): Promise<void> => {
       const append = { first: this.shards, shards: batch };
-      [batch, bytes] = [[], 0];
+      batch = [];
+      bytes = 0;
       await this.#routes.repeat(() => this.#routes.append(append));
       this.shards = append.first + append.shards.length;
     };

@@ -11,7 +11,8 @@ import { architectureOf, type GgufFrame, type GgufTensor, textOf } from './gguf-
  */
 export function checkAdapter(adapter: GgufFrame, base: GgufFrame): void {
   if (textOf(adapter, 'general.type') !== 'adapter') throw new BadGguf('metadata.general.type', 'the file is not an adapter');
-  const [own, wanted] = [architectureOf(adapter), architectureOf(base)];
+  const own = architectureOf(adapter);
+  const wanted = architectureOf(base);
   if (own !== wanted) throw new BadGguf('metadata.general.architecture', `the adapter is for a ${own} model, and this one is a ${wanted}`);
   const kind = textOf(adapter, 'adapter.type');
   if (kind !== 'lora') throw new BadGguf('metadata.adapter.type', `adapters of the kind ${kind ?? 'unknown'} are not supported, lora is`);

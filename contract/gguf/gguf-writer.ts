@@ -106,7 +106,8 @@ export function concatFiles(files: readonly ByteFile[]): ByteFile {
     async *read(start, end) {
       let offset = 0;
       for (const file of files) {
-        const [from, to] = [Math.max(start - offset, 0), Math.min(end - offset, file.size)];
+        const from = Math.max(start - offset, 0);
+        const to = Math.min(end - offset, file.size);
         if (from < to) yield* file.read(from, to);
         offset += file.size;
       }

@@ -112,10 +112,14 @@ export function layoutOf(frame: GgufFrame): ModelLayout | null {
     return { ...layerWeights, cachedValues, window, stateValues };
   });
   return {
-    ...weights, layers, width, activationValues, canQuantizeCache,
+    ...weights,
+    layers,
+    width,
+    activationValues,
+    canQuantizeCache,
     ...(predictionLayers > 0 && { predictionLayers }),
     ...((read('embedding_length_per_layer_input') ?? 0) > 0 && { hasPerLayerInputs: true }),
-  }; // prettier-ignore
+  };
 }
 
 function weightsOf(
@@ -183,7 +187,8 @@ function stateOf(architecture: string, read: Read, layer: number, { heads, keyVa
   if (architecture === 'minimax-01') return heads * keyLength ** 2;
   const history = Math.max(0, (read('ssm.conv_kernel') ?? 4) - 1);
   if (of('kda.head_dim') > 0) return heads * of('kda.head_dim') * (3 * history + of('kda.head_dim'));
-  const [inner, state] = [of('ssm.inner_size'), of('ssm.state_size')];
+  const inner = of('ssm.inner_size');
+  const state = of('ssm.state_size');
   return history * (inner + 2 * of('ssm.group_count') * state) + state * inner;
 }
 

@@ -108,6 +108,7 @@ function patternEnds(layers: readonly LayerLayout[]): number[] {
   const isFull = layers.map(({ window, stateValues }) => window === 0 && stateValues === 0);
   const inner = layers.map((_, layer) => layer).slice(1);
   if (!isFull.includes(false)) return inner;
-  const [firstOther, lastFull] = [isFull.indexOf(false), isFull.lastIndexOf(true)];
+  const firstOther = isFull.indexOf(false);
+  const lastFull = isFull.lastIndexOf(true);
   return inner.filter((cut) => isFull[cut - 1] === true && isFull[cut] === false && firstOther < cut && cut < lastFull);
 }

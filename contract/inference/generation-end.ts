@@ -25,9 +25,21 @@ import { Count } from './token-fields.ts';
  * - `DEVICE_LOST`: the coordinator lost the device
  */
 export const GenerationFailure = z.enum([
-  'CONTEXT_LENGTH', 'PROMPT', 'GRAMMAR', 'UNSUPPORTED', 'CONTENT_FILTER',
-  'ENGINE', 'BUSY', 'NOT_READY', 'UNLOADED', 'OUT_OF_MEMORY', 'HOST_LOST', 'HOST_SILENT', 'UPSTREAM', 'DEVICE_LOST',
-]); // prettier-ignore
+  'CONTEXT_LENGTH',
+  'PROMPT',
+  'GRAMMAR',
+  'UNSUPPORTED',
+  'CONTENT_FILTER',
+  'ENGINE',
+  'BUSY',
+  'NOT_READY',
+  'UNLOADED',
+  'OUT_OF_MEMORY',
+  'HOST_LOST',
+  'HOST_SILENT',
+  'UPSTREAM',
+  'DEVICE_LOST',
+]);
 export type GenerationFailure = z.infer<typeof GenerationFailure>;
 
 const PERMANENT_FAILURES: ReadonlySet<GenerationFailure> = new Set([

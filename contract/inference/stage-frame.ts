@@ -135,7 +135,8 @@ export class FrameReader {
     const { width } = this.#shape;
     if (routeOf(frame) !== this.route) throw new BadFrame(`it belongs to route ${routeOf(frame)}, expected ${this.route}`);
     const view = viewOf(frame);
-    const [count, index] = [view.getUint16(2, true), view.getUint32(8, true)];
+    const count = view.getUint16(2, true);
+    const index = view.getUint32(8, true);
     if (index !== this.#index) throw new BadFrame(`it is frame ${index} of its route, expected ${this.#index}`);
     this.#index = (index + 1) >>> 0;
     if (count === 0 && this.#open === undefined) throw new BadFrame('it begins a batch and has no segment');
@@ -160,7 +161,9 @@ export class FrameReader {
     const { width, sequences, contextSize } = this.#shape;
     const segments: Segment[] = [];
     for (let at = HEADER_BYTES; segments.length < count; at += SEGMENT_BYTES) {
-      const [position, sequence, rows] = [view.getUint32(at, true), view.getUint16(at + 4, true), view.getUint16(at + 6, true)];
+      const position = view.getUint32(at, true);
+      const sequence = view.getUint16(at + 4, true);
+      const rows = view.getUint16(at + 6, true);
       const flags = view.getUint32(at + 8, true);
       if (flags > CHECKPOINT_FLAG) throw new BadFrame(`a segment has the unknown flags ${flags}`);
       if (sequence >= sequences) throw new BadFrame(`it names sequence ${sequence}, and the stage has ${sequences}`);

@@ -99,7 +99,8 @@ function fillWord(line: Line, word: string, values: string[], place: 'argument' 
 }
 
 function fillWords(line: Line, words: readonly string[], values: string[]): string[] {
-  let [previous, isEcho] = ['&', false];
+  let previous = '&';
+  let isEcho = false;
   return words.map((word) => {
     if (words.length > 1 && needsQuotes(word)) return fillWord(line, (previous = word), values, 'quoted');
     return word.replaceAll(TOKEN, (token, at: number) => {
@@ -124,7 +125,8 @@ export function fillCmd(templates: readonly string[], valueOf: (written: string)
   const call = splitCmd(templates.with(0, program));
   if (call === null && !BATCH_FILE.test(program)) return null;
   const { head = ['cmd', '/d', '/v:off', '/c'], words = templates } = call ?? {};
-  const [line, texts] = [new Line(), words.map(fill)];
+  const line = new Line();
+  const texts = words.map(fill);
   // All arguments of a batch file are data, like those of any program.
   const values = call === null ? texts : words.flatMap(placeholdersIn).flatMap((written) => valueOf(written) ?? []);
   const isParsedTwice =

@@ -34,7 +34,8 @@ export function splitPattern(pattern: string): readonly [host: string, port: str
 
 /** Whether `outer` matches everything that `inner` does. Both are canonical. */
 export function covers(outer: string, inner: string): boolean {
-  const [[host, port], [innerHost, innerPort]] = [splitPattern(outer), splitPattern(inner)];
+  const [host, port] = splitPattern(outer);
+  const [innerHost, innerPort] = splitPattern(inner);
   if (port !== '*' && port !== innerPort) return false;
   return host === '*' || host === innerHost || (host.startsWith('*.') && innerHost.endsWith(host.slice(1)));
 }

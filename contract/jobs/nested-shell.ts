@@ -76,7 +76,8 @@ function readWord(script: string, start: number): NestedScript | null {
 
   /** Returns false at syntax that is not known here. */
   function expandable(): boolean {
-    const [character = '', next = ''] = [script[at], script[at + 1]];
+    const character = script[at] ?? '';
+    const next = script[at + 1] ?? '';
     const [expansion] = matchAt(EXPANSION, script, at) ?? [];
     if (expansion !== undefined) {
       expansions.push(expansion);

@@ -67,7 +67,10 @@ function timestamp(seconds: number, separator: string): string {
 /** One cue for each segment. A line break or an arrow in a text would end its cue, and WebVTT reads `<` and `&` as markup. */
 export function cuesOf(segments: readonly TranscriptSegment[], format: 'srt' | 'vtt'): string {
   const cues = segments.map(({ id, start, end, text }) => {
-    const line = text.trim().replaceAll(/\s+/g, ' ').replaceAll(/-{2,}>/g, '->'); // prettier-ignore
+    const line = text
+      .trim()
+      .replaceAll(/\s+/g, ' ')
+      .replaceAll(/-{2,}>/g, '->');
     if (format === 'srt') return `${id + 1}\n${timestamp(start, ',')} --> ${timestamp(end, ',')}\n${line}\n\n`;
     return `${timestamp(start, '.')} --> ${timestamp(end, '.')}\n${line.replaceAll('&', '&amp;').replaceAll('<', '&lt;')}\n\n`;
   });

@@ -52,7 +52,8 @@ export class PoolDemand implements DemandService {
     const { requested, devices } = await this.machinesOf(name);
     const connected = await Promise.all(devices.flatMap(({ id, state }) => (state === 'present' ? this.#devices.find(id) : [])));
     const [rules, stored, all] = await Promise.all([store.poolRules(), store.autoscalers(), this.waiting()]);
-    const [now, known] = [clock.wall(), stored.get(name)];
+    const now = clock.wall();
+    const known = stored.get(name);
     const current = { ...report, requested, machines: devices.length, seenAt: now };
     const before: Autoscaler = known?.run === report.run ? known : { ...current, startedAt: now, unused: {}, declined: {} };
     const own = devices.filter(({ enrolledAt }) => enrolledAt >= before.startedAt).map(({ id }) => id);
@@ -86,13 +87,15 @@ export class PoolDemand implements DemandService {
 
   /** Adds to the reason of work that lacks a machine what the waker and the autoscalers of its pools are doing about that. */
   readonly explain = async (plain: JobWait, work: Waiting, rules: PoolRules, devices: readonly DeviceRow[] = []): Promise<JobWait> => {
-    const [{ job }, now] = [work, this.#sources.clock.wall()];
+    const { job } = work;
+    const now = this.#sources.clock.wall();
     const wait = withSleepers(plain, work, devices, rules);
     const pools = (await this.#scaledPools(rules)).filter(({ name }) => work.mayRunIn({ pools: [name], rules }));
     const serving = pools.filter((pool) => whyUnserved(pool, work, now) === null);
     const pool = serving.find(({ autoscaler: { machines, max, isFailing } }) => machines < max && !isFailing) ?? serving[0] ?? pools[0];
     if (pool === undefined) return wait;
-    const [{ name, autoscaler }, why] = [pool, whyUnserved(pool, work, now)];
+    const { name, autoscaler } = pool;
+    const why = whyUnserved(pool, work, now);
     if (why !== null) return { ...wait, text: `${wait.text}; the pool ${name} starts none for it, because its machines ${why}` };
     const hasIdle = Object.values(autoscaler.unused).some((one) => one !== null && (job === undefined || one.jobs.includes(job)));
     if (autoscaler.machines >= autoscaler.max || hasIdle) return wait;

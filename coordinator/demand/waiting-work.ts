@@ -69,7 +69,8 @@ export function waitingShards(job: string, demand: Demand, count: number): Waiti
     mayRunIn: (membership) => mayHave(membership, scope),
     capacityOf(node) {
       if (reputationBlock(node, demand, undefined, 0) !== null) return 0;
-      const [ownCores, ownMiB] = [Math.min(node.cores, node.ceilings.cores), Math.min(node.memoryMiB, node.ceilings.memoryMiB)];
+      const ownCores = Math.min(node.cores, node.ceilings.cores);
+      const ownMiB = Math.min(node.memoryMiB, node.ceilings.memoryMiB);
       const suitable = node.gpus.filter((gpu) => suitsGpu(demand, gpu));
       const times = Math.min(node.slots, ownCores / cores, ownMiB / memoryMiB, gpus > 0 ? suitable.length / gpus : Infinity);
       return Math.max(1, Math.floor(times));
@@ -106,7 +107,8 @@ export async function waitingRequests(store: Store, report: PoolReport): Promise
 export function watchWaitingWork(sources: WaitingSources): () => Promise<readonly Waiting[]> {
   const { store, placement, models, clock } = sources;
   const jobs = new Map<string, { readonly outline: JobOutline; readonly demand: Demand; readonly kind: string }>();
-  let [lacksMachine, checkedAt] = [new Map<string, boolean>(), 0];
+  let lacksMachine = new Map<string, boolean>();
+  let checkedAt = 0;
   let all: readonly Waiting[] = [];
 
   async function load(running: ReadonlyMap<string, number>): Promise<void> {
@@ -124,10 +126,14 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
     await load(attempts);
     if (jobs.size === 0) return [];
     const [tallies, quotas] = await Promise.all([store.tallyJobs([...jobs.keys()]), store.quotasOf([...jobs.keys()])]);
-    if (clock.now() - checkedAt >= lacksMachine.size * VALID_MS_PER_CHECK) [lacksMachine, checkedAt] = [new Map(), clock.now()];
+    if (clock.now() - checkedAt >= lacksMachine.size * VALID_MS_PER_CHECK) {
+      lacksMachine = new Map();
+      checkedAt = clock.now();
+    }
     const found: Waiting[] = [];
     for (const [id, { outline, demand, kind }] of jobs) {
-      const [counts, held] = [tallies.get(id)?.counts, attempts.get(id) ?? 0];
+      const counts = tallies.get(id)?.counts;
+      const held = attempts.get(id) ?? 0;
       if (counts === undefined) continue;
       // A shard stays `leased` when it loses its attempt.
       const open = counts.pending + Math.max(0, counts.leased + counts.voting - held);

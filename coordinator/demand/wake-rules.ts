@@ -50,7 +50,8 @@ function isWithin(hours: readonly string[], timeZone: string, now: number): bool
 export function barsAt(now: number, rules: PoolRules): (sleeper: Sleeper) => string | undefined {
   const within = new Map<string, boolean>();
   return (row) => {
-    const [{ wake, power, paused }, limits] = [row.sleep, limitsOf(row, rules)];
+    const { wake, power, paused } = row.sleep;
+    const limits = limitsOf(row, rules);
     if (limits.some((set) => set.wake === 'off') || !limits.some((set) => set.pool && set.wake)) return 'wake-on-LAN is turned off';
     if (power !== 'mains') return 'the machine was not on mains power';
     if (paused && now < (paused.until ?? Infinity)) return 'the machine is paused';

@@ -82,7 +82,8 @@ class Waker {
       const soon = (Math.max(0, known.work.count - work.count) * ROUND_MS) / Math.max(POLL_MS, now - this.#polledAt);
       return [key, Object.assign(known, { work, left: now < known.notBefore ? 0 : work.count - soon })];
     });
-    [this.#needs, this.#polledAt] = [new Map(needs), now];
+    this.#needs = new Map(needs);
+    this.#polledAt = now;
   }
 
   /** Returns the needs that the machine would serve. If it can be relied on, they shrink by what it holds. */
@@ -115,10 +116,12 @@ class Waker {
 
   async #wake(rows: readonly DeviceRow[], rules: PoolRules, now: number): Promise<void> {
     const { store, devices } = this.#args;
-    const [routesOf, barOf] = [routesAmong(rows), barsAt(now, rules)];
+    const routesOf = routesAmong(rows);
+    const barOf = barsAt(now, rules);
     const rank = ({ sleep: { tries, jobs } }: Sleeper): number => (tries ? (tries.hasFailed ? 3 : 0) : jobs.length > 0 ? 1 : 2);
     for (const row of rows.filter(isSleeper).sort((a, b) => rank(a) - rank(b) || (a.lastSeenAt ?? 0) - (b.lastSeenAt ?? 0))) {
-      const [{ id, sessionEpoch, sleep }, routes] = [row, routesOf(row)];
+      const { id, sessionEpoch, sleep } = row;
+      const routes = routesOf(row);
       const bar =
         barOf(row) ?? (routes.length > 0 ? undefined : 'no agent is awake in the subnet; give one machine there `--stay-awake on`');
       const tries = bar === undefined ? await this.#nextTries(row, rules, now) : sleep.tries?.hasFailed ? sleep.tries : undefined;

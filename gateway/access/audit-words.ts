@@ -98,6 +98,12 @@ function settingsText({ details, tenant }: AuditEvent, name: string | null, name
 }
 
 function secondsText(seconds: number): string {
-  const [size, unit] = ([[86_400, 'd'], [3_600, 'h'], [60, 'min']] as const).find(([one]) => seconds >= one && seconds % one === 0) ?? [1, 's']; // prettier-ignore
+  const [size, unit] = (
+    [
+      [86_400, 'd'],
+      [3_600, 'h'],
+      [60, 'min'],
+    ] as const
+  ).find(([one]) => seconds >= one && seconds % one === 0) ?? [1, 's'];
   return `${seconds / size} ${unit}`;
 }

@@ -83,7 +83,8 @@ function parseKeyHours(text: string): number {
 
 function parseRule(text: string): RoleRule {
   const [, value, roleName, tenantName = 'default'] = /^(.+)=([a-z]+)(?::(.+))?$/.exec(text.trim()) ?? [];
-  const [role, tenant] = [Role.safeParse(roleName), TenantName.safeParse(tenantName)];
+  const role = Role.safeParse(roleName);
+  const tenant = TenantName.safeParse(tenantName);
   if (value !== undefined && role.success && tenant.success) return { value, role: role.data, tenant: tenant.data };
   throw invalid('CORPGRID_OIDC_ROLES', `${JSON.stringify(text)} is not of the form VALUE=ROLE or VALUE=ROLE:TENANT`, RULES_FIX);
 }

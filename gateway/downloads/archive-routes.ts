@@ -89,7 +89,8 @@ export function archiveRoutes(serve: Serve, { jobs, services, host }: GatewayArg
   serve(
     'GET /api/archives/:id',
     async ({ params: { id }, query: { e: expires, sig, format }, reply }) => {
-      const [given, expected] = [Buffer.from(sig, 'base64url'), await signatureOf(id, expires)];
+      const given = Buffer.from(sig, 'base64url');
+      const expected = await signatureOf(id, expires);
       if (given.length !== expected.length || !timingSafeEqual(given, expected) || host.clock.wall() >= Number(expires) * 1_000) {
         throw new GridError('FORBIDDEN', 'this download link has expired or was altered', { fix: 'start the download again' });
       }

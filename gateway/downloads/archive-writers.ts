@@ -42,7 +42,8 @@ export function tarWriter(write: Write): ArchiveWriter {
  */
 function missingZip64Records(endRecord: Uint8Array, files: number): Uint8Array {
   const end = Buffer.from(endRecord);
-  const [directorySize, directoryOffset] = [end.readUInt32LE(12), end.readUInt32LE(16)];
+  const directorySize = end.readUInt32LE(12);
+  const directoryOffset = end.readUInt32LE(16);
   if (files < 0xffff || directoryOffset === 0xffffffff) return new Uint8Array();
   const record = Buffer.alloc(56);
   record.writeUInt32LE(0x06064b50, 0);

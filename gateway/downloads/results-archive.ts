@@ -41,7 +41,8 @@ export class ResultsArchive {
 
   /** @throws GridError OBJECT_MISSING, HASH_MISMATCH or BAD_BUNDLE if an output is lost or damaged */
   async write(maxFiles?: number): Promise<void> {
-    const [job, folder] = [this.#job, this.#folder];
+    const job = this.#job;
+    const folder = this.#folder;
     if (job.hasOutputs === true) await folder.plan('an archive', maxFiles);
     await folder.addShards({ withFailed: true });
     const imported = job.imported && (await this.#source.objects.open(job.imported.sha256));

@@ -23,7 +23,8 @@ export async function fallbackFor(
   named: FoundModel,
   { requests, scoring, tier }: WholeCompletion,
 ): Promise<{ readonly found: FoundModel; readonly by: Principal } | null> {
-  const [name, [request]] = [named.settings?.fallback, requests];
+  const name = named.settings?.fallback;
+  const [request] = requests;
   // A batch can wait, and the scores and token ids of one model mean nothing for another.
   if (name === undefined || request === undefined || call.isOfBatch === true || scoring !== undefined || requests.some(hasTokenIds))
     return null;

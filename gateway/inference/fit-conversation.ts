@@ -78,7 +78,8 @@ function stableStarts(messages: readonly ChatMessage[], share: number): number[]
 
 /** The first start that drops `excess` more tokens than `from` does, or else the last. */
 function firstFitting(messages: readonly ChatMessage[], from: number, excess: number, tokensOf: (message: ChatMessage) => number): number {
-  let [start, dropped] = [from, 0];
+  let start = from;
+  let dropped = 0;
   for (const next of turnStarts(messages).filter((at) => at > from)) {
     if (dropped >= excess) break;
     for (const message of messages.slice(start, next)) if (message.role !== 'system') dropped += tokensOf(message);

@@ -67,7 +67,8 @@ const REGULAR_FILE = 0o100644;
 
 /** A ZIP archive without compression, for a few small files. */
 function zip(files: ReadonlyMap<string, Buffer>): Buffer {
-  const [contents, entries]: [Buffer[], Buffer[]] = [[], []];
+  const contents: Buffer[] = [];
+  const entries: Buffer[] = [];
   let offset = 0;
   for (const [text, data] of files) {
     const name = Buffer.from(text);

@@ -32,10 +32,22 @@ type Components = Record<string, object>;
 
 const COMPONENTS = '#/components/schemas/';
 /** The schemas that get a name of their own in the document. Other bodies are named after their operation. */
-// prettier-ignore
 const NAMED_SCHEMAS = {
-  AnswerReceipt, ClusterReport, DeviceSummary, DeviceTrust, EnrolReply, EnvironmentSummary, JobSummary, LogGrowth, PoolSummary, Receipt,
-  ShardDetail, SignedHead, SignedKeyList, Submission, WhyPending,
+  AnswerReceipt,
+  ClusterReport,
+  DeviceSummary,
+  DeviceTrust,
+  EnrolReply,
+  EnvironmentSummary,
+  JobSummary,
+  LogGrowth,
+  PoolSummary,
+  Receipt,
+  ShardDetail,
+  SignedHead,
+  SignedKeyList,
+  Submission,
+  WhyPending,
 };
 const NAMES = new Map<unknown, string>(Object.entries({ ...NAMED_SCHEMAS, Problem: ProblemJson }).map(([name, schema]) => [schema, name]));
 

@@ -83,7 +83,8 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
   serve('PUT /api/deployments/:name/retry', (checked) => deployments.retryAll(addressed(checked)));
 
   async function resolve(checked: Checked<'PUT /api/deployments/:name/retry/:number'>, action: 'retry' | 'discard') {
-    const [of, { number }] = [addressed(checked), checked.params];
+    const of = addressed(checked);
+    const { number } = checked.params;
     await deployments.routes((await deployments.find(of)).id).resolve({ number, action }, ASK);
     return { ...of, number };
   }

@@ -21,7 +21,8 @@ export function enrolRoute(serve: Serve, { services, host, randomBytes }: Gatewa
       throw new GridError('BAD_REQUEST', 'the proof must be signed with the key of publicKey', { path: 'proof' });
     }
     const id = `dev-${[...randomBytes(10)].map((b) => ID_ALPHABET[b % ID_ALPHABET.length]).join('')}`;
-    const [hash, now] = [secretHash(token, sha256), host.clock.wall()];
+    const hash = secretHash(token, sha256);
+    const now = host.clock.wall();
     const device = await services.store.enrol(hash, { id, name, publicKey }, now);
     if (device === null) throw tokenRefusal(await services.store.findEnrolmentToken(hash), now);
     services.log.info({ device: device.id, name: device.name }, 'device enrolled');

@@ -19,20 +19,27 @@ import type { Serve } from '../http/router.ts';
 const MAX_CANDIDATES = 16;
 const LOCALLY = '`corpgrid run --local --shell` runs the shard on your machine, with a shell after a failure';
 
-// prettier-ignore
 const REFUSALS: Readonly<Record<ExecRefusal | 'offline' | 'displaced', readonly [ErrorCode, message: string, fix: string]>> = {
   forbidden: ['FORBIDDEN', 'the owner or an admin of the shard’s machine forbids exec', LOCALLY],
   'not-linux': ['CONFLICT', 'exec needs Linux, and the shard’s machine runs another system', '`corpgrid logs ID -f` follows its output'],
   'own-sandbox': ['FORBIDDEN', 'the shard’s machine has the sandbox grade "own", which allows no exec', FULL_SANDBOX_HINT],
   'too-old': ['CONFLICT', 'the agent of the shard’s machine is too old for exec or for published ports', 'ask an admin to update it'],
-  'not-running': ['CONFLICT', 'the shard’s program is not running: it waits for a machine or its files, or has ended', 'see `corpgrid logs ID`'],
+  'not-running': [
+    'CONFLICT',
+    'the shard’s program is not running: it waits for a machine or its files, or has ended',
+    'see `corpgrid logs ID`',
+  ],
   suspended: ['CONFLICT', 'the shard is suspended: its machine is in use, on battery or too hot', 'try again when it has resumed or moved'],
   displaced: ['CONFLICT', `the shard is suspended: ${DISPLACED}`, 'try again when it has resumed or moved'],
   'proxy-port': ['BAD_REQUEST', 'the sandbox uses this port for the job’s own network access', 'let the program listen on another port'],
   offline: ['UNREACHABLE', 'the shard’s machine does not answer', 'try again'],
   busy: ['BUSY', 'the shard’s machine has too many exec sessions', 'close one, and try again'],
   unknown: ['NOT_FOUND', 'there is no such exec session: it was closed or idle, or its agent has restarted', 'start a new one'],
-  'out-of-order': ['CONFLICT', 'this is neither the last nor the next step of the session', 'number reads and writes from 0, and repeat one while it is pending'],
+  'out-of-order': [
+    'CONFLICT',
+    'this is neither the last nor the next step of the session',
+    'number reads and writes from 0, and repeat one while it is pending',
+  ],
   ended: ['CONFLICT', 'the shard’s attempt has ended, and the command with it', 'see `corpgrid logs ID`'],
 };
 
@@ -101,7 +108,8 @@ export function execRoutes(serve: Serve, { jobs, deviceService, services: { stor
     const { device, index, fence } = await findRunning(id, shards, published);
     // The mark is durable before the command can change anything.
     if (!job.entered?.some(({ attempt }) => attempt === fence.seq)) await jobs.markEntered(id, { shard: index, attempt: fence.seq });
-    const [session, runsAgain] = [`${device}.${randomId()}`, isVerified(job.spec)];
+    const session = `${device}.${randomId()}`;
+    const runsAgain = isVerified(job.spec);
     const deviceName = (await store.findDevice(device))?.name ?? device;
     const start = { ...command, session: parseSession(session, by).session, runsAgain };
     const answer = await deviceService.exec(device, { fence, start, ...published });

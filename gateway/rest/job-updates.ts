@@ -61,7 +61,8 @@ export class JobUpdates {
     const { jobs, host } = this.#args;
     if (seen === undefined || waitMs === 0) return jobs.summary(id, tenant);
     const { promise: woken, resolve: wake } = Promise.withResolvers<void>();
-    let [hasChanged, hasGathered] = [false, false];
+    let hasChanged = false;
+    let hasGathered = false;
     const listener: Listener = (hasEnded) => {
       hasChanged = true;
       if (hasEnded || hasGathered) wake();

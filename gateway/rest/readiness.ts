@@ -33,7 +33,8 @@ export function createReadiness(args: Pick<GatewayArgs, 'services' | 'host' | 'd
   function probe(part: MissingPart['part'], message: string, ask: () => Promise<unknown>): () => Promise<MissingPart | null> {
     const [againMs, slowMs] = part === 'objects' ? [OBJECTS_AGAIN_MS, OBJECTS_SLOW_MS] : [Infinity, 0];
     let asked: Promise<boolean> | null = null;
-    let [askedAt, slowUntil] = [0, -Infinity];
+    let askedAt = 0;
+    let slowUntil = -Infinity;
     async function responds(since: number): Promise<boolean> {
       await ask();
       if (host.clock.now() - since > WITHIN_MS) slowUntil = host.clock.now() + slowMs;

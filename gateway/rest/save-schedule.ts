@@ -17,7 +17,8 @@ type Order = NewSchedule & Pick<ScheduleRow, 'id' | 'tenant' | 'name'>;
 
 /** Checks a schedule as a submission of its jobs would be checked, and stores it. @throws GridError also BAD_REQUEST, CONFLICT */
 export async function saveSchedule(services: Services, order: Order, by: Principal, at: number): Promise<ScheduleRow> {
-  const [{ store }, { jobs: _jobs, replace, overlap = order.missed === 'all' ? 'wait' : 'skip', ...settings }] = [services, order];
+  const { store } = services;
+  const { jobs: _jobs, replace, overlap = order.missed === 'all' ? 'wait' : 'skip', ...settings } = order;
   const { tenant, name } = order;
   const { cron, timeZone, first } = checkTimes({ ...order, overlap }, 'UTC', at);
   const steps = await checkSteps(services, order, by, at);
@@ -79,7 +80,8 @@ function busy(name: string): GridError {
 
 /** Separates the cron expression from its time zone, and finds the first due time after `at`. */
 function checkTimes(order: Pick<Order, 'cron' | 'timeZone' | 'missed' | 'overlap'>, defaultZone: string, at: number) {
-  const [cron, zone] = [order.cron.replace(CRON_ZONE, ''), CRON_ZONE.exec(order.cron)?.[1]];
+  const cron = order.cron.replace(CRON_ZONE, '');
+  const zone = CRON_ZONE.exec(order.cron)?.[1];
   const timeZone = order.timeZone ?? zone ?? defaultZone;
   if (timeZone !== (zone ?? timeZone))
     throw new GridError('BAD_REQUEST', `the cron expression names another time zone, ${zone}`, { path: 'timeZone', fix: 'give only one' });

@@ -16,7 +16,8 @@ export function burstGate({ clock, scheduler }: Host, intervalMs: number): () =>
     }
     next = new Promise((resolve) => {
       scheduler.after(waitMs, () => {
-        [passedAt, next] = [clock.now(), undefined];
+        passedAt = clock.now();
+        next = undefined;
         resolve();
       });
     });

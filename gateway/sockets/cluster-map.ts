@@ -1,6 +1,13 @@
 import {
-  CELL_BYTES, cellOf, diffCells, writeCell, type LowestReputation, type MapDelta, type MapDevice, type MapSnapshot,
-} from '#contract/api/cluster-map.ts'; // prettier-ignore
+  CELL_BYTES,
+  cellOf,
+  diffCells,
+  writeCell,
+  type LowestReputation,
+  type MapDelta,
+  type MapDevice,
+  type MapSnapshot,
+} from '#contract/api/cluster-map.ts';
 import { fleetTotals, type FleetTotals } from '#contract/api/device-status.ts';
 import type { DeviceSummary } from '#contract/api/live.ts';
 import type { Host } from '#runtime/actor/host.ts';
@@ -86,7 +93,8 @@ function openEpoch(options: ClusterMapOptions, onClosed: () => void): Epoch {
     for (const device of latest.values()) {
       const { id, name, site = null } = device;
       if (devices[index]?.[2] !== site) listed.push([index, (devices[index] = [id, name, site])]);
-      const [cell, reputation] = [cellOf(device, undefined), reputations.get(id)];
+      const cell = cellOf(device, undefined);
+      const reputation = reputations.get(id);
       writeCell(next.tenant, index * CELL_BYTES, cell);
       writeCell(next.admin, index * CELL_BYTES, reputation === undefined ? cell : cellOf(device, reputation));
       index += 1;

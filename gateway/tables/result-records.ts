@@ -84,7 +84,7 @@ function jsonRecords(text: string, isNamed: boolean, report: Report): ResultReco
   const records: ResultRecord[] = [];
   const others: { readonly number: number; readonly line: string }[] = [];
   let lastRecord = 0;
-  for (let [n, tried, damaged] = [0, -1, 0]; n < lines.length; n++) {
+  for (let n = 0, tried = -1, damaged = 0; n < lines.length; n++) {
     const line = lines[n] ?? '';
     const isStart = /^\s*(\{|\[\s*([{\]]|$))/.test(line);
     // Inside a damaged value only single lines are tried, so that no text is parsed more than twice.

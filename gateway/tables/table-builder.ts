@@ -150,10 +150,12 @@ export class TableBuilder {
   async *#blocks(textOf: (cells: (string | null)[]) => string): AsyncGenerator<string> {
     const columns = this.#columns();
     const keysOf = (wanted: Column['kind']): string[] => columns.flatMap(({ kind, key }) => (kind === wanted ? key : []));
-    const [parameterKeys, fieldKeys] = [keysOf('parameter'), keysOf('result')];
+    const parameterKeys = keysOf('parameter');
+    const fieldKeys = keysOf('result');
     const pick = (keys: readonly string[], values: ResultRecord): (string | null)[] => keys.map((key) => values.get(key) ?? null);
     const decoder = new TextDecoder();
-    let [unfinished, block] = ['', ''];
+    let unfinished = '';
+    let block = '';
     for await (const chunk of this.#spool.read()) {
       const lines = (unfinished + decoder.decode(chunk, { stream: true })).split('\n');
       unfinished = lines.pop() ?? '';

@@ -29,7 +29,8 @@ function checkStart(start: Buffer): void {
 
 /** Yields `line` and then the file. @throws GridError BAD_REQUEST, TOO_LARGE */
 export async function* checkedRecording(line: Uint8Array, file: AsyncIterable<Uint8Array>, onCut: () => void): AsyncGenerator<Uint8Array> {
-  let [start, size] = [Buffer.alloc(0), 0];
+  let start = Buffer.alloc(0);
+  let size = 0;
   let checks = cutChecks();
   yield line;
   for await (const chunk of file) {

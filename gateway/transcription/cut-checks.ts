@@ -20,7 +20,9 @@ export function cutChecks(): CutCheck[] {
 
 /** The chunk `data` must be as long as it says. A chunk has four bytes of name, four of length, and its content padded to an even length. */
 function wavCheck(): CutCheck {
-  let [at, chunks, header] = [12, 0, Buffer.alloc(0)];
+  let at = 12;
+  let chunks = 0;
+  let header = Buffer.alloc(0);
   let dataEnd: number | undefined;
   return {
     magic: 'RIFF',
@@ -30,7 +32,9 @@ function wavCheck(): CutCheck {
         if (header.length < 8) return;
         const length = header.readUInt32LE(4);
         if (header.toString('latin1', 0, 4) === 'data') dataEnd = length < UNKNOWN_WAV_BYTES ? at + 8 + length : 0;
-        [at, chunks, header] = [at + 8 + length + (length % 2), chunks + 1, Buffer.alloc(0)];
+        at = at + 8 + length + (length % 2);
+        chunks = chunks + 1;
+        header = Buffer.alloc(0);
       }
     },
     isCut: (size) => dataEnd !== undefined && dataEnd > size + 1,

@@ -58,7 +58,10 @@ export class Eraser {
     const ids = jobs.flatMap(({ id, state }) => (isFinal(state) ? id : []));
     for (const id of ids) {
       const shards = await store.shardsOf(id);
-      const inputs = await store.appendedShards(id, shards.map(({ index }) => index)); // prettier-ignore
+      const inputs = await store.appendedShards(
+        id,
+        shards.map(({ index }) => index),
+      );
       for (const sha256 of [...inputs.flatMap(storedInputsOf), ...shards.flatMap(({ output }) => output?.sha256 ?? [])])
         this.#objects.add(sha256);
       this.#jobs.add(id);

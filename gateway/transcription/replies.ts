@@ -20,7 +20,10 @@ import { GridError } from '#runtime/errors.ts';
 
 const MAX_LINE_BYTES = 1024 ** 2;
 
-const Sample = z.int().min(0).max(MAX_RECORDING_HOURS * 3_600 * SAMPLE_RATE); // prettier-ignore
+const Sample = z
+  .int()
+  .min(0)
+  .max(MAX_RECORDING_HOURS * 3_600 * SAMPLE_RATE);
 const Split = z.union([
   z.object({ problem: z.string().max(300), isTooLong: z.boolean().optional() }),
   z.object({
@@ -74,13 +77,15 @@ export async function readSplit(
   const { value, end } = await readLine(output, Split);
   if ('problem' in value)
     throw new GridError(value.isTooLong === true ? 'TOO_LARGE' : 'BAD_REQUEST', `The file ${value.problem}.`, { path: 'file' });
-  let [offset, reached] = [end, 0];
+  let offset = end;
+  let reached = 0;
   const pieces = value.pieces.map(([from, to], n): Piece => {
     const isSecondChannel = String(value.pieces[n - 1]) === String([from, to]) && value.pieces[n - 2]?.[0] !== from;
     if ((from < reached && !isSecondChannel) || to <= from || to > value.samples || to - from > MAX_PIECE_SECONDS * SAMPLE_RATE)
       throw invalid();
     const audio = sliceFile(output, offset, (to - from) * SAMPLE_BYTES);
-    [offset, reached] = [offset + audio.size, to];
+    offset = offset + audio.size;
+    reached = to;
     return { span: [from, to], audio };
   });
   if (offset !== output.size) throw invalid();

@@ -24,8 +24,10 @@ import { type Piece, placePiece, readPiece, readSplit, type TranscriptPart } fro
 const MAX_APPENDED = 32;
 const MAX_PIECES_AHEAD = 2_000;
 const PARALLEL_COPIES = 4;
-/** The language is that of the first text with this many tokens, or of the longest among so many texts. */
-const [SENTENCE_TOKENS, DETECTION_CANDIDATES] = [12, 3];
+/** The language is that of the first text with this many tokens. */
+const SENTENCE_TOKENS = 12;
+/** If this many texts are all shorter, the longest of them decides the language. */
+const DETECTION_CANDIDATES = 3;
 
 export const CUT_WARNING = 'The file is cut off or damaged, so the transcript has only the audio that remains.';
 
@@ -76,7 +78,8 @@ export async function transcribePieces(
   );
   const open = pieces.filter((piece) => !replies.has(piece));
   const firstShard = job.shards;
-  let [taken, segments] = [0, 0];
+  let taken = 0;
+  let segments = 0;
   async function nextReply(): Promise<PieceReply> {
     for (;;) {
       const output = job.take(firstShard + taken);
@@ -127,12 +130,17 @@ async function findLanguage(
   transcribe: (piece: Piece) => Promise<PieceReply>,
 ): Promise<{ readonly language: string | null; readonly replies: ReadonlyMap<Piece, PieceReply> }> {
   const replies: [Piece, PieceReply][] = [];
-  let [language, most, texts] = [given, 0, 0];
+  let language = given;
+  let most = 0;
+  let texts = 0;
   for (const piece of given === null ? pieces : []) {
     const reply = await transcribe(piece);
     replies.push([piece, reply]);
     const tokens = reply.segments.reduce((sum, segment) => sum + segment.tokens.length, 0);
-    if (tokens > most) [language, most] = [reply.language, tokens];
+    if (tokens > most) {
+      language = reply.language;
+      most = tokens;
+    }
     if (most >= SENTENCE_TOKENS || (tokens > 0 && ++texts === DETECTION_CANDIDATES)) break;
   }
   return { language, replies: new Map(replies.filter(([, reply]) => reply.segments.length === 0 || reply.language === language)) };

@@ -42,7 +42,12 @@ export interface Transcription {
   /** Streams the file to the object store. @throws GridError BAD_REQUEST, TOO_LARGE */
   upload(file: AsyncIterable<Uint8Array>): Promise<ObjectRef>;
   /** @throws the signal's reason; RateLimited; GridError BAD_REQUEST or TOO_LARGE for the file, FORBIDDEN, MODEL_FAILED */
-  run(recording: ObjectRef, model: SpeechModel, settings: PieceSettings, listener: Omit<PieceListener, 'decoded'>): Promise<TranscriptionResult>; // prettier-ignore
+  run(
+    recording: ObjectRef,
+    model: SpeechModel,
+    settings: PieceSettings,
+    listener: Omit<PieceListener, 'decoded'>,
+  ): Promise<TranscriptionResult>;
 }
 
 /** Runs each transcription as a private job (decision 0064), within the limits of its key. */
@@ -116,9 +121,13 @@ export class Transcriber {
     const { args, admission } = this.#context;
     await this.#submit(job, by, model, recording.size);
     const settings = model.languages.length === 1 ? { ...given, language: 'en' } : given;
-    const [segments, words]: [TranscriptSegment[], TranscriptWord[]] = [[], []];
+    const segments: TranscriptSegment[] = [];
+    const words: TranscriptWord[] = [];
     const tokensOf = (seconds: number): number => Math.ceil(seconds * TOKENS_PER_SECOND);
-    let [duration, doneSeconds, outputTokens, outcome] = [0, 0, 0, 'failed'];
+    let duration = 0;
+    let doneSeconds = 0;
+    let outputTokens = 0;
+    let outcome = 'failed';
     let admitted: Admitted | undefined;
     try {
       const { language, warnings } = await transcribePieces(job, recording, settings, {
@@ -137,7 +146,8 @@ export class Transcriber {
           listener.transcribed(part, seconds);
         },
       });
-      [doneSeconds, outcome] = [duration, 'stop'];
+      doneSeconds = duration;
+      outcome = 'stop';
       const transcript: Transcript = {
         task: given.translates ? 'translate' : 'transcribe',
         language: languageName(given.translates ? 'en' : (language ?? 'en')),
@@ -152,7 +162,8 @@ export class Transcriber {
       const used = { promptTokens: tokensOf(doneSeconds), completionTokens: outputTokens };
       const caller = { id: args.randomId(), tenant: by.tenant, apiKey: by.keyId, model: model.model.name, device: null, outlives: false };
       admitted?.settle(used.promptTokens + outputTokens);
-      if (admitted) args.usageLog.record({ ...caller, ...used, outcome: signal.aborted ? 'cancelled' : outcome, at: args.host.clock.wall() }); // prettier-ignore
+      if (admitted)
+        args.usageLog.record({ ...caller, ...used, outcome: signal.aborted ? 'cancelled' : outcome, at: args.host.clock.wall() });
     }
   }
 

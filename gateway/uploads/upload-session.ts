@@ -104,7 +104,8 @@ export class UploadSession {
   }
 
   #state(): UploadState {
-    const [phase, session] = [this.#phase, this.id];
+    const phase = this.#phase;
+    const session = this.id;
     if (phase.is === 'failed') throw phase.error;
     if (phase.is === 'stored') return { state: 'stored' };
     if (phase.is === 'wants') return { state: 'wants', session, start: phase.start, end: phase.end };

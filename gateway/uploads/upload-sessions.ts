@@ -57,7 +57,8 @@ export class UploadSessions {
 
   /** @throws the error that has ended the session, once */
   async answer(grant: UploadGrant, id: string, part?: { readonly offset: number; readonly body: Readable }): Promise<UploadState> {
-    const [owner, { sha256 }] = [ownersOf(grant).listOwner, grant.object];
+    const owner = ownersOf(grant).listOwner;
+    const { sha256 } = grant.object;
     const upload = this.#uploads.get(id);
     const session = upload?.owner === owner && upload.sha256 === sha256 ? upload.session : undefined;
     if (session === undefined) {
@@ -85,7 +86,8 @@ export class UploadSessions {
   }
 
   #admit(id: string, upload: Upload): Upload {
-    let [own, all] = [upload.shares, upload.shares];
+    let own = upload.shares;
+    let all = upload.shares;
     for (const { owner, shares, session } of this.#uploads.values()) {
       if (session?.isOver === true) continue;
       all += shares;

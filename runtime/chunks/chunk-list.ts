@@ -42,7 +42,8 @@ export function maxListBytes(size: number): number {
 
 /** The number of leading indexes below `length` for which `isBefore` holds. */
 export function partitionPoint(length: number, isBefore: (index: number) => boolean): number {
-  let [low, high] = [0, length];
+  let low = 0;
+  let high = length;
   while (low < high) {
     const middle = (low + high) >>> 1;
     if (isBefore(middle)) low = middle + 1;
@@ -84,7 +85,8 @@ export class ChunkList implements Chunks {
   }
 
   at(index: number): Chunk | undefined {
-    const [offset, end] = [this.#offsets[index], this.#offsets[index + 1]];
+    const offset = this.#offsets[index];
+    const end = this.#offsets[index + 1];
     if (offset === undefined || end === undefined) return undefined;
     const hashAt = MAGIC.length + index * ENTRY_BYTES + SIZE_BYTES;
     return { offset, size: end - offset, sha256: this.#buffer.toString('hex', hashAt, hashAt + HASH_BYTES) };
@@ -156,7 +158,7 @@ export class ChunkListWriter {
 export function listOfFixedChunks(hashes: Uint8Array, size: number, chunkBytes: number): ChunkList {
   if (hashes.length !== Math.ceil(size / chunkBytes) * HASH_BYTES) throw new ChunkError('the list of chunk hashes does not match the file');
   const writer = new ChunkListWriter();
-  for (let [offset, at] = [0, 0]; offset < size; offset += chunkBytes, at += HASH_BYTES) {
+  for (let offset = 0, at = 0; offset < size; offset += chunkBytes, at += HASH_BYTES) {
     writer.add(Math.min(chunkBytes, size - offset), Buffer.from(hashes.subarray(at, at + HASH_BYTES)).toString('hex'));
   }
   return writer.finish();

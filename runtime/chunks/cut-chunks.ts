@@ -61,7 +61,8 @@ export async function describeChunks(
   source: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   onRead?: (bytes: number) => Promise<void> | void,
 ): Promise<{ readonly ref: { readonly sha256: string; readonly size: number }; readonly list: ChunkList }> {
-  const [whole, cutter] = [createSha256(), new ChunkCutter()];
+  const whole = createSha256();
+  const cutter = new ChunkCutter();
   let size = 0;
   for await (const bytes of source) {
     await cutter.add(bytes);

@@ -127,11 +127,15 @@ function planRun(chunks: Chunks, first: number, { origin, copies, failedHere }: 
     return [origin, chunk.offset];
   }
   const parts: { chunk: Chunk; at: number }[] = [];
-  let [source, start, end] = [origin, 0, 0];
+  let source = origin;
+  let start = 0;
+  let end = 0;
   for (let chunk = chunks.at(first); chunk !== undefined && parts.length < MAX_RUN_CHUNKS; chunk = chunks.at(first + parts.length)) {
     const [best, at] = bestFor(chunk, parts.length === 0);
-    if (parts.length === 0) [source, start] = [best, at];
-    else if (best !== source || at < end || at > end + MAX_GAP_BYTES || at + chunk.size - start > (source.maxBytes ?? Infinity)) break;
+    if (parts.length === 0) {
+      source = best;
+      start = at;
+    } else if (best !== source || at < end || at > end + MAX_GAP_BYTES || at + chunk.size - start > (source.maxBytes ?? Infinity)) break;
     parts.push({ chunk, at });
     end = at + chunk.size;
   }
@@ -172,7 +176,8 @@ async function* readRun(run: Run, signal: AbortSignal | undefined): AsyncGenerat
 }
 
 async function* cutRun({ source, parts, start, end }: Run, signal: AbortSignal): AsyncGenerator<FetchedChunk, undefined> {
-  let [index, position] = [0, start];
+  let index = 0;
+  let position = start;
   let bytes: Buffer | undefined;
   for await (const piece of source.read(start, end, signal)) {
     const pieceEnd = position + piece.length;

@@ -59,13 +59,17 @@ export interface ChunkedUpload {
  * @throws what `read` or `recover` throws; GridError UNREACHABLE if the grid makes no progress
  */
 export async function uploadChunks({ url, list, read, send, recover, onProgress }: ChunkedUpload): Promise<void> {
-  let [farthest, wanted, failures, fruitless] = [0, 0, 0, 0];
+  let farthest = 0;
+  let wanted = 0;
+  let failures = 0;
+  let fruitless = 0;
   /** A transport wraps the errors of a request's body. */
   const readErrors: unknown[] = [];
 
   async function* partOf(start: number, end: number): AsyncGenerator<Uint8Array> {
     // A transport may also throw its own error into this generator, at `yield`.
-    let [position, isReading] = [start, true];
+    let position = start;
+    let isReading = true;
     try {
       for await (const piece of read(start, end)) {
         position += piece.length;
@@ -84,7 +88,8 @@ export async function uploadChunks({ url, list, read, send, recover, onProgress 
     if (known.state === 'unknown') return { method: 'POST', url, body: { size: list.bytes.length, bytes: [list.bytes] } };
     const ofSession = `${url}&session=${encodeURIComponent(known.session)}`;
     if (known.state === 'working') return { method: 'GET', url: ofSession };
-    const [start, end] = [known.start, Math.min(known.end, known.start + MAX_PART_BYTES)];
+    const start = known.start;
+    const end = Math.min(known.end, known.start + MAX_PART_BYTES);
     return { method: 'PUT', url: `${ofSession}&offset=${start}`, body: { size: end - start, bytes: partOf(start, end) } };
   }
 
@@ -105,7 +110,10 @@ export async function uploadChunks({ url, list, read, send, recover, onProgress 
     known = answer;
     const position = known.state === 'unknown' ? 0 : known.state === 'wants' ? known.start : known.position;
     // A session that fails at the same byte each time must not count as progress.
-    if (position > farthest) [farthest, failures] = [position, 0];
+    if (position > farthest) {
+      farthest = position;
+      failures = 0;
+    }
     if (known.state === 'working') {
       onProgress?.(position);
       continue;

@@ -80,7 +80,8 @@ export const failureText = (failure: LinkFailure): string => FAILURES[failure];
 /** One sentence for each recorded failure of a link from or to `node`. */
 export function failuresOf(node: ReachRow, nodes: readonly ReachRow[]): string[] {
   return nodes.flatMap((other) => {
-    const [outgoing, incoming] = [linkOf(node, other)?.failure, linkOf(other, node)?.failure];
+    const outgoing = linkOf(node, other)?.failure;
+    const incoming = linkOf(other, node)?.failure;
     return [
       ...(outgoing ? [`it cannot reach ${other.address}: ${FAILURES[outgoing]}`] : []),
       ...(incoming ? [`${other.address} cannot reach it at ${node.address}: ${FAILURES[incoming]}`] : []),

@@ -44,7 +44,8 @@ export class StorageHealth {
   }
 
   #advance(problem: string | null): void {
-    const [now, passes] = [this.#clock.now(), problem === null];
+    const now = this.#clock.now();
+    const passes = problem === null;
     if (this.#run?.passes !== passes) this.#run = { passes, since: now };
     const ms = now - this.#run.since;
     this.problem = problem ?? this.problem;

@@ -105,7 +105,8 @@ export class LayeredTree {
   #resolve(path: string, names: readonly string[], mode: 'find' | 'create'): Folder | null {
     const remaining = names.toReversed();
     const above: Folder[] = [];
-    let [folder, hops] = [this.#root, 0];
+    let folder = this.#root;
+    let hops = 0;
     for (let name = remaining.pop(); name !== undefined; name = remaining.pop()) {
       if (name === '..') folder = above.pop() ?? this.#root;
       if (name === '..' || name === '.' || name === '') continue;
@@ -119,7 +120,10 @@ export class LayeredTree {
         folder = next;
       } else if (next?.type === 'link') {
         if ((hops += 1) > MAX_LINK_HOPS) throw entryError(path, 'it is below a loop of symbolic links');
-        if (next.target.startsWith('/')) [folder, above.length] = [this.#root, 0];
+        if (next.target.startsWith('/')) {
+          folder = this.#root;
+          above.length = 0;
+        }
         remaining.push(...next.target.split('/').reverse());
       } else return null;
     }

@@ -78,7 +78,8 @@ function entryProblem(entry: Entry, sizes: ReadonlyMap<string, number>): string 
 function checkManifest({ description, entries }: Manifest): void {
   const folders = new Set(['']);
   const sizes = new Map<string, number>();
-  let [previous, bytes] = ['', 0];
+  let previous = '';
+  let bytes = 0;
   for (const entry of entries) {
     const { path } = entry;
     const problem = pathProblem(path) ?? entryProblem(entry, sizes);

@@ -49,7 +49,8 @@ function listFolder(root: string): Entry[] {
   let bytes = 0;
   for (const parent of folders) {
     for (const name of readdirSync(path.join(root, parent))) {
-      const [relative, location] = [`${parent}${name}`, path.join(root, parent, name)];
+      const relative = `${parent}${name}`;
+      const location = path.join(root, parent, name);
       const problem = pathProblem(relative);
       if (problem !== null) throw entryError(relative, problem);
       checkDecoded(relative);

@@ -67,7 +67,8 @@ class Flattener {
   async addLayer(archive: AsyncIterable<Buffer>): Promise<void> {
     this.tree.startLayer();
     const parser = new Parser({ strict: true, brotli: false, zstd: false });
-    let [hasStarted, hasEnded] = [false, false];
+    let hasStarted = false;
+    let hasEnded = false;
     let rest: Buffer = Buffer.alloc(0);
     parser.on('entry', (entry: ReadEntry) => this.#add(entry));
     parser.on('eof', () => void (hasEnded = true));
@@ -121,7 +122,8 @@ class Flattener {
       entry.resume();
       return;
     }
-    const [start, hash] = [this.#spool.size, createHash('sha256')];
+    const start = this.#spool.size;
+    const hash = createHash('sha256');
     this.#unfinished = entry;
     entry.on('end', () => {
       const sha256 = hash.digest('hex');

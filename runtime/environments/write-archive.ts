@@ -33,7 +33,8 @@ type ReadContents = (file: FileEntry) => AsyncIterable<Uint8Array> | Iterable<Ui
 const compress = (bytes: Buffer): Promise<Buffer> => promisify(zstdCompress)(bytes, { chunkSize: PACK_BYTES });
 
 async function* packsOf(contents: readonly FileEntry[], read: ReadContents): AsyncGenerator<Buffer> {
-  let [pack, filled] = [Buffer.allocUnsafe(PACK_BYTES), 0];
+  let pack = Buffer.allocUnsafe(PACK_BYTES);
+  let filled = 0;
   for (const file of contents) {
     let size = 0;
     for await (const chunk of read(file)) {
@@ -44,7 +45,8 @@ async function* packsOf(contents: readonly FileEntry[], read: ReadContents): Asy
         at += part.length;
         if ((filled += part.length) < PACK_BYTES) continue;
         yield pack;
-        [pack, filled] = [Buffer.allocUnsafe(PACK_BYTES), 0];
+        pack = Buffer.allocUnsafe(PACK_BYTES);
+        filled = 0;
       }
     }
     if (size !== file.size) throw entryError(file.path, 'the file changed while it was packed');
@@ -79,7 +81,8 @@ export async function writeArchive(
   const handle = await open(output, 'w');
   try {
     await handle.writeFile(head);
-    let [size, indexAt] = [head.length, HEADER_BYTES + frame.length];
+    let size = head.length;
+    let indexAt = HEADER_BYTES + frame.length;
     for await (const pack of compressed(packsOf(contents, read))) {
       if ((size += pack.length) > MAX_ARCHIVE_BYTES) {
         throw new EnvironmentError(`it has more than ${MAX_ARCHIVE_BYTES / 1024 ** 3} GiB after compression`);

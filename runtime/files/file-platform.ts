@@ -81,7 +81,8 @@ export interface FilePlatform {
 }
 
 // Windows has neither flag.
-const [O_NOFOLLOW, O_NONBLOCK] = [fs.constants.O_NOFOLLOW ?? 0, fs.constants.O_NONBLOCK ?? 0];
+const O_NOFOLLOW = fs.constants.O_NOFOLLOW ?? 0;
+const O_NONBLOCK = fs.constants.O_NONBLOCK ?? 0;
 const { O_RDONLY, R_OK, S_IRUSR } = fs.constants;
 const USER = process.getuid?.();
 
@@ -118,8 +119,25 @@ const node: FilePlatform = {
   nextTurn: () => setImmediate(),
 };
 
-// prettier-ignore
 export const {
-  path, matchesGlob, existsSync, statSync, statIfExists, checkReadable, realpathSync, readlinkSync, listFolder, readText, readChunks, open,
-  openSync, lstatSync, system, createSha256, sha256Of, isAscii, isUtf8, nextTurn,
+  path,
+  matchesGlob,
+  existsSync,
+  statSync,
+  statIfExists,
+  checkReadable,
+  realpathSync,
+  readlinkSync,
+  listFolder,
+  readText,
+  readChunks,
+  open,
+  openSync,
+  lstatSync,
+  system,
+  createSha256,
+  sha256Of,
+  isAscii,
+  isUtf8,
+  nextTurn,
 } = node;

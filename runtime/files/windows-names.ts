@@ -23,7 +23,8 @@ export function storedPaths(paths: readonly string[], system: string): (path: st
   for (const { path } of all.sort((a, b) => a.rank - b.rank || comparePaths(a.path, b.path))) {
     const parent = stored.get(parentsOf(path).at(-1) ?? '');
     const wanted = (parent === undefined ? '' : `${parent}/`) + allowed(nameOf(path));
-    let [place, number] = [wanted, taken.get(foldedName(wanted)) ?? 1];
+    let place = wanted;
+    let number = taken.get(foldedName(wanted)) ?? 1;
     while (taken.has(foldedName(place))) place = wanted.replace(/(?<=[^/])(\.[^./]*)?$/, ` (${++number})$1`);
     taken.set(foldedName(place), 1).set(foldedName(wanted), number);
     stored.set(path, place);

@@ -13,7 +13,8 @@ type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
  */
 export async function writeChunks(file: FileHandle, chunks: Chunks, { flushesEarly = false } = {}): Promise<void> {
   let batch: Uint8Array[] = [];
-  let [batched, unflushed] = [0, 0];
+  let batched = 0;
+  let unflushed = 0;
   let writing: Promise<void> | undefined;
   /** Stays set if it fails, because the kernel reports a failed flush only once. */
   let flushing: Promise<void> | undefined;
@@ -35,7 +36,8 @@ export async function writeChunks(file: FileHandle, chunks: Chunks, { flushesEar
       await writing;
       writing = write(batch, batched);
       writing.catch(() => {});
-      [batch, batched] = [[], 0];
+      batch = [];
+      batched = 0;
     }
   } finally {
     await writing;

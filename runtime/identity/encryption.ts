@@ -12,7 +12,9 @@ import {
 /** Authenticated encryption with AES-256-GCM. `context` is not stored: decryption succeeds only with the same one. */
 
 const CIPHER = 'aes-256-gcm';
-const [KEY_BYTES, NONCE_BYTES, TAG_BYTES] = [32, 12, 16];
+const KEY_BYTES = 32;
+const NONCE_BYTES = 12;
+const TAG_BYTES = 16;
 
 /** HKDF-SHA-256. Keys for different purposes are independent. */
 export function deriveKey(material: Uint8Array | string, purpose: string): Buffer {
@@ -60,7 +62,8 @@ export function createRecipient(): Recipient {
 /** Encrypts for a recipient's public key with a one-time key of the sender, which precedes the result of `encrypt`. */
 export function encryptFor(recipientKey: string, text: string, context: string): Buffer {
   const { privateKey, publicKey } = generateKeyPairSync('x25519');
-  const [sender, recipient] = [rawOf(publicKey), Buffer.from(recipientKey, 'hex')];
+  const sender = rawOf(publicKey);
+  const recipient = Buffer.from(recipientKey, 'hex');
   return Buffer.concat([sender, encrypt(agreeKey(privateKey, recipient, [sender, recipient]), text, context)]);
 }
 

@@ -76,8 +76,9 @@ export type RangeRequest = (range: string, signal: AbortSignal, from: number) =>
  */
 export async function* download(policy: RetryPolicy, request: RangeRequest, { start, end, size }: Span): AsyncGenerator<Uint8Array> {
   const limit = end === size ? Infinity : end;
-  for (let [next, failures] = [start, 0]; next < end;) {
-    const [from, one] = [next, new Try(policy)];
+  for (let next = start, failures = 0; next < end;) {
+    const from = next;
+    const one = new Try(policy);
     let response: Response | undefined;
     try {
       response = await request(`bytes=${from}-${end === size ? '' : end - 1}`, one.signal, from);
@@ -87,7 +88,8 @@ export async function* download(policy: RetryPolicy, request: RangeRequest, { st
         const fresh = chunk.subarray(next - at, limit - at);
         at += chunk.length;
         if (fresh.length > 0) {
-          [next, failures] = [next + fresh.length, 0];
+          next = next + fresh.length;
+          failures = 0;
           one.suspend();
           yield fresh;
         }

@@ -68,7 +68,8 @@ export async function findRoute(
   const limit = policy.scopeFor(target);
   if (limit === null) return { kind: 'host', target };
   const colon = target.lastIndexOf(':');
-  const [host, port] = [target.slice(0, colon), target.slice(colon + 1)];
+  const host = target.slice(0, colon);
+  const port = target.slice(colon + 1);
   const proxy = policy.upstream && proxyFor(new URL(`${scheme}://${target}`), policy.upstream);
   const upstream = proxy === undefined ? null : ({ kind: 'upstream', proxy: new URL(proxy) } as const);
   if (upstream !== null && limit === 'local') return upstream;

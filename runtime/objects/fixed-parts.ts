@@ -7,7 +7,8 @@ export async function* fixedParts(source: AsyncIterable<Uint8Array> | Iterable<U
     if ((length += chunk.length) < size) continue;
     let rest = Buffer.concat(held);
     for (; rest.length >= size; rest = rest.subarray(size)) yield rest.subarray(0, size);
-    [held, length] = [[rest], rest.length];
+    held = [rest];
+    length = rest.length;
   }
   if (length > 0) yield Buffer.concat(held);
 }

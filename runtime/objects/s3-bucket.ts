@@ -56,7 +56,8 @@ export function s3Bucket(client: S3Client, settings: S3Settings) {
     const { UploadId } = await client.send(new CreateMultipartUploadCommand({ Bucket, Key }));
     const Parts: { PartNumber: number; ETag: string | undefined }[] = [];
     for (let at = 0; at < size; at += partBytes) {
-      const [PartNumber, CopySourceRange] = [Parts.length + 1, `bytes=${at}-${Math.min(size, at + partBytes) - 1}`];
+      const PartNumber = Parts.length + 1;
+      const CopySourceRange = `bytes=${at}-${Math.min(size, at + partBytes) - 1}`;
       const part = new UploadPartCopyCommand({ Bucket, Key, UploadId, PartNumber, CopySource: `${Bucket}/${from}`, CopySourceRange });
       Parts.push({ PartNumber, ETag: (await client.send(part)).CopyPartResult?.ETag });
     }

@@ -126,7 +126,9 @@ export async function openS3Objects({
     },
 
     async quarantine(sha256) {
-      const [from, to, size] = [keyOf(sha256), quarantineKeyOf(sha256), await sizeOf(sha256)];
+      const from = keyOf(sha256);
+      const to = quarantineKeyOf(sha256);
+      const size = await sizeOf(sha256);
       await (size !== null && size > copyBytes ? bucket.rename(from, to, size, copyBytes) : bucket.moveIfPresent(from, to));
     },
     isQuarantined: async (sha256) => (await bucket.sizeOf(quarantineKeyOf(sha256))) !== null,

@@ -37,7 +37,8 @@ export async function resumeInBucket({ bucket, pieceBytes, put }: PieceStore, ow
   }
 
   async function* keeping(parts: AsyncIterable<UploadPart>): AsyncGenerator<Uint8Array> {
-    let [start, end] = [0, 0];
+    let start = 0;
+    let end = 0;
     const held: Uint8Array[] = [];
     let writing: Promise<unknown> | undefined;
     async function flush(): Promise<void> {

@@ -58,7 +58,8 @@ export function watchNodes({ client, host, id }: NodePresenceOptions): NodePrese
   function read(flat: readonly string[]): void {
     const now = new Map<string, Seen>();
     for (let i = 0; i + 1 < flat.length; i += 2) {
-      const [node, heartbeat] = [String(flat[i]), String(flat[i + 1])];
+      const node = String(flat[i]);
+      const heartbeat = String(flat[i + 1]);
       const before = nodes.get(node);
       now.set(node, { heartbeat, missed: before?.heartbeat === heartbeat ? before.missed + 1 : 0 });
     }

@@ -90,7 +90,8 @@ async function startPolling(options: RedisPresenceOptions, own: OwnEntries, redi
     const due: PresenceEntry[] = [];
     const early: string[] = [];
     for (let i = 0; i + 1 < flat.length; i += 2) {
-      const [id, token] = [String(flat[i]), String(flat[i + 1])];
+      const id = String(flat[i]);
+      const token = String(flat[i + 1]);
       const entry = own.live.get(id);
       if (entry?.token === token && entry.deadline > clock.now() + pollMs) early.push(id);
       else due.push({ id, token });

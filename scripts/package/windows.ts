@@ -41,7 +41,10 @@ const FOLDER_IDS: Readonly<Record<string, string>> = { agent: 'AgentFolder', 'ag
 const NODE = 'agent/node/node.exe';
 
 /** Flags of the CustomAction table. Each action runs a command line (34) as SYSTEM (2048), in the installation's script (1024). */
-const [AS_SYSTEM, MAY_FAIL, ON_ROLLBACK, HIDDEN] = [34 + 1024 + 2048, 64, 256, 8192];
+const AS_SYSTEM = 34 + 1024 + 2048;
+const MAY_FAIL = 64;
+const ON_ROLLBACK = 256;
+const HIDDEN = 8192;
 const step = (args: string): string => `"[NodeFolder]node.exe" "[AgentFolder]bin\\machine.js" msi ${args}`;
 const TASK = '/F /TN "CorpGrid session"';
 const DELETE_TASK = `"[System64Folder]schtasks.exe" /Delete ${TASK}`;

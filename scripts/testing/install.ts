@@ -46,7 +46,8 @@ function scriptOf({ unpack, conda, npm, script }: Recipe): string {
  */
 export function installTool(tool: Tool): void {
   const isGiven = tool.variable !== undefined && process.env[tool.variable[0]] !== undefined;
-  const [folder, script] = [folderOf(tool), isGiven ? '' : scriptOf(tool.recipe ?? {})];
+  const folder = folderOf(tool);
+  const script = isGiven ? '' : scriptOf(tool.recipe ?? {});
   const stamp = path.join(folder, '.recipe');
   setVariable(tool);
   if (script !== '' && !(existsSync(stamp) && readFileSync(stamp, 'utf8') === script && works(tool))) {

@@ -43,7 +43,9 @@ export class Coordinators {
    * the count of `bytesRead` grows, the coordinator is not checked.
    */
   watch(url: string, isRepeatable: boolean, giveUp: () => void, bytesRead = (): number => 0): { cancel(): void } {
-    let [isOver, silences, read] = [false, 0, bytesRead()];
+    let isOver = false;
+    let silences = 0;
+    let read = bytesRead();
     const check = async (): Promise<void> => {
       const before = read;
       read = bytesRead();

@@ -26,7 +26,8 @@ export async function openExec(api: GridApi, job: string, request: ExecRequest) 
 /** Makes a stream of the steps of a session. This file also runs in a browser, whose errors have their code in `problem`. */
 export function execSession(channel: (step: ExecStep, signal?: AbortSignal) => Promise<ExecAnswer>): ExecSession {
   const closed = new AbortController();
-  const [inOrder, resizeInOrder] = [oneAtATime(), oneAtATime()];
+  const inOrder = oneAtATime();
+  const resizeInOrder = oneAtATime();
   let written = 0;
   let closing: Promise<void> | undefined;
 

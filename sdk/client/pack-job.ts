@@ -297,7 +297,8 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
 
 /** The coordinator reads and writes these. */
 function bucketsOf({ inputs = [], shards, out, prune }: JobFile, overrides: PackOverrides): { buckets?: JobBuckets } {
-  const [shared, each] = [inputs.filter(isBucketUrl), 'each' in shards ? shards.each.filter(isBucketUrl) : []];
+  const shared = inputs.filter(isBucketUrl);
+  const each = 'each' in shards ? shards.each.filter(isBucketUrl) : [];
   const buckets = {
     ...(shared.length > 0 && { inputs: shared }),
     ...(each.length > 0 && { each }),

@@ -96,7 +96,8 @@ export async function streamChat(
     for await (const data of eventsOf(response)) {
       if (data === '[DONE]') return reply;
       const { id, choices, usage: used } = chunkOf(data);
-      const [reasoning, content] = [choices[0]?.delta.reasoning_content ?? '', choices[0]?.delta.content ?? ''];
+      const reasoning = choices[0]?.delta.reasoning_content ?? '';
+      const content = choices[0]?.delta.content ?? '';
       if (reasoning !== '') listener.onReasoning(reasoning);
       if (content !== '') listener.onContent(content);
       reply.id = id;

@@ -56,15 +56,19 @@ export async function streamTranscription(
   options: TranscribeOptions,
 ): Promise<Transcript> {
   const { signal, onProgress, onSegments } = options;
-  const [segments, words, events]: [TranscriptSegment[], TranscriptWord[], string[]] = [[], [], []];
-  const [parser, decoder] = [createParser({ onEvent: ({ data }) => void events.push(data) }), new TextDecoder()];
+  const segments: TranscriptSegment[] = [];
+  const words: TranscriptWord[] = [];
+  const events: string[] = [];
+  const parser = createParser({ onEvent: ({ data }) => void events.push(data) });
+  const decoder = new TextDecoder();
   const route = options.translate === true ? 'translations' : 'transcriptions';
   let reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
   try {
     reader = (await api.openTranscription(route, formOf(model, file, options), signal)).body?.getReader();
     for (;;) {
       const chunk = await reader?.read().catch(() => undefined);
-      if (chunk?.value === undefined) throw new GridError('UNREACHABLE', 'the connection ended before the transcript was complete', { fix: 'send the file again' }); // prettier-ignore
+      if (chunk?.value === undefined)
+        throw new GridError('UNREACHABLE', 'the connection ended before the transcript was complete', { fix: 'send the file again' });
       parser.feed(decoder.decode(chunk.value, { stream: true }));
       for (const data of events.splice(0)) {
         const event = JSON.parse(data) as StreamEvent;

@@ -27,7 +27,8 @@ export async function uploadObject(
   onProgress?: (bytes: number) => void,
 ): Promise<number> {
   const { ref } = object;
-  let [sent, list] = [0, object.list];
+  let sent = 0;
+  let list = object.list;
 
   async function* counted(bytes: ReturnType<PackedObject['read']>, onPiece?: (bytes: number) => void): AsyncGenerator<Uint8Array> {
     let position = 0;
@@ -63,9 +64,11 @@ export async function uploadObject(
       list = await listOf(object);
       continue;
     }
-    let [requests, last] = [0, ''];
+    let requests = 0;
+    let last = '';
     const send: ChunkedUpload['send'] = (request) => {
-      [requests, last] = [requests + 1, request.method];
+      requests = requests + 1;
+      last = request.method;
       return transport.send(request);
     };
     const read: ChunkedUpload['read'] = (start, end) => counted(object.read(start, end));

@@ -29,7 +29,8 @@ function checked(what: string, name: unknown): string {
 }
 
 function refOf<P extends Protocol>({ kinds, turn }: EntityScope, protocol: P, given: string): Ref<P> & EntityRef<P> {
-  const [kind, id] = [protocol.name, checked('the id of an entity', given)];
+  const kind = protocol.name;
+  const id = checked('the id of an entity', given);
   const { asks, tells } = kinds.get(kind)?.description ?? {};
   if (asks === undefined || tells === undefined) throw new RangeError(`the module exports no actor with the protocol '${kind}'`);
   function sendOf(index: number, known: readonly string[], payload: unknown) {

@@ -108,7 +108,11 @@ export class HostedEntity {
       open: { requests: turn.takeRequests(), waits: turn.waits && !turn.parts.isFull, ...turn.parts.take() },
     };
     const progress = { turns: this.#ended, ...state, ...(this.#isDeleted && { deleted: true as const }), ...open };
-    [this.#ended, this.#hasSaved, this.#isDeleted, this.#length, this.#tells] = [[], false, false, 0, 0];
+    this.#ended = [];
+    this.#hasSaved = false;
+    this.#isDeleted = false;
+    this.#length = 0;
+    this.#tells = 0;
     return progress;
   }
 
@@ -116,7 +120,10 @@ export class HostedEntity {
   async tryStart(kind: LoadedKind, turn: OpenTurn, timeoutMs: number): Promise<{ readonly error: unknown } | null> {
     this.#turn = turn;
     const ref = (this.#ref = this.#spawn(kind));
-    const started = ref.turn({ name: '', payload: undefined }, { timeoutMs }).then(() => null, () => null); // prettier-ignore
+    const started = ref.turn({ name: '', payload: undefined }, { timeoutMs }).then(
+      () => null,
+      () => null,
+    );
     const failure = await Promise.race([turn.failure, started]);
     await this.#worker.system.stop(ref);
     return failure;
@@ -192,7 +199,11 @@ export class HostedEntity {
     this.#ended.push({ outcome, tells, timers: [...timers.values()], ...parts.end() });
     this.#length += bytes + 700 * (tells.length + timers.size);
     this.#tells += tells.length;
-    if (isDeleted) [this.saved, this.#hasSaved, this.#isDeleted] = [null, false, true];
+    if (isDeleted) {
+      this.saved = null;
+      this.#hasSaved = false;
+      this.#isDeleted = true;
+    }
     if (state === undefined || (this.saved !== null && Buffer.compare(state, this.saved) === 0)) return;
     this.saved = state;
     this.#hasSaved = true;
@@ -235,7 +246,8 @@ export class HostedEntity {
 
   #stop(): void {
     const ref = this.#ref;
-    [this.#ref, this.#stopsAfterTurn] = [null, false];
+    this.#ref = null;
+    this.#stopsAfterTurn = false;
     if (ref === null) return;
     this.#worker.running.delete(ref.path);
     void this.#worker.system.stop(ref);

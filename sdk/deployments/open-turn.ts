@@ -49,7 +49,8 @@ export class OpenTurn {
   }
 
   delete(): void {
-    [this.isDeleted, this.state] = [true, undefined];
+    this.isDeleted = true;
+    this.state = undefined;
     this.timers.clear();
   }
 

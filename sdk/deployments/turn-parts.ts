@@ -57,7 +57,8 @@ export class TurnParts implements PartSink {
   /** For a report. */
   take(): { readonly parts?: Parts } {
     const values = this.#unreported;
-    [this.#unreported, this.bytes] = [[], 0];
+    this.#unreported = [];
+    this.bytes = 0;
     this.#onRoom();
     return values.length === 0 ? {} : { parts: { first: this.count - values.length, values } };
   }

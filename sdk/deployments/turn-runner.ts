@@ -57,7 +57,10 @@ export class TurnRunner {
       hasBegunTurn ||= step.messages.length > 0;
       begun.push(entity);
     }
-    await this.#settled(begun.filter((entity) => typeof entity === 'object'), runsToEnd ? Infinity : startedAt + HOLD_MS); // prettier-ignore
+    await this.#settled(
+      begun.filter((entity) => typeof entity === 'object'),
+      runsToEnd ? Infinity : startedAt + HOLD_MS,
+    );
     const report = this.#reportOf(begun);
     this.#evict();
     return report;

@@ -121,7 +121,8 @@ async function addSecondSegment(draft: Draft, { pieces, types }: GgufTokens, sep
   const tokenTypes = draft.tensors.get('token_types.weight');
   if (words === undefined || tokenTypes === undefined || (tokenTypes.dimensions[1] ?? 1) < 2) return;
   const [width = 0, count = 0] = words.dimensions;
-  const [first, second] = [await readRows(tokenTypes, 0, 1), await readRows(tokenTypes, 1, 2)];
+  const first = await readRows(tokenTypes, 0, 1);
+  const second = await readRows(tokenTypes, 1, 2);
   const difference = second.map((value, i) => value - (first[i] ?? 0));
   const rowBytes = width * Float32Array.BYTES_PER_ELEMENT;
   const data: ByteFile = {

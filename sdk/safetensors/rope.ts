@@ -13,7 +13,12 @@ const Scaling = z.object({
   rope_theta: Positive,
   partial_rotary_factor: Positive,
   factor: Positive,
-  original_max_position_embeddings: z.number().int().positive().max(2 ** 31).nullish(), // prettier-ignore
+  original_max_position_embeddings: z
+    .number()
+    .int()
+    .positive()
+    .max(2 ** 31)
+    .nullish(),
   low_freq_factor: Positive,
   high_freq_factor: Positive,
   attention_factor: Positive,

@@ -11,7 +11,8 @@ const EXPONENT: Readonly<Record<FloatType, number>> = { F32: 0x7f80, F16: 0x7c00
 
 /** A tensor's values. Reading them throws GridError BAD_MODEL at an infinity or a NaN, which the engine would refuse to load. */
 export function finiteValues({ name, file, type, data }: StoredTensor): ByteFile {
-  const [exponent, step] = [EXPONENT[type], VALUE_BYTES[type] / 2];
+  const exponent = EXPONENT[type];
+  const step = VALUE_BYTES[type] / 2;
   return mapBlocks(data, BLOCK_BYTES, (block) => {
     const halves = new Uint16Array(block.buffer);
     for (let i = step - 1; i < halves.length; i += step) {
@@ -60,7 +61,8 @@ const BLOCK_GROUPS = 8_192;
 export function convertValues(tensor: StoredTensor, to: ValueType): ByteFile {
   const source = finiteValues(tensor);
   if (tensor.type === to) return source;
-  const [fromBytes, toBytes] = [GROUP_VALUES * VALUE_BYTES[tensor.type], GROUP_BYTES[to]];
+  const fromBytes = GROUP_VALUES * VALUE_BYTES[tensor.type];
+  const toBytes = GROUP_BYTES[to];
   const groups = source.size / fromBytes;
   const half = (value: number): number => {
     if (Math.abs(value) < 65_520) return toHalf(value);
@@ -72,7 +74,12 @@ export function convertValues(tensor: StoredTensor, to: ValueType): ByteFile {
       for (let group = Math.floor(start / toBytes); group * toBytes < end; group += BLOCK_GROUPS) {
         const last = Math.min(group + BLOCK_GROUPS, Math.ceil(end / toBytes));
         const values = floatsOf((await readRange(source, group * fromBytes, last * fromBytes)).buffer, tensor.type);
-        const converted = to === 'F32' ? values : to === 'F16' ? new Uint16Array(values.length).map((_, i) => half(values[i] ?? 0)) : quantized(values, half); // prettier-ignore
+        const converted =
+          to === 'F32'
+            ? values
+            : to === 'F16'
+              ? new Uint16Array(values.length).map((_, i) => half(values[i] ?? 0))
+              : quantized(values, half);
         yield new Uint8Array(converted.buffer).subarray(Math.max(0, start - group * toBytes), end - group * toBytes);
       }
     },
@@ -82,7 +89,9 @@ export function convertValues(tensor: StoredTensor, to: ValueType): ByteFile {
 function floatsOf(bytes: ArrayBuffer, type: FloatType): Float32Array<ArrayBuffer> {
   if (type === 'F32') return new Float32Array(bytes);
   const halves = new Uint16Array(bytes);
-  return type === 'BF16' ? new Float32Array(new Uint32Array(halves).map((bits) => bits << 16).buffer) : new Float32Array(halves).map(fromHalf); // prettier-ignore
+  return type === 'BF16'
+    ? new Float32Array(new Uint32Array(halves).map((bits) => bits << 16).buffer)
+    : new Float32Array(halves).map(fromHalf);
 }
 
 function quantized(values: Float32Array, half: (value: number) => number): Int8Array<ArrayBuffer> {
@@ -107,7 +116,8 @@ function toHalf(value: number): number {
 }
 
 function fromHalf(bits: number): number {
-  const [exponent, fraction] = [(bits >> 10) & 0x1f, bits & 0x3ff];
+  const exponent = (bits >> 10) & 0x1f;
+  const fraction = bits & 0x3ff;
   const magnitude = exponent === 0 ? fraction * 2 ** -24 : (0x400 + fraction) * 2 ** (exponent - 25);
   return bits & 0x8000 ? -magnitude : magnitude;
 }

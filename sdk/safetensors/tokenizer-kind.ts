@@ -90,7 +90,8 @@ function describe(step: SimpleStep): string {
 
 /** Older files replace spaces in the normalizer, and newer ones in a Metaspace pre-tokenizer. */
 function sentencePiece({ normalizer, pre_tokenizer: preTokenizer }: Pipeline): TokenizerKind | null {
-  let [replacesSpaces, addsSpace] = [false, false];
+  let replacesSpaces = false;
+  let addsSpace = false;
   for (const step of [...normalizer, ...preTokenizer]) {
     if (step.type === 'Prepend' && step.prepend === SPACE) addsSpace = true;
     else if (step.type === 'Replace' && step.pattern?.String === ' ' && step.content === SPACE) replacesSpaces = true;

@@ -190,7 +190,9 @@ export class CallPool {
 
   /** A batch is as large as its slowest function allows, and its input stays inline unless it has only one call. */
   #batchEnd(queue: readonly Call[], start: number, most: number): number {
-    let [end, bytes, limit] = [start, BYTES_PER_CALL, most];
+    let end = start;
+    let bytes = BYTES_PER_CALL;
+    let limit = most;
     for (let call = queue[end]; call !== undefined; call = queue[end]) {
       bytes += call.argument.length + 2 * call.name.length + BYTES_PER_CALL;
       limit = Math.min(limit, call.repeats !== undefined ? 1 : this.#sizeOf(call.name).calls);
@@ -284,7 +286,8 @@ export class CallPool {
     clearInterval(this.#ticker);
     for (const call of [...this.#sent, this.#again, this.#queued].flat()) call.reject(error);
     this.#sent.clear();
-    [this.#again, this.#queued] = [[], []];
+    this.#again = [];
+    this.#queued = [];
     this.#onDrained?.();
   }
 }

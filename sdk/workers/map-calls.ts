@@ -40,7 +40,8 @@ export async function* mapCalls(
 ): AsyncGenerator {
   signal?.throwIfAborted();
   const ahead = new Map<number, StartedCall>();
-  const [added, consumed] = [new Change(), new Change()];
+  const added = new Change();
+  const consumed = new Change();
   const state = { bytes: 0, isOver: false, isSourceOver: false };
 
   async function take(): Promise<void> {

@@ -55,7 +55,8 @@ const isInstalled = (file: string): boolean => file.split(path.sep).includes('no
 
 /** @param entry a real path */
 export function moduleFiles(entry: string): ModuleFiles {
-  const [files, packages] = [new Map<string, Buffer>(), new Map<string, string>()];
+  const files = new Map<string, Buffer>();
+  const packages = new Map<string, string>();
   const found = new Set([entry]);
   for (const file of found) {
     const bytes = readFileSync(file);

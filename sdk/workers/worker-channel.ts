@@ -7,7 +7,8 @@ import { runInNewContext } from 'node:vm';
  * The worker's side of the worker protocol (docs/reference/workers.md). This file runs in the sandbox, so it imports nothing of CorpGrid.
  */
 
-const [REQUESTS, REPLIES] = [3, 4];
+const REQUESTS = 3;
+const REPLIES = 4;
 /** A message of at most this size takes one system call. */
 const SMALL_BYTES = 16 * 1024;
 const readSome = promisify(read);

@@ -1,9 +1,18 @@
 import { sql } from 'kysely';
 
 import {
-  addFigures, FIGURES, HOUR_MS, MINUTE_MS, NO_RECORD, rowsOfSample, WHOLE_GRID,
-  type GridHistoryMethods, type HistoryBucket, type RunningAttempt, type TenantFigures,
-} from '../grid-history.ts'; // prettier-ignore
+  addFigures,
+  FIGURES,
+  HOUR_MS,
+  MINUTE_MS,
+  NO_RECORD,
+  rowsOfSample,
+  WHOLE_GRID,
+  type GridHistoryMethods,
+  type HistoryBucket,
+  type RunningAttempt,
+  type TenantFigures,
+} from '../grid-history.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
 import type { Database } from './transaction.ts';
 

@@ -9,7 +9,8 @@ export function scheduleMethods(db: Database): ScheduleMethods {
     saveSchedule: (row, { steps, notice }) =>
       inTransaction(db, async (tx) => {
         const { id, tenant, name, revision } = row;
-        const [body, given] = [sql`${JSON.stringify(row)}::json`, sql`${steps ? JSON.stringify(steps) : null}::json`];
+        const body = sql`${JSON.stringify(row)}::json`;
+        const given = sql`${steps ? JSON.stringify(steps) : null}::json`;
         const create = sql`insert into schedules values (${id}, ${tenant}, ${name}, 1, ${body}, ${given}) on conflict do nothing`;
         const change = sql`update schedules set revision = ${revision}, body = ${body}, steps = coalesce(${given}, steps) where id = ${id} and revision = ${revision - 1}`;
         const { rows } = await sql`${revision === 1 ? create : change} returning id`.execute(tx);

@@ -7,9 +7,22 @@ import type { Store } from '../store.ts';
 
 type Serving = Pick<
   Store,
-  | 'setKeyLimits' | 'keyLimits' | 'saveFile' | 'findFile' | 'listFiles' | 'deleteFile'
-  | 'saveBatch' | 'updateBatch' | 'findBatch' | 'listBatches' | 'holdBatches' | 'cancelBatch' | 'recordBatchResults' | 'answeredLines' | 'batchResults'
->; // prettier-ignore
+  | 'setKeyLimits'
+  | 'keyLimits'
+  | 'saveFile'
+  | 'findFile'
+  | 'listFiles'
+  | 'deleteFile'
+  | 'saveBatch'
+  | 'updateBatch'
+  | 'findBatch'
+  | 'listBatches'
+  | 'holdBatches'
+  | 'cancelBatch'
+  | 'recordBatchResults'
+  | 'answeredLines'
+  | 'batchResults'
+>;
 
 type StoredFile = Omit<FileRow, 'apiKey'> & { readonly apiKey?: string | null | undefined };
 

@@ -17,7 +17,8 @@ export function tenantMethods(db: Database): TenantMethods {
     ...storageMethods(db),
     ...jobLimitMethods(db),
     async setTenantPolicy(tenant, policy, at) {
-      const [columns, values] = [FIELDS.map(columnOf), FIELDS.map((field) => valueOf(policy[field]))];
+      const columns = FIELDS.map(columnOf);
+      const values = FIELDS.map((field) => valueOf(policy[field]));
       await sql`
         insert into tenants (name, created_at, ${sql.join(columns)}) values (${tenant}, ${at}, ${sql.join(values)})
         on conflict (name) do update set ${sql.join(columns.map((column) => sql`${column} = excluded.${column}`))}

@@ -144,7 +144,8 @@ function runningWork(dimension: TotalsQuery['dimension'], at: number): RawBuilde
 /** Covers a period with its whole months, and the days before and after them. */
 function stepsOf(from: number, to: number, mayUseMonths: boolean): (readonly ['day' | 'month', number, number])[] {
   const monthOf = (time: number, later = 0): number => Date.UTC(new Date(time).getUTCFullYear(), new Date(time).getUTCMonth() + later);
-  const [first, last] = [monthOf(from - 1, 1), monthOf(to)];
+  const first = monthOf(from - 1, 1);
+  const last = monthOf(to);
   if (!mayUseMonths || first >= last) return [['day', from, to]];
   return [
     ['day', from, first],

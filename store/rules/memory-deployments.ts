@@ -34,7 +34,16 @@ export interface Writer {
   remove<Key, Value>(map: Map<Key, Value>, key: Key): void;
 }
 
-type Read = 'entityStates' | 'entitySizes' | 'sampleEntities' | 'messageNames' | 'timerNames' | 'deploymentMessages' | 'countTimers' | 'listEntities' | 'findEntity'; // prettier-ignore
+type Read =
+  | 'entityStates'
+  | 'entitySizes'
+  | 'sampleEntities'
+  | 'messageNames'
+  | 'timerNames'
+  | 'deploymentMessages'
+  | 'countTimers'
+  | 'listEntities'
+  | 'findEntity';
 
 const nameOf = ({ kind, id }: EntityName): string => `${kind}\0${id}`;
 const compare = (a: string, b: string): number => Buffer.compare(Buffer.from(a), Buffer.from(b));
@@ -129,7 +138,8 @@ export function commitTo(writer: Writer, deployment: MemoryDeployment, commit: D
   const { row, entities, messages, calls } = deployment;
   const { stamp, lastNumber, versions = row.versions, limits = row.limits } = commit;
   const size = { entities: row.entities, stateBytes: row.stateBytes };
-  const [deleted, ended] = [new Set(commit.deleted.map(nameOf)), new Set(commit.ended.map(nameOf))];
+  const deleted = new Set(commit.deleted.map(nameOf));
+  const ended = new Set(commit.ended.map(nameOf));
   const cancelled = new Set(commit.cancelled.map((timer) => `${nameOf(timer)}\0${timer.timer}`));
   for (const name of [...deleted, ...ended]) {
     size.entities -= Number(entities.has(name));

@@ -131,7 +131,8 @@ export class DeviceAttempts {
     const { hello, features, send } = this.#options;
     const [seen] = Object.entries(hello.epochs);
     if (seen === undefined || !features.has(STOP_EPOCHS)) return;
-    const [partition, epoch] = [Number(seen[0]), seen[1]];
+    const partition = Number(seen[0]);
+    const epoch = seen[1];
     for (const fence of hello.held.filter((one) => !this.#held.has(one)).slice(0, MAX_UNLEASED_STOPS))
       send({ type: 'stop', partition, fence, epoch, reason: 'cancelled' });
   }
@@ -367,7 +368,8 @@ export class DeviceAttempts {
   }
 
   #reported(message: AttemptReportMessage): void {
-    const [attempt, seconds = null] = [this.#held.get(message.fence), message.usage?.seconds];
+    const attempt = this.#held.get(message.fence);
+    const seconds = message.usage?.seconds ?? null;
     if (attempt !== undefined && seconds !== null) attempt.seconds = seconds;
     this.#notePeak(message.fence, message.usage);
     this.#reports?.received(message);

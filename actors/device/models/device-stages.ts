@@ -276,7 +276,8 @@ export class DeviceStages {
     const stage = this.#stages.get(model);
     const backends = this.#backends(this.#memory.reclaimable([model, stageKeyOf(model)], claimant));
     const { gpus, features } = this.#args.hello.capabilities;
-    const [gpuBytes, mainBytes] = [backends.length > 1 ? (backends[0]?.freeBytes ?? 0) : 0, backends.at(-1)?.freeBytes ?? 0];
+    const gpuBytes = backends.length > 1 ? (backends[0]?.freeBytes ?? 0) : 0;
+    const mainBytes = backends.at(-1)?.freeBytes ?? 0;
     const offloadBytes = features?.includes(LOAD_PLANS) === true ? Math.min(gpuBytes / MIN_GPU_SHARE, gpuBytes + mainBytes) : 0;
     return {
       backends: this.#isSupported && !this.#args.condition().isDisconnected ? backends : [],
@@ -342,9 +343,17 @@ export class DeviceStages {
   #add(spec: StageSpec): Stage {
     const { context } = this.#args;
     const stage: Stage = {
-      id: this.#ids++, spec, state: 'wanted', owner: null, gpus: [], memoryBytes: 0, route: null, lastRoute: 0, since: context.clock.now(),
+      id: this.#ids++,
+      spec,
+      state: 'wanted',
+      owner: null,
+      gpus: [],
+      memoryBytes: 0,
+      route: null,
+      lastRoute: 0,
+      since: context.clock.now(),
       busyAt: null,
-    }; // prettier-ignore
+    };
     this.#stages.set(spec.model, stage);
     if (!this.#isReviewing) context.every(REVIEW_MS, () => this.#review());
     this.#isReviewing = true;

@@ -243,6 +243,13 @@ export function refuse(generation: string, owner: GenerationRef, code: Generatio
 export function refuseAsTooOld(generation: string, owner: GenerationRef): void {
   const reason = 'the agent of the device is too old for this request';
   owner.ended({
-    generation, outcome: 'failed', promptTokens: 0, completionTokens: 0, code: 'UNSUPPORTED', reason, retryable: true, tooOld: true,
-  }); // prettier-ignore
+    generation,
+    outcome: 'failed',
+    promptTokens: 0,
+    completionTokens: 0,
+    code: 'UNSUPPORTED',
+    reason,
+    retryable: true,
+    tooOld: true,
+  });
 }

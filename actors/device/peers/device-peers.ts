@@ -52,7 +52,8 @@ export class DevicePeers {
   end(): void {
     this.#clock?.cancel();
     if (this.#participant !== null) this.#parts.args.peers.tracker.leave(this.#participant);
-    [this.#participant, this.#addresses] = [null, []];
+    this.#participant = null;
+    this.#addresses = [];
   }
 
   received(report: PeerReport): void {

@@ -112,7 +112,8 @@ export class PeerTracker {
   }
 
   #mayServe(access: ObjectAccess, from: string, to: string): boolean {
-    const [source, receiver] = [this.#devices.get(from)?.participant, this.#devices.get(to)?.participant];
+    const source = this.#devices.get(from)?.participant;
+    const receiver = this.#devices.get(to)?.participant;
     if (source === undefined || receiver === undefined || source.addresses().length === 0 || source.site !== receiver.site) return false;
     const { pools } = receiver.gate().membership;
     return peerPoolsOf(source.gate().membership).some((pool) => pools.includes(pool)) && access.allows(source.gate(), source.site);

@@ -78,7 +78,8 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     record: (object) => store.recordObjects([object], clock.wall()),
   });
   const presignGet: Objects['presignGet'] = (ref, ttlSeconds) => objects.presignGet(ref, ttlSeconds);
-  const [direct, revocable] = [toolsWith(presignGet, false), toolsWith(objects.presignRevocable ?? presignGet, true)];
+  const direct = toolsWith(presignGet, false);
+  const revocable = toolsWith(objects.presignRevocable ?? presignGet, true);
   const rules = rememberSigned<PoolRules>(() => clock.now(), RULES_MS);
 
   /** Revocable URLs cost a request to the coordinator with S3, and a merge's list for each device. A grid without pools needs neither. */

@@ -131,7 +131,8 @@ export class TableRows {
 const TOO_LONG = `it is longer than ${MAX_ROW_BYTES} bytes`;
 
 function pageOf(pages: readonly Page[], index: number): Page | undefined {
-  let [low, high] = [0, pages.length - 1];
+  let low = 0;
+  let high = pages.length - 1;
   while (low < high) {
     const middle = Math.ceil((low + high) / 2);
     if ((pages[middle]?.firstRow ?? 0) <= index) low = middle;

@@ -53,7 +53,12 @@ export async function* readEvidence({ store, objects }: EvidenceSource, job: Job
     for (const { index, output } of job.spec.merge ? shards : [])
       if (output !== null && !isMergeShard(job.spec, index)) mapOutputs.push(output);
     const groups = await groupsByComparator(objects, job, votes);
-    const inputDigests = job.spec.open && (await store.appendedDigests(job.id, shards.map(({ index }) => index))); // prettier-ignore
+    const inputDigests =
+      job.spec.open &&
+      (await store.appendedDigests(
+        job.id,
+        shards.map(({ index }) => index),
+      ));
     yield { job, mapOutputs, shards, votes, publicKeys, formerKeys, ...(groups && { groups }), ...(inputDigests && { inputDigests }) };
   }
 }

@@ -59,7 +59,8 @@ async function obstacle(earlier: JobRow, job: JobRow, objects: Source['objects']
 }
 
 async function fileChanges(before: JobSpec, after: JobSpec, objects: Source['objects']): Promise<string[]> {
-  const [old, now] = [await entriesOf(before, objects), await entriesOf(after, objects)];
+  const old = await entriesOf(before, objects);
+  const now = await entriesOf(after, objects);
   const paths =
     old === null || now === null ? [] : [...new Set([...now.keys(), ...old.keys()])].filter((path) => old.get(path) !== now.get(path));
   if (paths.length === 0) return ['the working directory or the shared inputs changed'];

@@ -18,7 +18,8 @@ export const LINKED_INPUTS = 'it ran before an upgrade, when agents gave such in
 
 /** The number of files in a bundle. It reads the listing only until the number exceeds what an older agent mounts. */
 export async function countFiles(objects: Pick<Objects, 'open'>, { sha256 }: ObjectRef): Promise<number> {
-  let [text, count] = ['', 0];
+  let text = '';
+  let count = 0;
   for await (const chunk of (await objects.open(sha256))?.stream ?? []) {
     text += Buffer.from(chunk as Uint8Array).toString('latin1');
     const [, listing = '', contents] = text.split('\n', 3);

@@ -15,7 +15,8 @@ export function parseCursor(cursor: string): Delivered {
   let end = -1;
   return (cursor === '' ? [] : cursor.split(',')).map((part) => {
     const [, first, last = first] = /^(\d{1,7})(?:-(\d{1,7}))?$/.exec(part) ?? [];
-    const [from, to] = [Number(first), Number(last) + 1];
+    const from = Number(first);
+    const to = Number(last) + 1;
     if (!(from > end && to > from && to <= MAX_SHARDS)) {
       throw new GridError('BAD_REQUEST', 'cursor: this is not a position in the results', {
         path: 'cursor',

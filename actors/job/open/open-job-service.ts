@@ -153,7 +153,13 @@ async function readResults(
     return fits;
   });
   const results = await mapBounded(outcomes, MAX_PARALLEL_READS, async (outcome) => resultOf(outcome, await smallOutput(objects, outcome)));
-  return { results, cursor: cursorAfter(delivered, results.map(({ shard }) => shard)) }; // prettier-ignore
+  return {
+    results,
+    cursor: cursorAfter(
+      delivered,
+      results.map(({ shard }) => shard),
+    ),
+  };
 }
 
 /** Null also if the object cannot be read: its download then says why, and the other results are not held back. */

@@ -164,7 +164,8 @@ export class WorkerCalls {
 
   /** The attempt with this fence has decided the shard. */
   finished(index: number, fence: Fence | undefined, how: 'failed' | 'output' | 'empty'): void {
-    const [own, lease] = [this.#ownShards.get(index), this.#leases.get(index)];
+    const own = this.#ownShards.get(index);
+    const lease = this.#leases.get(index);
     this.#ownShards.delete(index);
     this.#leases.delete(index);
     if (own !== undefined) this.#endStored(own, { index });

@@ -37,7 +37,8 @@ export async function receiveSources(
   { id: jobId, spec, tenant }: JobRow,
   options: Pick<Import, 'at' | 'signal' | 'onProgress'> & { readonly takesTimes: (spec: JobSpec) => Promise<boolean> },
 ): Promise<Reception> {
-  const [{ store, objects }, { at }] = [services, options];
+  const { store, objects } = services;
+  const { at } = options;
   const ids = new Set(awaitedSources(spec));
   const hasUrls = awaitedUrls(spec).length > 0;
   if (ids.size === 0 && !hasUrls) return { type: 'received', spec };

@@ -69,7 +69,8 @@ async function* filesIn(
   range: { readonly from: number; readonly to: number },
 ): AsyncGenerator<SourceFile> {
   const [shards, votes] = await Promise.all([store.shardsOf(job.id, range), provingVotes(store, job, range)]);
-  const [inline, votesOf] = [outputsIn(votes), Map.groupBy(votes, ({ index }) => index)];
+  const inline = outputsIn(votes);
+  const votesOf = Map.groupBy(votes, ({ index }) => index);
   const explained = <T>(shard: number, work: Promise<T>): Promise<T> =>
     work.catch((error: unknown) => {
       if (!(error instanceof LostOutput || error instanceof FileSetError)) throw error;

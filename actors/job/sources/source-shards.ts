@@ -99,7 +99,8 @@ async function writePack(bytes: SourceBytes, items: readonly SourceItem[]) {
           `the folder ${item.path} of its sources is larger than ${OBJECT_LIMIT / MIB} MiB, the limit of a shard's input`,
         );
       }
-      const [offset, hash] = [end, createHash('sha256')];
+      const offset = end;
+      const hash = createHash('sha256');
       for (const source of item.isFolder ? [bytes.fileSet(item.files)] : item.files.map((file) => bytes.contents(file))) {
         for await (const chunk of source) {
           hash.update(chunk);

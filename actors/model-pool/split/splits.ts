@@ -314,7 +314,13 @@ export class Splits {
     const failures = this.#failures;
     let isQueued = false;
     const pool: PoolAccess = {
-      context, log: services.log, model, need, replicas, failures, hasQueue,
+      context,
+      log: services.log,
+      model,
+      need,
+      replicas,
+      failures,
+      hasQueue,
       // A pipeline may change while the pool serves its queue, which must not be entered again.
       changed() {
         if (isQueued) return;
@@ -339,12 +345,18 @@ export class Splits {
           }),
       allows: (host) => permits(hosts.settings, host) && !replicas.quarantined.includes(host.device),
       specOf: ({ from, to }, sequences) => ({
-        model: model.name, sha256: stored.sha256, from, to, isHead: to === need.model.cuts.at(-1), contextSize: model.contextSize, sequences,
+        model: model.name,
+        sha256: stored.sha256,
+        from,
+        to,
+        isHead: to === need.model.cuts.at(-1),
+        contextSize: model.contextSize,
+        sequences,
         kvCache: hosts.settings.kvCache,
       }),
       delivery: () => this.#source.deliveryOf(hosts.stored ?? stored),
       isClosed: () => this.#isClosed,
-    }; // prettier-ignore
+    };
     return pool;
   }
 }

@@ -42,7 +42,12 @@ export async function requireObjects(
   named: readonly NamedObject[],
   at: number,
 ): Promise<void> {
-  const available = await claimObjects(services, claimant, named.map(({ ref }) => ref), at); // prettier-ignore
+  const available = await claimObjects(
+    services,
+    claimant,
+    named.map(({ ref }) => ref),
+    at,
+  );
   for (const { path, ref } of named) {
     const stored = available.get(ref.sha256);
     if (stored === undefined)
@@ -91,7 +96,13 @@ async function claimBatch(
   const staged = await lookUp(refs, (sha256) => objects.headStaged(tenant, sha256));
   const stagedHashes = new Set(staged.map(({ sha256 }) => sha256));
   const others = refs.filter(({ sha256 }) => !stagedHashes.has(sha256));
-  const ownedHashes = others.length === 0 ? new Set() : await store.ownedObjects(tenant, others.map(({ sha256 }) => sha256)); // prettier-ignore
+  const ownedHashes =
+    others.length === 0
+      ? new Set()
+      : await store.ownedObjects(
+          tenant,
+          others.map(({ sha256 }) => sha256),
+        );
   const owned = [...staged, ...others.filter(({ sha256 }) => ownedHashes.has(sha256))];
   if (owned.length === 0) return [];
   await store.grantObjects(tenant, owned, at);

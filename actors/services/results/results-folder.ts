@@ -78,7 +78,8 @@ export class ResultsFolder {
 
   /** A record is spooled, because its size must be known first. */
   async addRecord(path: string, parts: AsyncIterable<string | Uint8Array> | Iterable<string>): Promise<void> {
-    const [spool, hash] = [new Spool(), createHash('sha256')];
+    const spool = new Spool();
+    const hash = createHash('sha256');
     try {
       for await (const part of parts) {
         spool.write(Buffer.from(part));

@@ -176,7 +176,8 @@ function wishOf({ members, workMs }: Group, view: JobView, hasRoom: boolean): Wi
   };
   if (running.length > 0 || suspension === undefined || waitedMs < (suspension.endsInMs === undefined ? MOVE_AFTER_MS : COPY_AFTER_MS))
     return mayCopy ? wish : undefined;
-  const [lossMs, waits] = [progressMs - savedMs, waitMs(suspension, waitedMs, 'likely')];
+  const lossMs = progressMs - savedMs;
+  const waits = waitMs(suspension, waitedMs, 'likely');
   const move = {
     // The progress may be that of a long shard, and not of a slow machine.
     workMs: lossMs + leader.leftMs,

@@ -54,7 +54,8 @@ export class SecretVault {
 
   /** @throws GridError NOT_FOUND if one of them does not exist; CONFLICT if it cannot be decrypted */
   async read(tenant: string, names: readonly string[]): Promise<[name: string, value: string][]> {
-    const [rows, keys] = [await this.#store.listSecrets(tenant), this.#keys.list()];
+    const rows = await this.#store.listSecrets(tenant);
+    const keys = this.#keys.list();
     return names.map((name, n) => {
       const path = `secrets[${n}]`;
       const row = rows.find((each) => each.name === name);

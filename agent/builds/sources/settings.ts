@@ -55,7 +55,8 @@ export function words(text: string | undefined, separator = /[\s,]+/): string[] 
 /** The INI dialects of pip and npm. Keys are `section.key`, or `key` before the first section. An indented line continues a value. */
 export function parseIni(text: string): Map<string, string> {
   const values = new Map<string, string>();
-  let [section, key] = ['', ''];
+  let section = '';
+  let key = '';
   for (const line of text.split(/\r?\n/).filter((each) => !/^\s*([#;]|$)/.test(each))) {
     const heading = /^\[(.*)\]\s*$/.exec(line)?.[1];
     // In pip's files a colon may stand for the equals sign. npm's keys contain colons.

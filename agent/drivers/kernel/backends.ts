@@ -94,7 +94,8 @@ export async function runKnownKernel(context: DriverContext, language: KernelLan
     await writeFile(request.inputPath, Uint32Array.from(KNOWN_INPUT));
     const result = await completeOutput(request, () => runKernel({ ...context, gpus }, language, request));
     if (!result.ok) return missingOf(result);
-    const [actual, expected] = [new Uint32Array(new Uint8Array(await readFile(request.outputPath)).buffer).join(), KNOWN_OUTPUT.join()];
+    const actual = new Uint32Array(new Uint8Array(await readFile(request.outputPath)).buffer).join();
+    const expected = KNOWN_OUTPUT.join();
     return actual === expected ? null : { missing: `its GPU computes wrongly: ${actual} instead of ${expected}`, isFault: true };
   } finally {
     await rm(folder, { recursive: true, force: true });

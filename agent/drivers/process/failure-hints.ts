@@ -107,7 +107,8 @@ export function ownLimitIn(stderr: string): string | undefined {
 /** The cause that a program's exit code and stderr point to, or null. */
 export function causeOf(code: number | null, stderr: string, surroundings: Surroundings, exists = existsSync): string | null {
   const lines = stderr.trimEnd().split('\n').slice(-LAST_LINES);
-  const [text, last] = [`${lines.join('\n')}${stderr.includes('\r\n') ? '\r' : ''}`, lines.slice(-3).join('\n')];
+  const text = `${lines.join('\n')}${stderr.includes('\r\n') ? '\r' : ''}`;
+  const last = lines.slice(-3).join('\n');
   if (CARRIAGE_RETURN.test(text)) return `a script ${CRLF_PROBLEM}`;
   const command = code === 126 || code === 127 ? NOT_STARTED.exec(last)?.[1] : undefined;
   const problem = command === undefined ? null : commandProblem(command, surroundings);

@@ -17,7 +17,8 @@ export function followOomKills(read: () => string = () => readKernelFile('/proc/
   let older = newer;
   return {
     sample() {
-      [older, newer] = [newer, count()];
+      older = newer;
+      newer = count();
     },
     areRecent: () => count() !== older,
   };

@@ -33,7 +33,8 @@ export async function prepareOverlay(layers: readonly Layer[], owner: number | u
   // The kernel refuses a folder that is listed twice.
   const distinct = layers.filter((layer, n) => n === layers.findLastIndex(({ folder }) => folder === layer.folder));
   for (const layer of distinct) {
-    const [stamp, known] = [stampOf(layer), applied.get(layer.entries)];
+    const stamp = stampOf(layer);
+    const known = applied.get(layer.entries);
     const done = known?.stamp === stamp ? known.done : setAttributes(layer, owner);
     applied.set(layer.entries, { stamp, done });
     await done.catch((error: unknown) => {

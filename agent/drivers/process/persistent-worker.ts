@@ -181,7 +181,8 @@ class PersistentWorker implements KeptWorker {
 
   /** Resolves to the reply that ends the lease: an empty result, unless its last call has failed or has a large one. */
   async #serveCalls(shard: WorkerShard, header: object, calls: LeasedCalls): Promise<Reply> {
-    let [served, repliedSeconds] = [0, 0];
+    let served = 0;
+    let repliedSeconds = 0;
     shard.rest();
     for (let input = await calls.next(); input !== null && this.isIdle; input = await calls.next()) {
       // The failure of a call must not quote an earlier one.
@@ -192,7 +193,8 @@ class PersistentWorker implements KeptWorker {
       shard.rest();
       if ((await shard.request.areFilesIntact?.()) === false) return { type: 'error', message: 'its files are damaged' };
       calls.reply(Buffer.concat(shard.callResult), shard.seconds - repliedSeconds);
-      [served, repliedSeconds] = [served + 1, shard.seconds];
+      served = served + 1;
+      repliedSeconds = shard.seconds;
     }
     // A worker that ends between two calls fails neither. One that ends before the first must fail it, or it would be started for ever.
     return this.isIdle || (served > 0 && !shard.request.signal.aborted) ? { type: 'result' } : null;

@@ -82,7 +82,11 @@ export function takeCheckpoints(
     const isInTime = await until(handlers > 0 ? HANDLER_MS : Math.min(HANDLER_MS, order.everyMs), async () => {
       if (suspension.isPaused() || (awaitsChange && isRequested)) return true;
       const now = await store.fingerprint();
-      if (now !== seen) [seen, quietSince, awaitsChange] = [now, clock.now(), false];
+      if (now !== seen) {
+        seen = now;
+        quietSince = clock.now();
+        awaitsChange = false;
+      }
       if (awaitsChange || clock.now() - quietSince < QUIET_MS) return false;
       return !(await tree.openFiles()).some(({ path, isWritable }) => isWritable && path.startsWith(`${tree.checkpointPath}/`));
     });

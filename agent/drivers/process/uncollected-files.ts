@@ -98,7 +98,12 @@ async function workdirWarnings(lease: Lease, process: PreparedProcess): Promise<
 
 function listOf(names: readonly string[]): string {
   const more = names.length >= MAX_FOUND ? ' and many more' : names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : '';
-  return names.slice(0, MAX_NAMED).map((name) => shellWord(name.slice(0, 150))).join(', ') + more; // prettier-ignore
+  return (
+    names
+      .slice(0, MAX_NAMED)
+      .map((name) => shellWord(name.slice(0, 150)))
+      .join(', ') + more
+  );
 }
 
 /** A path without wildcards fails each shard that does not write it, so only a job of one shard is given such paths. */

@@ -31,7 +31,8 @@ export class FrameDecoder {
     while (true) {
       if (this.#open === null) {
         if (this.#rest.length < SIZES_BYTES) return;
-        const [headerSize, bodySize] = [this.#rest.readUInt32LE(0), this.#rest.readUInt32LE(4)];
+        const headerSize = this.#rest.readUInt32LE(0);
+        const bodySize = this.#rest.readUInt32LE(4);
         if (headerSize > MAX_WORKER_HEADER_BYTES)
           throw new WorkerProtocolError(`it announced a header of ${headerSize} bytes, and the limit is ${MAX_WORKER_HEADER_BYTES}`);
         if (this.#rest.length < SIZES_BYTES + headerSize) return;

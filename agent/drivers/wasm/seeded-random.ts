@@ -36,7 +36,10 @@ export function seededBytes(args: readonly string[]): SeededBytes {
     },
     state: () => [a >>> 0, b >>> 0, c >>> 0, counter >>> 0],
     resume(state) {
-      [a, b, c, counter] = [state[0] | 0, state[1] | 0, state[2] | 0, state[3] | 0];
+      a = state[0] | 0;
+      b = state[1] | 0;
+      c = state[2] | 0;
+      counter = state[3] | 0;
     },
   };
 }

@@ -24,7 +24,9 @@ export interface Vocabulary {
   readonly isSpaced: boolean;
 }
 
-const [NORMAL, UNKNOWN, CONTROL] = [1, 2, 3];
+const NORMAL = 1;
+const UNKNOWN = 2;
+const CONTROL = 3;
 
 /** Some vocabularies, such as DeepSeek's, declare their turn marks as user-defined tokens. Those have a bar in their name. */
 function isControlName(piece: string, type: number | undefined): boolean {

@@ -196,7 +196,8 @@ class PythonInterpreter extends LibraryInterpreter {
   #binary(node: Node, scope: Environment): Value {
     const operator = node.operator?.value ?? '';
     if (operator === 'and' || operator === 'or') return super.evaluate(node, scope);
-    const [left, right] = [this.evaluate(node.left, scope), this.evaluate(node.right, scope)];
+    const left = this.evaluate(node.left, scope);
+    const right = this.evaluate(node.right, scope);
     const result = operate(operator, left, right);
     return result === undefined ? super.evaluate({ ...node, left: constant(left), right: constant(right) }, scope) : wrap(result);
   }
@@ -215,7 +216,8 @@ class PythonInterpreter extends LibraryInterpreter {
 
   #member(node: Node, scope: Environment): Value {
     if (node.computed !== true || node.property?.type === 'SliceExpression') return super.evaluate(node, scope);
-    const [object, key] = [this.evaluate(node.object, scope), this.evaluate(node.property, scope)];
+    const object = this.evaluate(node.object, scope);
+    const key = this.evaluate(node.property, scope);
     if (object.value == null || key.value == null) return wrap(undefined);
     const property = object.value instanceof Map ? wrap(printed(key)) : key;
     return super.evaluate({ ...node, object: constant(object), property: constant(property) }, scope);

@@ -6,7 +6,11 @@ export interface ArgumentReader {
   push(text: string): { readonly json: string; readonly rest?: string };
 }
 
-const PYTHON_WORDS: ReadonlyMap<string, string> = new Map([['True', 'true'], ['False', 'false'], ['None', 'null']]); // prettier-ignore
+const PYTHON_WORDS: ReadonlyMap<string, string> = new Map([
+  ['True', 'true'],
+  ['False', 'false'],
+  ['None', 'null'],
+]);
 
 /** Text as the inside of a JSON string. */
 export function escaped(text: string): string {

@@ -138,7 +138,8 @@ function joinedUsers(messages: readonly Record<string, unknown>[]): Record<strin
   const joined: Record<string, unknown>[] = [];
   for (const message of messages) {
     const before = joined.at(-1);
-    const [first, second] = [before?.['content'], message['content']];
+    const first = before?.['content'];
+    const second = message['content'];
     if (before?.['role'] !== 'user' || message['role'] !== 'user') joined.push(message);
     else if (typeof first !== 'string' || typeof second !== 'string') before['content'] = [first, second].flat();
     else before['content'] = `${first}\n${second.startsWith('<tool_response>') ? '' : '\n'}${second}`;

@@ -66,7 +66,13 @@ export function assistantMessage({ content, reasoning = '', calls = [] }: Assist
   }
   if (reasoning === '') return message;
   if (shape.reasoningField !== 'blocks') return { ...message, [shape.reasoningField]: reasoning };
-  return { ...message, content: [{ type: 'thinking', thinking: reasoning }, { type: 'text', text }] }; // prettier-ignore
+  return {
+    ...message,
+    content: [
+      { type: 'thinking', thinking: reasoning },
+      { type: 'text', text },
+    ],
+  };
 }
 
 const PARAMETERS = { type: 'object', properties: { probeKey: { type: 'string', description: 'A key.' } }, required: ['probeKey'] };
@@ -85,8 +91,14 @@ export function traitsOf(source: string, render: Render): TemplateTraits {
   const message = (role: string, text: string): object => ({ role, content: contentOf(text, { blocks }) });
   const user = message('user', 'probeUser');
   const usual: MessageShape = {
-    blocks, textArguments: false, nullContent: false, shortIds: false, inlineResults: false, reasoningField: 'reasoning_content', textBesideReasoning: true,
-  }; // prettier-ignore
+    blocks,
+    textArguments: false,
+    nullContent: false,
+    shortIds: false,
+    inlineResults: false,
+    reasoningField: 'reasoning_content',
+    textBesideReasoning: true,
+  };
   const exchange = (shape: MessageShape, turn: Partial<AssistantTurn> = {}, id = SHORT_ID): string => {
     const calls = [{ id, name: 'probeTool', arguments: shape.textArguments ? '{"probeKey": "probeValue"}' : { probeKey: 'probeValue' } }];
     const result = { ...message('tool', 'probeResult'), name: 'probeTool', tool_call_id: id };

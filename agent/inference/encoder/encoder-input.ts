@@ -40,7 +40,8 @@ export async function embeddingInput(input: string | readonly number[], name: st
   const { begin, end } = model;
   const given = typeof input === 'string' ? (await segmentOf(input, name, options)).tokens : checkVocabulary(input, model.vocabularySize);
   // A client's tokens may be enclosed already.
-  const [from, to] = [given[0] === begin[0] ? 1 : 0, given.at(-1) === end[0] ? -1 : given.length];
+  const from = given[0] === begin[0] ? 1 : 0;
+  const to = given.at(-1) === end[0] ? -1 : given.length;
   const own = typeof input === 'string' ? given : given.slice(from, to);
   const room = truncation === undefined ? Infinity : limitOf(options) - begin.length - end.length;
   const tokens = [...begin, ...cutTokens(own, room, truncation?.side), ...end];
@@ -58,7 +59,8 @@ export async function pairInputs(query: string, options: InputOptions): Promise<
     segment.tokens.length <= length ? segment : { tokens: cutTokens(segment.tokens, length, truncation?.side), text: null };
   const asked = cut(await segmentOf(query, 'query', options), truncation?.maxQueryTokens);
   return async (document, name) => {
-    let [first, second] = [asked, cut(await segmentOf(document, name, options), truncation?.maxDocumentTokens)];
+    let first = asked;
+    let second = cut(await segmentOf(document, name, options), truncation?.maxDocumentTokens);
     for (;;) {
       const tokens = await model.join(first, second);
       const excess = truncation === undefined ? 0 : tokens.length - limitOf(options);

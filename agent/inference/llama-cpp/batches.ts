@@ -88,7 +88,8 @@ export class Batches {
   /** llama.cpp computes the rows of sequences together if their ids are consecutive and ascending, and separately if they descend. */
   #nextBatch(): Queued[] {
     const { size, order } = this.#options;
-    const [batch, later]: [Queued[], Queued[]] = [[], []];
+    const batch: Queued[] = [];
+    const later: Queued[] = [];
     let rows = 0;
     for (const queued of this.#queued) {
       const fits = rows === 0 || rows + queued.part.tokens.length <= size;

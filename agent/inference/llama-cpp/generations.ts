@@ -220,9 +220,22 @@ export class Generations {
       const pool = this.#pool;
       const rounds = loaded.turnsOf({ canWait: (request.priority ?? 0) < 0, cancelled: cancel.signal });
       const { likelihoods, ...result } = await runGeneration({
-        loaded, pool, tenant, prompt, marked, place, grammar, request, credit, batcher, cancelled: cancel.signal, rounds, likelihoods: command.likelihoods === true,
-        drafts: command.drafts === true, onEnding: (ending) => send({ type: 'ending', id: command.id, ending }),
-      }); // prettier-ignore
+        loaded,
+        pool,
+        tenant,
+        prompt,
+        marked,
+        place,
+        grammar,
+        request,
+        credit,
+        batcher,
+        cancelled: cancel.signal,
+        rounds,
+        likelihoods: command.likelihoods === true,
+        drafts: command.drafts === true,
+        onEnding: (ending) => send({ type: 'ending', id: command.id, ending }),
+      });
       const proof = { prompt: tokensDigestOf(prompt, sha256), ...loaded.origin, ...(likelihoods && { likelihoods: [...likelihoods] }) };
       return { ...result, promptTokens, proof };
     } catch (error) {

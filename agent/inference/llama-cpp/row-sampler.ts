@@ -24,7 +24,10 @@ export class RowSampler {
     const changes = biases?.();
     const penalised = repetition?.tokens() ?? [];
     this.#sampler.applyConfig({
-      temperature, topP, minP, seed,
+      temperature,
+      topP,
+      minP,
+      seed,
       ...(topK !== null && { topK }),
       ...(changes && { tokenBiasKeys: Uint32Array.from(changes.keys()), tokenBiasValues: Float32Array.from(changes.values()) }),
       ...(repetition && {
@@ -35,7 +38,7 @@ export class RowSampler {
         repeatPenaltyMaxTokens: Math.max(PENALTY_WINDOW, penalised.length),
       }),
       ...(grammar && { grammarEvaluationState: addonGrammarOf(grammar) }),
-    }); // prettier-ignore
+    });
   }
 
   /** Undefined if no token is left to draw. */

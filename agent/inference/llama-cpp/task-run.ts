@@ -52,7 +52,13 @@ async function score(task: ScoreTask, options: TaskOptions): Promise<void> {
 /** Reports each token of a prompt with its likelihood. Without an end token, the prompt may fill the whole context. */
 async function scorePrompt(task: ScorePromptTask, options: TaskOptions): Promise<void> {
   const { loaded, pause, values } = options;
-  const { model, tokenizer, purpose, bytesOf, options: { contextSize } } = loaded; // prettier-ignore
+  const {
+    model,
+    tokenizer,
+    purpose,
+    bytesOf,
+    options: { contextSize },
+  } = loaded;
   if (purpose !== 'text') throw new Failure('UNSUPPORTED', `the model is made for ${purpose} and does not generate text`);
   const parts = plainPrompt(model, task);
   const [first, ...rest] = await tokenizer.read(parts, { room: contextSize - Number(task.withEnd), contextSize, pause });

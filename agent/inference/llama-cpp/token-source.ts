@@ -65,10 +65,14 @@ export function samplerSettings(sampling: SamplingOptions, history: PenaltyHisto
   const added = repetition === undefined ? sampling : { ...sampling, frequencyPenalty: 0, presencePenalty: 0 };
   const isBiased = (added.logitBias?.length ?? 0) > 0 || isPenalised(added);
   return {
-    temperature, topP, topK, minP, seed,
+    temperature,
+    topP,
+    topK,
+    minP,
+    seed,
     ...(repetition && { repetition: { ...repetition, frequencyPenalty, presencePenalty } }),
     ...(isBiased && { biases: () => logitChanges(added, history.counts) }),
-  }; // prettier-ignore
+  };
 }
 
 /**

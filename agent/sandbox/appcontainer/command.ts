@@ -18,7 +18,8 @@ import { type LaunchReport, LINK } from './serve-launch.ts';
 
 const NOT_STARTED: CommandExit = { kind: 'exit', code: 127, signal: null, startError: 'ENOENT', maxResidentBytes: 0, leftovers: 0 };
 /** From the Windows SDK's winerror.h. mingw-w64's headers lack them, so they are not in `WIN`. */
-const [ERROR_VIRUS_INFECTED, ERROR_ELEVATION_REQUIRED] = [225, 740];
+const ERROR_VIRUS_INFECTED = 225;
+const ERROR_ELEVATION_REQUIRED = 740;
 /** The errors of `CreateProcessW` that the job has caused. */
 const START_ERRORS: ReadonlyMap<number | null, string> = new Map([
   [WIN.ERROR_FILE_NOT_FOUND, 'ENOENT'],

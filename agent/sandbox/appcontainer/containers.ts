@@ -77,7 +77,9 @@ export function openContainers(win32: Win32): Containers {
   }
 
   async function changeAccess(file: string, sid: Pointer, mode: number, entries: readonly Entry[]): Promise<void> {
-    const [list, descriptor, changed]: [[Pointer], [Pointer], [Pointer]] = [[null], [null], [null]];
+    const list: [Pointer] = [null];
+    const descriptor: [Pointer] = [null];
+    const changed: [Pointer] = [null];
     const name = path.toNamespacedPath(file);
     const kind = [WIN.SE_FILE_OBJECT, WIN.DACL_SECURITY_INFORMATION];
     try {
@@ -99,7 +101,8 @@ export function openContainers(win32: Win32): Containers {
   /** With the ids of the folders, which may be deleted and made again. */
   const sharedFolders = new Set<string>();
   async function share(folder: string): Promise<string> {
-    const [sid, key] = [capabilityOf(folder), `${(await stat(folder, { bigint: true })).ino} ${folder}`];
+    const sid = capabilityOf(folder);
+    const key = `${(await stat(folder, { bigint: true })).ino} ${folder}`;
     if (!sharedFolders.has(key)) await changeAccess(folder, nativeCopy(win32, sid), WIN.GRANT_ACCESS, entriesFor(false, true));
     sharedFolders.add(key);
     return sid.toString('hex');

@@ -10,7 +10,8 @@ export interface Descriptor {
   readonly handle: bigint;
 }
 
-const [COUNT_BYTES, HANDLE_BYTES] = [4, 8];
+const COUNT_BYTES = 4;
+const HANDLE_BYTES = 8;
 
 export function encodeDescriptors(descriptors: readonly Descriptor[]): Buffer {
   const block = Buffer.alloc(COUNT_BYTES + descriptors.length * (1 + HANDLE_BYTES));

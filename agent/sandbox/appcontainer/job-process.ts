@@ -158,7 +158,8 @@ function createProcess(win32: Win32, { argv, cwd, environment, processes, descri
   // A console is a process of its own. Without a hidden one, each child of a command would open a window.
   const consoleFlag = processes === 1 ? WIN.DETACHED_PROCESS : WIN.CREATE_NO_WINDOW;
   const flags = consoleFlag | WIN.CREATE_UNICODE_ENVIRONMENT | WIN.EXTENDED_STARTUPINFO_PRESENT;
-  const [line, variables] = [wideString(commandLineOf(argv)), wideString(environmentBlockOf(environment))];
+  const line = wideString(commandLineOf(argv));
+  const variables = wideString(environmentBlockOf(environment));
   const created = { hProcess: null as Pointer, hThread: null as Pointer };
   mustCall(win32, 'CreateProcessW', argv[0], line, null, null, 1, flags, variables, cwd, startup, created);
   win32.call('CloseHandle', created.hThread);

@@ -57,7 +57,8 @@ function markOf(supervisor: number): number {
 
 /** Kills this user's commands whose supervisor was killed, also together with an earlier agent. */
 export function killOrphans(): Promise<void> {
-  const [first, user] = [markOf(0), `\nUid:\t${process.getuid?.()}\t`];
+  const first = markOf(0);
+  const user = `\nUid:\t${process.getuid?.()}\t`;
   const liveStatus = (pid: number): string => readKernelFile(`/proc/${pid}/status`).replace(/^.*\(zombie\).*$/s, '');
   function isOrphan(pid: number): boolean {
     const supervisor = Number(/^Max file locks +\d+ +(\d+) /m.exec(readKernelFile(`/proc/${pid}/limits`))?.[1]) - first;
@@ -82,7 +83,8 @@ export async function startCommand(
   const stdio = Array.from({ length: hasChannel ? 5 : 3 }, () => 'pipe' as const);
   const child = spawn(perl, [...args, '-e', SUPERVISOR, arch], { env: {}, stdio, detached: true });
   if (child.pid === undefined) await once(child, 'spawn');
-  const [supervisor, gone] = [Number(child.pid), endOf(child)];
+  const supervisor = Number(child.pid);
+  const gone = endOf(child);
   lowerPriority(supervisor);
   preferForOomKill(supervisor);
   let state: 'starting' | 'running' | 'ended' = 'starting';

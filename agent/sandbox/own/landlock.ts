@@ -7,8 +7,17 @@ import type { TreeOptions } from '../process-tree.ts';
 
 /** The Landlock ruleset of a command. The bits are those of linux/landlock.h. */
 
-const [EXECUTE, WRITE_FILE, READ_FILE, READ_DIR, REMOVE_FILE, MAKE_REG, TRUNCATE] = [0x1, 0x2, 0x4, 0x8, 0x20, 0x100, 0x4000];
-const [ALL_OF_ABI_2, RESOLVE_UNIX, BIND_AND_CONNECT, SOCKETS_AND_SIGNALS] = [0x3fff, 0x10000, 3, 3];
+const EXECUTE = 0x1;
+const WRITE_FILE = 0x2;
+const READ_FILE = 0x4;
+const READ_DIR = 0x8;
+const REMOVE_FILE = 0x20;
+const MAKE_REG = 0x100;
+const TRUNCATE = 0x4000;
+const ALL_OF_ABI_2 = 0x3fff;
+const RESOLVE_UNIX = 0x10000;
+const BIND_AND_CONNECT = 3;
+const SOCKETS_AND_SIGNALS = 3;
 const CHANGE = READ_FILE | WRITE_FILE | TRUNCATE;
 
 /** The first ABI that restricts each of these. ABI 1 is not used: it forbids every move of a file to another folder, which many programs need. */

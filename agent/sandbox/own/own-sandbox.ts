@@ -64,7 +64,8 @@ async function openTree(tools: OwnTools, { program, ...options }: TreeOptions): 
     environment: environmentOf,
     async start(folders, command, grants) {
       // Node looks for both in the folders above a script, and must not find those around the agent's state folder.
-      const [manifest, packages] = [path.join(folders.root, 'package.json'), `${prefix}/node_modules`];
+      const manifest = path.join(folders.root, 'package.json');
+      const packages = `${prefix}/node_modules`;
       await writeFile(manifest, '{}');
       if (prefix !== undefined && existsSync(packages)) await symlink(packages, path.join(folders.root, 'node_modules'));
       if (prefix !== undefined) await relocateCommands(folders.work, prefix, options);

@@ -62,12 +62,17 @@ function scaleText({ demand, machines, requested, unserved }: PoolScale): string
 export async function autoscale(pool: string, command: readonly string[], options: AutoscaleOptions): Promise<void> {
   const max = parseWhole(options.max, '--max', 1, MAX_MACHINES);
   const ttlSeconds = parseSeconds(options.startTimeout, '--start-timeout', 30);
-  const [client, { url, key }, run] = [clientOf(options), connectionOf(options), randomUUID()];
+  const client = clientOf(options);
+  const { url, key } = connectionOf(options);
+  const run = randomUUID();
   let scale = await client.autoscalePool(pool, { run, max, isFailing: false });
   const inherited = Object.fromEntries(Object.entries(process.env).filter(([, value]) => key === undefined || !value?.includes(key)));
   /** The tokens of failed commands, with the times of their requests. They count against the bound until the grid has revoked them. */
   const failed = new Map<string, number>();
-  let [failures, failedAt, retryAt, shown] = [0, 0, 0, ''];
+  let failures = 0;
+  let failedAt = 0;
+  let retryAt = 0;
+  let shown = '';
   const show = (text: string): void => void (text !== shown && say((shown = text)));
 
   async function request(): Promise<void> {

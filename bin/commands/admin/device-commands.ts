@@ -183,7 +183,8 @@ export function deviceCommands(program: Command): void {
       const client = clientOf(options);
       if (given !== undefined) {
         const id = await findDevice(client, given);
-        const [device, trust] = [await client.device(id), await client.deviceTrust(id)];
+        const device = await client.device(id);
+        const trust = await client.deviceTrust(id);
         const resources = await client.deviceResources(id).catch(unlessUnavailable);
         if (options.json) return printJson({ ...device, trust, resources });
         printDevices([device]);

@@ -25,7 +25,8 @@ export function erasureCommands(program: Command): void {
     .option('--wait', WAIT)
     .action(async (ids: string[], options: ErasuresOptions) => {
       const client = clientOf(options);
-      const [jobs, erasures]: [string[], ErasureDetail[]] = [[], []];
+      const jobs: string[] = [];
+      const erasures: ErasureDetail[] = [];
       for (const given of ids) jobs.push(await findJob(client, given, undefined, note));
       for (const id of jobs) await client.eraseJob(id);
       for (const id of jobs) erasures.push(await show(client, id, options));

@@ -39,7 +39,8 @@ export function secretCommands(program: Command): void {
   ofTenant(
     secrets.command('set').argument('<name>').description('create or replace a secret; the value comes from a prompt or standard input'),
   ).action(async (name: string, options: Options) => {
-    const [client, checked] = [clientOf(options), checkedName(name)];
+    const client = clientOf(options);
+    const checked = checkedName(name);
     const value = await (process.stdin.isTTY ? promptFor(name) : readPipedSecret(process.stdin));
     const secret = await client.setSecret(checked, value, options.tenant);
     notePreviousOwner(`the replaced secret ${name}`, secret, '; all jobs of the tenant now get your value');

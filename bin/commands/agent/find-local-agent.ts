@@ -50,7 +50,8 @@ export function notRunning(...folders: string[]): GridError {
  */
 export async function findLocalAgent(state: string | undefined): Promise<LocalAgent> {
   const folders = (state === undefined ? USUAL_FOLDERS : [state]).map((folder) => path.resolve(folder));
-  const [running, stopped]: [string[], string[]] = [[], []];
+  const running: string[] = [];
+  const stopped: string[] = [];
   let foreign: string | undefined;
   for (const folder of folders) {
     const owner = await ownerOf(folder);

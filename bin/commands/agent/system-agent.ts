@@ -41,7 +41,8 @@ export type ControlReply = z.infer<typeof ControlReply>;
 export function adminLimitsOf(environment: NodeJS.ProcessEnv): MachineLimits {
   let limits: MachineLimits = { ownerAny: 'forbid' };
   for (const setting of Object.values(MACHINE_SETTINGS)) {
-    const [option, { variable }] = [optionOf(setting), setting];
+    const option = optionOf(setting);
+    const { variable } = setting;
     try {
       if (environment[variable]) limits = settingsAfter(limits, changeOf(MACHINE_SETTINGS, { [option]: environment[variable] }));
     } catch (cause) {

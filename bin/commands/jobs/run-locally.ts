@@ -105,7 +105,8 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
 async function findSandboxFor({ spec }: PackedJob, { shell }: LocalRun): Promise<FoundSandbox> {
   const found = await findSandbox({ installForSandbox, own: 'fallback' });
   if (found.sandbox.own === undefined) return found;
-  const [grade, fix] = ['this machine has the sandbox grade "own"', '`corpgrid doctor` says how to get the full sandbox'];
+  const grade = 'this machine has the sandbox grade "own"';
+  const fix = '`corpgrid doctor` says how to get the full sandbox';
   if (needsFullSandbox(spec))
     throw new GridError('BAD_CONFIGURATION', `${grade}, which ${OWN_SANDBOX_BARS.needs}`, { path: '--local', fix });
   if ((spec.resources?.sandbox ?? 'weak') !== 'weak')
@@ -140,7 +141,8 @@ async function rowAt(job: PackedJob, index: number): Promise<TableRow | null> {
       const end = chunk.indexOf(0x0a, start);
       if (line === index) parts.push(Buffer.from(chunk.subarray(start, end < 0 ? undefined : end)));
       if (end < 0) break;
-      [start, line] = [end + 1, line + 1];
+      start = end + 1;
+      line = line + 1;
     }
     if (line > index) break;
   }

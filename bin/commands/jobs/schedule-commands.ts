@@ -33,7 +33,8 @@ export function scheduleCommands(program: Command): void {
     .option(...PRUNE)
     .option('--replace', 'replace the schedule of this name')
     .action(async (name: string, file: string, options: Options) => {
-      const [{ cron, tz: timeZone, missed, overlap, replace, tenant }, client] = [options, clientOf(options)];
+      const { cron, tz: timeZone, missed, overlap, replace, tenant } = options;
+      const client = clientOf(options);
       const keep = keepOf(options);
       const jobs = await (await import('./submit-file.ts')).packFile(file, options);
       await (await import('./submit-packed.ts')).showUpload(client, jobs);

@@ -23,7 +23,8 @@ export interface WrittenTable {
 }
 
 function startOf(file: string): string {
-  const [descriptor, buffer] = [openSync(file, 'r'), Buffer.alloc(64 * 1024)];
+  const descriptor = openSync(file, 'r');
+  const buffer = Buffer.alloc(64 * 1024);
   try {
     return buffer.toString('utf8', 0, readSync(descriptor, buffer));
   } finally {

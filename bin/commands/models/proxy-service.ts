@@ -11,7 +11,8 @@ export function proxyServiceSetup(entry: string, folder: string): ServiceSetup {
     entry,
     nodeArguments: (options) => [entry, 'proxy', ...options],
     check(given) {
-      const [url, pin] = [textOption(given, '--url'), textOption(given, '--pin')];
+      const url = textOption(given, '--url');
+      const pin = textOption(given, '--pin');
       return checkLogin({ ...(url !== undefined && { url }), ...(pin !== undefined && { pin }) });
     },
   };

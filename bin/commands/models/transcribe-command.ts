@@ -28,7 +28,10 @@ interface Options extends GridOptions, Pick<TranscribeOptions, 'language' | 'pro
   readonly out?: string;
 }
 
-type Outcome = { readonly file: string; readonly out: string | null } & ({ readonly transcript: Transcript } | { readonly error: GridError }); // prettier-ignore
+type Outcome = { readonly file: string; readonly out: string | null } & (
+  | { readonly transcript: Transcript }
+  | { readonly error: GridError }
+);
 
 export function transcribeCommand(program: Command): void {
   withGrid(program.command('transcribe'))
@@ -40,7 +43,7 @@ export function transcribeCommand(program: Command): void {
         'text',
         ...Object.keys(FORMATS),
       ]),
-    ) // prettier-ignore
+    )
     .option('-o, --out <path>', 'write to this .txt, .srt, .vtt or .json file, or one file per recording into this folder')
     .option('--language <code>', 'language of the recordings, such as de (default: detected)')
     .option('--prompt <text>', 'names and terms whose spelling the model should follow')
@@ -52,7 +55,9 @@ export function transcribeCommand(program: Command): void {
 /** The format, and where each transcript goes; null is the standard output. It fails before any work if they cannot be written. */
 function planOutputs(files: readonly string[], { format, out, json }: Options): { format: TranscriptFormat; outs: (string | null)[] } {
   const isFolder = out !== undefined && statSync(out, { throwIfNoEntry: false })?.isDirectory() === true;
-  const named = Object.keys(FORMATS).find((known): known is Extension => !isFolder && path.extname(out ?? '').toLowerCase() === `.${known}`); // prettier-ignore
+  const named = Object.keys(FORMATS).find(
+    (known): known is Extension => !isFolder && path.extname(out ?? '').toLowerCase() === `.${known}`,
+  );
   const extension = format === 'text' ? 'txt' : (format ?? named ?? 'txt');
   const refuse = (message: string): GridError => new GridError('BAD_REQUEST', message, { path: '--out', fix: 'name a folder with --out' });
   if (out === undefined) {
@@ -63,7 +68,8 @@ function planOutputs(files: readonly string[], { format, out, json }: Options): 
   const stems = files.map((file) => path.parse(file).name);
   const names = stems.map((stem, n) => (stems.indexOf(stem) === stems.lastIndexOf(stem) ? stem : path.basename(files[n] ?? '')));
   const repeated = names.find((name, n) => names.indexOf(name) !== n);
-  if (repeated !== undefined) throw new GridError('BAD_REQUEST', `two recordings are named ${repeated}`, { fix: 'transcribe them into different folders' }); // prettier-ignore
+  if (repeated !== undefined)
+    throw new GridError('BAD_REQUEST', `two recordings are named ${repeated}`, { fix: 'transcribe them into different folders' });
   const folder = named === undefined ? out : path.dirname(out);
   mkdirSync(folder, { recursive: true });
   accessSync(folder, constants.W_OK);

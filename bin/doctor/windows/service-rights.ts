@@ -32,7 +32,8 @@ function isWritable(file: string): boolean {
 
 /** The other accounts to which a file's access list allows anything. */
 function strangersOf(win32: Win32, file: string): string[] {
-  const [descriptor, text]: [[Pointer], [Pointer]] = [[null], [null]];
+  const descriptor: [Pointer] = [null];
+  const text: [Pointer] = [null];
   const part = WIN.DACL_SECURITY_INFORMATION;
   const code = win32.call('GetNamedSecurityInfoW', file, WIN.SE_FILE_OBJECT, part, null, null, [null], null, descriptor);
   if (code !== 0) throw new Win32Error(`GetNamedSecurityInfoW for ${file}`, code);

@@ -32,7 +32,8 @@ export async function runTrialWorker(context: DriverContext): Promise<Verdict> {
   if (python === undefined) {
     return warn('not run: no Python was found', 'put one on the system’s PATH, or first let this agent run a job with `--conda python`');
   }
-  const [store, foreign] = [path.join(context.trialFolder, 'tenant'), path.join(context.trialFolder, 'other-tenant')];
+  const store = path.join(context.trialFolder, 'tenant');
+  const foreign = path.join(context.trialFolder, 'other-tenant');
   const folder = path.join(store, 'root');
   await cp(python, folder, { recursive: true, filter: (file) => COPIED.test(path.relative(python, file)) });
   await cp(path.join(ROOT, 'agent/builds/appcontainer.pth'), path.join(folder, 'Lib/site-packages/appcontainer.pth'));

@@ -65,7 +65,8 @@ export async function ensureIdentity({ stateFolder, marks, environment, args }: 
     if (!isDeepStrictEqual({ ...known, ...marks }, known)) await writeDurably(file, JSON.stringify({ ...known, ...marks }));
     return null;
   }
-  const [urls, token] = [environment['CORPGRID_URL'], environment['CORPGRID_TOKEN']];
+  const urls = environment['CORPGRID_URL'];
+  const token = environment['CORPGRID_TOKEN'];
   if (!urls || !token) {
     const missing = `set ${urls ? '' : 'CORPGRID_URL and '}CORPGRID_TOKEN in ${CONFIGURATION_FILE}`;
     if (differing.length === 0) return `this machine has not joined a grid: ${missing}`;

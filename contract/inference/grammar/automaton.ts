@@ -31,7 +31,13 @@ export function sizeOf({ sets, states }: Automaton): number {
 /** All but surrogates. */
 const CHARACTERS: readonly Range[] = without([[0xd800, 0xdfff]]);
 /** See `Gbnf.isLegacy`. */
-const LEGACY_CHARACTERS: readonly Range[] = [[0x09, 0x0a], [0x0d, 0x0d], [0x20, 0x7e], [0xa0, 0xd7ff], [0xe000, 0xfffd]]; // prettier-ignore
+const LEGACY_CHARACTERS: readonly Range[] = [
+  [0x09, 0x0a],
+  [0x0d, 0x0d],
+  [0x20, 0x7e],
+  [0xa0, 0xd7ff],
+  [0xe000, 0xfffd],
+];
 const MAX_REPEATS = 1_000;
 /** The repeat limit for a part that may be empty, because each repetition is searched for what may follow. */
 const MAX_EMPTY_REPEATS = 100;

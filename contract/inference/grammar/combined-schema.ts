@@ -26,10 +26,23 @@ const inBoth: Join = (a, b, effort) => {
   return listOf(a).filter((value) => known.has(jsonOf(value, effort)));
 };
 const JOINS: Readonly<Record<string, Join>> = {
-  type: commonTypes, required: both, pattern: both, enum: inBoth, items: combined, propertyNames: combined,
-  minimum: larger, exclusiveMinimum: larger, minLength: larger, minItems: larger, minProperties: larger,
-  maximum: smaller, exclusiveMaximum: smaller, maxLength: smaller, maxItems: smaller, maxProperties: smaller,
-}; // prettier-ignore
+  type: commonTypes,
+  required: both,
+  pattern: both,
+  enum: inBoth,
+  items: combined,
+  propertyNames: combined,
+  minimum: larger,
+  exclusiveMinimum: larger,
+  minLength: larger,
+  minItems: larger,
+  minProperties: larger,
+  maximum: smaller,
+  exclusiveMaximum: smaller,
+  maxLength: smaller,
+  maxItems: smaller,
+  maxProperties: smaller,
+};
 /** Annotations, which do not constrain the value. */
 const WORDS = new Set(['$schema', '$id', '$comment', '$defs', 'definitions', 'title', 'description', 'default', 'examples', 'deprecated']);
 
@@ -56,7 +69,8 @@ function listOf(value: unknown): readonly unknown[] {
 }
 
 function commonTypes(a: unknown, b: unknown): unknown {
-  const [some, others] = [new Set(listOf(a)), new Set(listOf(b))];
+  const some = new Set(listOf(a));
+  const others = new Set(listOf(b));
   const common = new Set([...some].filter((type) => others.has(type) || (type === 'integer' && others.has('number'))));
   if (others.has('integer') && some.has('number')) common.add('integer');
   const [first = null] = common;

@@ -18,7 +18,8 @@ export function integersBetween(from: bigint, to: bigint): string {
 
 /** Numbers of one length form a tree of digits; lengths that are covered completely share one rule. */
 function positive(from: bigint, to: bigint): string[] {
-  const [shortest, longest] = [String(from), String(to)];
+  const shortest = String(from);
+  const longest = String(to);
   const firstWhole = from === leastOf(shortest.length) ? shortest.length : shortest.length + 1;
   const lastWhole = to === leastOf(longest.length + 1) - 1n ? longest.length : longest.length - 1;
   if (shortest.length === longest.length && firstWhole > lastWhole) return [digits(shortest, longest)];
@@ -45,12 +46,15 @@ function anyDigits(min: number, max: number): string {
  */
 function digits(from: string, to: string): string {
   const rest = from.length - 1;
-  const [low, high] = [Number(from[0]), Number(to[0])];
-  const [lowRest, highRest] = [from.slice(1), to.slice(1)];
+  const low = Number(from[0]);
+  const high = Number(to[0]);
+  const lowRest = from.slice(1);
+  const highRest = to.slice(1);
   if (low === high) return rest === 0 ? `"${low}"` : `"${low}" ${digits(lowRest, highRest)}`;
   const lowWhole = /^0*$/.test(lowRest);
   const highWhole = /^9*$/.test(highRest);
-  const [first, last] = [lowWhole ? low : low + 1, highWhole ? high : high - 1];
+  const first = lowWhole ? low : low + 1;
+  const last = highWhole ? high : high - 1;
   const found: string[] = [];
   if (!lowWhole) found.push(`"${low}" ${digits(lowRest, '9'.repeat(rest))}`);
   if (first <= last) found.push(`[${first}-${last}]${anyDigits(rest, rest)}`);

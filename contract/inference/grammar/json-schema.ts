@@ -40,9 +40,25 @@ export class AmbiguousSchema extends UnsupportedSchema {
 
 /** Annotations, and keywords that are satisfied by how the grammar is made. */
 const WITHOUT_EFFECT = new Set([
-  '$schema', '$id', '$comment', '$defs', 'definitions', 'title', 'description', 'default', 'examples', 'deprecated', 'readOnly', 'writeOnly', 'strict',
-  'contentEncoding', 'contentMediaType', 'contentSchema', 'example', 'discriminator',
-]); // prettier-ignore
+  '$schema',
+  '$id',
+  '$comment',
+  '$defs',
+  'definitions',
+  'title',
+  'description',
+  'default',
+  'examples',
+  'deprecated',
+  'readOnly',
+  'writeOnly',
+  'strict',
+  'contentEncoding',
+  'contentMediaType',
+  'contentSchema',
+  'example',
+  'discriminator',
+]);
 const KNOWN: Readonly<Record<string, readonly string[]>> = {
   object: ['properties', 'required', 'additionalProperties', 'propertyNames', 'maxProperties', 'minProperties'],
   array: ['items', 'minItems', 'maxItems', 'prefixItems', 'additionalItems', 'uniqueItems'],
@@ -363,7 +379,8 @@ export class SchemaWriter {
       this.#cannot(place, key, `more than ${MAX_REPEATS}`);
       return fallback;
     };
-    const [min, max] = [count('minItems', 0), count('maxItems', Infinity)];
+    const min = count('minItems', 0);
+    const max = count('maxItems', Infinity);
     if (max < min) throw wrong(place, 'maxItems', "is less than 'minItems'");
     if (uniqueItems === true && max > 1) this.#cannot(place, 'uniqueItems');
     // Older schemas have the list in `items`, and what follows it in `additionalItems`.
@@ -390,7 +407,8 @@ export class SchemaWriter {
   #string(schema: Schema, place: Place): string {
     const { format, pattern = [] } = schema;
     const patterns: readonly unknown[] = Array.isArray(pattern) ? pattern : [pattern];
-    const [min, max] = [whole(schema['minLength'], 0, place, 'minLength'), whole(schema['maxLength'], Infinity, place, 'maxLength')];
+    const min = whole(schema['minLength'], 0, place, 'minLength');
+    const max = whole(schema['maxLength'], Infinity, place, 'maxLength');
     if (max < min) throw wrong(place, 'maxLength', "is less than 'minLength'");
     if (!patterns.every((one) => typeof one === 'string')) throw wrong(place, 'pattern', 'expected a string');
     this.#gbnf.effort.spend(patterns.reduce((sum, { length }) => sum + 1 + length / CHARACTERS_IN_STEP, 0));

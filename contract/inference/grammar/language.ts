@@ -72,7 +72,14 @@ export class Languages {
     }
     const [only] = flat;
     if (only === undefined) return this.none;
-    return flat.length === 1 ? only : this.#term('or', flat, 0n, flat.some(({ hasEmpty }) => hasEmpty)); // prettier-ignore
+    return flat.length === 1
+      ? only
+      : this.#term(
+          'or',
+          flat,
+          0n,
+          flat.some(({ hasEmpty }) => hasEmpty),
+        );
   }
 
   and(...parts: readonly Language[]): Language {
@@ -80,7 +87,14 @@ export class Languages {
     if (flat.includes(this.none)) return this.none;
     const [only] = flat;
     if (only === undefined) return this.all;
-    return flat.length === 1 ? only : this.#term('and', flat, 0n, flat.every(({ hasEmpty }) => hasEmpty)); // prettier-ignore
+    return flat.length === 1
+      ? only
+      : this.#term(
+          'and',
+          flat,
+          0n,
+          flat.every(({ hasEmpty }) => hasEmpty),
+        );
   }
 
   not(part: Language): Language {

@@ -107,7 +107,8 @@ function steps(value: number | bigint, places: number, rounding: Rounding): bigi
 
 function positive(low: bigint, high: bigint, places: number): string[] {
   const size = 10n ** BigInt(places);
-  const [first, last] = [low / size, high / size];
+  const first = low / size;
+  const last = high / size;
   const [firstPart, lastPart] = [low, high].map((bound) => (places === 0 ? '' : String(bound % size).padStart(places, '0'))) as [
     string,
     string,
@@ -131,19 +132,29 @@ function behindPoint(low: string, high: string): string {
 
 /** A grammar for the fraction digits from `low` to `high`, which are equally long. Trailing zeros are optional: 25 to 50 matches 3. */
 function digitsBetween(low: string, high: string, mayEnd: boolean): string {
-  const [first, last] = [Number(low[0]), Number(high[0])];
+  const first = Number(low[0]);
+  const last = Number(high[0]);
   const rest = low.length - 1;
-  const [lowRest, highRest] = [low.slice(1), high.slice(1)];
-  const [zeros, nines] = ['0'.repeat(rest), '9'.repeat(rest)];
+  const lowRest = low.slice(1);
+  const highRest = high.slice(1);
+  const zeros = '0'.repeat(rest);
+  const nines = '9'.repeat(rest);
   const alternatives: string[] = [];
   const add = (from: number, to: number, min: string, max: string): void => {
     if (from > to) return;
     const digit = from === to ? `"${from}"` : `[${from}-${to}]`;
-    alternatives.push(rest === 0 ? digit : min === zeros && max === nines ? `${digit} [0-9]{0,${rest}}` : `${digit} ${digitsBetween(min, max, min === zeros)}`); // prettier-ignore
+    alternatives.push(
+      rest === 0
+        ? digit
+        : min === zeros && max === nines
+          ? `${digit} [0-9]{0,${rest}}`
+          : `${digit} ${digitsBetween(min, max, min === zeros)}`,
+    );
   };
   if (first === last) add(first, last, lowRest, highRest);
   else {
-    const [lowWhole, highWhole] = [lowRest === zeros, highRest === nines];
+    const lowWhole = lowRest === zeros;
+    const highWhole = highRest === nines;
     if (!lowWhole) add(first, first, lowRest, nines);
     add(lowWhole ? first : first + 1, highWhole ? last : last - 1, zeros, nines);
     if (!highWhole) add(last, last, zeros, highRest);

@@ -17,14 +17,37 @@ const LAST = 0x10_ffff;
 export const MAX_PATTERN_LENGTH = 4_000;
 export const MAX_PATTERN_DEPTH = 50;
 const DIGITS: readonly Range[] = [[0x30, 0x39]];
-const WORD: readonly Range[] = [[0x30, 0x39], [0x41, 0x5a], [0x5f, 0x5f], [0x61, 0x7a]]; // prettier-ignore
+const WORD: readonly Range[] = [
+  [0x30, 0x39],
+  [0x41, 0x5a],
+  [0x5f, 0x5f],
+  [0x61, 0x7a],
+];
 const SPACE: readonly Range[] = [
-  [0x09, 0x0d], [0x20, 0x20], [0xa0, 0xa0], [0x1680, 0x1680], [0x2000, 0x200a], [0x2028, 0x2029], [0x202f, 0x202f], [0x205f, 0x205f], [0x3000, 0x3000], [0xfeff, 0xfeff],
-]; // prettier-ignore
-const LINE_ENDS: readonly Range[] = [[0x0a, 0x0a], [0x0d, 0x0d], [0x2028, 0x2029]]; // prettier-ignore
+  [0x09, 0x0d],
+  [0x20, 0x20],
+  [0xa0, 0xa0],
+  [0x1680, 0x1680],
+  [0x2000, 0x200a],
+  [0x2028, 0x2029],
+  [0x202f, 0x202f],
+  [0x205f, 0x205f],
+  [0x3000, 0x3000],
+  [0xfeff, 0xfeff],
+];
+const LINE_ENDS: readonly Range[] = [
+  [0x0a, 0x0a],
+  [0x0d, 0x0d],
+  [0x2028, 0x2029],
+];
 const CLASSES: Readonly<Record<string, readonly Range[]>> = {
-  d: DIGITS, w: WORD, s: SPACE, D: without(DIGITS), W: without(WORD), S: without(SPACE),
-}; // prettier-ignore
+  d: DIGITS,
+  w: WORD,
+  s: SPACE,
+  D: without(DIGITS),
+  W: without(WORD),
+  S: without(SPACE),
+};
 const CONTROLS: Readonly<Record<string, number>> = { n: 0x0a, r: 0x0d, t: 0x09, f: 0x0c, v: 0x0b };
 
 /** All characters but these, in order. */
@@ -147,7 +170,8 @@ class Reader {
       }
       this.#at += 1;
       const to = this.#member();
-      const [first, last] = [from[0]?.[0] ?? 0, to[0]?.[1] ?? 0];
+      const first = from[0]?.[0] ?? 0;
+      const last = to[0]?.[1] ?? 0;
       if (to.length !== 1 || last < first) throw new UnreadPattern('it has a character range that is out of order');
       ranges.add([first, last]);
     }

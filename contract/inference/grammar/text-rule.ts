@@ -5,9 +5,14 @@ import { escapeOf } from './unicode-escapes.ts';
 
 /** The characters that JSON escapes. */
 const ESCAPED: readonly (readonly [code: number, written: string])[] = [
-  [0x08, String.raw`"\\b"`], [0x0c, String.raw`"\\f"`],
-  [0x09, String.raw`"\\t"`], [0x0a, String.raw`"\\n"`], [0x0d, String.raw`"\\r"`], [0x22, String.raw`"\\\""`], [0x5c, String.raw`"\\\\"`],
-]; // prettier-ignore
+  [0x08, String.raw`"\\b"`],
+  [0x0c, String.raw`"\\f"`],
+  [0x09, String.raw`"\\t"`],
+  [0x0a, String.raw`"\\n"`],
+  [0x0d, String.raw`"\\r"`],
+  [0x22, String.raw`"\\\""`],
+  [0x5c, String.raw`"\\\\"`],
+];
 const QUOTE = String.raw`"\""`;
 /** A longer character set is written once, as a rule of its own. */
 const LONG_SET = 200;

@@ -39,9 +39,14 @@ export function limitedText(gbnf: Gbnf, limits: TextLimits, cannot: (key: string
   const alternatives: readonly (readonly [rule: readonly string[], counted: boolean, lost: string | null])[] = [
     [all, isCounted, null],
     ...(ofFormat === undefined || patterns.length === 0 ? [] : ([[patterns, isCounted, 'format']] as const)),
-    ...(isCounted ? ([[all, false, length], [patterns, false, length]] as const) : []),
+    ...(isCounted
+      ? ([
+          [all, false, length],
+          [patterns, false, length],
+        ] as const)
+      : []),
     ...(ofFormat === undefined ? [] : ([[[ofFormat], false, 'pattern']] as const)),
-  ]; // prettier-ignore
+  ];
   let why: string | undefined;
   for (const [rule, counted, lost] of alternatives) {
     if (rule.length === 0) continue;

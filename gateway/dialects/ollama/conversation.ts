@@ -44,7 +44,8 @@ export function conversationOf(messages: readonly Message[], reading: Reading, r
     if (asksToThink(message)) return [];
     const { thinking } = message;
     const role = message.role === 'developer' ? 'system' : message.role || 'user';
-    const [content, images] = [message.content ?? '', message.images ?? []];
+    const content = message.content ?? '';
+    const images = message.images ?? [];
     if (role !== 'system' && role !== 'assistant') {
       const parts = partsOf(content, images, `messages[${index}].images`);
       if (role === 'user') return { role, parts };

@@ -86,7 +86,9 @@ async function embed(
     return readyWhole(render([], {}));
   }
   const { clock } = context.args.host;
-  const [asked, texts, vectors] = [clock.now(), [input].flat(), new Vectors(dimensions)];
+  const asked = clock.now();
+  const texts = [input].flat();
+  const vectors = new Vectors(dimensions);
   const truncation = truncates ? { truncation: { side: 'end' as const, ...(maxTokens !== undefined && { maxTokens }) } } : {};
   const formatError = (error: unknown): HttpReply => ollamaError(error, call.requestId);
   let started: number | undefined;
@@ -130,7 +132,10 @@ function tasksOf(texts: readonly string[]): string[][] {
   let bytes = Infinity;
   for (const text of texts) {
     const size = Buffer.byteLength(text);
-    if (bytes + size > MAX_BYTES / 2 || tasks.at(-1)?.length === MAX_INPUTS) [tasks[tasks.length], bytes] = [[], 0];
+    if (bytes + size > MAX_BYTES / 2 || tasks.at(-1)?.length === MAX_INPUTS) {
+      tasks[tasks.length] = [];
+      bytes = 0;
+    }
     tasks.at(-1)?.push(text);
     bytes += size;
   }

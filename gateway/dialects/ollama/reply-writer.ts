@@ -120,11 +120,14 @@ export class ReplyWriter {
 
   #take(): object {
     const { endpoint, model } = this.#format;
-    const [content, logprobs] = [this.#content, this.#logprobs];
+    const content = this.#content;
+    const logprobs = this.#logprobs;
     const calls = this.#reason === null ? [] : this.#takeCalls();
     const more = { ...(this.#thinking !== '' && { thinking: this.#thinking }), ...(calls.length > 0 && { tool_calls: calls }) };
     this.#reply += content;
-    [this.#content, this.#thinking, this.#logprobs] = ['', '', []];
+    this.#content = '';
+    this.#thinking = '';
+    this.#logprobs = [];
     return {
       model,
       created_at: new Date(this.#clock.wall()).toISOString(),

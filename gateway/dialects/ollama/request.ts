@@ -47,14 +47,16 @@ export interface OllamaRequest extends Pick<Completion, 'schemaNotes'> {
 /** @throws GridError that names the first field that is invalid or not supported */
 export function parseChatRequest(body: unknown, { newSeed, images = 'accepted' }: RequestDefaults): OllamaRequest {
   const { data, ignored } = parseChatBody(body);
-  const [offered, given] = [data.tools ?? [], data.messages ?? []];
+  const offered = data.tools ?? [];
+  const given = data.messages ?? [];
   const renamed = plainToolNames(offered.map((tool) => tool.function.name));
   const seen = new Set<string>();
   const tools = offered.flatMap(({ function: { name, description, parameters } }, index): RequestedTool | [] => {
     // Ollama, too, reads a call by the first tool of its name.
     if (seen.has(name)) return [];
     seen.add(name);
-    const [param, plain] = [`tools[${index}].function`, renamed.get(name)];
+    const param = `tools[${index}].function`;
+    const plain = renamed.get(name);
     const named = plain === undefined ? { name, description } : { name: plain, description: `${name}: ${description ?? ''}` };
     return { param, schemaParam: `${param}.parameters`, ...named, parameters: parameters ?? NO_PARAMETERS, isStrict: false };
   });
@@ -68,7 +70,10 @@ export function parseChatRequest(body: unknown, { newSeed, images = 'accepted' }
 /** @throws as `parseChatRequest` */
 export function parseGenerateRequest(body: unknown, { newSeed, kind, images = 'accepted' }: RequestDefaults): OllamaRequest {
   const { data, ignored } = parseGenerateBody(body);
-  const [prompt, suffix, system, attached] = [data.prompt ?? '', data.suffix ?? '', data.system ?? '', data.images ?? []];
+  const prompt = data.prompt ?? '';
+  const suffix = data.suffix ?? '';
+  const system = data.system ?? '';
+  const attached = data.images ?? [];
   const rest = { tools: [], newSeed, ignored };
   const isRaw = data.raw === true;
   const isPlain = typeof data.template === 'string' && PLAIN_TEMPLATE.test(data.template);

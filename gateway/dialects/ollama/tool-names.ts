@@ -13,7 +13,8 @@ export function plainToolNames(names: readonly string[]): Map<string, string> {
   for (const name of new Set(names)) {
     if (ToolName.safeParse(name).success) continue;
     const stem = name.replaceAll(/[^\w.-]+/g, '_').slice(0, MAX_TOOL_NAME - 20) || '_';
-    let [plain, number] = [stem, taken.size];
+    let plain = stem;
+    let number = taken.size;
     while (taken.has(plain)) plain = `${stem}_${number++}`;
     taken.add(plain);
     renamed.set(name, plain);

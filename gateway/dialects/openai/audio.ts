@@ -127,7 +127,8 @@ async function sendStream({ args }: InferenceContext, transcription: Transcripti
   const errorEvent = (error: unknown): string => sseEvent(errorReply(error).body);
   const plain = { prologue: [], kept: undefined, onLeft() {}, keepAliveEvent: () => undefined };
   const stream = new EventStream({ framing: 'server-sent-events', host: args.host, reply, headers, errorReply, errorEvent, ...plain });
-  let [text, shown] = ['', ''];
+  let text = '';
+  let shown = '';
   function sendDelta(delta: string, details?: object): void {
     text += delta;
     if (delta !== '') stream.write(sseEvent({ type: 'transcript.text.delta', delta, ...details }), 0);
@@ -143,7 +144,8 @@ async function sendStream({ args }: InferenceContext, transcription: Transcripti
       progressed(progress) {
         const next = sseEvent({ type: 'transcript.progress', ...progress });
         // The first event sends the status, so it waits until the file may no longer be refused at once.
-        if (showsProgress && next !== shown && (shown !== '' || (progress.duration ?? progress.waiting) !== null)) stream.write((shown = next), 0); // prettier-ignore
+        if (showsProgress && next !== shown && (shown !== '' || (progress.duration ?? progress.waiting) !== null))
+          stream.write((shown = next), 0);
       },
     });
     sendDelta(header());

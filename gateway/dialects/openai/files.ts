@@ -89,7 +89,9 @@ export function fileRoutes(app: FastifyInstance, context: InferenceContext): voi
         const purpose = parts.find(({ name }) => name === 'purpose')?.body.toString('utf8') ?? '';
         if (!PURPOSES.some((known) => known === purpose))
           throw new GridError('BAD_REQUEST', `Invalid value for 'purpose': supported: ${PURPOSES.join(', ')}.`, { path: 'purpose' });
-        const [{ tenant, keyId: apiKey }, sha256, at] = [by, sha256Hex(file.body), context.args.host.clock.wall()];
+        const { tenant, keyId: apiKey } = by;
+        const sha256 = sha256Hex(file.body);
+        const at = context.args.host.clock.wall();
         await admitBytes(services, tenant, { sha256, size: file.body.length }, at);
         try {
           return fileObject(await saveFile(context, { tenant, apiKey, purpose, filename: file.filename ?? 'file', bytes: file.body }));

@@ -14,7 +14,11 @@ const BOUNDARY = /boundary=(?:"([^"]{1,70})"|([^\s;]{1,70}))/i;
 const NAME = /[;\s]name=(?:"([^"]{0,200})"|([^\s;"]{1,200}))/i;
 const FILENAME = /[;\s]filename=(?:"([^"]{0,500})"|([^\s;"]{1,500}))/i;
 
-const valueOf = (pattern: RegExp, text: string): string | undefined => pattern.exec(text)?.slice(1).find((value) => value !== undefined); // prettier-ignore
+const valueOf = (pattern: RegExp, text: string): string | undefined =>
+  pattern
+    .exec(text)
+    ?.slice(1)
+    .find((value) => value !== undefined);
 
 /**
  * Parses a multipart/form-data body (RFC 7578) while it arrives, and holds one chunk at a time.

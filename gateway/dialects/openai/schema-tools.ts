@@ -12,9 +12,15 @@ import { refuse } from './errors.ts';
 /** Built-in tools of OpenAI that clients such as Codex offer by default. The model works without them. */
 export const SkippedTool = z.looseObject({
   type: z.enum([
-    'web_search', 'web_search_2025_08_26', 'web_search_preview', 'web_search_preview_2025_03_11', 'image_generation', 'tool_search', 'local_shell',
+    'web_search',
+    'web_search_2025_08_26',
+    'web_search_preview',
+    'web_search_preview_2025_03_11',
+    'image_generation',
+    'tool_search',
+    'local_shell',
   ]),
-}); // prettier-ignore
+});
 
 export const Tool = z.discriminatedUnion('type', [
   z.strictObject({

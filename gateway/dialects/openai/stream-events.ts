@@ -83,7 +83,13 @@ export function resumeOpenAiStream(text: string, model: string): ResumedChoice |
 
 export function eventsOf(format: ChoiceFormat, model: string, formatError: FormatError): EventRenderer {
   if (format.kind === 'response') return responseEvents(responseWriterOf(format, model), formatError);
-  const { id, created, tier, withUsage, choice: { index } } = format; // prettier-ignore
+  const {
+    id,
+    created,
+    tier,
+    withUsage,
+    choice: { index },
+  } = format;
   const head: ChatHead = { id, created, model, tier, fingerprint: format.kind === 'chat' ? format.fingerprint : undefined };
   const choice =
     format.kind === 'chat'

@@ -32,7 +32,8 @@ function objectFilter(shape: Readonly<Record<string, Schema>>): Filter {
     const kept: [string, unknown][] = [];
     let isChanged = false;
     for (const name of Object.keys(value)) {
-      const [filter, member] = [fields.get(name), value[name]];
+      const filter = fields.get(name);
+      const member = value[name];
       path.push(name);
       if (filter === undefined) onUnknown(path, member);
       else kept.push([name, filter === null ? member : filter(member, path, onUnknown)]);

@@ -13,7 +13,8 @@ import { encodeStruct, loadWin32, mustCall, mustOpen, Win32Error } from './win32
 const CLIENT_RIGHTS = WIN.FILE_GENERIC_READ | WIN.FILE_WRITE_DATA | WIN.FILE_WRITE_ATTRIBUTES;
 const MODE = WIN.PIPE_READMODE_MESSAGE | WIN.PIPE_NOWAIT;
 /** The most that can wait to be read, and so the longest message. */
-const [REQUEST_BYTES, REPLY_BYTES] = [16 * 1024, 256 * 1024];
+const REQUEST_BYTES = 16 * 1024;
+const REPLY_BYTES = 256 * 1024;
 /** Beyond this many callers, the one that has been silent longest is dropped, so that idle connections keep nobody out. */
 const MAX_CALLERS = 250;
 /** The messages that one poll takes from one caller. */
@@ -38,7 +39,8 @@ export class Pipe {
   /** The next message; null if none is waiting. */
   read(): string | null {
     if (this.#handle === null) return null;
-    const [win32, size] = [loadWin32(), [0]];
+    const win32 = loadWin32();
+    const size = [0];
     received ??= Buffer.alloc(REPLY_BYTES);
     if (win32.call('ReadFile', this.#handle, received, received.length, size, null) !== 0) return received.toString('utf8', 0, size[0]);
     if (win32.call('GetLastError') !== WIN.ERROR_NO_DATA) this.close();
@@ -47,7 +49,8 @@ export class Pipe {
 
   /** Returns false if the message was not sent, because the pipe is closed or has no room for it. */
   write(message: string): boolean {
-    const [bytes, size] = [Buffer.from(message), [0]];
+    const bytes = Buffer.from(message);
+    const size = [0];
     if (this.#handle !== null && loadWin32().call('WriteFile', this.#handle, bytes, bytes.length, size, null) === 0) this.close();
     return size[0] === bytes.length;
   }
@@ -99,7 +102,8 @@ export class PipeServer {
     if (win32.call('ConnectNamedPipe', handle, null) !== 0 || win32.call('GetLastError') === WIN.ERROR_PIPE_LISTENING) return;
     // Before the old instance can be closed, so that the name is never free.
     this.#listening = this.#listen(0);
-    const [pipe, session]: [Pipe, [number]] = [new Pipe(handle), [0]];
+    const pipe: Pipe = new Pipe(handle);
+    const session: [number] = [0];
     if (win32.call('GetNamedPipeClientSessionId', handle, session) === 0) pipe.close();
     else this.#callers.add({ pipe, session: session[0] });
   }

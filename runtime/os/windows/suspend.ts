@@ -22,7 +22,10 @@ function processesOf(win32: Win32, launcher: number): number[] {
 
 /** Suspends a child and all processes of its job, and returns the function that resumes them. If one denies the access, the child is killed. */
 export function suspendChild(child: ChildProcess): () => void {
-  const [win32, seen, handles, root] = [loadWin32(), new Set<number>(), [] as bigint[], child.pid ?? 0];
+  const win32 = loadWin32();
+  const seen = new Set<number>();
+  const handles = [] as bigint[];
+  const root = child.pid ?? 0;
   const isRunning = child.exitCode === null && child.signalCode === null;
   // A process may start another before it is suspended, so the list is read until it has no new one.
   for (let found = isRunning ? [root] : []; found.length > 0; found = processesOf(win32, root).filter((pid) => !seen.has(pid))) {

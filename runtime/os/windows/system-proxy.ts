@@ -18,7 +18,8 @@ export function proxyVariablesOf({ proxies, bypass }: ProxyLists, urls: readonly
   const listed = entriesOf(proxies);
   const proxyOf = (scheme: string): string =>
     listed.find((entry) => entry.startsWith(`${scheme}=`))?.slice(scheme.length + 1) ?? listed.find((entry) => !entry.includes('=')) ?? '';
-  const [HTTP_PROXY, HTTPS_PROXY] = [proxyOf('http'), proxyOf('https')];
+  const HTTP_PROXY = proxyOf('http');
+  const HTTPS_PROXY = proxyOf('https');
   if (HTTP_PROXY === '' && HTTPS_PROXY === '') return {};
   const patterns = entriesOf(bypass).map((entry) => entry.replace(/^\w+:\/\//, ''));
   const matches = (pattern: string, host: string): boolean =>
@@ -62,7 +63,8 @@ async function runScript(win32: Win32, url: URL, script: string): Promise<ProxyL
  */
 export async function systemProxy(urls: readonly [URL, ...URL[]]): Promise<Record<string, string>> {
   const win32 = loadWin32();
-  const [internet, machine]: [ProxyInfo, ProxyInfo] = [{}, {}];
+  const internet: ProxyInfo = {};
+  const machine: ProxyInfo = {};
   // It fails for an account without settings, for which WPAD is on.
   const detects = win32.call('WinHttpGetIEProxyConfigForCurrentUser', internet) === 0 || internet.fAutoDetect !== 0;
   win32.call('WinHttpGetDefaultProxyConfiguration', machine);

@@ -194,7 +194,8 @@ export async function packFileTable(packing: Packing, items: readonly ShardItem[
     const isAlone = pack.members.length === 1;
     const isLarge = pack.size === 0 && pack.members.reduce((sum, { size }) => sum + size, 0) > CHUNKED_ABOVE_BYTES;
     if (isLarge) pack.cutter = new (await import('#runtime/chunks/cut-chunks.ts')).ChunkCutter();
-    let [own, whole]: [Hash?, string?] = [];
+    let own: Hash | undefined;
+    let whole: string | undefined;
     for (const chunk of chunksOf(file, scratch)) {
       pack.hash.update(chunk);
       await pack.cutter?.add(chunk);
@@ -203,7 +204,10 @@ export async function packFileTable(packing: Packing, items: readonly ShardItem[
       if (chunk.length === file.size) whole = sha256Of(chunk);
       else if (!isAlone) (own ??= createSha256()).update(chunk);
     }
-    if (file === pack.members.at(-1)) [pack.list, pack.cutter] = [await pack.cutter?.finish(), undefined];
+    if (file === pack.members.at(-1)) {
+      pack.list = await pack.cutter?.finish();
+      pack.cutter = undefined;
+    }
     return whole ?? (own ?? pack.hash.copy()).digest('hex');
   }
 

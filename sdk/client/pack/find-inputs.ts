@@ -81,7 +81,8 @@ async function findMatches(packing: Packing, pattern: string): Promise<FoundFile
         outFolders: packing.options.outFolders ?? [],
       });
     }
-    const [real, place] = [withRealParent(location), placeOf(packing, location)];
+    const real = withRealParent(location);
+    const place = placeOf(packing, location);
     const file = fileAt(real, place);
     if (file !== null) return [file];
     isNamedFolder = place !== '' && isFolder(real);

@@ -46,10 +46,13 @@ export function joinFiles(parts: readonly Part[]): ByteFile {
   return {
     size: parts.reduce((sum, part) => sum + sizeOf(part), 0),
     *read(start, end) {
-      let [offset, filled, left] = [0, 0, end - start];
+      let offset = 0;
+      let filled = 0;
+      let left = end - start;
       let piece = Buffer.allocUnsafe(Math.min(PIECE_BYTES, left));
       for (const part of parts) {
-        const [from, to] = [Math.max(start - offset, 0), Math.min(end - offset, sizeOf(part))];
+        const from = Math.max(start - offset, 0);
+        const to = Math.min(end - offset, sizeOf(part));
         offset += sizeOf(part);
         if (from >= to) continue;
         const opened = openPart(part);
@@ -60,7 +63,8 @@ export function joinFiles(parts: readonly Part[]): ByteFile {
             if ((filled += count) < piece.length) continue;
             yield piece;
             left -= filled;
-            [piece, filled] = [Buffer.allocUnsafe(Math.min(PIECE_BYTES, left)), 0];
+            piece = Buffer.allocUnsafe(Math.min(PIECE_BYTES, left));
+            filled = 0;
           }
         } finally {
           opened.close();

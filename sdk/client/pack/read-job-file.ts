@@ -73,7 +73,8 @@ export async function readJobFile(source: TextSource, { typedFields, ifEmpty }: 
   });
   const typed = valueOf(document, source.name);
   if (!isRecord(value) || !isRecord(typed)) return value;
-  const [jobs, typedJobs] = [value['jobs'], typed['jobs']];
+  const jobs = value['jobs'];
+  const typedJobs = typed['jobs'];
   if (!isRecord(jobs) || !isRecord(typedJobs)) return withTypedText(value, typed, typedFields);
   return {
     ...value,

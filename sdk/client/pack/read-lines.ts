@@ -18,7 +18,8 @@ export interface TextSource {
 
 export const MAX_LINE_BYTES = 256 * MIB;
 const HEAD_BYTES = 512;
-const [LF, CR] = [0x0a, 0x0d];
+const LF = 0x0a;
+const CR = 0x0d;
 const LINE_END = /\r\n|\r|\n/;
 const SAVE_AS_UTF8 = 'save the file as UTF-8';
 
@@ -55,7 +56,8 @@ export async function* readLines(source: TextSource): AsyncGenerator<string[]> {
     const cut = Math.max(chunk.lastIndexOf(LF), chunk.lastIndexOf(CR)) + 1;
     if (cut > 0) {
       const block = Buffer.concat([...pending, chunk.subarray(0, cut)]);
-      [pending, pendingBytes] = [[], 0];
+      pending = [];
+      pendingBytes = 0;
       yield decoder.decode(block);
     }
     pending.push(chunk.subarray(cut));
@@ -112,7 +114,8 @@ function utf16Of(head: Buffer, name: string): 'utf-16le' | 'utf-16be' | null {
   if (hex.startsWith('feff')) return 'utf-16be';
   // Without a byte order mark: ASCII characters have a zero byte, always on the same side.
   const zerosAt = (parity: number): number => head.filter((byte, at) => byte === 0 && at % 2 === parity).length;
-  const [even, odd] = [zerosAt(0), zerosAt(1)];
+  const even = zerosAt(0);
+  const odd = zerosAt(1);
   if (Math.max(even, odd) <= Math.max(1, head.length / 16, 4 * Math.min(even, odd))) return null;
   return odd > even ? 'utf-16le' : 'utf-16be';
 }

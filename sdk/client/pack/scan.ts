@@ -26,7 +26,8 @@ export class Scan {
   constructor({ startedAt }: Pick<Packing, 'startedAt'>, files: readonly FoundFile[], context: unknown) {
     this.#files = files;
     const numbers = new Float64Array(5 * files.length);
-    let [names, bytes] = [JSON.stringify(context), 0];
+    let names = JSON.stringify(context);
+    let bytes = 0;
     const hash = createSha256();
     for (const [n, { path, location, size, inode = 0, modifiedMs, changedMs = Infinity, executable }] of files.entries()) {
       if (Math.max(modifiedMs, changedMs) > startedAt - SETTLED_MS) return;

@@ -17,10 +17,12 @@ import { isFolder } from './walk-files.ts';
  */
 export function systemWarnings(job: FileWork, root: string, words: readonly string[], sent: ReadonlySet<string>): string[] {
   const { run = [], outputs = [], constraints: { os = ['linux'] } = {} } = job;
-  const [hasWindows, hasOthers] = [os.includes('win32'), os.some((system) => system !== 'win32')];
+  const hasWindows = os.includes('win32');
+  const hasOthers = os.some((system) => system !== 'win32');
   const argv = typeof run === 'string' ? [] : run;
   const [program = ''] = argv;
-  const [needsWindows, needsOthers] = [isForCmd(argv), isForUnix(run, os)];
+  const needsWindows = isForCmd(argv);
+  const needsOthers = isForUnix(run, os);
   // Elsewhere a backslash is an escape, as in \n.
   function isWindowsPath(word: string): boolean {
     const folder = /^(?:-[\w-]+=)?([^\\/]+)\\[\p{L}\p{N}_*{]/u.exec(word)?.[1];

@@ -33,7 +33,8 @@ export function shown(value: string): string {
 const RANGE = /^\{?-?\d+(\.\.|:)\d+|^\d{1,3}-\d{1,6}$|^-?[\d.]+:[\d.]+:[\d.]+$|^range\(/;
 
 function gridDoubt(values: readonly string[]): string | null {
-  const [first = '', last = first] = [values[0], values.at(-1)];
+  const first = values[0] ?? '';
+  const last = values.at(-1) ?? first;
   if (values.length === 1 && RANGE.test(first))
     return `the one value ${shown(first)}, as a grid has no ranges. List the values, or use an array of indexes`;
   const parts = first.split(/[; ]+/);

@@ -43,7 +43,9 @@ export async function readEarlierResults(folder: string, { job, users, hasFiles 
   const used = await sourcesOf(folder, users);
   const keptUpTo = hasFiles ? downloads.findLastIndex((download) => used.has(download.job)) : downloads.length;
   const isFolder = realFolders(folder);
-  const [files, edited, kept] = [new Set<string>(), new Set<string>(), [] as KeptFile[]];
+  const files = new Set<string>();
+  const edited = new Set<string>();
+  const kept = [] as KeptFile[];
   let replaced: string | null = null;
   for (const [n, download] of downloads.entries()) {
     await mapBounded([...download.files], CONCURRENT_READS, async ([savedAs, sha256]) => {

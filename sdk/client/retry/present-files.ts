@@ -214,7 +214,8 @@ function differencesOf(submitted: readonly Entry[], present: readonly Entry[]): 
         .filter(({ type }) => type !== 'folder')
         .map((entry) => [entry.path, entry.type === 'file' ? `${entry.sha256} ${entry.executable}` : JSON.stringify(entry)]),
     );
-  const [before, now] = [contentsOf(submitted), contentsOf(present)];
+  const before = contentsOf(submitted);
+  const now = contentsOf(present);
   const groups = {
     changed: [...now].flatMap(([name, contents]) => ((before.get(name) ?? contents) === contents ? [] : name)),
     added: [...now.keys()].filter((name) => !before.has(name)),

@@ -28,7 +28,8 @@ export class FenceNumbers {
       select string_agg(nextval('attempt_fence')::text, ',') as seqs from generate_series(1, ${count}::int) where ${SKIP_LOST_NUMBERS}
     `.execute(tx);
     const seqs = rows[0]?.seqs.split(',').map(Number) ?? [];
-    const [first, last] = [seqs[0] ?? Infinity, seqs.at(-1) ?? 0];
+    const first = seqs[0] ?? Infinity;
+    const last = seqs.at(-1) ?? 0;
     this.issued(last);
     if (first > highest) return seqs;
     // `setval` could lower the sequence again after another coordinator has raised it further.

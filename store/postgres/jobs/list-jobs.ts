@@ -40,8 +40,14 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
     from jobs j where ${listed} and ${ofKind} ${ofTenant} ${older} ${onDevice} ${owned} ${open} ${named} ${chosen} ${scheduled}
     order by j.submitted_at desc, j.id desc limit ${limit}
   `.execute(db);
-  const outlines = await readOutlines(db, rows.flatMap(({ id, outline }) => (outline === null ? id : []))); // prettier-ignore
-  const tallies = await tallyJobs(db, rows.flatMap(({ id, tally }) => (tally === null ? id : []))); // prettier-ignore
+  const outlines = await readOutlines(
+    db,
+    rows.flatMap(({ id, outline }) => (outline === null ? id : [])),
+  );
+  const tallies = await tallyJobs(
+    db,
+    rows.flatMap(({ id, tally }) => (tally === null ? id : [])),
+  );
   const toCache: Kept[] = [];
   const jobs = rows.flatMap((row): ListedJob | [] => {
     const outline = row.outline ?? outlines.get(row.id);

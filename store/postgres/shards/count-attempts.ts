@@ -70,7 +70,8 @@ async function countStops(tx: Tx, where: RawBuilder<unknown>, stopOfRow: (row: S
   `.execute(tx);
   const counted = jobs.rows.flatMap((job) =>
     (ofJob.get(job.id) ?? []).flatMap((attempt) => {
-      const [{ epoch, seq, checkpointAt }, stop] = [attempt, stopOfRow(attempt)];
+      const { epoch, seq, checkpointAt } = attempt;
+      const stop = stopOfRow(attempt);
       return stop === undefined
         ? []
         : { epoch, seq, ...entryOfStop({ ...job, worker: job.worker ?? undefined }, attempt, stop, checkpointAt) };

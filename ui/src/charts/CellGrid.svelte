@@ -54,7 +54,10 @@
     void version;
     const pen = canvas.getContext('2d');
     if (!layout || !pen) return;
-    if (painted?.layout !== layout) [canvas.width, canvas.height] = [layout.width, layout.height];
+    if (painted?.layout !== layout) {
+      canvas.width = layout.width;
+      canvas.height = layout.height;
+    }
     const picture = { layout, states: states.slice(layout.first, layout.first + layout.count), kinds, palette: palette.current, ratio };
     paintGrid(pen, picture, painted);
     painted = picture;

@@ -68,7 +68,8 @@ export function timelineOf(events: readonly HistoryEntry[], now: number): Timeli
     const word = attemptText(stateWord(event), attempt.last);
     const lane = lanes.get(device) ?? { device, deviceName, trackEnds: [], bars: [] };
     lanes.set(device, lane);
-    const [start, end] = [attempt.startedAt ?? startedAt, endOf(attempt)];
+    const start = attempt.startedAt ?? startedAt;
+    const end = endOf(attempt);
     const free = lane.trackEnds.findIndex((at) => at <= start + MAX_OVERLAP_SHARE * (endedAt - startedAt) && at <= start + MAX_OVERLAP_MS);
     const track = free < 0 ? lane.trackEnds.length : free;
     lane.trackEnds[track] = end;

@@ -45,7 +45,8 @@ export function watchClusterMap(socket: GridSocket, timing: Timing): LiveView<Ma
       if (!isCurrent()) return;
       // A browser receives an ArrayBuffer.
       const bytes = new Uint8Array(cells);
-      [position, early] = [{ epoch, seq }, null];
+      position = { epoch, seq };
+      early = null;
       view.set({ isLoaded: true, problem: null, totals, devices, cells: devices.map((_, index) => readCell(bytes, index * CELL_BYTES)) });
       for (const delta of buffered) if (delta.epoch === epoch && delta.seq > seq) receive(delta);
     } catch (error) {

@@ -144,8 +144,25 @@ const browser: FilePlatform = {
   nextTurn: async () => {},
 };
 
-// prettier-ignore
 export const {
-  path, matchesGlob, existsSync, statSync, statIfExists, checkReadable, realpathSync, readlinkSync, listFolder, readText, readChunks, open,
-  openSync, lstatSync, system, createSha256, sha256Of, isAscii, isUtf8, nextTurn,
+  path,
+  matchesGlob,
+  existsSync,
+  statSync,
+  statIfExists,
+  checkReadable,
+  realpathSync,
+  readlinkSync,
+  listFolder,
+  readText,
+  readChunks,
+  open,
+  openSync,
+  lstatSync,
+  system,
+  createSha256,
+  sha256Of,
+  isAscii,
+  isUtf8,
+  nextTurn,
 } = browser;

@@ -48,7 +48,9 @@ export async function checkFiles(
   const warnings = new Set<string>();
   const subjects = new Subjects();
   const unread: { name: string; cause: string }[] = [];
-  let [valid, invalid, hasCompletion] = [0, 0, false];
+  let valid = 0;
+  let invalid = 0;
+  let hasCompletion = false;
   let checks: FileCheck['checks'] = [];
   for (const file of files) {
     const read = await readFile(file);

@@ -57,7 +57,8 @@ export async function restoreCheckpoint<B>(
     const header = Buffer.alloc(HEADER_BYTES);
     readAll(file, header);
     const steps = header.readUInt32LE(STEPS_AT);
-    const [size, expected] = [fstatSync(file).size, checkpointSize(buffers.map(({ bytes }) => bytes))];
+    const size = fstatSync(file).size;
+    const expected = checkpointSize(buffers.map(({ bytes }) => bytes));
     if (!header.subarray(0, MAGIC.length).equals(MAGIC)) throw refusal('it is not the checkpoint of a kernel');
     if (header.toString('hex', MAGIC.length, STEPS_AT) !== identity) throw refusal('it belongs to another kernel, input or launch');
     if (size !== expected) throw refusal(`it has ${size} bytes instead of ${expected}`);

@@ -24,7 +24,8 @@ export interface Execution {
 /** Compiles a kernel, runs its steps and writes its output, on any back end. */
 export async function execute<B>(device: KernelDevice<B>, task: KernelTask, execution: Execution): Promise<void> {
   const { program, outputBytes, checkpoints } = task;
-  const [inputFile, outputFile] = [openSync(task.inputPath, 'r'), openSync(task.outputPath, 'r+')];
+  const inputFile = openSync(task.inputPath, 'r');
+  const outputFile = openSync(task.outputPath, 'r+');
   try {
     const inputBytes = fstatSync(inputFile).size;
     const kernel = await device.compile(program);
@@ -36,7 +37,8 @@ export async function execute<B>(device: KernelDevice<B>, task: KernelTask, exec
       execution.allocating(bytes);
       return { handle: await device.allocate(paddedSize(bytes)), bytes };
     };
-    const [input, output] = [await allocate(inputBytes), await allocate(outputBytes)];
+    const input = await allocate(inputBytes);
+    const output = await allocate(outputBytes);
     const buffers: SizedBuffer<B>[] = [];
     for (const { bytes } of named) buffers.push(await allocate(bytes));
     await upload(device, input, inputFile);

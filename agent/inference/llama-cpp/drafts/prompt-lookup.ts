@@ -57,7 +57,10 @@ export class PromptLookup {
     for (let places = 0; at > 0 && places < MAX_PLACES; places++, at = this.#earlier[at] ?? 0) {
       let length = 0;
       while (length < Math.min(at, MAX_COMPARED) && tokens[at - 1 - length] === tokens.at(-1 - length)) length += 1;
-      if (length >= MIN_MATCH && length > this.#matched) [this.#source, this.#matched] = [at, length];
+      if (length >= MIN_MATCH && length > this.#matched) {
+        this.#source = at;
+        this.#matched = length;
+      }
     }
   }
 

@@ -51,7 +51,10 @@ export function withMarks(
   return async (request, room) => {
     const { messages = [] } = request;
     const prompt = await read(request, room);
-    const system = messages.slice(0, messages.findIndex(({ role }) => role !== 'system')); // prettier-ignore
+    const system = messages.slice(
+      0,
+      messages.findIndex(({ role }) => role !== 'system'),
+    );
     return {
       ...prompt,
       replyAt: Math.max(0, prompt.tokens.length - (await tailOf(request))),

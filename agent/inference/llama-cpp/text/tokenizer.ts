@@ -113,7 +113,8 @@ export class Tokenizer {
 
   /** A lower bound of the number of tokens. */
   #leastOf(parts: readonly PromptPart[]): number {
-    let [bytes, letters] = [0, 0];
+    let bytes = 0;
+    let letters = 0;
     for (const part of parts) {
       if ('token' in part) continue;
       bytes += Buffer.byteLength(part.text);
@@ -171,7 +172,10 @@ function wordPieceOf(model: LlamaModel): WordPiece | null {
 function vocabularyOf(model: LlamaModel): Vocabulary {
   const known = model.fileInfo.metadata.tokenizer?.ggml;
   if (known === undefined) return UNKNOWN;
-  let [bytes, letters, isCuttable, isCuttableWithNames] = [1, 1, true, true];
+  let bytes = 1;
+  let letters = 1;
+  let isCuttable = true;
+  let isCuttableWithNames = true;
   for (const [token, piece] of known.tokens.entries()) {
     const own = bytesOfPiece(piece, known.model);
     if (own === null) return UNKNOWN;

@@ -70,7 +70,8 @@ export class WordPiece {
       const token = (start === 0 ? this.#starts : this.#continuations).get(word.slice(start, end));
       if (token !== undefined) {
         tokens.push(token);
-        [start, end] = [end, Math.min(word.length, end + this.#longest)];
+        start = end;
+        end = Math.min(word.length, end + this.#longest);
       } else if (--end === start) return null;
     }
     return tokens;

@@ -109,7 +109,9 @@ function bind(base: LibraryHandle, ggml: LibraryHandle, llama: LibraryHandle) {
     (library: LibraryHandle): Declare =>
     (declaration) =>
       library.func(declaration) as never;
-  const [ofBase, ofGgml, of] = [from(base), from(ggml), from(llama)];
+  const ofBase = from(base);
+  const ofGgml = from(ggml);
+  const of = from(llama);
   type P = Pointer;
   return {
     tensorName: ofBase<[P], string>('const char *ggml_get_name(void *)'),

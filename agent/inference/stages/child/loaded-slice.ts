@@ -51,7 +51,8 @@ export class LoadedSlice {
   constructor(lib: Libllama, options: SliceOptions) {
     const { modelPath, contextSize, sequences, kvCache = 'f16', threads, layers, modelLayers } = options;
     const frame = readModelFrame(modelPath);
-    const [isLast, isWhole] = [layers.to === modelLayers, layers.to - layers.from === modelLayers];
+    const isLast = layers.to === modelLayers;
+    const isWhole = layers.to - layers.from === modelLayers;
     const rule = splitRuleOf(architectureOf(frame));
     if (!isWhole && rule === undefined) throw new Error(`the architecture ${architectureOf(frame)} is not verified for splitting`);
     this.#lib = lib;
@@ -73,9 +74,16 @@ export class LoadedSlice {
     const context = lib.createContext(this.#model, {
       ...lib.contextDefaults(),
       n_ctx: Math.ceil(contextSize / CONTEXT_PADDING) * CONTEXT_PADDING * sequences,
-      n_batch: batchSize, n_ubatch: batchSize, n_seq_max: sequences, n_threads: threads, n_threads_batch: threads,
-      type_k: CACHE_TYPES[kvCache], type_v: CACHE_TYPES[kvCache], swa_full: false, cb_eval: this.#callback,
-    }); // prettier-ignore
+      n_batch: batchSize,
+      n_ubatch: batchSize,
+      n_seq_max: sequences,
+      n_threads: threads,
+      n_threads_batch: threads,
+      type_k: CACHE_TYPES[kvCache],
+      type_v: CACHE_TYPES[kvCache],
+      swa_full: false,
+      cb_eval: this.#callback,
+    });
     if (context === null) throw new Error('the engine could not create a context for the slice');
     this.#context = context;
     this.cache = new SliceCache(lib, this.#model, context, window);
@@ -173,9 +181,14 @@ export class LoadedSlice {
           .fill(0, 3 * count, 4 * count);
     }
     return {
-      n_tokens: count, token: takesTokens ? tokens.address : null, embd: takesTokens ? null : rows.address, pos: positions.address,
-      n_seq_id: sequenceCounts.address, seq_id: sequenceLists.address, logits: outputs.address,
-    }; // prettier-ignore
+      n_tokens: count,
+      token: takesTokens ? tokens.address : null,
+      embd: takesTokens ? null : rows.address,
+      pos: positions.address,
+      n_seq_id: sequenceCounts.address,
+      seq_id: sequenceLists.address,
+      logits: outputs.address,
+    };
   }
 
   /** The engine asks before each node whether to stop after it, and then calls again. It may compute a batch in several graphs. */

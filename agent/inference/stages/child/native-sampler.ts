@@ -79,7 +79,8 @@ export class NativeSampler {
   distribution(logits: Float32Array, settings: SamplerSettings, grammar?: GrammarState): Distribution {
     const { data, size } = this.#filtered(logits, { ...settings, topK: settings.topK ?? 0 }, grammar);
     const memory = koffi.view(data, size * ENTRY_BYTES);
-    const [ids, values] = [new Int32Array(memory), new Float32Array(memory)];
+    const ids = new Int32Array(memory);
+    const values = new Float32Array(memory);
     const top = values[1] ?? 0;
     const weights = new Float32Array(size);
     let sum = 0;

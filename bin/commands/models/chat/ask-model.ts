@@ -31,7 +31,8 @@ export async function askModel(
 ): Promise<ChatReply> {
   const waiting = `waiting for the reply of ${request.model}`;
   const reply = await withHeartbeat(waiting, async (progress) => {
-    let [isWaiting, hadReason] = [true, false];
+    let isWaiting = true;
+    let hadReason = false;
     const timer = setTimeout(() => {
       void reasonToWait(client, request.model).then((reason) => {
         if (!isWaiting) return;

@@ -36,13 +36,32 @@ function effort(text: string, path: string): string {
   throw invalid(text, path, `one of ${EFFORTS.join(', ')}`);
 }
 
-// prettier-ignore
 export const CHAT_SETTINGS: readonly ChatSetting[] = [
-  { name: 'temperature', field: 'temperature', parse: numberUpTo(2), description: 'sampling temperature, 0 to 2; 0 always takes the likeliest token' },
+  {
+    name: 'temperature',
+    field: 'temperature',
+    parse: numberUpTo(2),
+    description: 'sampling temperature, 0 to 2; 0 always takes the likeliest token',
+  },
   { name: 'top-p', field: 'top_p', parse: numberUpTo(1), description: 'sample from the likeliest tokens that add up to this probability' },
-  { name: 'top-k', field: 'top_k', parse: wholeNumber(0, 1_000_000), description: 'sample from this many of the likeliest tokens; 0 is all' },
+  {
+    name: 'top-k',
+    field: 'top_k',
+    parse: wholeNumber(0, 1_000_000),
+    description: 'sample from this many of the likeliest tokens; 0 is all',
+  },
   { name: 'min-p', field: 'min_p', parse: numberUpTo(1), description: 'drop tokens below this share of the likeliest token’s probability' },
   { name: 'seed', field: 'seed', parse: wholeNumber(0, 0xffff_ffff), description: 'seed of the sampler' },
-  { name: 'max-tokens', field: 'max_tokens', parse: wholeNumber(1, NO_TOKEN_LIMIT), description: 'limit of a reply, reasoning included (default: the rest of the context)' },
-  { name: 'reasoning', field: 'reasoning_effort', parse: effort, description: `reasoning effort: ${EFFORTS.join(', ')} (default: the model’s own)` },
+  {
+    name: 'max-tokens',
+    field: 'max_tokens',
+    parse: wholeNumber(1, NO_TOKEN_LIMIT),
+    description: 'limit of a reply, reasoning included (default: the rest of the context)',
+  },
+  {
+    name: 'reasoning',
+    field: 'reasoning_effort',
+    parse: effort,
+    description: `reasoning effort: ${EFFORTS.join(', ')} (default: the model’s own)`,
+  },
 ];

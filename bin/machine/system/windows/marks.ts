@@ -5,14 +5,18 @@ import type { MachineMarks } from '../machine-marks.ts';
 
 const HKEY_LOCAL_MACHINE = 0xffff_ffff_8000_0002n;
 const SMBIOS = Buffer.from('RSMB').readUInt32BE();
-/** The types of SMBIOS structures, and where both have the number of the string with their serial number. */
-const [SYSTEM, BOARD, SERIAL_AT] = [1, 2, 7];
+/** The types of SMBIOS structures. */
+const SYSTEM = 1;
+const BOARD = 2;
+/** In both structures, the offset of the byte that says which string is the serial number. */
+const SERIAL_AT = 7;
 
 /** @param table a RawSMBIOSData: 8 bytes, and then structures, each with its type, its length, its fields, and strings that end in two NULs */
 export function firmwareMarks(table: Buffer): MachineMarks {
   const marks: MachineMarks = {};
   for (let at = 8; at + 1 < table.length;) {
-    const [type, stringsAt] = [table.readUInt8(at), at + table.readUInt8(at + 1)];
+    const type = table.readUInt8(at);
+    const stringsAt = at + table.readUInt8(at + 1);
     const end = table.indexOf('\0\0', stringsAt);
     if (end === -1) break;
     const fields = table.subarray(at, stringsAt);

@@ -29,7 +29,8 @@ const Answered = z.object({
 });
 
 function unused(): BatchUsage {
-  const [input, output] = [{ cached_tokens: 0 }, { reasoning_tokens: 0 }];
+  const input = { cached_tokens: 0 };
+  const output = { reasoning_tokens: 0 };
   return { input_tokens: 0, input_tokens_details: input, output_tokens: 0, output_tokens_details: output, total_tokens: 0 };
 }
 

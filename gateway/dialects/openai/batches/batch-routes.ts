@@ -16,8 +16,14 @@ import type { Batches } from './batches.ts';
 
 const parseBody = bodyParser(BatchBody);
 const NOT_STARTED = {
-  in_progress_at: null, finalizing_at: null, completed_at: null, failed_at: null, expired_at: null, cancelling_at: null, cancelled_at: null,
-}; // prettier-ignore
+  in_progress_at: null,
+  finalizing_at: null,
+  completed_at: null,
+  failed_at: null,
+  expired_at: null,
+  cancelling_at: null,
+  cancelled_at: null,
+};
 
 /** `/v1/batches`. */
 export function batchRoutes(serve: Serve, context: InferenceContext, batches: Batches): void {
@@ -74,7 +80,8 @@ export function batchRoutes(serve: Serve, context: InferenceContext, batches: Ba
     const all = (await store.listBatches(by.tenant, 10_000)).filter((row) => mayUse(by, row));
     const begin = after === undefined ? 0 : all.findIndex(({ id }) => id === after) + 1;
     const rows = all.slice(begin, begin + limit);
-    const [first, last] = [rows[0]?.id ?? null, rows.at(-1)?.id ?? null];
+    const first = rows[0]?.id ?? null;
+    const last = rows.at(-1)?.id ?? null;
     return { object: 'list', data: rows.map(shown), first_id: first, last_id: last, has_more: begin + limit < all.length };
   });
 

@@ -67,7 +67,10 @@ function compactionRenderer(unique: string, created: number, conversation: reado
     body(usage) {
       const reader = new AnswerReader({ thoughts: true, calls: false });
       const parts = [...reader.push(completion), ...reader.end()];
-      const summary = parts.map((part) => (part.type === 'content' ? part.text : '')).join('').trim(); // prettier-ignore
+      const summary = parts
+        .map((part) => (part.type === 'content' ? part.text : ''))
+        .join('')
+        .trim();
       // The client would discard its conversation for nothing.
       if (summary === '') throw new GridError('MODEL_FAILED', 'the model wrote no summary', { fix: 'try again, or with a shorter input' });
       const messages = conversation.flatMap((item, at) => {

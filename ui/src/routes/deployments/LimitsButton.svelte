@@ -15,7 +15,8 @@
   let dialog: Confirm;
 
   function open(): void {
-    [entities, gib] = [limits.entities, limits.bytes === null ? null : limits.bytes / GIB];
+    entities = limits.entities;
+    gib = limits.bytes === null ? null : limits.bytes / GIB;
     dialog.open();
   }
 

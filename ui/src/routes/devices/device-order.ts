@@ -19,7 +19,8 @@ const byName: Compare = (a, b) => collator.compare(a.name, b.name) || (a.id < b.
 /** Unknown values come last in both directions. */
 function byNumber(value: (device: DeviceSummary) => number | null, descending: boolean): Compare {
   return (a, b) => {
-    const [x, y] = [value(a), value(b)];
+    const x = value(a);
+    const y = value(b);
     if (x === null || y === null) return x === y ? 0 : x === null ? 1 : -1;
     return descending ? y - x : x - y;
   };

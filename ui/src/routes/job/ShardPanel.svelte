@@ -42,7 +42,8 @@
   const stopped = $derived(isStopped(summary.state));
   const isMerge = $derived(summary.hasMerge && shard === summary.shards - 1);
   const { http } = useSession();
-  const [may, now] = [useMay(), useNow()];
+  const may = useMay();
+  const now = useNow();
   let restart: Confirm;
   const runTime = $derived(report ? runTimeOf(report, now.current) : null);
   const isRunning = $derived(report?.leasedAt !== undefined && summary.finishedAt === null);

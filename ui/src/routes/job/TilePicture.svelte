@@ -38,7 +38,8 @@
   // svelte-ignore state_referenced_locally -- a job's picture never changes its size
   const scale = canvasScale(picture);
   // svelte-ignore state_referenced_locally
-  const [width, height] = [Math.round(picture.width * scale), Math.round(picture.height * scale)];
+  const width = Math.round(picture.width * scale);
+  const height = Math.round(picture.height * scale);
 
   // svelte-ignore state_referenced_locally
   const queue = createTileQueue({
@@ -75,7 +76,8 @@
       pen.putImageData(image, tile.x, tile.y);
     } else {
       const stage = document.createElement('canvas');
-      [stage.width, stage.height] = [tile.width, tile.height];
+      stage.width = tile.width;
+      stage.height = tile.height;
       stage.getContext('2d')?.putImageData(image, 0, 0);
       pen.drawImage(stage, tile.x * scale, tile.y * scale, tile.width * scale, tile.height * scale);
     }

@@ -33,7 +33,10 @@ export function loaded<T>(keyOf: () => string | null, load: () => Promise<T>): L
         problem = null;
       } catch (error) {
         problem = asProblem(error, { code: 'INTERNAL', message: error instanceof Error ? error.message : 'The request failed.' });
-        if (isTransient(problem)) [state.isDue, pauseMs] = [true, RETRY_MS];
+        if (isTransient(problem)) {
+          state.isDue = true;
+          pauseMs = RETRY_MS;
+        }
       }
       if (state.isDue) await new Promise<void>((resolve) => timing.after(pauseMs, resolve));
     }

@@ -51,7 +51,9 @@ export function layOutSteps(jobs: readonly JobSummary[]): StepLayout {
 /** An edge that skips columns runs in the gap below its first step's row, where it crosses no box. */
 function pathOf(from: PlacedStep, to: PlacedStep): string {
   const curve = (x: number, y: number, endY: number): string => `C${x + GAP.x / 2} ${y} ${x + GAP.x / 2} ${endY} ${x + GAP.x} ${endY}`;
-  const [x, y, endY] = [from.x + BOX.width, from.y + BOX.height / 2, to.y + BOX.height / 2];
+  const x = from.x + BOX.width;
+  const y = from.y + BOX.height / 2;
+  const endY = to.y + BOX.height / 2;
   if (to.x === x + GAP.x) return `M${x} ${y}${curve(x, y, endY)}`;
   const lane = from.y + BOX.height + GAP.y / 2;
   return `M${x} ${y}${curve(x, y, lane)}H${to.x - GAP.x}${curve(to.x - GAP.x, lane, endY)}`;

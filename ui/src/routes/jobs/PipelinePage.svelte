@@ -20,7 +20,9 @@
 
   /** The whole pipeline that `job` is a step of. */
   const { job }: { job: string } = $props();
-  const [{ http }, may, now] = [useSession(), useMay(), useNow()];
+  const { http } = useSession();
+  const may = useMay();
+  const now = useNow();
   const polled = usePolled(http.pipeline, () => [job], 2_000);
   const jobs = $derived(polled.value ?? []);
   const [whole] = $derived(jobRows(jobs));

@@ -19,7 +19,10 @@
     onhide: (() => void) | null;
   }
   const { hasMachine, hasJob, hasChat, hasModel, onhide }: Props = $props();
-  const [may, router, session, action] = [useMay(), useRouter(), useSession(), new Action()];
+  const may = useMay();
+  const router = useRouter();
+  const session = useSession();
+  const action = new Action();
 
   async function runExample(): Promise<void> {
     const [{ Submission }, { emptyForm, requestOf }] = await Promise.all([import('../jobs/new/submission.ts'), import('../jobs/new/job-form.ts')]);

@@ -57,7 +57,8 @@ function deviceItems({ totals, cells }: GridState): AttentionItem[] {
       href: '/devices',
     });
   for (const [index, status] of DEVICE_STATUSES.entries()) {
-    const [devices = 0, detail] = [totals.statuses[index], DEVICE_PROBLEMS[status]];
+    const devices = totals.statuses[index] ?? 0;
+    const detail = DEVICE_PROBLEMS[status];
     const href = `/devices?view=map&${new URLSearchParams({ status }).toString()}`;
     if (devices > 0 && detail !== undefined)
       items.push({ key: status, tone: 'warn', title: `${counted(devices, 'device')}: ${status}`, detail, href });

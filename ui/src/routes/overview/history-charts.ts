@@ -9,18 +9,39 @@ export interface Chart<Name extends string = keyof GridHistory['series']> {
   readonly isCount?: true;
 }
 
-// prettier-ignore
 const CHARTS: readonly Chart[] = [
   { title: 'Devices', lines: [{ series: 'devices', label: 'connected', colour: 'verdigris', filled: true }] },
-  { title: 'Cores', lines: [{ series: 'coresClaimed', label: 'claimed', colour: 'cobalt', filled: true }, { series: 'cores', label: 'connected', colour: 'neutral' }] },
-  { title: 'GPUs', lines: [{ series: 'gpusBusy', label: 'in use', colour: 'sky', filled: true }, { series: 'gpus', label: 'connected', colour: 'neutral' }] },
-  { title: 'Queue', lines: [{ series: 'shardsPending', label: 'shards waiting', colour: 'neutral' }, { series: 'shardsRunning', label: 'running or queued', colour: 'cobalt', filled: true }] },
+  {
+    title: 'Cores',
+    lines: [
+      { series: 'coresClaimed', label: 'claimed', colour: 'cobalt', filled: true },
+      { series: 'cores', label: 'connected', colour: 'neutral' },
+    ],
+  },
+  {
+    title: 'GPUs',
+    lines: [
+      { series: 'gpusBusy', label: 'in use', colour: 'sky', filled: true },
+      { series: 'gpus', label: 'connected', colour: 'neutral' },
+    ],
+  },
+  {
+    title: 'Queue',
+    lines: [
+      { series: 'shardsPending', label: 'shards waiting', colour: 'neutral' },
+      { series: 'shardsRunning', label: 'running or queued', colour: 'cobalt', filled: true },
+    ],
+  },
   { title: 'Tokens per second', lines: [{ series: 'tokensPerSecond', label: 'generated', colour: 'verdigris', filled: true }] },
-  { title: 'Failures', isCount: true, lines: [
-    { series: 'failedAttempts', label: 'attempts', colour: 'signal', filled: true },
-    { series: 'lostAttempts', label: 'lost attempts', colour: 'amber' },
-    { series: 'failedCompletions', label: 'completions', colour: 'sky' },
-  ] },
+  {
+    title: 'Failures',
+    isCount: true,
+    lines: [
+      { series: 'failedAttempts', label: 'attempts', colour: 'signal', filled: true },
+      { series: 'lostAttempts', label: 'lost attempts', colour: 'amber' },
+      { series: 'failedCompletions', label: 'completions', colour: 'sky' },
+    ],
+  },
 ];
 
 /** The newest step may not have its first sample yet, so the one before it counts as current too. */

@@ -52,7 +52,10 @@
     if (chosen === undefined) return;
     void action.run(async () => {
       const { signal } = (stopping = new AbortController());
-      [file, progress, segments, transcript] = [chosen, null, [], null];
+      file = chosen;
+      progress = null;
+      segments = [];
+      transcript = null;
       if (chosen.size > MAX_RECORDING_BYTES) throw new Error(`The file is larger than the limit of ${MAX_RECORDING_BYTES / 1024 ** 3} GiB.`);
       const onProgress = (next: TranscriptionProgress): void => void (progress = next);
       const onSegments = (next: readonly TranscriptSegment[]): void => void (segments = [...segments, ...next]);

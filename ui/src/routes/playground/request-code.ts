@@ -39,7 +39,8 @@ const javascriptStart = (baseUrl: string): string =>
   `import OpenAI from "openai";\n\nconst client = new OpenAI({ baseURL: "${baseUrl}", apiKey: process.env.CORPGRID_KEY });\n`;
 
 function audioCode(language: Language, { path, body: { model = '' } }: AudioRequest, baseUrl: string): string {
-  const [create, name] = [`client.${path.replace('/', '.')}.create`, JSON.stringify(model)];
+  const create = `client.${path.replace('/', '.')}.create`;
+  const name = JSON.stringify(model);
   if (language === 'python')
     return `${pythonStart(baseUrl)}response = ${create}(model=${name}, file=open("meeting.mp3", "rb"))\nprint(response.text)`;
   if (language === 'javascript') {

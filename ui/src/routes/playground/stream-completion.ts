@@ -45,9 +45,11 @@ export function emptyReply(model: string): Reply {
 export async function streamCompletion({ path, body }: ApiRequest, { http, now, signal, onChange }: StreamOptions): Promise<Reply> {
   const sentAt = now();
   const response = await http.openCompletion(path, { ...body, stream: true, stream_options: { include_usage: true } }, signal);
-  const [device, completion] = [response.headers.get('x-corpgrid-device'), response.headers.get('x-corpgrid-receipt')];
+  const device = response.headers.get('x-corpgrid-device');
+  const completion = response.headers.get('x-corpgrid-receipt');
   let reply: Reply = { ...emptyReply(response.headers.get(FALLBACK_HEADER) ?? String(body['model'])), device, completion };
-  let [lastMs, isCut] = [0, false];
+  let lastMs = 0;
+  let isCut = false;
   for await (const data of eventsOf(response, signal)) {
     if (data === '[DONE]') {
       const { tokens, firstTokenMs } = reply;
@@ -57,7 +59,8 @@ export async function streamCompletion({ path, body }: ApiRequest, { http, now, 
     }
     const { choices, usage } = chunkOf(data);
     const [choice] = choices;
-    const [content, reasoning] = [choice?.delta?.content ?? choice?.text ?? '', choice?.delta?.reasoning_content ?? ''];
+    const content = choice?.delta?.content ?? choice?.text ?? '';
+    const reasoning = choice?.delta?.reasoning_content ?? '';
     isCut ||= choice?.finish_reason === 'length';
     if (usage) reply = { ...reply, tokens: usage.completion_tokens };
     if (content + reasoning === '') continue;

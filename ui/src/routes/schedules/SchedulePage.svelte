@@ -21,7 +21,10 @@
   import ScheduleFields from './ScheduleFields.svelte';
 
   const { schedule: name }: { schedule: string } = $props();
-  const [{ http }, may, action, query] = [useSession(), useMay(), new Action(), useQuery({ tenant: param.text() })];
+  const { http } = useSession();
+  const may = useMay();
+  const action = new Action();
+  const query = useQuery({ tenant: param.text() });
   const tenant = $derived(query.current.tenant || undefined);
   const polled = usePolled(http.schedule, () => [name, tenant], 5_000);
   const control = (verb: 'run' | 'pause' | 'resume'): Promise<boolean> => action.run(() => http.controlSchedule(name, verb, tenant).finally(() => polled.refresh()));

@@ -15,7 +15,9 @@
   import Column from '../../parts/table/Column.svelte';
   import DataTable from '../../parts/table/DataTable.svelte';
 
-  const [{ http }, router, may] = [useSession(), useRouter(), useMay()];
+  const { http } = useSession();
+  const router = useRouter();
+  const may = useMay();
   const polled = usePolled(() => http.schedules(), () => [], 5_000);
   let deleting = $state.raw<ScheduleSummary>();
   let confirm: Confirm;

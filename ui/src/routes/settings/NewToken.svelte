@@ -23,7 +23,8 @@
   async function create(): Promise<void> {
     const body = { name: name.trim(), uses: uses ?? 0, ttlSeconds: (hours ?? 0) * 3_600, trusted, pools: namesOf(pools), ...(owner.trim() !== '' && { owner: owner.trim() }) };
     const { token, shortened, expiresAt } = await http.createToken(body);
-    [secret, endsAt] = [token, shortened && expiresAt];
+    secret = token;
+    endsAt = shortened && expiresAt;
     oncreated();
   }
 </script>

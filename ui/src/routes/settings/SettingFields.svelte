@@ -23,12 +23,14 @@
   const drafts = $state(structuredClone(first));
 
   function rangeOf({ kind, schema }: Setting): { min: number; max: number; step: 'any' | 1 } {
-    const [{ minValue, maxValue, format }, unit = 1] = [schema as ZodNumber, UNITS[kind]];
+    const { minValue, maxValue, format } = schema as ZodNumber;
+    const unit = UNITS[kind] ?? 1;
     return { min: kind === 'mib' ? 0 : Number(minValue) / unit, max: Number(maxValue) / unit, step: format === 'safeint' && unit === 1 ? 1 : 'any' };
   }
 
   function valueOf({ kind, schema, checked, options }: Setting, name: string): unknown {
-    const [draft, unit] = [drafts[name], UNITS[kind]];
+    const draft = drafts[name];
+    const unit = UNITS[kind];
     if (draft === undefined) return undefined;
     const { isChecked, number, text } = draft;
     if (schema.type === 'boolean') return isChecked;

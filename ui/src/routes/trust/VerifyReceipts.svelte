@@ -39,8 +39,11 @@
   const gridKey = $derived(otherKey.trim().toLowerCase() || ownKey);
 
   $effect(() => {
-    const [chosen, options] = [files, { gridKey, text: text === '' ? undefined : text }];
-    [check, problem, progress] = [null, null, null];
+    const chosen = files;
+    const options = { gridKey, text: text === '' ? undefined : text };
+    check = null;
+    problem = null;
+    progress = null;
     if (chosen.length === 0) return;
     if (!PublicKey.safeParse(gridKey).success) {
       problem = { code: 'BAD_REQUEST', message: 'The expected grid key is not 64 hex digits.', fix: '`corpgrid up` prints it.' };
@@ -55,7 +58,8 @@
         if (!isCurrent) return;
         const found = await verifier.verifyFiles(chosen, { ...options, formerKeys }, (done) => void (isCurrent && progress !== null && (progress = done)));
         const unchecked = formerKeys === undefined && found.valid > 0 && !found.hasCompletion ? ['revoked device keys were not checked'] : [];
-        [check, hasCompletion] = [{ ...found, warnings: [...found.warnings, ...unchecked] }, found.hasCompletion];
+        check = { ...found, warnings: [...found.warnings, ...unchecked] };
+        hasCompletion = found.hasCompletion;
       } catch {
         problem = { code: 'INTERNAL', message: 'The receipts could not be checked in this browser.', fix: 'Reload this page, or use `corpgrid verify`.' };
       }
@@ -69,7 +73,10 @@
   });
 
   function choose(chosen: Iterable<File>): void {
-    [files, text, hasCompletion, isOver] = [[...chosen], '', false, false];
+    files = [...chosen];
+    text = '';
+    hasCompletion = false;
+    isOver = false;
   }
   const hasFiles = (event: DragEvent): boolean => event.dataTransfer?.types.includes('Files') === true;
   function ondragover(event: DragEvent): void {

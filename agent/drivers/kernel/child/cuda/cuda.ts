@@ -21,7 +21,8 @@ import { compileCuda } from './nvrtc.ts';
  */
 
 const JIT_LOG_BYTES = 16 * 1024;
-const [POINTER_BYTES, SCALAR_BYTES] = [8, 4];
+const POINTER_BYTES = 8;
+const SCALAR_BYTES = 4;
 /** The position of the step's number among the parameters. */
 const STEP = 2;
 
@@ -67,7 +68,8 @@ export function enterContext(cu: DriverApi): number {
 
 function openDevice(cu: DriverApi, { log }: DeviceOptions): KernelDevice<bigint> {
   const device = enterContext(cu);
-  const [free, total]: [Out<Wide>, Out<Wide>] = [[0], [0]];
+  const free: Out<Wide> = [0];
+  const total: Out<Wide> = [0];
   check(cu, cu.cuMemGetInfo_v2(free, total), 'KERNEL_UNAVAILABLE', 'cuMemGetInfo');
   return {
     maxBufferBytes: Number(total[0]),
@@ -93,7 +95,8 @@ function openDevice(cu: DriverApi, { log }: DeviceOptions): KernelDevice<bigint>
 export function loadFunction(cu: DriverApi, image: Buffer, entry: string, log: DeviceOptions['log']): Handle {
   const errors = Buffer.alloc(JIT_LOG_BYTES);
   const options = Int32Array.of(JIT_OPTION.errorLog, JIT_OPTION.errorLogBytes);
-  const [module, kernel]: [Out<Handle | null>, Out<Handle | null>] = [[null], [null]];
+  const module: Out<Handle | null> = [null];
+  const kernel: Out<Handle | null> = [null];
   const loaded = cu.cuModuleLoadDataEx(
     module,
     image,

@@ -11,7 +11,8 @@ const STATUS_COMPLETED = 4;
 const COMMAND_ERROR = { timeout: 2, outOfMemory: 8 } as const;
 const THREADGROUP_MEMORY_UNIT = 16;
 /** The argument slots of the step's number and of the first named buffer. */
-const [STEP, FIRST_NAMED] = [2, 3];
+const STEP = 2;
+const FIRST_NAMED = 3;
 
 export interface MetalBuffer {
   readonly object: Handle;
@@ -85,7 +86,8 @@ export function newPipeline(
   log: DeviceOptions['log'],
 ): Handle {
   const { send } = objc;
-  const [compileError, linkError]: [Out<Handle | null>, Out<Handle | null>] = [[null], [null]];
+  const compileError: Out<Handle | null> = [null];
+  const linkError: Out<Handle | null> = [null];
   const compiled = send['newLibraryWithSource:options:error:'](device, objc.string(source), null, compileError);
   // Warnings also come as an error, together with a library.
   const firstError = reportLog(descriptionOf(objc, compileError[0]), log);
@@ -107,7 +109,8 @@ export function submit(objc: ObjC, queue: Handle, encode: (encoder: Handle) => v
     send.waitUntilCompleted(commands);
     if (send.status(commands) === STATUS_COMPLETED) return;
     const error = send.error(commands);
-    const [code, description] = [error === null ? 0 : send.code(error), descriptionOf(objc, error)];
+    const code = error === null ? 0 : send.code(error);
+    const description = descriptionOf(objc, error);
     if (code === COMMAND_ERROR.outOfMemory) throw outOfGpuMemory(description);
     throw new KernelError(
       'KERNEL_FAULT',
@@ -123,7 +126,8 @@ function compile(objc: ObjC, device: Handle, program: KernelProgram, log: Device
   const threads = send.maxTotalThreadsPerThreadgroup(pipeline);
   const freeSharedBytes = send.maxThreadgroupMemoryLength(device) - send.staticThreadgroupMemoryLength(pipeline);
   const sharedBytes = Math.ceil(program.sharedBytes / THREADGROUP_MEMORY_UNIT) * THREADGROUP_MEMORY_UNIT;
-  const [workgroups, block] = [mtlSize(program.workgroups), mtlSize(program.block)];
+  const workgroups = mtlSize(program.workgroups);
+  const block = mtlSize(program.block);
   const scalars = program.scalars.map(scalarBytes);
 
   return {

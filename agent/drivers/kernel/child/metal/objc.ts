@@ -68,7 +68,8 @@ interface Messages {
   endEncoding(encoder: Handle): void;
 }
 
-const [ID, COUNT] = ['void *', 'uint64_t'];
+const ID = 'void *';
+const COUNT = 'uint64_t';
 const ERROR = koffi.out(koffi.pointer(ID));
 const SIZE = koffi.struct({ width: COUNT, height: COUNT, depth: COUNT });
 

@@ -50,7 +50,10 @@
   $effect(() => {
     const pen = canvas.getContext('2d');
     if (pen === null || width === 0) return;
-    if (painted?.layout !== layout) [canvas.width, canvas.height] = [Math.round(width * ratio), Math.round(layout.height * ratio)];
+    if (painted?.layout !== layout) {
+      canvas.width = Math.round(width * ratio);
+      canvas.height = Math.round(layout.height * ratio);
+    }
     // Reading a prop costs too much to do it for each of 10,000 cells.
     const now = { cells, metric, matches };
     const looks = layout.order.map((index) => {
@@ -69,7 +72,8 @@
 
   function describe(slot: number): string {
     const index = layout.order[slot] ?? -1;
-    const [device, cell] = [devices[index], cells[index]];
+    const device = devices[index];
+    const cell = cells[index];
     if (device === undefined || cell === undefined) return '';
     const readings = Object.values(METRICS).flatMap((one) => (one.value(cell) === null ? [] : `${one.label} ${formatReading(one, cell)}`));
     return [device[1], siteOf(device), cell.status, ...readings, ...(selected.has(device[0]) ? ['selected'] : [])].join(', ');
@@ -119,7 +123,10 @@
     tabindex="0"
     aria-label="Cluster map. The arrow keys move between devices, Page Up and Page Down between sites. Enter opens a device{onselect ? ', and Space selects it' : ''}."
     {onkeydown}
-    onfocus={() => ([isFocused, announcement] = [true, describe(cursorSlot)])}
+    onfocus={() => {
+      isFocused = true;
+      announcement = describe(cursorSlot);
+    }}
     onblur={() => (isFocused = false)}
     {onpointerdown}
     {onpointerup}

@@ -43,7 +43,10 @@
   const listed = $derived(sites.flatMap(({ members }) => members));
   const found = $derived(find === '' ? null : devices.map((device) => matchesSearch(find, device)));
   const matches = $derived.by(() => {
-    const [known, named, wanted, mark] = [cells, found, status, marked ? metric?.mark : undefined];
+    const known = cells;
+    const named = found;
+    const wanted = status;
+    const mark = marked ? metric?.mark : undefined;
     return (index: number): boolean => {
       const cell = known[index];
       if (cell === undefined || named?.[index] === false) return false;

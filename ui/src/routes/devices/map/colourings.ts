@@ -22,20 +22,35 @@ export interface Metric {
   readonly ascending?: true;
 }
 
-// prettier-ignore
 export const METRICS: Readonly<Record<Exclude<Colouring, 'state'>, Metric>> = {
   load: { label: 'Load average', unit: '%', value: (cell) => cell.load, from: 0, to: 100, colour: 'verdigris' },
   gpu: { label: 'GPU memory', unit: '%', value: (cell) => cell.gpuMemory, from: 0, to: 100, colour: 'sky' },
   temperature: {
-    label: 'Temperature', unit: '°C', value: (cell) => cell.celsius, from: 30, to: 90, colour: 'copper',
+    label: 'Temperature',
+    unit: '°C',
+    value: (cell) => cell.celsius,
+    from: 30,
+    to: 90,
+    colour: 'copper',
     mark: { label: 'too hot', kind: 'failed', applies: (cell) => cell.status === 'too hot' },
   },
   power: {
-    label: 'GPU power', unit: 'W', value: (cell) => cell.watts, from: 0, to: 600, colour: 'copper',
+    label: 'GPU power',
+    unit: 'W',
+    value: (cell) => cell.watts,
+    from: 0,
+    to: 600,
+    colour: 'copper',
     mark: { label: 'on battery', kind: 'retrying', applies: (cell) => cell.onBattery },
   },
   reputation: {
-    label: 'Reputation', unit: '%', value: (cell) => cell.reputation, from: 50, to: 100, colour: 'verdigris', ascending: true,
+    label: 'Reputation',
+    unit: '%',
+    value: (cell) => cell.reputation,
+    from: 50,
+    to: 100,
+    colour: 'verdigris',
+    ascending: true,
     mark: { label: 'quarantined', kind: 'failed', applies: (cell) => cell.quarantined },
   },
 };
@@ -60,7 +75,8 @@ export function rampColour(step: number, low: string, high: string): string {
 
 /** Sorts indexes of cells, the most notable first: marked devices, then by value, and unknown values last. Ties keep their order. */
 export function rankByMetric(indexes: readonly number[], cells: readonly MapCell[], metric: Metric): number[] {
-  const [first, last] = [-(2 ** 20), 2 ** 20];
+  const first = -(2 ** 20);
+  const last = 2 ** 20;
   const ranks = cells.map((cell) => {
     const value = metric.value(cell);
     if (metric.mark?.applies(cell) === true) return first;

@@ -68,12 +68,18 @@ function mergeSmallest(groups: readonly SiteGroup[]): readonly SiteGroup[] {
 /** Places blocks of about `rows` rows from left to right, and wraps them like words. */
 function pack(groups: readonly SiteGroup[], width: number, pitch: number, rows: number): Pick<MapLayout, 'pitch' | 'height' | 'blocks'> {
   const blocks: Block[] = [];
-  let [x, top, height, firstSlot] = [0, 0, 0, 0];
+  let x = 0;
+  let top = 0;
+  let height = 0;
+  let firstSlot = 0;
   for (const group of groups) {
     const wanted = Math.max(Math.ceil(group.members.length / rows), Math.floor(MIN_BLOCK_WIDTH / pitch));
     const columns = Math.max(1, Math.min(wanted, Math.floor(width / pitch)));
     const blockWidth = Math.min(width, Math.max(MIN_BLOCK_WIDTH, columns * pitch));
-    if (x > 0 && x + blockWidth > width) [x, top] = [0, height + BLOCK_GAP / 2];
+    if (x > 0 && x + blockWidth > width) {
+      x = 0;
+      top = height + BLOCK_GAP / 2;
+    }
     blocks.push({ ...group, x, y: top + LABEL_HEIGHT, width: blockWidth, columns, firstSlot });
     height = Math.max(height, top + LABEL_HEIGHT + Math.ceil(group.members.length / columns) * pitch);
     x += blockWidth + BLOCK_GAP;
@@ -109,7 +115,8 @@ export interface Point {
 
 export function slotAt({ blocks, pitch }: MapLayout, point: Point): number | null {
   for (const { x, y, columns, members, firstSlot } of blocks) {
-    const [column, row] = [Math.floor((point.x - x) / pitch), Math.floor((point.y - y) / pitch)];
+    const column = Math.floor((point.x - x) / pitch);
+    const row = Math.floor((point.y - y) / pitch);
     if (column >= 0 && column < columns && row >= 0 && row * columns + column < members.length) return firstSlot + row * columns + column;
   }
   return null;

@@ -43,7 +43,8 @@ export function paintMap(pen: CanvasRenderingContext2D, picture: MapPicture, bef
   const side = Math.round(layout.side * ratio);
   const groups = new Map<Look, (readonly [number, number])[]>();
   const frames: (readonly [number, number])[] = [];
-  let [slot, patched] = [0, 0];
+  let slot = 0;
+  let patched = 0;
   for (; slot < looks.length && patched < MAX_PATCHED_CELLS; slot++) {
     const look = looks[slot] ?? 'filtered';
     if (isPatch && before.looks[slot] === look && before.selected[slot] === selected[slot]) continue;
@@ -69,7 +70,8 @@ export function paintMap(pen: CanvasRenderingContext2D, picture: MapPicture, bef
     else paintKind(pen, look, corners, side, palette, ratio);
   }
   const line = Math.max(1, Math.round(side / 9));
-  [pen.strokeStyle, pen.lineWidth] = [palette.ink, line];
+  pen.strokeStyle = palette.ink;
+  pen.lineWidth = line;
   for (const [x, y] of frames) pen.strokeRect(x + line / 2, y + line / 2, side - line, side - line);
   if (!isPatch || slot === looks.length) return picture;
   return {

@@ -44,7 +44,8 @@
   $effect(() => {
     const selection = { shard: followed, stream: stream === 'both' ? null : stream };
     return untrack(() => {
-      [isAtEnd, marked] = [true, null];
+      isAtEnd = true;
+      marked = null;
       return followLogs({ http, timing, job, ...selection, isOpen: () => isOpen, onView: (next) => (view = next) });
     });
   });
@@ -75,7 +76,9 @@
   }
 
   async function showInContext(line: number): Promise<void> {
-    [isAtEnd, marked, scrolled] = [false, line, Math.max(0, line * ROW_PX - HEIGHT_PX / 2)];
+    isAtEnd = false;
+    marked = line;
+    scrolled = Math.max(0, line * ROW_PX - HEIGHT_PX / 2);
     const top = scrolled;
     query.set({ find: '' });
     await tick();

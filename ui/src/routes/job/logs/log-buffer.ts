@@ -76,14 +76,16 @@ export class LogBuffer {
     if (attempt !== latest) this.#push(`${attempt > latest ? 'another' : 'an earlier'} attempt, on ${device}`, { shard, stream: 'note' });
     if (offset > stream.nextOffset) {
       this.#push(`${sizeText(offset - stream.nextOffset)} omitted`, { shard, stream: 'note' });
-      [stream.decoder, stream.open] = [new TextDecoder(), null];
+      stream.decoder = new TextDecoder();
+      stream.open = null;
     }
     const bytes = fromBase64(base64);
     this.#bytes += bytes.length;
     stream.nextOffset = offset + bytes.length;
     if (isBinary(bytes)) {
       this.#push(`${sizeText(bytes.length)} of binary data`, { shard, stream: 'note' });
-      [stream.decoder, stream.open] = [new TextDecoder(), null];
+      stream.decoder = new TextDecoder();
+      stream.open = null;
       return;
     }
     const parts = stream.decoder.decode(bytes, { stream: true }).split('\n');

@@ -13,7 +13,8 @@
   let shell = $state<{ job: string; shard: number; exitCode?: number; problem?: ProblemJson } | null>(null);
 
   function run(place: HTMLElement): () => void {
-    const [opened, closed] = [shell, new AbortController()];
+    const opened = shell;
+    const closed = new AbortController();
     if (opened !== null)
       import('./terminal.ts')
         .then(({ runShell }) => runShell(http, opened.job, opened.shard, place, closed.signal))

@@ -27,7 +27,8 @@ export async function runShell(api: GridApi, job: string, shard: number, place: 
   // The terminal measures its cells once.
   await document.fonts.load(`${FONT.fontSize}px ${FONT.fontFamily}`);
   signal.throwIfAborted();
-  const [terminal, fit] = [new Terminal({ ...FONT, minimumContrastRatio: 4.5 }), new FitAddon()];
+  const terminal = new Terminal({ ...FONT, minimumContrastRatio: 4.5 });
+  const fit = new FitAddon();
   const observer = new ResizeObserver(() => fit.fit());
   terminal.loadAddon(fit);
   terminal.open(place);

@@ -105,7 +105,8 @@
 
   function cancel(): void {
     submission?.close();
-    [submission, packed] = [null, null];
+    submission = null;
+    packed = null;
   }
 </script>
 

@@ -122,7 +122,9 @@ function plainWords(script: string): string[] | null {
 
 /** The command and the flags of `corpgrid run` that the form stands for, when it is run in a folder with the dropped files. */
 export function requestOf(form: Readonly<JobForm>, hasFiles: boolean): CommandRequest {
-  const [input, output, env] = [linesOf(form.input), linesOf(form.output), linesOf(form.env)];
+  const input = linesOf(form.input);
+  const output = linesOf(form.output);
+  const env = linesOf(form.env);
   const { source } = form;
   const flags: JobFlags = {
     name: form.name.trim() || defaultName(form.script),
