@@ -6,7 +6,7 @@ import { actors } from './actors.ts';
 import { agents } from './agents.ts';
 import { array } from './array.ts';
 import { audit } from './audit.ts';
-import { type Benchmark, type BenchmarkOptions, type Findings, missedOf, partOf } from './benchmark.ts';
+import { type Benchmark, type BenchmarkOptions, describeTarget, type Findings, missedOf, partOf } from './benchmark.ts';
 import { bridge } from './bridge.ts';
 import { cli } from './cli.ts';
 import { commands } from './commands.ts';
@@ -40,6 +40,7 @@ import { partitions } from './partitions.ts';
 import { pipeline } from './pipeline.ts';
 import { prefix } from './prefix.ts';
 import { publish } from './publish/publish.ts';
+import { describeRun, saveRun } from './results/save.ts';
 import { sharing } from './sharing.ts';
 import { soak } from './soak.ts';
 import { soakWeek } from './soak/week.ts';
@@ -103,7 +104,8 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   usage,
 };
 
-const USAGE = 'usage: npm run bench -- NAME [--quick] [--part 1/4] [--trace FILE] [--machines 64x8g]   or: npm run bench -- --list\n';
+const USAGE =
+  'usage: npm run bench -- NAME [--save] [--quick] [--part 1/4] [--trace FILE] [--machines 64x8g]   or: npm run bench -- --list\n';
 
 function listing(): string {
   const width = Math.max(...Object.keys(BENCHMARKS).map((name) => name.length));
@@ -113,13 +115,10 @@ function listing(): string {
 }
 
 function table({ figures, ratios, targets, absent }: Findings): string {
-  const limit = (name: string): string => {
-    const target = targets[name];
-    if (target === undefined) return '';
-    return 'atMost' in target ? `at most ${target.atMost}` : `at least ${target.atLeast}`;
-  };
   const rows = [
-    ...[...Object.entries(figures), ...Object.entries(ratios)].map(([name, value]) => [name, String(value), limit(name)] as const),
+    ...[...Object.entries(figures), ...Object.entries(ratios)].map(
+      ([name, value]) => [name, String(value), describeTarget(targets[name])] as const,
+    ),
     ...Object.entries(absent).map(([name, why]) => [name, 'not run', why] as const),
   ];
   const widths = [0, 1].map((column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)));
@@ -134,6 +133,7 @@ async function main(): Promise<number> {
     options: {
       list: { type: 'boolean', default: false },
       quick: { type: 'boolean', default: false },
+      save: { type: 'boolean', default: false },
       part: { type: 'string' },
       machines: { type: 'string' },
       trace: { type: 'string' },
@@ -163,11 +163,16 @@ async function main(): Promise<number> {
     process.stderr.write(`${name} has no part ${part}\n${USAGE}`);
     return 2;
   }
+  const context = values.save ? describeRun(name, { quick: quick || undefined, part, trace, machines }) : undefined;
   const findings = await benchmark.run({ quick, share, trace, machines, note: (text) => void process.stderr.write(`${text}\n`) });
   const { figures, ratios, targets } = findings;
   const missed = missedOf(findings);
   process.stdout.write(table(findings));
   process.stdout.write(`${JSON.stringify({ bench: name, figures, ratios, targets, missed })}\n`);
+  if (context !== undefined) {
+    saveRun(context, findings);
+    process.stderr.write('Saved in bench/results/runs.json. Next: npm run docs && npm test -- tests/architecture/figures.test.ts\n');
+  }
   return missed.length === 0 ? 0 : 1;
 }
 

@@ -42,12 +42,21 @@ export function partOf(text: string): BenchmarkOptions['share'] | null {
   return (work) => work.slice(end(work.length, number - 1), end(work.length, number));
 }
 
+export function reaches(value: number, target: Target): boolean {
+  return 'atMost' in target ? value <= target.atMost : value >= target.atLeast;
+}
+
+export function describeTarget(target: Target | undefined): string {
+  if (target === undefined) return '';
+  return 'atMost' in target ? `at most ${target.atMost}` : `at least ${target.atLeast}`;
+}
+
 /** Names of the targets that were not reached, and of what could not be measured. */
 export function missedOf({ figures, ratios, targets, absent }: Findings): string[] {
   const values = { ...figures, ...ratios };
   const late = Object.entries(targets).filter(([name, target]) => {
     const value = values[name];
-    return value === undefined || !('atMost' in target ? value <= target.atMost : value >= target.atLeast);
+    return value === undefined || !reaches(value, target);
   });
   return [...late.map(([name]) => name), ...Object.keys(absent).map((name) => `baseline ${name}`)];
 }
