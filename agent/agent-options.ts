@@ -1,6 +1,6 @@
 import type { PeerPort } from '#agent/peers/peer-service.ts';
 import type { InstallForSandbox } from '#agent/sandbox/bubblewrap/find-bubblewrap.ts';
-import type { FoundSandbox, Machine } from '#agent/sandbox/find-sandbox.ts';
+import type { FoundSandbox, SandboxMachine } from '#agent/sandbox/find-sandbox.ts';
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { OwnerAccess } from '#agent/access/job-access.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
@@ -10,7 +10,7 @@ import type { Installation, RestartMessage, UpdateMessage } from '#contract/agen
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
-import type { Ending } from '#agent/control/ending.ts';
+import type { EndConditions } from '#agent/control/ending.ts';
 
 /** How an agent that the join line installed handles updates. */
 export interface AgentUpdates {
@@ -81,12 +81,12 @@ export interface AgentOptions {
   readonly dedicated?: boolean;
   /** It is the agent of `up --with-agent`, which also works on battery, and in the grade `own` serves only admins. */
   readonly isLocal?: boolean | undefined;
-  readonly ending?: Ending | undefined;
+  readonly ending?: EndConditions | undefined;
   readonly log: Log;
   /** The clock and scheduler; default: the real ones. */
   readonly host?: Host;
   /** When commands may run in the grade `own`; undefined for never. */
-  readonly own?: Machine['own'];
+  readonly own?: SandboxMachine['own'];
   readonly installForSandbox?: InstallForSandbox;
   /** Called in place of the log's warning if the machine lacks the full sandbox for commands. */
   readonly onNoFullSandbox?: ((found: FoundSandbox) => void) | undefined;

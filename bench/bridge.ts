@@ -115,14 +115,14 @@ async function besideAndAlone(greedy: Target, modest: Target, answers: number): 
   }
 }
 
-interface Held {
+interface OpenStreamsMemory {
   readonly streams: number;
   readonly openMiB: number;
   readonly endMiB: number;
 }
 
 /** Holds all streams open with slow tokens, and measures the coordinator's memory after they open and before they end. */
-async function holdStreams(target: Target, { coordinator }: Grid, seconds: number): Promise<Held> {
+async function holdStreams(target: Target, { coordinator }: Grid, seconds: number): Promise<OpenStreamsMemory> {
   const tokens = Math.ceil((seconds * 1_000 + 6_000) / TOKEN_EVERY_MS);
   const clients: Client[] = [];
   for (let n = 0; n < STREAMS; n++) clients.push(await Client.open(target, { stream: true, tokens, everyMs: TOKEN_EVERY_MS }));
@@ -140,7 +140,7 @@ async function holdStreams(target: Target, { coordinator }: Grid, seconds: numbe
   }
 }
 
-function findingsOf(rounds: readonly Record<string, number>[], held: Held, { aloneMs, besideMs }: Beside): Findings {
+function findingsOf(rounds: readonly Record<string, number>[], held: OpenStreamsMemory, { aloneMs, besideMs }: Beside): Findings {
   const of = (pick: (round: Record<string, number>) => number): number => rounded(median(rounds.map(pick)));
   const get = (round: Record<string, number>, name: string): number => round[name] ?? Number.NaN;
   const figures: Record<string, number> = {};

@@ -17,18 +17,18 @@ const SMALL_BATCH_ROWS = 64;
  * the remaining space and the reserve serve the results of running shards, and the commands that free space.
  */
 export function guardDatabaseDisk(store: Store, db: Database, { dataFolder, host, shutdown }: Startup): Store {
-  const inTurn = oneAtATime();
+  const serially = oneAtATime();
   let isFull = false;
   let limitsWal = false;
   let timer = host.scheduler.after(0, check);
   shutdown.add('disk reserve', () => {
     timer.cancel();
-    return inTurn(async () => {});
+    return serially(async () => {});
   });
 
   function check(): void {
     timer = host.scheduler.after(CHECK_MS, check);
-    void inTurn(async () => {
+    void serially(async () => {
       await adjustReserve(dataFolder, 'routine');
       await measure();
       // Other statements report a database that is down.
@@ -44,7 +44,7 @@ export function guardDatabaseDisk(store: Store, db: Database, { dataFolder, host
 
   async function makeRoom(): Promise<void> {
     await measure();
-    if (isFull) await inTurn(() => adjustReserve(dataFolder, 'deletion'));
+    if (isFull) await serially(() => adjustReserve(dataFolder, 'deletion'));
   }
 
   return {

@@ -1,6 +1,6 @@
 import type { AttemptRow, JobRow } from './rows.ts';
 
-export interface OpenJob extends Pick<JobRow, 'id' | 'partition' | 'state'> {
+export interface UnfinishedJob extends Pick<JobRow, 'id' | 'partition' | 'state'> {
   readonly priority: number;
 }
 
@@ -18,7 +18,7 @@ export type LeasedAttempt = Pick<AttemptRow, 'fence' | 'job' | 'device'> & {
  */
 export interface OpenWorkMethods {
   /** The jobs of these partitions that are not done, failed or cancelled, in submission order. */
-  openJobs(partitions: readonly number[]): Promise<readonly OpenJob[]>;
+  openJobs(partitions: readonly number[]): Promise<readonly UnfinishedJob[]>;
   /** The attempts that are leased to these devices or to any absent or revoked device, oldest first. */
   leasedAttempts(devices: readonly string[]): Promise<readonly LeasedAttempt[]>;
 }

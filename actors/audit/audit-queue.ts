@@ -19,7 +19,7 @@ interface Due {
 }
 
 export interface AuditQueue {
-  /** A sampled audit waits for its turn, and is retried if no device can run it. */
+  /** A sampled audit waits in the queue, and is retried if no device can run it. */
   enqueue(answer: FinishedAnswer): void;
   /** A client waits for this audit, so it starts at once and is not retried. */
   runForQuorum(answer: FinishedAnswer): void;

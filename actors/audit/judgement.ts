@@ -55,7 +55,7 @@ export function toleranceBetween(engine: ModelEngine | null, auditor: ModelEngin
 }
 
 /** What one auditor found. */
-export interface Opinion extends Found {
+export interface AuditorFinding extends Found {
   readonly auditor: string;
   /** For a split replica: the devices of all its stages. It is trusted only if all of them are. */
   readonly team?: readonly string[];
@@ -124,7 +124,7 @@ export interface Judgement {
  * The verdict after these opinions; null when one more is needed. A trusted device's opinion is final; a single untrusted opinion never
  * gives a device a strike.
  */
-export function judge(device: string, opinions: readonly Opinion[]): Judgement | null {
+export function judge(device: string, opinions: readonly AuditorFinding[]): Judgement | null {
   const [first] = opinions;
   if (first === undefined) return null;
   const deciding = opinions.find(({ trusted }) => trusted) ?? (opinions.every(({ right }) => right) ? first : majority(opinions));
@@ -147,19 +147,19 @@ export function judge(device: string, opinions: readonly Opinion[]): Judgement |
 }
 
 /** The verdict when no other device can be asked. */
-export function disputed(opinions: readonly Opinion[]): Judgement {
+export function disputed(opinions: readonly AuditorFinding[]): Judgement {
   return { verdict: 'disputed', why: whyNotMore(opinions), reputationUpdates: [] };
 }
 
 /** Why no more devices agree, when no other device can be asked. */
-export function whyNotMore(opinions: readonly Opinion[]): string {
+export function whyNotMore(opinions: readonly AuditorFinding[]): string {
   const against = opinions.find(({ right }) => !right);
   const nobody = 'no other device could recompute it';
   return against === undefined ? nobody : `one device reports: ${against.why}; ${nobody}`;
 }
 
 /** Given two opinions that agree, returns the one that most auditors share. */
-function majority(opinions: readonly Opinion[]): Opinion | undefined {
+function majority(opinions: readonly AuditorFinding[]): AuditorFinding | undefined {
   if (opinions.length < 2) return undefined;
   const right = opinions.filter((opinion) => opinion.right);
   const wrong = opinions.filter((opinion) => !opinion.right);

@@ -11,7 +11,16 @@ import type { DeviceRow } from '#store/rows.ts';
 
 import type { SeenAnswer } from './answer-check.ts';
 import type { FinishedAnswer } from './answers.protocol.ts';
-import { disputed, engineOf, judge, toleranceBetween, whyNotMore, type Judgement, type Opinion, type Tolerance } from './judgement.ts';
+import {
+  disputed,
+  engineOf,
+  judge,
+  toleranceBetween,
+  whyNotMore,
+  type Judgement,
+  type AuditorFinding,
+  type Tolerance,
+} from './judgement.ts';
 import type { KnownDevices } from './known-devices.ts';
 import { auditTaskOf, compareAnswer, type Recomputed } from './recomputed.ts';
 import { attribute, devicesOf } from './split-audit.ts';
@@ -42,7 +51,7 @@ const ACCOUNT = { tenant: 'grid', apiKey: 'audits' };
 export async function runAudit(tools: AuditTools, answer: FinishedAnswer): Promise<Agreement | null> {
   const { services, clock, devices } = tools;
   const { id, seen, quorum } = answer;
-  const opinions: Opinion[] = [];
+  const opinions: AuditorFinding[] = [];
   const confirmations = (): number => opinions.filter(({ right }) => right).length;
   const wanted = (quorum?.devices ?? 1) - 1;
   const authors = devicesOf(seen.device, answer.receipt.statement.stages, seen.routes?.flat());
@@ -86,7 +95,7 @@ async function withOwners({ services }: AuditTools, { quorum }: FinishedAnswer, 
 }
 
 /** Asks another device, preferably one with the same engine, which allows a tighter tolerance. Null if no other device can. */
-async function ask(tools: AuditTools, answer: FinishedAnswer, notOn: readonly string[]): Promise<Opinion | null> {
+async function ask(tools: AuditTools, answer: FinishedAnswer, notOn: readonly string[]): Promise<AuditorFinding | null> {
   const { receipt, seen, pool } = answer;
   // Read the device again: it may have registered GPUs since it was first seen.
   const gpus = (await tools.devices.find(seen.device, true))?.capabilities?.gpus ?? [];
@@ -114,7 +123,7 @@ async function compute(
   { receipt, seen, modelName, pool, tenant, pools, deviceLimits, quorum }: FinishedAnswer,
   { notOn, readyOnly }: { readonly notOn: readonly string[]; readonly readyOnly: boolean },
   toleranceOf: (audit: GenerationResult) => Promise<Tolerance>,
-): Promise<Opinion | null> {
+): Promise<AuditorFinding | null> {
   const { promise, resolve } = Promise.withResolvers<GenerationResult | null>();
   let gaps: number[] = [];
   let prompt: string | undefined;

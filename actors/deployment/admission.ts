@@ -5,12 +5,12 @@ import { currentVersion, type EntityName, UNTRIED } from '#store/deployments.ts'
 
 import type { DeploymentParts } from './deployment-parts.ts';
 import type { CallResult, ClientCall } from './deployment.protocol.ts';
-import { type Active, type Message, nameOf } from './mailboxes.ts';
+import { type ActiveEntity, type Message, nameOf } from './mailboxes.ts';
 
 /** A call of a client, or an ask that an entity sends during its turn. */
-export interface Arrival extends ClientCall {
+export interface IncomingCall extends ClientCall {
   readonly to: EntityName;
-  readonly from: { readonly entity: Active; readonly message: Message } | null;
+  readonly from: { readonly entity: ActiveEntity; readonly message: Message } | null;
   /** Shared by the calls of one request. A restart loses a call that is not stored, so a later one must not be stored either. */
   readonly request: { hasUnstored: boolean; readonly keyId?: string | undefined };
   readonly answer: (result: CallResult) => void;
@@ -20,7 +20,7 @@ export interface Arrival extends ClientCall {
 interface Pending {
   readonly digest: string;
   readonly isStored: boolean;
-  readonly answers: Arrival['answer'][];
+  readonly answers: IncomingCall['answer'][];
 }
 
 const DONE: Outcome = { type: 'reply', value: '' };
@@ -38,17 +38,17 @@ export function kindOf(kinds: readonly EntityKind[], name: string): EntityKind |
 }
 
 /** Puts calls into mailboxes, unless a call with their key is there already or has an outcome. */
-export class Admission {
+export class CallAdmission {
   readonly #parts: DeploymentParts;
   readonly #pending = new Map<string, Pending>();
-  #arrivals: Arrival[] = [];
+  #arrivals: IncomingCall[] = [];
   #keyless = 0;
 
   constructor(parts: DeploymentParts) {
     this.#parts = parts;
   }
 
-  arrive(arrival: Arrival): void {
+  arrive(arrival: IncomingCall): void {
     this.#arrivals.push(arrival);
   }
 
@@ -83,25 +83,25 @@ export class Admission {
     }
   }
 
-  #kindOf({ to }: Arrival): EntityKind | undefined {
+  #kindOf({ to }: IncomingCall): EntityKind | undefined {
     return currentVersion(this.#parts.changes.row)?.kinds.find(({ name }) => name === to.kind);
   }
 
   /** The function that takes the outcome. There is none for an ask that would close a cycle, which is refused. */
-  #waiting(arrival: Arrival): Arrival['answer'][] {
+  #waiting(arrival: IncomingCall): IncomingCall['answer'][] {
     const { from, to, message, answer } = arrival;
     const { asks } = this.#parts.mailboxes;
     if (from === null || from.entity.inFlight === 0 || this.#kindOf(arrival)?.asks.includes(message) !== true) return [answer];
     const cycle = asks.add(from.entity.name, nameOf(to));
     if (cycle !== null) answer({ type: 'refusal', code: 'ASK_CYCLE', message: cycle.slice(0, 2_000) });
-    const answered: Arrival['answer'] = (result) => {
+    const answered: IncomingCall['answer'] = (result) => {
       if (from.entity.queue[0] === from.message) asks.remove(from.entity.name, nameOf(to));
       answer(result);
     };
     return cycle === null ? [answered] : [];
   }
 
-  #enqueue(arrival: Arrival, key: string | null, digest: string, full: Set<string>): void {
+  #enqueue(arrival: IncomingCall, key: string | null, digest: string, full: Set<string>): void {
     const { changes, mailboxes, context } = this.#parts;
     const { to, from, message, payload, request, answer } = arrival;
     const kind = this.#kindOf(arrival);

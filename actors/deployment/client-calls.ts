@@ -2,7 +2,7 @@ import { MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { currentVersion, type DeploymentRow } from '#store/deployments.ts';
 
-import { type Admission, kindOf } from './admission.ts';
+import { type CallAdmission, kindOf } from './admission.ts';
 import type { DeploymentParts } from './deployment-parts.ts';
 import type { CallOrder, CallResult } from './deployment.protocol.ts';
 
@@ -30,7 +30,7 @@ function requireKind(row: DeploymentRow, name: string): string {
 /** Admits the calls of one request, and answers it when all have ended or its time is over. */
 export function takeCalls(
   { context, changes }: DeploymentParts,
-  admission: Admission,
+  admission: CallAdmission,
   { kind, id, calls, timeoutMs, keyId }: CallOrder,
   answer: (results: readonly CallResult[]) => void,
 ): void {

@@ -4,7 +4,7 @@ import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { currentVersion, type EntityName } from '#store/deployments.ts';
 
-import { Admission, kindOf, turnIdOf } from './admission.ts';
+import { CallAdmission, kindOf, turnIdOf } from './admission.ts';
 import { Changes } from './changes.ts';
 import { takeCalls } from './client-calls.ts';
 import type { DeploymentArgs, DeploymentParts } from './deployment-parts.ts';
@@ -52,7 +52,7 @@ export const deploymentActor = defineActor({
 
 class Deployment {
   readonly #parts: DeploymentParts;
-  readonly #admission: Admission;
+  readonly #admission: CallAdmission;
   readonly #lanes: Lanes;
   /** The asks that were put off. They would otherwise end only at their deadlines if the actor stops. */
   readonly #waiting = new Set<Reply<never>>();
@@ -61,7 +61,7 @@ class Deployment {
 
   constructor(parts: DeploymentParts) {
     this.#parts = parts;
-    this.#admission = new Admission(parts);
+    this.#admission = new CallAdmission(parts);
     this.#lanes = new Lanes(parts, new Turns(parts, this.#admission));
     parts.context.onStop(() => {
       const moving = new GridError('UNREACHABLE', 'the deployment is restarting, or moving to another coordinator', { fix: 'try again' });

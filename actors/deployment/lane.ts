@@ -4,7 +4,7 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 import type { VersionRow } from '#store/deployments.ts';
 
 import type { DeploymentParts } from './deployment-parts.ts';
-import type { Active } from './mailboxes.ts';
+import type { ActiveEntity } from './mailboxes.ts';
 import { beyondSizeLimits } from './size-limits.ts';
 import { withTooManyTimers } from './timer-limit.ts';
 import { trialOf } from './trial.ts';
@@ -38,7 +38,7 @@ interface OpenTurn {
   endsBy: number;
 }
 
-export class Lane {
+export class WorkerLane {
   readonly job: WorkerJob;
   version: VersionRow;
   phase: 'starting' | 'free' | 'busy' = 'starting';
@@ -50,11 +50,11 @@ export class Lane {
   device: string | null = null;
   /** The tags of the idle entities in the worker's memory, by their names. */
   readonly warm = new Map<string, string>();
-  readonly open = new Map<Active, OpenTurn>();
+  readonly open = new Map<ActiveEntity, OpenTurn>();
   readonly #parts: DeploymentParts;
   readonly #turns: Turns;
   /** The entities of the batch. Null for one that was deleted since. */
-  #sent: readonly (Active | null)[] = [];
+  #sent: readonly (ActiveEntity | null)[] = [];
   #worker: string | null = null;
   /** The entities that a batch may begin. It shrinks to what the worker had time for, so that other lanes get the rest. */
   #width = MAX_STEPS;
@@ -80,7 +80,7 @@ export class Lane {
   }
 
   /** The next batch: its open turns that need a report, and the first of `candidates`. Null if there is nothing to send. */
-  async compose(candidates: Iterable<Active>, onTaken: (entity: Active) => void): Promise<Batch | null> {
+  async compose(candidates: Iterable<ActiveEntity>, onTaken: (entity: ActiveEntity) => void): Promise<Batch | null> {
     const { args, changes, context, mailboxes } = this.#parts;
     const now = context.clock.now();
     const running = [...this.open.values()].filter(({ waits }) => !waits).length;
@@ -123,8 +123,8 @@ export class Lane {
     );
   }
 
-  #choose(candidates: Iterable<Active>, running: number): Active[] {
-    const chosen: Active[] = [];
+  #choose(candidates: Iterable<ActiveEntity>, running: number): ActiveEntity[] {
+    const chosen: ActiveEntity[] = [];
     for (const entity of candidates) {
       if (entity.isSuspect) return chosen.length === 0 && running === 0 ? [entity] : chosen;
       if (chosen.length >= Math.min(this.#width, MAX_STEPS - running)) break;
@@ -176,7 +176,7 @@ export class Lane {
     this.#enter('free');
   }
 
-  #progressed(entity: Active, progress: Progress, exceeded: string | undefined): void {
+  #progressed(entity: ActiveEntity, progress: Progress, exceeded: string | undefined): void {
     const { tag, open, turns } = progress;
     const now = this.#parts.context.clock.now();
     const { timeoutSeconds } = this.version.spec.limits;
@@ -195,7 +195,7 @@ export class Lane {
   }
 
   /** Nothing that the worker reports about the entity's current turns counts any more. */
-  abandon(entity: Active): void {
+  abandon(entity: ActiveEntity): void {
     this.open.delete(entity);
     this.#sent = this.#sent.map((one) => (one === entity ? null : one));
   }
@@ -211,7 +211,7 @@ export class Lane {
   }
 
   /** A crash counts against a message only if no other one can have caused it. */
-  #blame(entities: readonly (Active | null)[], reason: string): void {
+  #blame(entities: readonly (ActiveEntity | null)[], reason: string): void {
     const [first] = entities;
     if (entities.length === 1 && first?.inFlight === 1) {
       return this.#turns.apply(first, { turns: [{ outcome: crashOf(reason), tells: [], timers: [] }] }, this.device);
@@ -227,14 +227,14 @@ export class Lane {
     return { steps, turnMs: this.version.spec.limits.timeoutSeconds * 1_000, runsToEnd };
   }
 
-  #enter(phase: Lane['phase']): void {
+  #enter(phase: WorkerLane['phase']): void {
     this.phase = phase;
     this.since = this.#parts.context.clock.now();
   }
 }
 
 /** A fired timer is not sent behind another message, whose turn may cancel it. */
-function messagesOf({ queue, isSuspect, runsToEnd }: Active, room: { length: number }): Step['messages'] {
+function messagesOf({ queue, isSuspect, runsToEnd }: ActiveEntity, room: { length: number }): Step['messages'] {
   const messages = [];
   for (const { name, payload, asJson, row } of queue.slice(0, isSuspect || runsToEnd ? 1 : MAX_STEP_MESSAGES)) {
     if (messages.length > 0 && (room.length <= 0 || typeof row?.timer === 'string')) break;
@@ -244,7 +244,7 @@ function messagesOf({ queue, isSuspect, runsToEnd }: Active, room: { length: num
   return messages;
 }
 
-function answersOf({ queue: [message] }: Active, room: { length: number }): Step['answers'] {
+function answersOf({ queue: [message] }: ActiveEntity, room: { length: number }): Step['answers'] {
   const answers = [];
   for (const answer of message?.answers.slice(message.sentAnswers) ?? []) {
     if (room.length <= 0) break;

@@ -5,8 +5,8 @@ import { currentVersion, type VersionRow } from '#store/deployments.ts';
 
 import type { DeploymentParts } from './deployment-parts.ts';
 import type { DeploymentStatus } from './deployment.protocol.ts';
-import { Lane } from './lane.ts';
-import type { Active } from './mailboxes.ts';
+import { WorkerLane } from './lane.ts';
+import type { ActiveEntity } from './mailboxes.ts';
 import { BYTES_PER_JOB, type ClosedJob, deleteAllJobs, SHARDS_PER_JOB, tidyJobs } from './tidy-jobs.ts';
 import type { Turns } from './turns.ts';
 import { withOutcome } from './versions.ts';
@@ -31,9 +31,9 @@ const failedTrial = (why: string): string => `it failed its trial (--skip-trial 
 export class Lanes {
   readonly #parts: DeploymentParts;
   readonly #turns: Turns;
-  readonly #lanes = new Set<Lane>();
+  readonly #lanes = new Set<WorkerLane>();
   readonly #closed = new Map<string, ClosedJob>();
-  #results: (readonly [Lane, ShardResult])[] = [];
+  #results: (readonly [WorkerLane, ShardResult])[] = [];
   #failure: { readonly reason: string; readonly count: number; readonly until: number } | null = null;
   /** How long the last worker took to start. */
   #startMs = 0;
@@ -90,12 +90,12 @@ export class Lanes {
   }
 
   /** The entity is warm in no lane, except in `kept`. */
-  forget(name: string, kept?: Lane): void {
+  forget(name: string, kept?: WorkerLane): void {
     for (const lane of this.#lanes) if (lane !== kept) lane.warm.delete(name);
   }
 
   /** Drops the turns that a worker has of the entity. */
-  abandon(entity: Active): void {
+  abandon(entity: ActiveEntity): void {
     for (const lane of this.#lanes) lane.abandon(entity);
   }
 
@@ -112,11 +112,11 @@ export class Lanes {
     while ((await deleteAllJobs(this.#parts)) > 0) await new Promise<void>((resolve) => this.#parts.context.after(100, resolve));
   }
 
-  #of(version: VersionRow): Lane[] {
+  #of(version: VersionRow): WorkerLane[] {
     return [...this.#lanes].filter((lane) => lane.version.id === version.id && !lane.isRetired);
   }
 
-  *#candidates(lane: Lane): Generator<Active> {
+  *#candidates(lane: WorkerLane): Generator<ActiveEntity> {
     if (lane.isRetired) return;
     const now = this.#parts.context.clock.now();
     const others = this.#of(lane.version).filter((other) => other !== lane);
@@ -142,25 +142,25 @@ export class Lanes {
     return this.#delay.ms > Math.max(0, this.#startMs - PATIENCE_MS);
   }
 
-  #isOver({ phase, isRetired, open, since, version: { spec } }: Lane): boolean {
+  #isOver({ phase, isRetired, open, since, version: { spec } }: WorkerLane): boolean {
     const ms = this.#parts.context.clock.now() - since;
     if (phase === 'free') return open.size === 0 && (isRetired || ms > Math.max(1, spec.worker?.idleSeconds ?? 0) * 1_000);
     return isRetired && (phase === 'starting' || ms > spec.limits.timeoutSeconds * 1_000 + RETIRED_GRACE_MS);
   }
 
   #open(version: VersionRow): void {
-    const lane = new Lane(this.#parts, this.#turns, version);
+    const lane = new WorkerLane(this.#parts, this.#turns, version);
     this.#lanes.add(lane);
     this.#await(lane, lane.start(this.#isOnTrial(lane)));
   }
 
   /** A rollback has no trial. */
-  #isOnTrial(lane: Lane): boolean {
+  #isOnTrial(lane: WorkerLane): boolean {
     const { id, copyOf, skipTrial } = lane.version;
     return this.#isLoading(lane) && copyOf === undefined && skipTrial !== true && id !== this.#tried;
   }
 
-  #await(lane: Lane, shard: Promise<ShardResult>): void {
+  #await(lane: WorkerLane, shard: Promise<ShardResult>): void {
     this.#parts.context.pipe(shard, (result) => {
       if (!result.ok) throw result.error;
       this.#results.push([lane, result.value]);
@@ -168,11 +168,11 @@ export class Lanes {
     });
   }
 
-  #isLoading({ version }: Lane): boolean {
+  #isLoading({ version }: WorkerLane): boolean {
     return this.#parts.changes.row.versions?.find(({ id }) => id === version.id)?.state === 'loading';
   }
 
-  #started(lane: Lane, result: Exclude<ShardResult, { type: 'ended' }>): void {
+  #started(lane: WorkerLane, result: Exclude<ShardResult, { type: 'ended' }>): void {
     const { changes } = this.#parts;
     if (result.type === 'failed') {
       const { reason, failure } = result;
@@ -193,7 +193,7 @@ export class Lanes {
     this.#failure = null;
   }
 
-  #notStarted(lane: Lane, reason: string, isFinal: boolean): void {
+  #notStarted(lane: WorkerLane, reason: string, isFinal: boolean): void {
     const { changes, context } = this.#parts;
     this.#close(lane);
     const count = (this.#failure?.count ?? 0) + 1;
@@ -204,7 +204,7 @@ export class Lanes {
     this.#failure = { reason, count, until: context.clock.now() + backoffMs(count, START_BACKOFF) };
   }
 
-  async #answered(lane: Lane, result: Exclude<ShardResult, { type: 'ended' }>): Promise<void> {
+  async #answered(lane: WorkerLane, result: Exclude<ShardResult, { type: 'ended' }>): Promise<void> {
     const defect = result.type === 'report' ? lane.defectOf(result.report) : null;
     if (result.type === 'report' && defect === null) {
       await lane.reported(result.report, result.device);
@@ -218,7 +218,7 @@ export class Lanes {
     this.#await(lane, lane.start());
   }
 
-  #close(lane: Lane): void {
+  #close(lane: WorkerLane): void {
     this.#lanes.delete(lane);
     lane.lost(null);
     this.#closed.set(lane.job.id, { bytes: lane.job.bytes, objects: lane.job.objects, at: this.#parts.context.clock.wall() });

@@ -28,7 +28,7 @@ export interface Message extends Delivery {
   sentAnswers: number;
 }
 
-export interface Active extends EntityName {
+export interface ActiveEntity extends EntityName {
   /** `kind/id`, for maps and for messages to users. */
   readonly name: string;
   readonly queue: Message[];
@@ -47,18 +47,18 @@ export const nameOf = ({ kind, id }: EntityName): string => `${kind.replaceAll(/
 
 export class Mailboxes {
   /** The entities that no worker has, the longest waiting first. */
-  readonly ready = new Set<Active>();
+  readonly ready = new Set<ActiveEntity>();
   readonly asks = new AskGraph();
   queued = 0;
   readonly #clock: Clock;
-  readonly #active = new Map<string, Active>();
+  readonly #active = new Map<string, ActiveEntity>();
   #bytes = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  find(entity: EntityName): Active | undefined {
+  find(entity: EntityName): ActiveEntity | undefined {
     return this.#active.get(nameOf(entity));
   }
 
@@ -84,14 +84,14 @@ export class Mailboxes {
     this.push(row, { name: row.message, payload: row.payload, asJson: false, turnId: String(row.turn ?? row.number), row, settle: null });
   }
 
-  take(entity: Active, at: number): void {
+  take(entity: ActiveEntity, at: number): void {
     const [message] = entity.queue.splice(at, 1);
     this.queued -= 1;
     this.#bytes -= message?.payload.length ?? 0;
   }
 
   /** No worker has the entity any more. */
-  release(entity: Active): void {
+  release(entity: ActiveEntity): void {
     entity.inFlight = 0;
     entity.readyAt = this.#clock.now();
     this.asks.remove(entity.name);

@@ -1,14 +1,14 @@
 import type { Progress } from '#contract/deployments/turns.ts';
 
 import type { DeploymentParts } from './deployment-parts.ts';
-import type { Active } from './mailboxes.ts';
+import type { ActiveEntity } from './mailboxes.ts';
 import { storesEntity } from './turns.ts';
 
 /** The entities whose turns would make the deployment grow beyond a limit, each with the reason. It reads only when that is possible. */
 export async function beyondSizeLimits(
   { args, changes }: DeploymentParts,
-  reported: readonly { readonly entity: Active; readonly progress: Progress }[],
-): Promise<ReadonlyMap<Active, string>> {
+  reported: readonly { readonly entity: ActiveEntity; readonly progress: Progress }[],
+): Promise<ReadonlyMap<ActiveEntity, string>> {
   const { name, limits } = changes.row;
   const maxEntities = limits.entities ?? Infinity;
   const maxBytes = limits.bytes ?? Infinity;
@@ -21,7 +21,7 @@ export async function beyondSizeLimits(
       return storesEntity(progress) ? { kind: entity.kind, id: entity.id, size, entity } : [];
     }),
   ];
-  const refused = new Map<Active, string>();
+  const refused = new Map<ActiveEntity, string>();
   const mostBytes = stored.reduce((sum, { size = 0 }) => sum + size, stateBytes);
   if (stored.length === 0 || (entities + stored.length <= maxEntities && mostBytes <= maxBytes)) return refused;
   const sizes = await args.services.store.entitySizes(changes.owner, stored);

@@ -2,13 +2,13 @@ import { MAX_TIMERS } from '#contract/deployments/limits.ts';
 import type { Turn } from '#contract/deployments/turns.ts';
 
 import type { DeploymentParts } from './deployment-parts.ts';
-import { type Active, nameOf } from './mailboxes.ts';
+import { type ActiveEntity, nameOf } from './mailboxes.ts';
 
 /** The entities that would have more than MAX_TIMERS timers after their turns. A timer counts until its turn has ended. */
 export async function withTooManyTimers(
   { args, changes }: DeploymentParts,
-  reported: readonly { readonly entity: Active; readonly turns: readonly Turn[] }[],
-): Promise<ReadonlySet<Active>> {
+  reported: readonly { readonly entity: ActiveEntity; readonly turns: readonly Turn[] }[],
+): Promise<ReadonlySet<ActiveEntity>> {
   const setters = reported.flatMap(({ entity, turns }) => {
     const added = turns.flatMap(({ timers }) => timers.filter(({ inMs }) => inMs !== null)).length;
     return added === 0 ? [] : { entity, turns, room: MAX_TIMERS - added };

@@ -7,10 +7,10 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 import { currentVersion, UNTRIED } from '#store/deployments.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 
-import type { Admission } from './admission.ts';
+import type { CallAdmission } from './admission.ts';
 import type { DeploymentParts } from './deployment-parts.ts';
 import type { CallResult } from './deployment.protocol.ts';
-import { type Active, type Message, nameOf } from './mailboxes.ts';
+import { type ActiveEntity, type Message, nameOf } from './mailboxes.ts';
 import { afterCrash, BACKOFF } from './retries.ts';
 
 const MAX_CRASHING_ENTITIES = 10_000;
@@ -35,7 +35,7 @@ export function storesEntity({ turns, state, deleted }: Omit<Progress, 'tag'>): 
 }
 
 /** Why no worker of this version can have made this report about the entity; null if one can. */
-export function defectOf(entity: Active, { turns, open, deleted }: Progress, kinds: readonly EntityKind[]): string | null {
+export function defectOf(entity: ActiveEntity, { turns, open, deleted }: Progress, kinds: readonly EntityKind[]): string | null {
   if (turns.length + Number(open !== undefined) > entity.inFlight) return 'it has more turns than messages';
   if (deleted && (open !== undefined || (turns.at(-1)?.outcome.type ?? 'crash') === 'crash')) return 'no last turn has deleted the entity';
   if ([...turns, open].some((turn) => turn?.parts?.values.every(isJson) === false)) return 'a part is not JSON';
@@ -63,18 +63,18 @@ function answerOf(result: CallResult): Outcome {
 /** Applies the turns that workers report to the mailboxes, and to the round's commit. */
 export class Turns {
   readonly #parts: DeploymentParts;
-  readonly #admission: Admission;
+  readonly #admission: CallAdmission;
   /** By entity: its crashed and postponed turns since its last good one, and the end of its backoff. It outlasts an empty mailbox. */
   readonly #crashing = new Map<string, { readonly crashes: number; readonly until: number }>();
   #postponed = { reason: '', until: -Infinity };
 
-  constructor(parts: DeploymentParts, admission: Admission) {
+  constructor(parts: DeploymentParts, admission: CallAdmission) {
     this.#parts = parts;
     this.#admission = admission;
   }
 
   /** When the entity may have its next turn. Monotonic, ms. */
-  startsAt({ name, readyAt }: Active): number {
+  startsAt({ name, readyAt }: ActiveEntity): number {
     return Math.max(readyAt, this.#crashing.get(name)?.until ?? 0);
   }
 
@@ -84,7 +84,7 @@ export class Turns {
   }
 
   /** Why the tells of these turns do not fit; null if they do. `isOwn`: the mailbox is the sender's, so waiting would not empty it. */
-  overflowOf(entity: Active, { turns }: Progress): { readonly reason: string; readonly isOwn: boolean } | null {
+  overflowOf(entity: ActiveEntity, { turns }: Progress): { readonly reason: string; readonly isOwn: boolean } | null {
     const { mailboxes } = this.#parts;
     const tells = turns.flatMap((turn) => turn.tells);
     if (tells.length === 0) return null;
@@ -100,14 +100,14 @@ export class Turns {
   }
 
   /** The entity's turns run again after a backoff. That is no crash of their messages. */
-  postpone(entity: Active, reason: string): void {
+  postpone(entity: ActiveEntity, reason: string): void {
     this.#backOff(entity);
     this.#postponed = { reason: `${entity.name} cannot send: ${reason}`, until: this.#parts.context.clock.now() + 2 * BACKOFF.maxMs };
     this.#parts.mailboxes.release(entity);
   }
 
   /** Call it only for a report without a defect or an overflow. */
-  apply(entity: Active, progress: Omit<Progress, 'tag'>, device: string | null): void {
+  apply(entity: ActiveEntity, progress: Omit<Progress, 'tag'>, device: string | null): void {
     const { changes, context, mailboxes, streams } = this.#parts;
     const { turns, state, preview = '', open, deleted } = progress;
     const at = context.clock.wall();
@@ -147,7 +147,7 @@ export class Turns {
     for (const request of open.requests) this.#request(entity, message, request);
   }
 
-  #ended(entity: Active, message: Message, { outcome, tells }: Turn): void {
+  #ended(entity: ActiveEntity, message: Message, { outcome, tells }: Turn): void {
     const { changes, mailboxes } = this.#parts;
     this.#crashing.delete(entity.name);
     mailboxes.take(entity, 0);
@@ -156,7 +156,7 @@ export class Turns {
     for (const tell of tells) mailboxes.pushStored(changes.add({ ...UNTRIED, ...tell }));
   }
 
-  #setTimers(entity: Active, { row }: Message, { timers }: Turn): void {
+  #setTimers(entity: ActiveEntity, { row }: Message, { timers }: Turn): void {
     const { changes, context } = this.#parts;
     const now = context.clock.wall();
     if (row !== null && row.timer !== null && row.everyMs !== null) changes.setTimer(entity, row.timer, now + row.everyMs, row.everyMs);
@@ -168,7 +168,7 @@ export class Turns {
   }
 
   /** A timer that has fired is never behind another message in a shard, so no worker has these. */
-  #dropFired(entity: Active, isDropped: (timer: string) => boolean): void {
+  #dropFired(entity: ActiveEntity, isDropped: (timer: string) => boolean): void {
     const { changes, mailboxes } = this.#parts;
     for (let at = entity.queue.length - 1; at >= 0; at--) {
       const row = entity.queue[at]?.row;
@@ -178,13 +178,13 @@ export class Turns {
     }
   }
 
-  #backOff({ name }: Active): void {
+  #backOff({ name }: ActiveEntity): void {
     const inRow = (this.#crashing.get(name)?.crashes ?? 0) + 1;
     this.#crashing.set(name, { crashes: inRow, until: this.#parts.context.clock.now() + backoffMs(inRow, BACKOFF) });
     evictOldest(this.#crashing, MAX_CRASHING_ENTITIES);
   }
 
-  #crashed(entity: Active, message: Message, crash: Crash): void {
+  #crashed(entity: ActiveEntity, message: Message, crash: Crash): void {
     const { changes, context, mailboxes } = this.#parts;
     // A timer has its own backoff, which does not delay the entity's other messages.
     if (typeof message.row?.timer !== 'string') this.#backOff(entity);
@@ -197,7 +197,7 @@ export class Turns {
     if (message.row?.error !== null || message.row.dueAt !== null) mailboxes.take(entity, 0);
   }
 
-  #request(entity: Active, message: Message, { kind, id, key, ...sent }: Request): void {
+  #request(entity: ActiveEntity, message: Message, { kind, id, key, ...sent }: Request): void {
     const answer = (result: CallResult): void => {
       const kept = message.answers.reduce((sum, [, outcome]) => sum + (outcome.type === 'reply' ? outcome.value.length : 0) + 1_000, 0);
       if (kept > KEPT_ANSWER_LENGTH) {

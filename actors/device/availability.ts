@@ -89,7 +89,7 @@ export class Availability {
     status.condition.isDisconnected = true;
     for (const pool of inference.models.pools) pool.disconnected({ device: id.device, on: true });
     inference.stages.conditionChanged();
-    inference.generations.turn(status.condition.stay);
+    inference.generations.setStay(status.condition.stay);
     // Callers wait for a leased worker, and its agent ends the lease anyway.
     attempts.notifyJobs('suspect', 'the socket was lost', ({ isLease, voted }) => isLease === true && !voted);
     context.after(SUSPECT_MS, () => {
@@ -105,7 +105,7 @@ export class Availability {
     inference.stages.conditionChanged();
     args.placement().hold({ ...id, why: 'suspended', on: false });
     renewLease();
-    inference.generations.turn(status.condition.stay);
+    inference.generations.setStay(status.condition.stay);
   }
 
   #drainChanged(graceSeconds: number | undefined): void {
@@ -113,7 +113,7 @@ export class Availability {
     const on = status.mustDrain || this.update.drains;
     if (status.draining.on && !on) status.condition.becameAvailable();
     // An order without a grace period would cancel that of an admin's drain. The agent applies the earlier of two.
-    downlink.send(status.draining.turn(on, graceSeconds ?? (status.mustDrain ? MAX_GRACE_SECONDS : undefined)));
+    downlink.send(status.draining.set(on, graceSeconds ?? (status.mustDrain ? MAX_GRACE_SECONDS : undefined)));
     inference.availabilityChanged();
     args.placement().hold({ ...id, why: 'draining', on });
     status.changed();

@@ -11,7 +11,7 @@ import type { Session } from '#store/rows.ts';
 import type { DevicesRef } from './devices.protocol.ts';
 import type { objectAccess } from './peers/object-access.ts';
 import type { PeerTracker } from './peers/peer-tracker.ts';
-import type { Assignment, PoolWatch } from './pool-watch.ts';
+import type { PoolAssignment, PoolWatch } from './pool-watch.ts';
 
 export interface DeviceArgs {
   readonly services: Omit<Services, 'store'>;
@@ -22,7 +22,7 @@ export interface DeviceArgs {
   /** The rest of the grace period, if the device is draining. */
   readonly graceSeconds: number;
   /** The settings and rules at the start of the session. Later ones arrive as `assigned`. */
-  readonly assignment: Assignment;
+  readonly assignment: PoolAssignment;
   readonly pools: Pick<PoolWatch, 'hasChanges' | 'scopeOf'>;
   readonly peers: { readonly tracker: PeerTracker; readonly accessOf: ReturnType<typeof objectAccess> };
   readonly devices: DevicesRef;

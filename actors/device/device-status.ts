@@ -8,7 +8,7 @@ import { DeviceGate } from './device-gate.ts';
 import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
 import { Draining } from './draining.ts';
 import { PoolLimits } from './pool-limits.ts';
-import type { Assignment } from './pool-watch.ts';
+import type { PoolAssignment } from './pool-watch.ts';
 import { featuresOf } from './shared-features.ts';
 
 /** What a session knows about its device: what admins have decided, what the agent reports, and whether the feed has yet to learn of it. */
@@ -51,7 +51,7 @@ export class DeviceStatus {
     return this.#row.state === 'draining' || this.#isCheckOnly;
   }
 
-  assign(assignment: Assignment): void {
+  assign(assignment: PoolAssignment): void {
     this.#row = withSettings(this.#row, assignment);
     this.#gate = new DeviceGate(this.#row, assignment.rules, this.#gate.ownSandbox);
     this.limits.assign(this.#gate.membership);
@@ -73,7 +73,7 @@ export class DeviceStatus {
   }
 }
 
-function withSettings(row: DeviceRow, { settings }: Assignment): DeviceRow {
+function withSettings(row: DeviceRow, { settings }: PoolAssignment): DeviceRow {
   if (settings === undefined) return row;
   const { pools: _pools, ...rest } = row;
   return { ...rest, ...settings };

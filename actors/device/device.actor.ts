@@ -119,7 +119,7 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   tryModel: ({ downlink }, order) => void downlink.send({ type: 'tryModel', ...order }),
   loadModel: ({ inference }, order) => inference.models.load(order),
   keepModel: ({ inference }, model) => inference.models.memory.keeps(model),
-  modelStanding: ({ inference }, { model, standing, isStage }) => inference.models.standing(model, standing, isStage),
+  modelStanding: ({ inference }, { model, standing, isStage }) => inference.models.setEvictionTerms(model, standing, isStage),
   reportHeld: ({ attempts }, job) => attempts.reportTo(job),
   recall: ({ attempts }, fences) => attempts.recall(fences),
   drain: ({ availability }, { on, graceSeconds }) => availability.drain(on, graceSeconds),
@@ -162,7 +162,7 @@ function open(parts: DeviceParts): void {
   renewLease();
   inference.open();
   // The drain may have started or ended while the agent was disconnected.
-  downlink.send(draining.turn(draining.on, args.graceSeconds));
+  downlink.send(draining.set(draining.on, args.graceSeconds));
   for (const generation of hello.generations ?? []) downlink.send({ type: 'reattach', generation });
   attempts.recall(session.attempts.map(({ fence }) => fence));
   if (args.pools.hasChanges || status.features.has(LONG_SUSPENSIONS)) attempts.stopUnleased();

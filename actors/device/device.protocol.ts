@@ -1,6 +1,6 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
-import type { Claim } from '#actors/services/scheduling/machine-ledger.ts';
+import type { ResourceClaim } from '#actors/services/scheduling/machine-ledger.ts';
 import type { DisplaceOrder, FromAgent, ModelDelivery, AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { EraseOrder } from '#contract/agent/erasure-link.ts';
 import type { CallMessage } from '#contract/agent/lease-link.ts';
@@ -17,12 +17,12 @@ import type { Fence, ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { LeasedAttempt } from '#store/open-work.ts';
-import type { Standing, Urgency } from '#actors/services/scheduling/memory-rule.ts';
+import type { EvictionTerms, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { ModelNeed } from '../model-pool/model-need.ts';
-import type { Grant } from './attempts/awaited-commands.ts';
+import type { GrantedLease } from './attempts/awaited-commands.ts';
 import type { UpdateOrder } from './device-update.ts';
-import type { Assignment } from './pool-watch.ts';
+import type { PoolAssignment } from './pool-watch.ts';
 import type { RouteStage, StageClaim, StageCapacity, StageStatus } from './models/stage-claim.ts';
 import type { TunnelRef } from './tunnel.protocol.ts';
 
@@ -56,7 +56,7 @@ export interface VoteOutcome {
  */
 export const DeviceProtocol = protocol('device', {
   /** From placement: these leases occupy slots or queues of the device. The job sends their commands later. */
-  leased: tell<readonly Grant[]>(),
+  leased: tell<readonly GrantedLease[]>(),
   /** From placement: takes back those of these queued attempts that have not started. */
   reclaim: tell<readonly Fence[]>(),
   /** From placement, for an agent with the feature `displacements`. The attempts of the same jobs that have not started are taken back. */
@@ -64,7 +64,7 @@ export const DeviceProtocol = protocol('device', {
   /** From placement: the claims of shards in the session's ledger may have changed. */
   claimsChanged: tell(),
   /** From placement: a waiting shard needs this memory, which models hold. */
-  freeForJob: tell<Claim>(),
+  freeForJob: tell<ResourceClaim>(),
   /** The job has ended, so no commands will arrive for its pending leases. */
   jobEnded: tell<string>(),
   /** From the periodic scan: this device's stored leases that were also present at the previous scan. */
@@ -105,8 +105,8 @@ export const DeviceProtocol = protocol('device', {
   loadModel: tell<LoadOrder>(),
   /** From the pool of a model that was asked to free memory: the model is busy. */
   keepModel: tell<string>(),
-  /** From the pool of a loaded model, when the standing has changed. */
-  modelStanding: tell<{ model: string; standing: Standing; isStage: boolean }>(),
+  /** From the pool of a loaded model, when its eviction terms have changed. */
+  modelStanding: tell<{ model: string; standing: EvictionTerms; isStage: boolean }>(),
   /** Does nothing if the model's name now belongs to another pool. `pool` is absent if the model has none. */
   unloadModel: tell<{ model: string; pool?: ModelPoolRef | undefined }>(),
   /** Has the agent check a loaded model. Its pool receives `tried`. */
@@ -168,7 +168,7 @@ export const DeviceProtocol = protocol('device', {
   recall: tell<readonly Fence[]>(),
   drain: tell<{ on: boolean; graceSeconds: number }>(),
   /** An admin has changed the device or the pools. The reply comes when it has been told to stop the work that it may no longer have. */
-  assigned: ask<Assignment>(),
+  assigned: ask<PoolAssignment>(),
   /** False: another update is in progress. */
   update: ask<UpdateOrder, boolean>(),
   /** Its agent sends a wake packet to another machine. */

@@ -9,7 +9,7 @@ import { scopeErasureId } from './device-erasures.ts';
 import type { DeviceProtocol, DeviceRef } from './device.protocol.ts';
 import { DevicesProtocol } from './devices.protocol.ts';
 import { DrainOrders } from './draining.ts';
-import type { SessionListener } from './held-session.ts';
+import type { SessionListener } from './buffered-session.ts';
 import { type AccessServices, objectAccess } from './peers/object-access.ts';
 import { PeerTracker } from './peers/peer-tracker.ts';
 import { PoolWatch } from './pool-watch.ts';

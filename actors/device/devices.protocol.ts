@@ -1,6 +1,6 @@
 import type { UpdateOrder } from '#actors/device/device-update.ts';
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
-import type { HeldSession } from '#actors/device/held-session.ts';
+import type { BufferedSession } from '#actors/device/buffered-session.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
 import type { DataScope } from '#contract/agent/erasure-link.ts';
 import type { ClusterReport } from '#contract/api/cluster-report.ts';
@@ -14,7 +14,7 @@ import type { PresenceEntry } from '#runtime/presence/presence.ts';
 
 /** The devices of this coordinator: opens a DeviceActor for each agent session. */
 export const DevicesProtocol = protocol('devices', {
-  opened: tell<{ session: HeldSession; hello: AgentHello }>(),
+  opened: tell<{ session: BufferedSession; hello: AgentHello }>(),
   /** A heartbeat of a live session. Heartbeats are written in one statement every few seconds. */
   beat: tell<{ device: string; sessionEpoch: number }>(),
   /** A session was ordered to drain, or with null to accept work again. */

@@ -30,7 +30,7 @@ export class Draining {
    * Starts or ends the drain, and returns the order for the agent. An older agent only logs the order, and gets no new work.
    * Without a grace period every agent does that.
    */
-  turn(on: boolean, graceSeconds: number | undefined): ToAgent {
+  set(on: boolean, graceSeconds: number | undefined): ToAgent {
     this.#on = on;
     this.#answered = graceSeconds === undefined;
     return { type: 'drain', on, ...(on && this.#answers && graceSeconds !== undefined ? { graceSeconds } : {}) };

@@ -6,7 +6,7 @@ import { deviceMayHave, NO_RULES, type PoolRules } from '#contract/pools/pool-ru
 import { type DeviceSettings, FIRST_STAMP, type PoolSnapshot } from '#store/pools.ts';
 
 /** What an admin has decided for one device. */
-export interface Assignment {
+export interface PoolAssignment {
   /** Undefined if they are still those with which the device enrolled. */
   readonly settings: DeviceSettings | undefined;
   readonly rules: PoolRules;
@@ -20,14 +20,14 @@ export type PoolWatchServices = Services<'poolSnapshot' | 'findJob'>;
  */
 export class PoolWatch {
   readonly #services: PoolWatchServices;
-  readonly #deliver: (assignmentOf: (device: string) => Assignment | null) => Promise<void>;
+  readonly #deliver: (assignmentOf: (device: string) => PoolAssignment | null) => Promise<void>;
   readonly #scopes = new Map<string, Promise<JobScope | null>>();
   #snapshot: PoolSnapshot = { stamp: FIRST_STAMP, rules: NO_RULES, devices: new Map() };
   #last: Promise<void> = Promise.resolve();
   #next: Promise<void> | null = null;
 
   /** @param deliver passes a change to the sessions. `assignmentOf` is null for a device that it does not concern. */
-  constructor(services: PoolWatchServices, deliver: (assignmentOf: (device: string) => Assignment | null) => Promise<void>) {
+  constructor(services: PoolWatchServices, deliver: (assignmentOf: (device: string) => PoolAssignment | null) => Promise<void>) {
     this.#services = services;
     this.#deliver = deliver;
   }
@@ -38,7 +38,7 @@ export class PoolWatch {
   }
 
   /** For a new session, whose row may have been read before the last change. */
-  assignmentOf(device: string): Assignment {
+  assignmentOf(device: string): PoolAssignment {
     const { rules, devices } = this.#snapshot;
     return { settings: devices.get(device), rules };
   }

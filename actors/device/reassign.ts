@@ -1,9 +1,9 @@
 import type { Availability } from './availability.ts';
 import type { DeviceParts } from './device-parts.ts';
-import type { Assignment } from './pool-watch.ts';
+import type { PoolAssignment } from './pool-watch.ts';
 
 /** The one place where a session learns that an admin has changed its device's pools, trust or name, or the rules of the pools. */
-export function reassign(parts: DeviceParts, availability: Availability, assignment: Assignment, done: () => void): void {
+export function reassign(parts: DeviceParts, availability: Availability, assignment: PoolAssignment, done: () => void): void {
   const { context, args, id, status, downlink, erasures, inference, attempts } = parts;
   const before = status.gate;
   status.assign(assignment);

@@ -2,11 +2,11 @@ import type { SeenAnswer } from '#actors/audit/answer-check.ts';
 import { MAX_SIGNING_MS } from '#actors/audit/answers.protocol.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
 
-import type { Attempt } from './attempt.ts';
+import type { GenerationAttempt } from './attempt.ts';
 import type { Attempts } from './attempts.ts';
 import type { GenerationEnd } from './generation-end.ts';
 import type { GenerationResult } from './generation-sink.ts';
-import { chargeable, type Failure, type Used, maxValuesOf } from './generation-work.ts';
+import { chargeable, type WorkFailure, type Used, maxValuesOf } from './generation-work.ts';
 import type { GenerationRef } from './generation.protocol.ts';
 import type { Generation } from './generation.ts';
 
@@ -94,7 +94,7 @@ export class AttemptReports {
     }
     const attempt = this.#attemptOf(id, sequence);
     if (attempt === undefined) return;
-    const failure: Failure = { code, reason, promptTokens, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) };
+    const failure: WorkFailure = { code, reason, promptTokens, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) };
     if (outcome === 'failed') return this.#attempts.failed(attempt, failure, retryable, report.tooOld === true);
     // The generation did not cancel the attempt, so the agent is releasing its work.
     if (outcome === 'cancelled') return this.#attempts.lose({ ...failure, code: 'UNLOADED', reason: 'the device released it' }, 'stopped');
@@ -111,7 +111,7 @@ export class AttemptReports {
   }
 
   /** The running attempt, if the report belongs to it and no earlier report is missing. A missing report ends the attempt. */
-  #attemptOf(id: string, sequence: number | undefined): Attempt | undefined {
+  #attemptOf(id: string, sequence: number | undefined): GenerationAttempt | undefined {
     const { attempt } = this.#generation;
     if (attempt?.id !== id) return undefined;
     if (sequence === undefined || sequence === attempt.reports++) return attempt;
@@ -129,7 +129,7 @@ export class AttemptReports {
     this.#attempts.lose({ code: 'ENGINE', reason, promptTokens: 0 }, 'cancel');
   }
 
-  #resultOf(attempt: Attempt, { outcome, routes, ...counts }: ReportedEnd): GenerationResult {
+  #resultOf(attempt: GenerationAttempt, { outcome, routes, ...counts }: ReportedEnd): GenerationResult {
     const used = chargeable(counts, this.#generation.work, { tokens: this.#generation.log.tokens.length, output: attempt.output });
     return { finish: outcome, device: attempt.device, ...used, ...(routes && { stages: stagesOf(routes) }) };
   }

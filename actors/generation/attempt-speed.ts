@@ -1,4 +1,4 @@
-import type { SpeedSample, Timing } from '#actors/model-pool/model-pool.protocol.ts';
+import type { SpeedSample, AttemptTiming } from '#actors/model-pool/model-pool.protocol.ts';
 
 /** Tokens that arrive within a shorter time may have been batched on the way, and say nothing about the engine. */
 const MIN_SPAN_MS = 50;
@@ -27,7 +27,7 @@ export class AttemptSpeed {
   }
 
   /** For routing. An agent that holds tokens back only moves time from one part to the other. */
-  get timing(): Timing | undefined {
+  get timing(): AttemptTiming | undefined {
     if (this.#valuesAt !== null) return { readMs: this.#valuesAt - this.#startedAt, writeMs: 0, tokens: 0 };
     if (this.#first === null || this.#last === null) return undefined;
     return {

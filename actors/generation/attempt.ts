@@ -7,7 +7,7 @@ import { TextBuffer } from './text-buffer.ts';
 import type { TokenLog } from './token-log.ts';
 
 /** One device's part of a generation. */
-export interface Attempt {
+export interface GenerationAttempt {
   readonly id: string;
   readonly began: number;
   readonly device: string;
@@ -28,13 +28,16 @@ export interface Attempt {
   reports: number;
 }
 
-export function newAttempt(start: Omit<Attempt, 'leaving' | 'output' | 'speed' | 'values' | 'reports'>, now: number): Attempt {
+export function newAttempt(
+  start: Omit<GenerationAttempt, 'leaving' | 'output' | 'speed' | 'values' | 'reports'>,
+  now: number,
+): GenerationAttempt {
   return { ...start, leaving: false, output: new TextBuffer(), speed: new AttemptSpeed(now), values: 0, reports: 0 };
 }
 
 /** What the coordinator saw of the attempt, which its device's statement must match. */
 export function seenOf(
-  { id, began, device, tokensFrom, textFrom, output }: Attempt,
+  { id, began, device, tokensFrom, textFrom, output }: GenerationAttempt,
   { tokens, earlierText }: TokenLog,
 ): Pick<SeenAnswer, 'attempt' | 'began' | 'device' | 'tokens' | 'text' | 'textBefore' | 'tokensFrom' | 'textFrom'> {
   // Once the attempt is released, the log has its text too.

@@ -3,16 +3,16 @@ import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { AnyRef } from '#runtime/actor/ref.ts';
 import type { GridError } from '#runtime/errors.ts';
 
-import { type Attempt, newAttempt } from './attempt.ts';
+import { type GenerationAttempt, newAttempt } from './attempt.ts';
 import type { GenerationArgs } from './generation-args.ts';
 import type { GenerationEnd } from './generation-end.ts';
 import { sealNote } from './generation-note.ts';
-import { type Failure, pauseBefore, requestAt, withoutReasoning } from './generation-work.ts';
+import { type WorkFailure, pauseBefore, requestAt, withoutReasoning } from './generation-work.ts';
 import { asOlderAgentsDo } from './legacy/older-work.ts';
 import { isDelivered, isEngineLoss, stepAfterFailure } from './generation.state.ts';
 import type { AttemptState, Generation } from './generation.ts';
 
-type Replica = Pick<Attempt, 'device' | 'ref' | 'pool'>;
+type Replica = Pick<GenerationAttempt, 'device' | 'ref' | 'pool'>;
 
 /**
  * Moves a generation between `waiting` and `generating`: finds a replica, starts an attempt on it, and replaces an attempt that is lost or
@@ -107,7 +107,7 @@ export class Attempts {
   }
 
   /** Looks for another replica while the attempt continues. */
-  leave(id: string, leaving: Attempt['leaving']): void {
+  leave(id: string, leaving: GenerationAttempt['leaving']): void {
     const { attempt, history, limits, log } = this.#generation;
     if (attempt?.id !== id || history.left >= limits.moves || log.lacksTokens) return;
     attempt.leaving = leaving;
@@ -126,7 +126,7 @@ export class Attempts {
   }
 
   /** The attempt has failed, and another one may succeed. */
-  lose(failure: Failure, state: AttemptState): void {
+  lose(failure: WorkFailure, state: AttemptState): void {
     const { phase, attempt, history, log, limits } = this.#generation;
     if (isDelivered(phase)) return;
     const { reason } = failure;
@@ -142,7 +142,7 @@ export class Attempts {
   }
 
   /** The device has reported that the attempt failed. */
-  failed({ device }: Attempt, failure: Failure, retryable: boolean, tooOld: boolean): void {
+  failed({ device }: GenerationAttempt, failure: WorkFailure, retryable: boolean, tooOld: boolean): void {
     const generation = this.#generation;
     const { history } = generation;
     if (isEngineLoss(failure.code)) history.enginesLost += 1;

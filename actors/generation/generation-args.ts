@@ -6,7 +6,7 @@ import type { DeviceLimits } from '#contract/inference/model-settings.ts';
 
 import type { GenerationNote } from './generation-note.ts';
 import type { GenerationSink } from './generation-sink.ts';
-import type { GenerationLimits, Work } from './generation-work.ts';
+import type { GenerationLimits, ModelWork } from './generation-work.ts';
 import type { UsageRef } from './usage.protocol.ts';
 
 export interface GenerationArgs {
@@ -19,7 +19,7 @@ export interface GenerationArgs {
   /** The SHA-256 of the model's file at the time of the request. */
   readonly modelFile: string;
   readonly pool: ModelPoolRef;
-  readonly work: Work;
+  readonly work: ModelWork;
   /** The model's context size in tokens: no replica accepts a longer prompt. */
   readonly contextSize?: number;
   readonly usage: { readonly tenant: string; readonly apiKey: string };

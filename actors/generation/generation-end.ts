@@ -2,9 +2,9 @@ import type { SeenAnswer } from '#actors/audit/answer-check.ts';
 import type { SignedAnswer } from '#contract/receipts/answer-receipt.ts';
 import { type ErrorCode, GridError } from '#runtime/errors.ts';
 
-import { type Attempt, seenOf } from './attempt.ts';
+import { type GenerationAttempt, seenOf } from './attempt.ts';
 import type { GenerationResult } from './generation-sink.ts';
-import type { Failure } from './generation-work.ts';
+import type { WorkFailure } from './generation-work.ts';
 import { isDelivered, type Signing } from './generation.state.ts';
 import type { Generation } from './generation.ts';
 
@@ -60,7 +60,7 @@ export class GenerationEnd {
     this.stop();
   }
 
-  refuse(failure: Failure, chargedTokens: number): void {
+  refuse(failure: WorkFailure, chargedTokens: number): void {
     if (!this.#settle('refused', chargedTokens)) return;
     this.#generation.args.sink.refused(failure);
     this.stop();
@@ -76,7 +76,7 @@ export class GenerationEnd {
   }
 
   /** Passes the device's signed statement to the AnswersActor. `promptTokens` is the number that the device reported. */
-  submitReceipt(attempt: Attempt, receipt: SignedAnswer, end: Pick<SeenAnswer, 'outcome' | 'promptTokens' | 'routes'>): void {
+  submitReceipt(attempt: GenerationAttempt, receipt: SignedAnswer, end: Pick<SeenAnswer, 'outcome' | 'promptTokens' | 'routes'>): void {
     const { args, work, log, modelFile, quorum, context } = this.#generation;
     if (args.answers === null || !('request' in work)) return;
     const { generation: id, usage, pools, deviceLimits, model, pool } = args;

@@ -5,7 +5,7 @@ import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { ValuesMessage } from '#contract/inference/model-task.ts';
 import type { GridError } from '#runtime/errors.ts';
 
-import type { Failure, Used } from './generation-work.ts';
+import type { WorkFailure, Used } from './generation-work.ts';
 
 export interface GenerationResult extends Used {
   readonly finish: 'stop' | 'length' | 'cancelled';
@@ -31,7 +31,7 @@ export interface GenerationSink {
   ended(result: GenerationResult): void;
   failed(error: GridError): void;
   /** The request is invalid for this model, on every replica. */
-  refused(why: Failure): void;
+  refused(why: WorkFailure): void;
 }
 
 export type TaskValues = Omit<z.infer<typeof ValuesMessage>, 'type' | 'generation' | 'logprobs'>;

@@ -37,7 +37,7 @@ export const LIMITS: GenerationLimits = {
   judgeMs: 600_000,
 };
 
-export interface Failure {
+export interface WorkFailure {
   readonly code: GenerationFailure;
   readonly reason: string;
   readonly promptTokens: number;
@@ -54,7 +54,7 @@ export function requestAt(request: GenerationRequest, tokens: readonly number[],
  * For a completion that has started without reasoning. With a required output format, some engines reason first and others never do; one
  * that does would treat the tokens so far as reasoning.
  */
-export function withoutReasoning(work: Work): Work {
+export function withoutReasoning(work: ModelWork): ModelWork {
   if (!('request' in work) || work.request.grammar === undefined || work.request.thinking === undefined) return work;
   // With its own template, every engine has the same prompt and grammar.
   return work.request.nativeTemplate === true ? work : { request: { ...work.request, thinking: 'none' } };
@@ -81,7 +81,7 @@ export interface Used {
 }
 
 /** Work for a model. */
-export type Work = { readonly request: GenerationRequest } | { readonly task: ModelTask };
+export type ModelWork = { readonly request: GenerationRequest } | { readonly task: ModelTask };
 
 /** The limit for any completion, far more than a context holds. */
 const MAX_CHARACTERS = 64 * NO_TOKEN_LIMIT;
@@ -97,16 +97,16 @@ export interface OutputSize {
  * Whether a device has sent more output than a completion can have, which bounds a faulty one. Text without tokens is held only to the
  * general limits, because some servers send pieces smaller than a token.
  */
-export function exceedsLimits(work: Work, { tokens, characters, messages }: OutputSize): boolean {
+export function exceedsLimits(work: ModelWork, { tokens, characters, messages }: OutputSize): boolean {
   return tokens > maxTokensOf(work) || characters > MAX_CHARACTERS || messages > NO_TOKEN_LIMIT;
 }
 
-export function maxTokensOf(work: Work): number {
+export function maxTokensOf(work: ModelWork): number {
   return 'request' in work ? work.request.sampling.maxTokens : 0;
 }
 
 /** The number of results of a task. */
-export function maxValuesOf(work: Work): number {
+export function maxValuesOf(work: ModelWork): number {
   if ('request' in work) return 0;
   const { task } = work;
   switch (task.kind) {
@@ -139,7 +139,7 @@ const MAX_TEMPLATE_TOKENS = 4_096;
  */
 export function chargeable(
   reported: Used,
-  work: Work,
+  work: ModelWork,
   { tokens, output }: { readonly tokens: number; readonly output: { readonly text: string } },
 ): Used {
   const max = reported.promptTokens > MAX_TEMPLATE_TOKENS ? MAX_TEMPLATE_TOKENS + bytesRead(work) : MAX_TEMPLATE_TOKENS;
@@ -155,7 +155,7 @@ export function chargeable(
 }
 
 /** An upper bound for the prompt's tokens. The JSON around the texts is longer than the tokens that a template adds per message. */
-function bytesRead(work: Work): number {
+function bytesRead(work: ModelWork): number {
   const bytes = Buffer.byteLength(JSON.stringify(work));
   if ('request' in work) return imagesOf(work.request).reduce((sum, { data }) => sum - data.length + MAX_IMAGE_TOKENS, bytes);
   // A query is read with each of its documents.
@@ -171,7 +171,7 @@ const BACKOFF = { minMs: 250, maxMs: Infinity, jitter: 0.5 };
  *
  * @param random uniform in [0, 1)
  */
-export function pauseBefore({ retryAfterMs }: Failure, moves: number, random: number): number {
+export function pauseBefore({ retryAfterMs }: WorkFailure, moves: number, random: number): number {
   const pause = backoffMs(Math.max(1, moves), BACKOFF, () => random);
   return Math.max(pause, retryAfterMs ?? 0);
 }

@@ -1,8 +1,8 @@
 import type { GenerationFailure } from '#contract/inference/generation-end.ts';
 
-import type { Attempt } from './attempt.ts';
+import type { GenerationAttempt } from './attempt.ts';
 import type { GenerationResult } from './generation-sink.ts';
-import type { Failure } from './generation-work.ts';
+import type { WorkFailure } from './generation-work.ts';
 
 /**
  * One open completion or model task.
@@ -19,7 +19,7 @@ import type { Failure } from './generation-work.ts';
  */
 export type Phase =
   | { readonly name: 'waiting' }
-  | { readonly name: 'generating'; readonly attempt: Attempt }
+  | { readonly name: 'generating'; readonly attempt: GenerationAttempt }
   | { readonly name: 'confirming'; readonly result: GenerationResult }
   | Signing
   | { readonly name: 'ended' };
@@ -27,7 +27,7 @@ export type Phase =
 /** The end as the device announced it, which its statement must match. */
 export interface Signing {
   readonly name: 'signing';
-  readonly attempt: Attempt;
+  readonly attempt: GenerationAttempt;
   readonly outcome: 'stop' | 'length';
   readonly promptTokens: number;
 }
@@ -48,7 +48,7 @@ export class AttemptHistory {
   /** Attempts that the generation left although they could have continued. */
   left = 0;
   enginesLost = 0;
-  lastFailure: Failure | null = null;
+  lastFailure: WorkFailure | null = null;
   /** Devices that lost an attempt. They are tried again after a pause. */
   readonly failedOn = new Set<string>();
   /** Devices that cannot or must not serve the request. */

@@ -1,10 +1,10 @@
 import type { Context } from '#runtime/actor/actor.ts';
 import type { AnyRef } from '#runtime/actor/ref.ts';
 
-import type { Attempt } from './attempt.ts';
+import type { GenerationAttempt } from './attempt.ts';
 import { Deadline } from './deadline.ts';
 import type { GenerationArgs } from './generation-args.ts';
-import { aboutTokens, type GenerationLimits, LIMITS, type Work } from './generation-work.ts';
+import { aboutTokens, type GenerationLimits, LIMITS, type ModelWork } from './generation-work.ts';
 import type { GenerationProtocol } from './generation.protocol.ts';
 import { AttemptHistory, type Phase } from './generation.state.ts';
 import { ReplicaRequest } from './replica-request.ts';
@@ -29,7 +29,7 @@ export class Generation {
   readonly estimatedPromptTokens: number;
   phase: Phase = { name: 'waiting' };
   /** The work is adapted to older agents, and the model's file may be replaced, until the first output. */
-  work: Work;
+  work: ModelWork;
   modelFile: string;
 
   constructor(context: Context<typeof GenerationProtocol>, args: GenerationArgs) {
@@ -51,7 +51,7 @@ export class Generation {
     this.modelFile = args.modelFile;
   }
 
-  get attempt(): Attempt | undefined {
+  get attempt(): GenerationAttempt | undefined {
     return this.phase.name === 'generating' ? this.phase.attempt : undefined;
   }
 

@@ -9,7 +9,7 @@ const BLOCK = 128;
  */
 export type PromptChain = readonly number[];
 
-/** The texts that determine a prompt's tokens, with the last turn at the end, so that a chat's next turn has this one as its prefix. */
+/** The texts that determine a prompt's tokens, with the last message at the end, so that a chat's next prompt has this one as its prefix. */
 function textsOf({ messages = [], prompt, toolUse }: GenerationRequest): readonly string[] {
   const texts = toolUse === undefined ? [] : [JSON.stringify(toolUse.tools)];
   for (const { role, content, toolCalls, toolCallId } of messages) {

@@ -2,7 +2,7 @@ import type { TokenLogprob } from '#contract/inference/generation.ts';
 import { REASONING_OPEN } from '#contract/inference/reasoning-text.ts';
 
 import type { GenerationNote } from './generation-note.ts';
-import { exceedsLimits, maxTokensOf, type Work } from './generation-work.ts';
+import { exceedsLimits, maxTokensOf, type ModelWork } from './generation-work.ts';
 
 /** A completion's output so far, in order and without gaps, from whichever device produced it. */
 export class TokenLog {
@@ -35,19 +35,19 @@ export class TokenLog {
   }
 
   /** The number of tokens. Servers that report none send about one per piece. */
-  countFor(work: Work): number {
+  countFor(work: ModelWork): number {
     return this.tokens.length === 0 ? Math.min(this.#piecesWithoutTokens, maxTokensOf(work)) : this.tokens.length;
   }
 
   /** The number of tokens since the last call, so that a key pays once for each token of a completion that moves. */
-  takeUncharged(work: Work): number {
+  takeUncharged(work: ModelWork): number {
     const before = this.#charged;
     this.#charged = this.countFor(work);
     return this.#charged - before;
   }
 
   /** Counts a message, and returns whether the output would exceed its limits with it. */
-  wouldOverflow(work: Work, tokens: readonly number[], text: string): boolean {
+  wouldOverflow(work: ModelWork, tokens: readonly number[], text: string): boolean {
     this.#messages += 1;
     return exceedsLimits(work, {
       tokens: this.tokens.length + tokens.length,

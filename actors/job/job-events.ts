@@ -6,7 +6,7 @@ import type { Lease } from '#store/claims.ts';
 import type { AttemptRow } from '#store/rows.ts';
 
 import type { DeviceRef } from '../device/device.protocol.ts';
-import type { Suspension } from '../services/scheduling/estimates.ts';
+import type { ReportedSuspension } from '../services/scheduling/estimates.ts';
 
 /** What devices and placement report on a job. The protocols of the jobs, job, shard and quorum actors share these events. */
 
@@ -110,7 +110,7 @@ export interface AttemptReport {
   readonly device: DeviceRef;
   readonly session: { readonly device: string; readonly sessionEpoch: number };
   readonly hasUser: boolean;
-  readonly suspension?: Suspension | undefined;
+  readonly suspension?: ReportedSuspension | undefined;
   /** The run time that the agent stated when it connected. */
   readonly ranMs?: number | undefined;
   /** The device has not been away. */

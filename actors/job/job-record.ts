@@ -16,7 +16,7 @@ import { isFaultWarning } from './faults/fault-warnings.ts';
 import { InterruptionCounter } from './interruption-counter.ts';
 import { JobProgress } from './views/job-progress.ts';
 import { jobSummary } from './views/job-view.ts';
-import type { JobProtocol, Pace } from './job.protocol.ts';
+import type { JobProtocol, JobPace } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
 
 /** The live feed is notified about a job at most this often. */
@@ -104,7 +104,7 @@ export class JobRecord {
     if (this.state === state && this.row.reason !== reason) this.update({ reason });
   }
 
-  paced(pace: Pace): void {
+  paced(pace: JobPace): void {
     if (this.progress.paced(pace, this.#options.context.clock.now())) this.publish();
     if (pace.losing && this.row.warning?.includes(LOSING) !== true) this.warn('losing', losingWarning(this.row.spec, pace.losing));
   }

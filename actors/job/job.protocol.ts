@@ -34,7 +34,7 @@ export interface FailedShard {
 }
 
 /** What the ShardActor's last review has found. */
-export interface Pace extends Pick<Plan, 'suspended' | 'atLeastMs'> {
+export interface JobPace extends Pick<Plan, 'suspended' | 'atLeastMs'> {
   /** The shards that need an attempt and have none. */
   readonly waiting: number;
   /** The fence numbers of the leased attempts. */
@@ -104,7 +104,7 @@ export const JobProtocol = protocol('job', {
   failedFiles: tell<FailedFilesEvent>(),
   report: tell<AttemptReport[]>(),
   recall: tell<AttemptRecall>(),
-  paced: tell<Pace>(),
+  paced: tell<JobPace>(),
   /** From the ShardActor: it has committed a suspension, an adoption, or the end of an attempt without a vote. */
   disturbed: tell(),
   /** From the QuorumActor: votes that are durable and count, and the results that they decided. */

@@ -2,7 +2,7 @@ import type { createTrustRegistry } from '#actors/quorum/trust-registry.ts';
 import type { Services } from '#actors/services.ts';
 import { defineActor, type ActorDefinition } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { OpenJob } from '#store/open-work.ts';
+import type { UnfinishedJob } from '#store/open-work.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 
 import type { JobArgs } from './job-parts.ts';
@@ -58,12 +58,12 @@ export const jobsActor = defineActor({
     }
 
     /** Ignores a row whose partition does not match its id, which would crash every coordinator that reads it. */
-    function wakeListed({ id, partition }: OpenJob): void {
+    function wakeListed({ id, partition }: UnfinishedJob): void {
       if (owned.has(partitionOf(id))) wake(id);
       else services.log.error({ job: id, partition }, 'an open job is stored in the wrong partition');
     }
 
-    function wakeForgotten(open: Promise<readonly OpenJob[]>): void {
+    function wakeForgotten(open: Promise<readonly UnfinishedJob[]>): void {
       context.pipe(open, (result) => {
         // The next poll retries.
         if (!result.ok) return services.log.warn({ error: result.error }, 'open jobs could not be read');

@@ -129,14 +129,14 @@ const COUNTED: Decided = { by: 'quorum', belief: null };
 
 function decidedOf(
   { job, shards, votes }: Evidence,
-  { standing }: ReviewAnswer,
+  { confirmations }: ReviewAnswer,
   plain: boolean,
 ): ReadonlyMap<number, Decided | null> | 'not plain' {
   const inherited = inheritedIndexes(job, votes);
   const decided = new Map<number, Decided | null>();
   for (const { index, output, decided: before = COUNTED } of shards) {
     if (output === null) continue;
-    const how = inherited.has(index) ? before : standing.get(index);
+    const how = inherited.has(index) ? before : confirmations.get(index);
     if (plain && how !== undefined && how.by !== 'quorum') return 'not plain';
     decided.set(index, plain || how === undefined ? null : notedOf(how));
   }

@@ -1,7 +1,7 @@
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { checkBuckets } from '#actors/services/buckets/bucket-access.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
-import { type Claimant, requireObjects } from '#actors/services/ownership/claim-objects.ts';
+import { type ClaimingTenant, requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { isSession } from '#contract/exec/session.ts';
@@ -121,16 +121,16 @@ async function counted(store: Services['store'], spec: JobSpec, tenant: string):
 }
 
 /** The checks of a spec that do not depend on other jobs. It claims the spec's objects, and returns the spec with its modules checked. */
-export async function admitSpec(services: Services, spec: JobSpec, claimant: Claimant, at: number): Promise<JobSpec> {
-  await checkAccess(services, claimant.tenant, spec);
-  if (isSession(spec) && (await services.store.tenantPolicies()).get(claimant.tenant)?.forbidExec === true)
-    throw new GridError('FORBIDDEN', `a session needs exec, which an admin has forbidden for the tenant ${claimant.tenant}`, {
+export async function admitSpec(services: Services, spec: JobSpec, claiming: ClaimingTenant, at: number): Promise<JobSpec> {
+  await checkAccess(services, claiming.tenant, spec);
+  if (isSession(spec) && (await services.store.tenantPolicies()).get(claiming.tenant)?.forbidExec === true)
+    throw new GridError('FORBIDDEN', `a session needs exec, which an admin has forbidden for the tenant ${claiming.tenant}`, {
       path: 'publish',
-      fix: `ask an admin to run \`corpgrid tenants set ${claimant.tenant} --exec allow\``,
+      fix: `ask an admin to run \`corpgrid tenants set ${claiming.tenant} --exec allow\``,
     });
   await checkUses(services.store, spec);
-  await checkBuckets(services, claimant.tenant, spec);
-  await requireObjects(services, claimant, objectsOfSpec(spec), at);
+  await checkBuckets(services, claiming.tenant, spec);
+  await requireObjects(services, claiming, objectsOfSpec(spec), at);
   const checked = await checkModules(spec, services.objects);
   await checkShardValues(checked, services.objects);
   await checkEnvironment(checked.builtEnvironment, services.objects);

@@ -7,7 +7,7 @@ const LONG_LOAD_MS = 60_000;
 const WIRED_BYTES_PER_S = 5_000_000;
 
 /** Tracks the download and load of a replica, to estimate whether it is worth waiting for. Times are in milliseconds. */
-export class Arrival {
+export class ReplicaArrival {
   readonly #size: number;
   /** The start of the load, or of the current measuring window of the download. */
   #from: number;

@@ -1,7 +1,7 @@
 import type { Acquirer, RequestScope, ServingDevice, Unserved } from './model-pool.protocol.ts';
 import type { PoolParts } from './pool-parts.ts';
-import { type Entry, isComing } from './replica-entry.ts';
-import { canWait, claimantOf, type Waiting } from './request-queues.ts';
+import { type ReplicaEntry, isComing } from './replica-entry.ts';
+import { canWait, claimantOf, type QueuedRequest } from './request-queues.ts';
 
 /**
  * How long a request waits for a machine that could serve it later. The longest wait ends before the generation's own timeout and that of
@@ -27,7 +27,7 @@ export class MachineWaits {
   }
 
   /** What the request can wait for. Null if there is nothing, or if its time is up. */
-  lackOf(request: Waiting, exclude: readonly string[], isSplitHeld: boolean): Lack | null {
+  lackOf(request: QueuedRequest, exclude: readonly string[], isSplitHeld: boolean): Lack | null {
     const { context, hosts, replicas } = this.#parts;
     const { scope, since, notAvoided = false } = request;
     const isWithheld = (one: ServingDevice): boolean =>
@@ -40,7 +40,7 @@ export class MachineWaits {
     const held = notAvoided ? [] : replicas.lackingMemory(exclude);
     const lack = held.length > 0 || isSplitHeld ? 'memory' : replicas.coolsDown(exclude, scope) ? 'heat' : 'user';
     if (lack === 'user' && ![...hosts.serving.values()].some(isWithheld)) return null;
-    // Until its model's turn ended, it was waiting for a slot.
+    // Until its model's residency ended, it was waiting for a slot.
     return context.clock.now() - Math.max(since, ...held.map(({ usedAt }) => usedAt)) < WAITS_MS[lack] ? lack : null;
   }
 
@@ -52,12 +52,12 @@ export class MachineWaits {
     const urgency = { claimant: claimantOf(request), waits: true };
     for (const entry of waiting) if (entry.claimant === 'batch' && !canWait(request)) replicas.load(entry, urgency);
     if (waiting.some(({ loadingAt }) => context.clock.now() - loadingAt < NEXT_MACHINE_MS)) return;
-    const rank = ({ hold, avoided }: Entry): number => (hold === 'turn' ? 0 : 2) + Number(avoided);
+    const rank = ({ hold, avoided }: ReplicaEntry): number => (hold === 'turn' ? 0 : 2) + Number(avoided);
     const [next] = held.filter(({ state }) => state === 'failed').sort((a, b) => rank(a) - rank(b));
     if (next !== undefined) replicas.load(next, urgency);
   }
 
-  lacksMemory(device: string, why: Pick<Entry, 'reason' | 'hold'>): void {
+  lacksMemory(device: string, why: Pick<ReplicaEntry, 'reason' | 'hold'>): void {
     const entry = this.#parts.replicas.wholeAt(device);
     if (entry?.state === 'loading') Object.assign(entry, why);
   }
@@ -100,7 +100,7 @@ export class MachineWaits {
   }
 
   /** The queued requests that no replica serves or will serve soon, in groups of equal ones. */
-  #lacking(): { readonly first: Waiting; readonly exclude: readonly string[]; readonly count: number }[] {
+  #lacking(): { readonly first: QueuedRequest; readonly exclude: readonly string[]; readonly count: number }[] {
     const { replicas, queues } = this.#parts;
     return [...Map.groupBy(queues.items, ({ kind }) => kind).values()].flatMap(({ 0: first, length: count }) => {
       if (first === undefined) return [];

@@ -6,7 +6,7 @@ import type { ModelRow } from '#store/rows.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { MachineWaits } from './machine-waits.ts';
-import { MemoryTurns } from './memory-turns.ts';
+import { Residencies } from './residencies.ts';
 import { ModelHosts } from './model-hosts.ts';
 import { ModelPoolProtocol, type ModelPoolRef, type ModelsRef, type ServingDevice } from './model-pool.protocol.ts';
 import { PeerPools } from './peer-pools.ts';
@@ -61,7 +61,7 @@ export const modelPoolActor = defineActor({
     const parts = { context, hosts, replicas, splits, queues };
     const slots = new Slots(parts);
     const waits = new MachineWaits(parts);
-    const turns = new MemoryTurns(parts, slots);
+    const residencies = new Residencies(parts, slots);
     const peers = new PeerPools(parts, slots, waits);
     const scheduler = new RequestScheduler(parts, slots, peers, waits);
     const size = new PoolSize(parts);
@@ -72,9 +72,9 @@ export const modelPoolActor = defineActor({
     for (const offer of offers) replicas.offered(offer);
     context.every(AVOIDED_IDLE_MS / 2, () => replicas.releaseIdle());
     context.every(SCALE_MS, () => {
-      // No message announces that a download is too slow, or that a wait or a turn is over.
+      // No message announces that a download is too slow, or that a wait or a residency is over.
       serve();
-      turns.publish();
+      residencies.publish();
       if (!slots.isClosed) size.restoreKept();
       size.scale();
     });
@@ -111,7 +111,7 @@ export const modelPoolActor = defineActor({
         if (entry === undefined) return;
         Object.assign(entry, { memoryBytes, engine, placement });
         trial.onState(entry, report.state, report.reason);
-        turns.reported(entry, report.state, hold);
+        residencies.reported(entry, report.state, hold);
         replicas.state(entry, report);
         serve();
       },
@@ -132,7 +132,7 @@ export const modelPoolActor = defineActor({
         Object.assign(entry, { state: 'offered', reason: '', hold: undefined });
         serve();
       },
-      stage: (event) => splits.onEvent(event, turns.giveWay),
+      stage: (event) => splits.onEvent(event, residencies.giveWay),
       foundHead: (head) => splits.foundHead(head),
       startSplit: ({ plan, hosts }) => splits.start(plan, hosts),
       suspect: (devices) => splits.suspect(devices),
@@ -180,8 +180,8 @@ export const modelPoolActor = defineActor({
         serve();
         endWhenClosed();
       },
-      makeRoom: ({ device, to }) => turns.makeRoom(device, to),
-      mayStay: (device) => turns.mayStay(device),
+      makeRoom: ({ device, to }) => residencies.makeRoom(device, to),
+      mayStay: (device) => residencies.mayStay(device),
       lacksMemory: ({ device, ...why }) => waits.lacksMemory(device, why),
       disconnected: ({ device, on }) => void Object.assign(replicas.wholeAt(device) ?? {}, { isDisconnected: on }),
       load: ({ device, forTrial }) => size.load(device, forTrial),

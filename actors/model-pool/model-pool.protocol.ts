@@ -1,4 +1,4 @@
-import type { Backend, StageEvent, StageCapacity } from '#actors/device/models/stage-claim.ts';
+import type { StageBackend, StageEvent, StageCapacity } from '#actors/device/models/stage-claim.ts';
 import type { ModelBar } from '#contract/agent/model-bars.ts';
 import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { MachineMemory } from '#contract/gguf/default-context.ts';
@@ -16,7 +16,7 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { ModelRow } from '#store/rows.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
-import type { Claimant, Hold } from '#actors/services/scheduling/memory-rule.ts';
+import type { MemoryClaimant, MemoryObstacle } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { ModelNeed } from './model-need.ts';
 import type { SplitPlan } from './split/plan-split.ts';
@@ -55,7 +55,7 @@ export interface ServingDevice extends Partial<Membership> {
   readonly site?: string | undefined;
   readonly trusted?: boolean;
   /** The device's ways to run a stage of a split model with all of its memory free. Absent if its agent runs none. */
-  readonly backends?: readonly Backend[] | undefined;
+  readonly backends?: readonly StageBackend[] | undefined;
   /** The models of which it has had a stage recently. */
   readonly stages?: readonly string[];
   readonly limits?: readonly LimitSet[] | undefined;
@@ -71,7 +71,7 @@ export interface HostQuery {
   /** Only devices that may have this work, and only those that are in exactly these device pools. */
   readonly scope?: WorkScope | undefined;
   readonly devicePools?: readonly string[] | undefined;
-  readonly claimant?: Claimant | undefined;
+  readonly claimant?: MemoryClaimant | undefined;
   /** Devices to ask even if others have more memory. */
   readonly include: readonly string[];
 }
@@ -98,7 +98,7 @@ export interface SpeedSample {
 }
 
 /** What the coordinator observed of one attempt: the time until its first output, and the time and number of its further tokens. */
-export interface Timing {
+export interface AttemptTiming {
   readonly readMs: number;
   readonly writeMs: number;
   readonly tokens: number;
@@ -220,7 +220,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
     engine?: ModelEngine | null;
     reason?: string;
     /** The load was refused only because the memory is in use. */
-    hold?: Hold | undefined;
+    hold?: MemoryObstacle | undefined;
     /** The bytes of the file that it has downloaded, or loaded. */
     receivedBytes?: number | undefined;
     sequences?: number | undefined;
@@ -229,11 +229,11 @@ export const ModelPoolProtocol = protocol('model-pool', {
   }>(),
   tried: tell<{ device: string; results: readonly TrialResult[]; isComplete: boolean }>(),
   /** From a device that needs memory: unloads the replica there if it gives way `to` that work. Without any, only if it is idle. */
-  makeRoom: tell<{ device: string; to?: Claimant | undefined }>(),
+  makeRoom: tell<{ device: string; to?: MemoryClaimant | undefined }>(),
   /** The device withdraws `makeRoom`. */
   mayStay: tell<string>(),
   /** What a load waits for. */
-  lacksMemory: tell<{ device: string; reason: string; hold: Hold }>(),
+  lacksMemory: tell<{ device: string; reason: string; hold: MemoryObstacle }>(),
   /** The device's connection is lost, but its session may resume. */
   disconnected: tell<{ device: string; on: boolean }>(),
   /** From a device, about its stage of a split replica. */
@@ -261,7 +261,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
     tokens: number;
     unused?: boolean;
     speed?: SpeedSample | undefined;
-    timing?: Timing | undefined;
+    timing?: AttemptTiming | undefined;
   }>(),
   /** The reputation of a device that serves the model has changed. */
   judged: tell(),

@@ -113,13 +113,13 @@ export function retryAt(replica: Replica): number {
 }
 
 /** A device that could be given the file. */
-export type Candidate = Pick<ServingDevice, 'device' | 'memoryBytes' | 'gpuBytes' | 'offloadBytes' | 'draining' | 'avoided'>;
+export type CandidateDevice = Pick<ServingDevice, 'device' | 'memoryBytes' | 'gpuBytes' | 'offloadBytes' | 'draining' | 'avoided'>;
 
 /**
  * Prefers a device whose GPUs hold the model, then one whose GPUs hold a part, then one whose main memory does. Within a group, the most
  * memory wins, then the lower id. Avoided devices are a last resort, and draining devices are never chosen.
  */
-export function bestCandidate<C extends Candidate>(candidates: readonly C[], needsBytes: number): C | undefined {
+export function bestCandidate<C extends CandidateDevice>(candidates: readonly C[], needsBytes: number): C | undefined {
   for (const avoided of [false, true]) {
     for (const memory of ['gpuBytes', 'offloadBytes', 'memoryBytes'] as const) {
       const holding = candidates.filter((c) => !c.draining && c.avoided === avoided && (c[memory] ?? -1) >= needsBytes);
@@ -131,7 +131,7 @@ export function bestCandidate<C extends Candidate>(candidates: readonly C[], nee
 }
 
 /** A generation that holds a slot. */
-export interface Active {
+export interface SlotHolder {
   readonly owner: GenerationRef;
   readonly key: string;
   readonly device: string;
@@ -144,7 +144,7 @@ export interface Active {
 }
 
 /** The running completions per key, counting either the low-priority ones (`canWait`) or the normal ones. */
-export function runningByKey(active: Iterable<Active>, canWait: boolean): Map<string, number> {
+export function runningByKey(active: Iterable<SlotHolder>, canWait: boolean): Map<string, number> {
   const counts = new Map<string, number>();
   for (const a of active) if (a.canWait === canWait) counts.set(a.key, (counts.get(a.key) ?? 0) + 1);
   return counts;
@@ -166,10 +166,10 @@ export function victimOf({
   readonly canWait: boolean;
   readonly exclude: readonly string[];
   readonly queue: Pick<FairQueue<unknown>, 'served' | 'waiting'>;
-  readonly active: readonly Active[];
-}): Active | undefined {
+  readonly active: readonly SlotHolder[];
+}): SlotHolder | undefined {
   if (active.some((a) => a.leaving)) return undefined;
-  const mayGo = (a: Active): boolean => !a.stays && !exclude.includes(a.device);
+  const mayGo = (a: SlotHolder): boolean => !a.stays && !exclude.includes(a.device);
   const yielding = canWait ? undefined : active.findLast((a) => a.canWait && mayGo(a));
   if (yielding !== undefined) return yielding;
   const counts = runningByKey(active, canWait);
@@ -178,7 +178,7 @@ export function victimOf({
   if (heaviest === undefined || heaviest[0] === key) return undefined;
   const [heaviestKey, runs] = heaviest;
   const shares = mine + 1 < runs;
-  const turns = mine === 0 && queue.waiting(heaviestKey) > 0 && queue.served(key) < queue.served(heaviestKey);
-  if (!shares && !turns) return undefined;
+  const isOwed = mine === 0 && queue.waiting(heaviestKey) > 0 && queue.served(key) < queue.served(heaviestKey);
+  if (!shares && !isOwed) return undefined;
   return active.findLast((a) => a.canWait === canWait && a.key === heaviestKey && mayGo(a));
 }

@@ -5,12 +5,12 @@ import { poolsText } from '#contract/pools/pool-words.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { ServingDevice } from './model-pool.protocol.ts';
-import type { Entry } from './replica-entry.ts';
+import type { ReplicaEntry } from './replica-entry.ts';
 
 /** The facts from which a pool explains why it cannot serve or load its model. */
 export interface PoolSituation {
   readonly model: string;
-  readonly replicas: readonly Pick<Entry, 'device' | 'reason' | 'hold' | 'isYielding'>[];
+  readonly replicas: readonly Pick<ReplicaEntry, 'device' | 'reason' | 'hold' | 'isYielding'>[];
   readonly serving: ReadonlyMap<string, ServingDevice>;
   /** Null if the grid does not store the model. */
   readonly needsBytes: number | null;

@@ -60,7 +60,7 @@ export class PeerPools {
 
   #moveOne(others: readonly ReportedPool[]): boolean {
     const { context, queues } = this.#parts;
-    for (const next of queues.inTurn(this.#slots.active, true)) {
+    for (const next of queues.inOrder(this.#slots.active, true)) {
       const exclude = [...excludedAmong(others, next), ...(next.notAvoided === true ? others.flatMap(avoidedOf) : [])];
       const [best, ...rest] = byAvailability(others, exclude);
       if (best === undefined || !(hasFreeSlot(best, exclude) || (this.#isStuck(next) && canServe(best, exclude)))) continue;

@@ -5,7 +5,7 @@ import { GridError } from '#runtime/errors.ts';
 import { Autoscale, type PoolLoad } from './autoscale.ts';
 import { checkLoadable } from './model-need.ts';
 import type { PoolParts } from './pool-parts.ts';
-import type { Entry } from './replica-entry.ts';
+import type { ReplicaEntry } from './replica-entry.ts';
 
 /** Adds and removes replicas: by the load, and for an operator. */
 export class PoolSize {
@@ -69,7 +69,7 @@ export class PoolSize {
     const { context, replicas, queues } = this.#parts;
     const now = context.clock.now();
     const ready = replicas.open;
-    const sum = (of: (entry: Entry) => number): number => ready.reduce((total, entry) => total + of(entry), 0);
+    const sum = (of: (entry: ReplicaEntry) => number): number => ready.reduce((total, entry) => total + of(entry), 0);
     // Requests with `readyOnly` do not justify another replica.
     const counted = queues.items.filter(({ readyOnly }) => readyOnly !== true);
     return {

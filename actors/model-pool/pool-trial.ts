@@ -3,7 +3,7 @@ import { hasPassed, type ModelTrial, type TrialResult } from '#contract/inferenc
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 
 import type { PoolParts } from './pool-parts.ts';
-import type { Entry } from './replica-entry.ts';
+import type { ReplicaEntry } from './replica-entry.ts';
 
 const LOADED: TrialResult = { check: 'load', works: true };
 const UNCHECKED = 'but an old agent runs its text on a llama-server that may tokenize it wrongly; update the agents';
@@ -17,7 +17,7 @@ export class PoolTrial {
   /** The admin's template in the last trial of this pool. */
   #template: string | undefined;
   /** The replica that was asked last, and its results while more are to follow. */
-  #asked: { readonly entry: Entry; partial: ModelTrial | undefined } | undefined;
+  #asked: { readonly entry: ReplicaEntry; partial: ModelTrial | undefined } | undefined;
 
   constructor(parts: PoolParts, services: Services<'updateStoredModel'>, onTried: (trial: ModelTrial) => void) {
     this.#parts = parts;
@@ -32,7 +32,7 @@ export class PoolTrial {
   }
 
   /** Call this before the replica gets the state that its device has reported. */
-  onState(entry: Entry, state: string, reason = 'unknown'): void {
+  onState(entry: ReplicaEntry, state: string, reason = 'unknown'): void {
     const { hosts } = this.#parts;
     const { report } = this;
     const hasImages = hosts.acceptsImages(entry.device);
@@ -70,7 +70,7 @@ export class PoolTrial {
     return this.#template !== this.#parts.hosts.settings.template;
   }
 
-  #ask(entry: Entry): void {
+  #ask(entry: ReplicaEntry): void {
     const { model, settings } = this.#parts.hosts;
     const { template } = settings;
     this.#template = template;
@@ -78,11 +78,11 @@ export class PoolTrial {
     entry.ref.tryModel({ model: model.name, ...(template !== undefined && { template }) });
   }
 
-  #trialOf({ device }: Entry, results: readonly TrialResult[]): ModelTrial {
+  #trialOf({ device }: ReplicaEntry, results: readonly TrialResult[]): ModelTrial {
     return { device: this.#parts.hosts.serving.get(device)?.name ?? device, results };
   }
 
-  #record(entry: Entry, results: readonly TrialResult[]): void {
+  #record(entry: ReplicaEntry, results: readonly TrialResult[]): void {
     const { context, hosts } = this.#parts;
     const { store, log } = this.#services;
     const trial = this.#trialOf(entry, results);

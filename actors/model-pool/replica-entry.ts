@@ -1,9 +1,9 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { ReplicaPlacement } from '#contract/inference/replica-placement.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
-import type { Claimant, Hold, Standing } from '#actors/services/scheduling/memory-rule.ts';
+import type { MemoryClaimant, MemoryObstacle, EvictionTerms } from '#actors/services/scheduling/memory-rule.ts';
 
-import type { Arrival } from './arrival.ts';
+import type { ReplicaArrival } from './arrival.ts';
 import type { ServingDevice } from './model-pool.protocol.ts';
 import { RETRY_MS, type Replica } from './model-pool.state.ts';
 import { WarmPrompts } from './warm-prompts.ts';
@@ -15,7 +15,7 @@ const STABLE_MS = 600_000;
 /** The assumed sequences of a replica that reports no number. */
 const ASSUMED_SEQUENCES = 16;
 
-export type Entry = Replica & {
+export type ReplicaEntry = Replica & {
   readonly ref: DeviceRef;
   warm: WarmPrompts;
   /** The parallel sequences that its agent reported when it became ready. */
@@ -23,7 +23,7 @@ export type Entry = Replica & {
   cpuBytes?: number | undefined;
   placement?: ReplicaPlacement | undefined;
   /** The progress of its last load. */
-  arrival: Arrival;
+  arrival: ReplicaArrival;
   /** The bytes of the file that it has downloaded or loaded, as last reported. */
   doneBytes?: number | undefined;
   /** The device reports that it has the file, so it needs no download. */
@@ -33,13 +33,13 @@ export type Entry = Replica & {
   /** When its last load was ordered or started, and when its last request of normal priority ended. */
   loadingAt: number;
   requestedAt: number;
-  turnEndsAt: number;
+  residencyEndsAt: number;
   /** The device has reported on its last load. */
   isStarted?: boolean;
   /** The work for which it was last loaded. */
-  claimant?: Claimant | undefined;
+  claimant?: MemoryClaimant | undefined;
   /** Its memory is in use. The load was refused if the replica is `failed`, and waits if it is `loading`. */
-  hold?: Hold | undefined;
+  hold?: MemoryObstacle | undefined;
   /** The replica is drained only until its machine has cooled down. */
   coolsDown: boolean;
   /** Set if the device is only the head of a split replica. Its pipeline then maintains the entry. */
@@ -47,18 +47,18 @@ export type Entry = Replica & {
     /** The devices of all its stages. */
     devices: readonly string[];
     readonly unload: () => void;
-    tell?: (standing: Standing) => void;
+    tell?: (terms: EvictionTerms) => void;
   };
 };
 
-export type GiveWay = (entry: Entry, to: Claimant | undefined, refuse: () => void) => void;
+export type GiveWay = (entry: ReplicaEntry, to: MemoryClaimant | undefined, refuse: () => void) => void;
 
 /** A replica that is not loaded. `serving` is undefined for a device that has not reported its condition. */
 export function newEntry(
-  { device, ref, capacity = ASSUMED_SEQUENCES }: Pick<Entry, 'device' | 'ref'> & { readonly capacity?: number | undefined },
+  { device, ref, capacity = ASSUMED_SEQUENCES }: Pick<ReplicaEntry, 'device' | 'ref'> & { readonly capacity?: number | undefined },
   serving: ServingDevice | undefined,
-  arrival: Arrival,
-): Entry {
+  arrival: ReplicaArrival,
+): ReplicaEntry {
   const { draining = false, avoided = false, coolsDown = false } = serving ?? {};
   return {
     device,
@@ -81,13 +81,13 @@ export function newEntry(
     arrival,
     loadingAt: 0,
     requestedAt: -Infinity,
-    turnEndsAt: 0,
+    residencyEndsAt: 0,
     warm: new WarmPrompts(Number.isFinite(capacity) ? capacity : ASSUMED_SEQUENCES),
   };
 }
 
 /** Marks a replica as failed. Returns whether to reload it after `retryMs`; one that crashes repeatedly is loaded only on demand. */
-export function markFailed(entry: Entry, reason: string, now: number): boolean {
+export function markFailed(entry: ReplicaEntry, reason: string, now: number): boolean {
   const crashed = entry.state === 'ready';
   const before = now - entry.failedAt < STABLE_MS ? entry.crashes : 0;
   entry.crashes = crashed ? before + 1 : 0;
@@ -99,22 +99,22 @@ export function markFailed(entry: Entry, reason: string, now: number): boolean {
   return again;
 }
 
-export function isComing({ state }: Pick<Entry, 'state'>): boolean {
+export function isComing({ state }: Pick<ReplicaEntry, 'state'>): boolean {
   return state === 'loading' || state === 'downloading';
 }
 
 /** Whether the replica is on its way, and has its memory. */
-export function isArriving(entry: Entry): boolean {
+export function isArriving(entry: ReplicaEntry): boolean {
   return isComing(entry) && entry.hold === undefined;
 }
 
 /** A late replica is not worth waiting for, unless a second one is on its way too: then the machine is not the cause. */
-export function awaitedOf(replicas: readonly Entry[], now: number): Entry[] {
+export function awaitedOf(replicas: readonly ReplicaEntry[], now: number): ReplicaEntry[] {
   const coming = replicas.filter(isArriving);
   return coming.length > 1 ? coming : coming.filter(({ arrival }) => !arrival.isLate(now));
 }
 
 /** Whether the replica is ready, and neither draining nor surplus. */
-export function isWanted({ state, draining, retiring }: Entry): boolean {
+export function isWanted({ state, draining, retiring }: ReplicaEntry): boolean {
   return state === 'ready' && !draining && !retiring;
 }

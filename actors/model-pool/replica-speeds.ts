@@ -1,8 +1,8 @@
-import type { Acquirer, Timing } from './model-pool.protocol.ts';
+import type { Acquirer, AttemptTiming } from './model-pool.protocol.ts';
 import type { Replica } from './model-pool.state.ts';
 import type { WarmPrompts } from './warm-prompts.ts';
 
-interface Sums extends Timing {
+interface Sums extends AttemptTiming {
   readonly blocks: number;
   /** The pool's number of measurements, and the time, when the last of these was added. */
   readonly count: number;
@@ -39,7 +39,7 @@ export class ReplicaSpeeds {
   #count = 0;
 
   /** @param others the number of other completions on the replica meanwhile */
-  add(replica: Replica, { readMs, writeMs, tokens }: Timing, blocks: number, others: number, at: number): void {
+  add(replica: Replica, { readMs, writeMs, tokens }: AttemptTiming, blocks: number, others: number, at: number): void {
     const known = this.#sums.get(replica);
     const kept = (key: keyof Sums): number => (known === undefined || this.#count - known.count >= TRIAL_EVERY ? 0 : known[key] / 2);
     const slowdown = crowding(replica, others);

@@ -4,30 +4,30 @@ import type { Services } from '#actors/services.ts';
 import { haveSamePools, type WorkScope } from '#contract/pools/pool-rules.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 import type { GridError } from '#runtime/errors.ts';
-import type { Claimant, Urgency } from '#actors/services/scheduling/memory-rule.ts';
+import type { MemoryClaimant, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 
-import { Arrival } from './arrival.ts';
+import { ReplicaArrival } from './arrival.ts';
 import { deliveryOf } from './model-delivery.ts';
 import type { ModelHosts } from './model-hosts.ts';
 import type { ModelNeed } from './model-need.ts';
 import type { Acquirer, ModelPoolProtocol, ModelPoolRef, PoolReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
 import { loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
 import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn, within } from './no-replica.ts';
-import { awaitedOf, type Entry, isArriving, isComing, isWanted, markFailed, newEntry } from './replica-entry.ts';
+import { awaitedOf, type ReplicaEntry, isArriving, isComing, isWanted, markFailed, newEntry } from './replica-entry.ts';
 import { replicaReport } from './replica-report.ts';
 import { WarmPrompts } from './warm-prompts.ts';
 import { ReplicaSpeeds } from './replica-speeds.ts';
 
 /** A replica that may be tried again within this time is worth waiting for. */
 const WORTH_WAITING_MS = 5_000;
-/** The idle time after which a replica is unloaded. It is shorter on an avoided device, but still spans two turns of a chat. */
+/** The idle time after which a replica is unloaded. It is shorter on an avoided device, but still spans two messages of a chat. */
 export const IDLE_MS = 30 * 60_000;
 export const AVOIDED_IDLE_MS = 60_000;
 
 type StateOfReplica = Pick<Parameters<ModelPoolRef['state']>[0], 'state' | 'reason' | 'receivedBytes' | 'sequences' | 'cpuBytes'>;
 
 /** A device session, and how many completions it runs at once. */
-type Session = Pick<Entry, 'device' | 'ref' | 'capacity'>;
+type Session = Pick<ReplicaEntry, 'device' | 'ref' | 'capacity'>;
 
 export interface ReplicasArgs {
   readonly context: Context<typeof ModelPoolProtocol>;
@@ -42,8 +42,8 @@ export class Replicas {
   readonly #args: ReplicasArgs;
   readonly #hosts: ModelHosts;
   /** The whole replicas, and the heads of the split ones, by device. A head hides the whole replica of its device. */
-  readonly #all = new Map<string, Entry>();
-  readonly #heads = new Map<string, Entry>();
+  readonly #all = new Map<string, ReplicaEntry>();
+  readonly #heads = new Map<string, ReplicaEntry>();
   /** Devices that disconnected with the model ready. They load it again as soon as they reconnect. */
   readonly #disconnected = new Set<string>();
   /** Devices that had the model ready when they became avoided. They load it again afterwards. */
@@ -59,16 +59,16 @@ export class Replicas {
     this.#hosts = args.hosts;
   }
 
-  get all(): Entry[] {
+  get all(): ReplicaEntry[] {
     const whole = [...this.#all.values()];
     return this.#heads.size === 0 ? whole : [...whole.filter(({ device }) => !this.#heads.has(device)), ...this.#heads.values()];
   }
 
-  at(device: string): Entry | undefined {
+  at(device: string): ReplicaEntry | undefined {
     return this.#heads.get(device) ?? this.#all.get(device);
   }
 
-  wholeAt(device: string): Entry | undefined {
+  wholeAt(device: string): ReplicaEntry | undefined {
     return this.#all.get(device);
   }
 
@@ -96,7 +96,7 @@ export class Replicas {
   }
 
   /** The replicas that may be assigned requests. */
-  get open(): Entry[] {
+  get open(): ReplicaEntry[] {
     return this.all.filter(
       (r) => r.state === 'ready' && !r.draining && !r.isYielding && !this.quarantined.includes(r.device) && this.#permits(r.device),
     );
@@ -107,14 +107,14 @@ export class Replicas {
   }
 
   /** Starts or ends the draining of a replica. It is unloaded once its last completion has left. */
-  drain(entry: Entry, on: boolean, coolsDown: boolean): void {
+  drain(entry: ReplicaEntry, on: boolean, coolsDown: boolean): void {
     entry.draining = on;
     entry.coolsDown = coolsDown;
     this.releaseDrained(entry);
   }
 
   /** The replicas that are downloading or loading, and are worth waiting for. */
-  get awaited(): Entry[] {
+  get awaited(): ReplicaEntry[] {
     return awaitedOf(this.all, this.#args.context.clock.now());
   }
 
@@ -158,7 +158,7 @@ export class Replicas {
     return reloads;
   }
 
-  enter(session: Parameters<typeof newEntry>[0]): Entry {
+  enter(session: Parameters<typeof newEntry>[0]): ReplicaEntry {
     const { device, ref } = session;
     const entry = newEntry(session, this.#hosts.serving.get(device), this.#arrival());
     this.#all.set(device, entry);
@@ -174,13 +174,13 @@ export class Replicas {
     return entry;
   }
 
-  enterSplit(session: Pick<Entry, 'device' | 'ref'>, split: NonNullable<Entry['split']>): Entry {
-    const entry: Entry = { ...newEntry(session, undefined, this.#arrival()), state: 'loading', split };
+  enterSplit(session: Pick<ReplicaEntry, 'device' | 'ref'>, split: NonNullable<ReplicaEntry['split']>): ReplicaEntry {
+    const entry: ReplicaEntry = { ...newEntry(session, undefined, this.#arrival()), state: 'loading', split };
     this.#heads.set(session.device, entry);
     return entry;
   }
 
-  leaveSplit(entry: Entry): void {
+  leaveSplit(entry: ReplicaEntry): void {
     entry.state = 'offered';
     if (this.#heads.get(entry.device) === entry) this.#heads.delete(entry.device);
   }
@@ -203,7 +203,7 @@ export class Replicas {
   }
 
   /** For a waiting request: on a device that is not excluded, unless one of those is already loading and will be ready soon. */
-  loadFor(exclude: readonly string[], scope: WorkScope, claimant: Claimant): 'loading' | 'later' | 'nowhere' {
+  loadFor(exclude: readonly string[], scope: WorkScope, claimant: MemoryClaimant): 'loading' | 'later' | 'nowhere' {
     const { context, changed } = this.#args;
     const others = this.all.filter((r) => !exclude.includes(r.device));
     const now = context.clock.now();
@@ -218,7 +218,7 @@ export class Replicas {
   }
 
   /** The replicas outside `exclude` that lack only their memory. */
-  lackingMemory(exclude: readonly string[]): Entry[] {
+  lackingMemory(exclude: readonly string[]): ReplicaEntry[] {
     return this.all.filter((r) => (r.hold ?? r.isYielding) && !r.draining && !exclude.includes(r.device) && this.#mayLoadOn(r.device));
   }
 
@@ -253,7 +253,7 @@ export class Replicas {
   }
 
   /** Whether the model would have too few replicas without this one. The machine's user still has priority. */
-  isKept(entry: Entry): boolean {
+  isKept(entry: ReplicaEntry): boolean {
     const others = this.open.filter((other) => other !== entry && !other.avoided && !other.retiring);
     return !entry.avoided && !entry.draining && others.length < minReplicasOf(this.#hosts.settings);
   }
@@ -267,7 +267,7 @@ export class Replicas {
     this.releaseDrained(entry);
   }
 
-  load(entry: Entry, urgency: Urgency = {}): void {
+  load(entry: ReplicaEntry, urgency: Urgency = {}): void {
     const { context, services, changed } = this.#args;
     const { model } = this.#hosts;
     if (!this.#mayLoadOn(entry.device)) return;
@@ -293,7 +293,7 @@ export class Replicas {
   }
 
   /** Applies a device's report on its replica. */
-  state(entry: Entry, { state, reason = 'unknown', receivedBytes, sequences, cpuBytes }: StateOfReplica): void {
+  state(entry: ReplicaEntry, { state, reason = 'unknown', receivedBytes, sequences, cpuBytes }: StateOfReplica): void {
     entry.doneBytes = receivedBytes;
     entry.isStarted = true;
     // A report of the engine's progress changes no state, and does not extend the time that a load may take.
@@ -320,7 +320,7 @@ export class Replicas {
   }
 
   /** Frees the replica's memory. It gets no further requests, and is loaded again on demand. */
-  release(entry: Entry): void {
+  release(entry: ReplicaEntry): void {
     Object.assign(entry, { state: 'offered', reason: '', hold: undefined, isYielding: false });
     entry.warm.forget();
     this.#args.services.log.info({ model: this.#hosts.model.name, device: entry.device }, 'unloading model');
@@ -342,18 +342,18 @@ export class Replicas {
   }
 
   /** Unloads a draining replica, or an avoided or surplus one while others can serve; with `endsLoad`, even before it is ready. */
-  releaseDrained(entry: Entry, endsLoad = false): void {
+  releaseDrained(entry: ReplicaEntry, endsLoad = false): void {
     const isLoadingWhole = isComing(entry) && entry.split === undefined;
     if ((entry.draining && isComing(entry)) || (isLoadingWhole && this.#barOf(entry.device))) return this.release(entry);
     if (entry.active > 0 || (entry.state !== 'ready' && !(isLoadingWhole && endsLoad))) return;
     // A replica in other device pools may serve other tenants.
-    const isPeer = ({ device }: Entry): boolean => haveSamePools(this.#hosts.poolsOf(device), this.#hosts.poolsOf(entry.device));
+    const isPeer = ({ device }: ReplicaEntry): boolean => haveSamePools(this.#hosts.poolsOf(device), this.#hosts.poolsOf(entry.device));
     const others = this.open.some((r) => r !== entry && !r.avoided && !r.retiring && isPeer(r));
     if (entry.draining || entry.isYielding === true || ((entry.avoided || entry.retiring) && others)) this.release(entry);
   }
 
   /** Marks a device as preferring no load, or clears the mark. */
-  avoid(entry: Entry, on: boolean): void {
+  avoid(entry: ReplicaEntry, on: boolean): void {
     const wasAvoided = entry.avoided;
     entry.avoided = on;
     if (on) {
@@ -453,7 +453,7 @@ export class Replicas {
   }
 
   /** The replica to load next, among the devices that are `eligible`. */
-  #next(eligible: (device: string) => boolean): Entry | undefined {
+  #next(eligible: (device: string) => boolean): ReplicaEntry | undefined {
     const known = this.all.filter(({ device }) => eligible(device) && this.#mayLoadOn(device));
     const fresh = this.#fresh.filter(({ device }) => eligible(device));
     const best = this.#hosts.best(known, fresh, this.#args.context.clock.now(), (r) => this.speeds.usualMs(r));
@@ -461,7 +461,7 @@ export class Replicas {
   }
 
   /** One load serves all queued requests. A second one starts only where it would finish sooner. */
-  #additional(coming: readonly Entry[], eligible: (device: string) => boolean): Entry | undefined {
+  #additional(coming: readonly ReplicaEntry[], eligible: (device: string) => boolean): ReplicaEntry | undefined {
     const now = this.#args.context.clock.now();
     if (coming.length === 0) return this.#next(eligible);
     if (!coming.every(({ arrival }) => arrival.isLong(now))) return undefined;
@@ -472,15 +472,15 @@ export class Replicas {
     return having ?? (awaitedOf(coming, now).length === 0 ? this.#next(eligible) : undefined);
   }
 
-  #arrival(): Arrival {
-    return new Arrival(this.#hosts.model.size, this.#args.context.clock.now());
+  #arrival(): ReplicaArrival {
+    return new ReplicaArrival(this.#hosts.model.size, this.#args.context.clock.now());
   }
 
-  #unload({ ref }: Entry): void {
+  #unload({ ref }: ReplicaEntry): void {
     ref.unloadModel({ model: this.#hosts.model.name, pool: this.#args.context.self });
   }
 
-  #failed(entry: Entry, reason: string): void {
+  #failed(entry: ReplicaEntry, reason: string): void {
     const { context } = this.#args;
     if (!markFailed(entry, reason, context.clock.now())) return;
     context.after(entry.retryMs, () => {

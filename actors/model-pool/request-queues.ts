@@ -1,20 +1,20 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { keyOfScope } from '#contract/pools/pool-rules.ts';
-import type { Claimant } from '#actors/services/scheduling/memory-rule.ts';
+import type { MemoryClaimant } from '#actors/services/scheduling/memory-rule.ts';
 
 import { FairQueue } from './fair-queue.ts';
 import type { Acquirer } from './model-pool.protocol.ts';
-import { type Active, runningByKey } from './model-pool.state.ts';
+import { type SlotHolder, runningByKey } from './model-pool.state.ts';
 
 /** The capacity of each queue. When it is full, the key with the most queued requests gets BUSY. */
 const MAX_WAITING = 4_096;
 
-export type Waiting = Acquirer & { readonly since: number; readonly kind: string };
+export type QueuedRequest = Acquirer & { readonly since: number; readonly kind: string };
 
 /** True for batches and other low-priority requests. */
 export const canWait = ({ priority = 0 }: Pick<Acquirer, 'priority'>): boolean => priority < 0;
 
-export const claimantOf = (request: Acquirer): Claimant => (canWait(request) ? 'batch' : 'request');
+export const claimantOf = (request: Acquirer): MemoryClaimant => (canWait(request) ? 'batch' : 'request');
 
 /** Requests of one kind may use the same devices. */
 export function kindOf(request: Acquirer): string {
@@ -27,30 +27,30 @@ export function kindOf(request: Acquirer): string {
  * API keys and counts usage separately, so a night of batches does not delay a key's interactive requests in the morning.
  */
 export class RequestQueues {
-  readonly #first = new FairQueue<Waiting>();
-  readonly #later = new FairQueue<Waiting>();
+  readonly #first = new FairQueue<QueuedRequest>();
+  readonly #later = new FairQueue<QueuedRequest>();
 
   get size(): number {
     return this.#first.size + this.#later.size;
   }
 
-  get items(): Waiting[] {
+  get items(): QueuedRequest[] {
     return [...this.#first.items, ...this.#later.items];
   }
 
-  of(isLowPriority: boolean): FairQueue<Waiting> {
+  of(isLowPriority: boolean): FairQueue<QueuedRequest> {
     return isLowPriority ? this.#later : this.#first;
   }
 
   /** Returns the request that a full queue drops, which may be the given one. */
-  push(request: Waiting): Waiting | undefined {
+  push(request: QueuedRequest): QueuedRequest | undefined {
     const queue = this.of(canWait(request));
     const dropped = queue.size < MAX_WAITING ? undefined : (queue.dropFor(request.key) ?? request);
     if (dropped !== request) queue.push(request.key, request, request.priority);
     return dropped;
   }
 
-  take(request: Waiting): void {
+  take(request: QueuedRequest): void {
     this.of(canWait(request)).take(request.key, request);
   }
 
@@ -59,12 +59,12 @@ export class RequestQueues {
     return [this.#first, this.#later].some((queue) => queue.remove((request) => request.owner === owner));
   }
 
-  drain(): Waiting[] {
+  drain(): QueuedRequest[] {
     return [...this.#first.drain(), ...this.#later.drain()];
   }
 
   /** Yields each key's first request and, with `withOthers`, its later requests that exclude different devices. */
-  *inTurn(running: ReadonlyMap<GenerationRef, Active>, withOthers: boolean): Generator<Waiting> {
+  *inOrder(running: ReadonlyMap<GenerationRef, SlotHolder>, withOthers: boolean): Generator<QueuedRequest> {
     for (const queue of [this.#first, this.#later].filter(({ size }) => size > 0)) {
       for (const key of queue.keys(runningByKey(running.values(), queue === this.#later))) {
         const tried = new Set<string>();

@@ -4,8 +4,8 @@ import type { Acquirer, ModelPoolRef } from './model-pool.protocol.ts';
 import { bestFor, isLastResort } from './model-pool.state.ts';
 import type { PeerPools } from './peer-pools.ts';
 import type { PoolParts } from './pool-parts.ts';
-import type { Entry } from './replica-entry.ts';
-import { canWait, claimantOf, kindOf, type Waiting } from './request-queues.ts';
+import type { ReplicaEntry } from './replica-entry.ts';
+import { canWait, claimantOf, kindOf, type QueuedRequest } from './request-queues.ts';
 import type { Slots } from './slots.ts';
 import type { MachineWaits } from './machine-waits.ts';
 import { blocksOf } from './replica-speeds.ts';
@@ -66,7 +66,7 @@ export class RequestScheduler {
     let wantsSlot: Acquirer | undefined;
     const hasFree = bestFor([], replicas.all, replicas.barred) !== undefined;
     // A request that waits for a machine must not block the requests behind it, which may have others.
-    for (const next of queues.inTurn(this.#slots.active, hasFree || replicas.open.length === 0 || replicas.coolsDown([]))) {
+    for (const next of queues.inOrder(this.#slots.active, hasFree || replicas.open.length === 0 || replicas.coolsDown([]))) {
       const exclude = replicas.excludedFor(next);
       const entry = this.#choose(next, exclude);
       if (entry === 'a faster one') continue;
@@ -84,7 +84,7 @@ export class RequestScheduler {
   }
 
   /** The replica on which the request will finish first. That may be one without a free slot, for which it then waits. */
-  #choose(request: Waiting, exclude: readonly string[]): Entry | 'a faster one' | undefined {
+  #choose(request: QueuedRequest, exclude: readonly string[]): ReplicaEntry | 'a faster one' | undefined {
     const { context, replicas, queues } = this.#parts;
     const open = replicas.open.filter(({ device }) => !exclude.includes(device));
     if (request.isProbe === true) return open[0] ?? replicas.lackingMemory(exclude).find(({ hold }) => hold !== 'other');
@@ -106,7 +106,7 @@ export class RequestScheduler {
   }
 
   /** For a request that no ready replica may serve. */
-  #loadOrForward(request: Waiting, exclude: readonly string[]): 'waits' | 'forwarded' {
+  #loadOrForward(request: QueuedRequest, exclude: readonly string[]): 'waits' | 'forwarded' {
     const { context, queues } = this.#parts;
     const { elsewhere = [], lastWaits = false, redirects = 0, readyOnly = false } = request;
     const load = readyOnly ? 'nowhere' : this.#loadFor(request, exclude);
@@ -136,7 +136,7 @@ export class RequestScheduler {
     return typeof split !== 'string' && redirects >= MAX_REDIRECTS ? 'nowhere' : split;
   }
 
-  #admit(request: Acquirer, entry: Entry): void {
+  #admit(request: Acquirer, entry: ReplicaEntry): void {
     const { context, hosts, queues } = this.#parts;
     const { owner, prompt } = request;
     // If the generation has stopped because its client left, it takes no slot.

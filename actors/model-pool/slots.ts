@@ -1,9 +1,9 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 
-import type { Acquirer, Timing } from './model-pool.protocol.ts';
-import { type Active, victimOf } from './model-pool.state.ts';
+import type { Acquirer, AttemptTiming } from './model-pool.protocol.ts';
+import { type SlotHolder, victimOf } from './model-pool.state.ts';
 import type { PoolParts } from './pool-parts.ts';
-import type { Entry } from './replica-entry.ts';
+import type { ReplicaEntry } from './replica-entry.ts';
 import { canWait } from './request-queues.ts';
 
 type SlotsArgs = Pick<PoolParts, 'context' | 'replicas' | 'queues'>;
@@ -12,11 +12,11 @@ type SlotsArgs = Pick<PoolParts, 'context' | 'replicas' | 'queues'>;
 export class Slots {
   readonly #args: SlotsArgs;
   /** The newest slot of each generation. */
-  readonly active = new Map<GenerationRef, Active>();
+  readonly active = new Map<GenerationRef, SlotHolder>();
   /** The replicas on which each generation holds a slot (several while it moves), and the function that stops watching it. */
-  readonly #held = new Map<GenerationRef, { readonly replicas: Entry[]; readonly unwatch: () => void }>();
+  readonly #held = new Map<GenerationRef, { readonly replicas: ReplicaEntry[]; readonly unwatch: () => void }>();
   /** The blocks that the newest attempt of each generation had to read, and the completions that were running beside it. */
-  readonly #starts = new WeakMap<GenerationRef, { readonly entry: Entry; readonly blocks: number; readonly others: number }>();
+  readonly #starts = new WeakMap<GenerationRef, { readonly entry: ReplicaEntry; readonly blocks: number; readonly others: number }>();
   /** The pool is closed. It stays alive for its generations, which may still ask for another replica and need a reply. */
   isClosed = false;
 
@@ -33,7 +33,7 @@ export class Slots {
   }
 
   /** Records the slot and watches its owner, so that the slot is freed if the generation ends without releasing it. */
-  take({ owner, key, priority }: Pick<Acquirer, 'owner' | 'key' | 'priority'>, entry: Entry, blocks?: number): void {
+  take({ owner, key, priority }: Pick<Acquirer, 'owner' | 'key' | 'priority'>, entry: ReplicaEntry, blocks?: number): void {
     const { context } = this.#args;
     if (blocks !== undefined) this.#starts.set(owner, { entry, blocks, others: entry.active });
     entry.active += 1;
@@ -45,7 +45,7 @@ export class Slots {
   }
 
   /** Records the speed of an attempt, before its slot is released. */
-  measured(device: string, owner: GenerationRef, timing: Timing): void {
+  measured(device: string, owner: GenerationRef, timing: AttemptTiming): void {
     const { entry, blocks = 0, others = 0 } = this.#starts.get(owner) ?? {};
     if (entry?.device === device)
       this.#args.replicas.speeds.add(entry, timing, blocks, Math.max(others, entry.active - 1), this.#args.context.clock.now());
@@ -96,7 +96,7 @@ export class Slots {
     if (!running.some(({ leaving }) => leaving)) this.#preempt(running.findLast((one) => one.canWait && !one.stays));
   }
 
-  #preempt(victim: Active | undefined): void {
+  #preempt(victim: SlotHolder | undefined): void {
     if (victim === undefined) return;
     victim.leaving = true;
     victim.owner.preempt();

@@ -60,7 +60,7 @@ export class WarmPrompts {
       const shared = sharedBlocks(warm, chain);
       if (best.index < 0 || shared > best.shared) best = { index, shared, lost: warm.length - shared };
     }
-    // A prompt that drops at most an eighth of the cached one still continues it: the last turn may have been edited.
+    // A prompt that drops at most an eighth of the cached one still continues it: the last message may have been edited.
     const continues = best.shared > 0 && best.lost * 7 <= best.shared;
     return continues || this.cold === 0 ? best : { index: -1, shared: 0, lost: 0 };
   }

@@ -15,7 +15,7 @@ import type { PlacementContext, PlacementRef } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
 import { Reviewer } from './sharing/reviewer.ts';
 import type { PlaceOptions } from './slot-filling.ts';
-import type { Wanted } from './spare-copies.ts';
+import type { WantedCopy } from './spare-copies.ts';
 
 /**
  * The states of the loop. In all but `idle` a claim is in flight, and the state says what that claim has not seen.
@@ -253,7 +253,7 @@ export class ClaimLoop {
     draws: readonly Draw[],
     at: number,
     claim: (request: ClaimRequest) => Promise<readonly Lease[]>,
-    { delivered, copies }: { delivered?: (leases: readonly Lease[]) => void; copies?: readonly Wanted[] } = {},
+    { delivered, copies }: { delivered?: (leases: readonly Lease[]) => void; copies?: readonly WantedCopy[] } = {},
   ): void {
     const { services, others } = this.#args;
     const context = this.#context;

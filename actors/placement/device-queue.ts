@@ -1,9 +1,9 @@
 import type { Fence } from '#contract/primitives.ts';
 import type { AttemptMemory } from '#contract/agent/auto-memory.ts';
 
-import type { Claim, FleetNode } from './fleet-node.ts';
+import type { ResourceClaim, FleetNode } from './fleet-node.ts';
 import type { ShardBars } from './hard-filters.ts';
-import type { OpenJob } from './job-order.ts';
+import type { PlaceableJob } from './job-order.ts';
 
 /** A queue holds about this much work for each slot. */
 const QUEUE_MS = 1_000;
@@ -19,7 +19,7 @@ const WINDOW = { rounds: 8, ms: 2_000 };
 export interface QueueEntry {
   readonly fence: Fence;
   /** Null while the attempt waits for the slot of another. */
-  claim: Claim | null;
+  claim: ResourceClaim | null;
   /** Present if the attempts of its job differ in their memory. */
   readonly memory?: AttemptMemory | undefined;
   /** The machines that were barred from its shard when it was queued. */
@@ -34,7 +34,7 @@ export interface QueueEntry {
  */
 export class DeviceQueue {
   readonly node: FleetNode;
-  readonly job: OpenJob;
+  readonly job: PlaceableJob;
   slots = 0;
   /** Oldest first. */
   readonly waiting = new Set<QueueEntry>();
@@ -48,7 +48,7 @@ export class DeviceQueue {
   #results = 0;
   #meanMs = Number.POSITIVE_INFINITY;
 
-  constructor(node: FleetNode, job: OpenJob, now: () => number) {
+  constructor(node: FleetNode, job: PlaceableJob, now: () => number) {
     this.node = node;
     this.job = job;
     this.#now = now;

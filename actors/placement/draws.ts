@@ -4,7 +4,7 @@ import type { Demand } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';
 import type { Fleet } from './fleet.ts';
 import { roomBlock } from './hard-filters.ts';
-import type { OpenJob } from './job-order.ts';
+import type { PlaceableJob } from './job-order.ts';
 import type { LeaseAhead } from './lease-ahead.ts';
 import { lanesOf } from './sharing/line.ts';
 
@@ -25,7 +25,7 @@ export interface DrawOptions {
   readonly limit: number;
   readonly at: number;
   /** The machine of each spare copy that would give way to the job. */
-  readonly sparesFor: (job: OpenJob) => readonly FleetNode[];
+  readonly sparesFor: (job: PlaceableJob) => readonly FleetNode[];
 }
 
 export interface Drawn extends Pick<DrawOptions, 'room'> {
@@ -85,7 +85,7 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
 }
 
 /** Like `Fleet.anyRoom`. Once a job has found no room, those of the same size examine only the machines that have that much free. */
-function roomCheck(fleet: Fleet, at: number): (job: OpenJob) => boolean {
+function roomCheck(fleet: Fleet, at: number): (job: PlaceableJob) => boolean {
   const missed = new Map<string | undefined, { readonly demand: Demand; fitting?: FleetNode[] }>();
   return (job) => {
     const { demand } = job;

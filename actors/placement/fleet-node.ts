@@ -1,7 +1,7 @@
 import {
   addClaim,
   type AwaitedLoad,
-  type Claim,
+  type ResourceClaim,
   freeMiB,
   ledgerWithout,
   type MachineLedger,
@@ -32,7 +32,7 @@ import { DISPLACEMENTS, featuresOfLevel, REGULAR_INPUTS, SESSIONS, SHARED_MEMORY
 
 import { rankOf, type Demand } from './demand.ts';
 
-export type { Claim };
+export type { ResourceClaim };
 
 /** What model-room.ts knows and decides about a machine. */
 interface NodeModels {
@@ -263,7 +263,7 @@ export function fitsGpu(demand: Demand, gpu: NodeGpu): boolean {
  *
  * @param running the GPUs of an attempt that runs already
  */
-export function charge(node: FleetNode, demand: Demand, running?: readonly number[]): Claim {
+export function charge(node: FleetNode, demand: Demand, running?: readonly number[]): ResourceClaim {
   const taken: { index: number; memoryMiB: number }[] = [];
   for (let n = 0; n < demand.gpus; n++) {
     let best = -1;
@@ -284,18 +284,22 @@ export function charge(node: FleetNode, demand: Demand, running?: readonly numbe
   return addClaim(node.ledger, { cores, memoryMiB: reservedOn(node, demand), diskMiB, inputMiB, gpus: taken });
 }
 
-export function refund(node: FleetNode, claim: Claim): void {
+export function refund(node: FleetNode, claim: ResourceClaim): void {
   removeClaim(node.ledger, claim);
 }
 
 /** Replaces a claim with one of another size. */
-export function resize(node: FleetNode, claim: Claim, { cores, memoryMiB }: Pick<Claim, 'cores' | 'memoryMiB'>): Claim {
+export function resize(
+  node: FleetNode,
+  claim: ResourceClaim,
+  { cores, memoryMiB }: Pick<ResourceClaim, 'cores' | 'memoryMiB'>,
+): ResourceClaim {
   refund(node, claim);
   return addClaim(node.ledger, { ...claim, cores, memoryMiB });
 }
 
 /** A copy of the machine on which these amounts and slots are free as well. An amount may be a part of a claim. */
-export function without(node: FleetNode, amounts: readonly Claim[] | 'shards', slots = 0): FleetNode {
+export function without(node: FleetNode, amounts: readonly ResourceClaim[] | 'shards', slots = 0): FleetNode {
   const ledger = ledgerWithout(node.ledger, amounts);
   const gpus = node.gpus.map((gpu, index) => ({ ...gpu, use: useOf(ledger, index) }));
   return { ...node, freeSlots: node.freeSlots + slots, ledger, gpus };

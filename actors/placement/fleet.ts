@@ -5,7 +5,7 @@ import { DeviceRecord } from './device-record.ts';
 import { FailedShards } from './failed-shards.ts';
 import type { FleetNode } from './fleet-node.ts';
 import { hasRoomAlone, roomBlock, type ShardBars, shardBlock } from './hard-filters.ts';
-import type { OpenJob } from './job-order.ts';
+import type { PlaceableJob } from './job-order.ts';
 import { KnownQuotas } from './known-quotas.ts';
 import { LeaseTable } from './lease-table.ts';
 import { Outlooks } from './outlooks.ts';
@@ -23,7 +23,7 @@ export const MAX_VACATED = 2_000;
 export class Fleet {
   readonly nodes = new Map<string, FleetNode>();
   readonly byPools = new PoolIndex();
-  readonly jobs = new Map<string, OpenJob>();
+  readonly jobs = new Map<string, PlaceableJob>();
   readonly reputations = new AppReputations();
   readonly record = new DeviceRecord();
   readonly shares = new Shares();
@@ -31,7 +31,7 @@ export class Fleet {
   readonly failed = new FailedShards();
   readonly aside = new SetAside();
   /** For jobs with persistent workers: the machines that got an attempt, or with `followsWorker` the one that voted last. */
-  readonly workers = new WeakMap<OpenJob, WeakSet<FleetNode>>();
+  readonly workers = new WeakMap<PlaceableJob, WeakSet<FleetNode>>();
   /** See `Preferences`. */
   coresPerGpu = 8;
   readonly held: LeaseTable;
@@ -42,7 +42,7 @@ export class Fleet {
   /** Monotonic, ms. */
   readonly now: () => number;
   /** The node on which the job last found capacity. */
-  readonly #lastWithCapacity = new WeakMap<OpenJob, FleetNode>();
+  readonly #lastWithCapacity = new WeakMap<PlaceableJob, FleetNode>();
   /** The node that `allHaveSlots` last found without one. */
   #lastFull: FleetNode | undefined;
 
@@ -81,20 +81,20 @@ export class Fleet {
   }
 
   /** Machines that may run the job, busy or not. */
-  able(job: OpenJob, at: number): FleetNode[] {
+  able(job: PlaceableJob, at: number): FleetNode[] {
     const groups = this.byPools.groupsFor(job.demand.scope);
     return groups.flatMap((nodes) => [...nodes].filter((node) => this.reputations.block(node, job, at) === null));
   }
 
   /** Machines that may run the job and have capacity now. */
-  withRoom(job: OpenJob, at: number): FleetNode[] {
+  withRoom(job: PlaceableJob, at: number): FleetNode[] {
     const open: FleetNode[] = [];
     for (const nodes of this.byPools.groupsFor(job.demand.scope))
       for (const node of nodes) if (this.hasRoom(node, job, at)) open.push(node);
     return open;
   }
 
-  anyRoom(job: OpenJob, at: number): boolean {
+  anyRoom(job: PlaceableJob, at: number): boolean {
     // A node that had capacity a moment ago usually still has.
     const hint = this.#lastWithCapacity.get(job);
     if (hint !== undefined && this.nodes.get(hint.device) === hint && this.hasRoom(hint, job, at)) return true;
@@ -108,7 +108,7 @@ export class Fleet {
     return false;
   }
 
-  hasRoom(node: FleetNode, job: OpenJob, at: number): boolean {
+  hasRoom(node: FleetNode, job: PlaceableJob, at: number): boolean {
     return (
       roomBlock(node, job.demand) === null &&
       this.mayUse(node, job, at) &&
@@ -117,7 +117,7 @@ export class Fleet {
     );
   }
 
-  mayUse(node: FleetNode, job: OpenJob, at: number): boolean {
+  mayUse(node: FleetNode, job: PlaceableJob, at: number): boolean {
     return this.reputations.block(node, job, at) === null;
   }
 
@@ -126,7 +126,7 @@ export class Fleet {
     return this.nodes.get(device)?.site ?? this.record.siteOf(device);
   }
 
-  requestOf(candidate: Candidate, job: OpenJob, at: number, beginning?: ShardBars['alike']): ShardRequest {
+  requestOf(candidate: Candidate, job: PlaceableJob, at: number, beginning?: ShardBars['alike']): ShardRequest {
     const owners = this.record.ownerBar(job.demand, candidate.barred);
     let large = this.failed.large(job.job, candidate.index);
     if (candidate.memoryMiB !== undefined && job.demand.measured !== undefined) {
@@ -140,7 +140,7 @@ export class Fleet {
     return { candidate, job, placed: 0, bars };
   }
 
-  #othersMayRun(job: OpenJob, bars: ShardBars, than: ReadonlySet<string>, at: number): boolean {
+  #othersMayRun(job: PlaceableJob, bars: ShardBars, than: ReadonlySet<string>, at: number): boolean {
     for (const node of this.nodes.values()) {
       if (than.has(node.device) || shardBlock(node, bars) !== null || !hasRoomAlone(node, job.demand)) continue;
       if (this.reputations.block(node, job, at) === null) return true;
@@ -149,7 +149,7 @@ export class Fleet {
   }
 
   /** The classes in which a new shard may start, if the job's shards must stay in one class. */
-  beginning(job: OpenJob, at: number): ShardBars['alike'] {
+  beginning(job: PlaceableJob, at: number): ShardBars['alike'] {
     if (job.demand.classBy === null) return undefined;
     return this.record.beginning(job.demand, this.able(job, at), this.nodes);
   }

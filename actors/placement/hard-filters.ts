@@ -24,7 +24,7 @@ import {
 } from './fleet-node.ts';
 import { crowdsOutModel } from './model-room.ts';
 
-/** The standing of a device with one app. */
+/** The record of a device with one app. */
 export interface Reputation {
   readonly quarantined: boolean;
   /** The device gets no work of this app before this wall-clock time, in milliseconds. */

@@ -19,14 +19,14 @@ const LONGEST_MS = { job: 300_000, app: 60_000 };
 const REMEMBERED = 100_000;
 
 /** The properties of a job that backoff depends on. */
-export interface Task {
+export interface BackoffJob {
   readonly job: string;
   readonly app: string;
   /** Equal for jobs with the same arguments and inputs. */
   readonly work: string;
 }
 
-export interface Pause {
+export interface BackoffPause {
   readonly app: string;
   /** Null if the pause applies to all jobs of the app. */
   readonly job: string | null;
@@ -34,7 +34,7 @@ export interface Pause {
   readonly until: number;
 }
 
-interface Failures extends Pause {
+interface Failures extends BackoffPause {
   readonly device: string;
   readonly count: number;
   /** The distinct `work` values that failed, up to the number that pauses the app. */
@@ -48,27 +48,27 @@ export class HostBackoff {
    * `isOurs`: the machine could not get an object from the grid. Then each job counts as different work: the cause may be one job's object,
    * or a machine that cannot reach the store and would fail every tenant's jobs.
    */
-  failed(device: string, { job, app, work }: Task, at: number, isOurs = false): void {
+  failed(device: string, { job, app, work }: BackoffJob, at: number, isOurs = false): void {
     this.#add({ device, app, job }, at, work);
     const what = isOurs ? `unserved ${job}` : work;
     const works = this.#failures.get(keyOf(device, app))?.works;
     if (works === undefined || works.size > FREE_FAILURES || !works.has(what)) this.#add({ device, app, job: null }, at, what);
   }
 
-  succeeded(device: string, { job, app }: Pick<Task, 'job' | 'app'>): void {
+  succeeded(device: string, { job, app }: Pick<BackoffJob, 'job' | 'app'>): void {
     if (this.#failures.size === 0) return;
     this.#failures.delete(keyOf(device, job));
     this.#failures.delete(keyOf(device, app));
   }
 
   /** Until when (wall clock, ms) this device gets no work of this job; 0 if it is not blocked. */
-  until(device: string, { job, app }: Pick<Task, 'job' | 'app'>): number {
+  until(device: string, { job, app }: Pick<BackoffJob, 'job' | 'app'>): number {
     if (this.#failures.size === 0) return 0;
     return Math.max(this.#failures.get(keyOf(device, job))?.until ?? 0, this.#failures.get(keyOf(device, app))?.until ?? 0);
   }
 
   /** The device's pauses that have not expired. */
-  pauses(device: string, at: number): Pause[] {
+  pauses(device: string, at: number): BackoffPause[] {
     return [...this.#failures.values()]
       .filter((one) => one.device === device && one.until > at)
       .map(({ app, job, until }) => ({ app, job, until }));

@@ -4,7 +4,7 @@ import type { JobRow } from '#store/rows.ts';
 import { type Demand, demandOf } from './demand.ts';
 
 /** A job that may have shards to place. */
-export interface OpenJob {
+export interface PlaceableJob {
   readonly job: string;
   readonly tenant: string;
   /** The name of the submitter's key. */
@@ -18,13 +18,13 @@ export interface OpenJob {
 
 export type OpenedJob = Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'spec' | 'submittedAt' | 'priority'>;
 
-export function openJobOf({ id, tenant, submittedBy, spec, submittedAt, priority = spec.priority }: OpenedJob): OpenJob {
+export function openJobOf({ id, tenant, submittedBy, spec, submittedAt, priority = spec.priority }: OpenedJob): PlaceableJob {
   const deadlineAt = spec.deadlineSeconds === undefined ? null : submittedAt + spec.deadlineSeconds * 1_000;
   return { job: id, tenant, person: personName(submittedBy), priority, submittedAt, deadlineAt, demand: demandOf(spec, tenant) };
 }
 
 /** The order of one person's jobs: by priority, then by the nearer deadline, then by the earlier submission. */
-export function byUrgency(a: OpenJob, b: OpenJob): number {
+export function byUrgency(a: PlaceableJob, b: PlaceableJob): number {
   return (
     b.priority - a.priority ||
     (a.deadlineAt ?? Number.POSITIVE_INFINITY) - (b.deadlineAt ?? Number.POSITIVE_INFINITY) ||

@@ -1,6 +1,6 @@
 import { addAttempts, attemptsLeft, type QuotaLevel, type QuotaLevels, type QuotaNeed, quotaNeeds } from '#store/rules/quota.ts';
 
-import type { OpenJob } from './job-order.ts';
+import type { PlaceableJob } from './job-order.ts';
 import { partyOf, personOf } from './sharing/shares.ts';
 
 /** The store learns of a resumption from the agent, usually within this time. */
@@ -14,7 +14,7 @@ export class KnownQuotas {
   readonly #levels = new Map<string, QuotaLevel>();
   /** The quotas whose use may have fallen since the last claim. */
   readonly #freed = new Set<string>();
-  readonly #needs = new WeakMap<OpenJob, readonly QuotaNeed[]>();
+  readonly #needs = new WeakMap<PlaceableJob, readonly QuotaNeed[]>();
   /** The number of the last `take`, by counted resource and party. */
   readonly #takenAt = new Map<string, number>();
   #takes = 0;
@@ -26,7 +26,7 @@ export class KnownQuotas {
   }
 
   /** Records what a claim has read for a job with candidates. */
-  setRoom(job: OpenJob, levels: QuotaLevels | undefined): void {
+  setRoom(job: PlaceableJob, levels: QuotaLevels | undefined): void {
     this.#resuming = this.#resuming.filter(({ until }) => until > this.#now());
     for (const { key } of this.#needsOf(job)) {
       const level = levels?.get(key);
@@ -38,13 +38,13 @@ export class KnownQuotas {
   }
 
   /** Placement has resumed an attempt. New ones must not take its quota while the store still counts it as suspended. */
-  resumed(job: OpenJob): void {
+  resumed(job: PlaceableJob): void {
     for (const need of this.#limiting(job))
       if (need.kind === 'running' || need.kind === 'cores') this.#resuming.push({ ...need, until: this.#now() + RESUMPTION_MS });
   }
 
   /** One more attempt of this job was placed. */
-  take(job: OpenJob): void {
+  take(job: PlaceableJob): void {
     for (const need of this.#limiting(job)) addAttempts(this.#levels, need, 1);
     this.#takes += 1;
     for (const name of Object.keys(job.demand.uses ?? {}))
@@ -55,7 +55,7 @@ export class KnownQuotas {
    * Negative if `job` gets the last units of a counted resource before `rival`; 0 if they compete for none. Their parties alternate, because
    * their shares of machines say nothing about that resource.
    */
-  resourceOrder(job: OpenJob, rival: OpenJob): number {
+  resourceOrder(job: PlaceableJob, rival: PlaceableJob): number {
     if (job.demand.uses === undefined || rival.demand.uses === undefined) return 0;
     const needs = [...this.#needsOf(job), ...this.#needsOf(rival)].filter(({ kind }) => kind === 'resource');
     const isShared = (need: QuotaNeed): boolean => needs.some((other) => other !== need && other.key === need.key);
@@ -67,13 +67,13 @@ export class KnownQuotas {
   }
 
   /** An attempt of this job ended, or was not leased after all. */
-  ended(job: OpenJob): void {
+  ended(job: PlaceableJob): void {
     for (const need of this.#limiting(job)) addAttempts(this.#levels, need, -1);
     this.freed(job);
   }
 
   /** The job's quotas may have room again, also for the other jobs that share them: the next claim checks. */
-  freed(job: OpenJob): void {
+  freed(job: PlaceableJob): void {
     for (const { key } of this.#limiting(job)) this.#freed.add(key);
   }
 
@@ -83,50 +83,50 @@ export class KnownQuotas {
   }
 
   /**
-   * It is the job's turn. If it lacks only counted resources, later jobs get none of them until the next claim, because those that need less
+   * The job is next. If it lacks only counted resources, later jobs get none of them until the next claim, because those that need less
    * would otherwise take each unit that becomes free.
    */
-  keepFor(job: OpenJob): void {
+  keepFor(job: PlaceableJob): void {
     const lacking = this.#exhausted(job).map((need) => ({ ...need, limit: 0, used: 0, ...this.#levels.get(need.key) }));
     if (lacking.some(({ kind, amount, limit }) => kind !== 'resource' || amount > limit)) return;
     for (const { key, limit, used } of lacking) this.#levels.set(key, { limit, used: Math.max(limit, used) });
   }
 
   /** As far as the last claims have seen. */
-  hasQuota(job: OpenJob): boolean {
+  hasQuota(job: PlaceableJob): boolean {
     return this.#limiting(job).length > 0;
   }
 
   /** Whether one more attempt of this job would exceed a quota. */
-  isOverQuota(job: OpenJob): boolean {
+  isOverQuota(job: PlaceableJob): boolean {
     return this.#exhausted(job).length > 0;
   }
 
   /** Whether a quota would still hold the job back if attempts of its tenant were suspended or released. */
-  isBeyondSuspension(job: OpenJob): boolean {
+  isBeyondSuspension(job: PlaceableJob): boolean {
     return this.#exhausted(job).some(({ kind }) => kind !== 'running' && kind !== 'gpus');
   }
 
   /** Whether the attempts of `holder` count towards every quota that holds the job back, and those quotas are large enough for it. */
-  isHeldBy(job: OpenJob, holder: OpenJob): boolean {
+  isHeldBy(job: PlaceableJob, holder: PlaceableJob): boolean {
     const held = this.#needsOf(holder).map(({ key }) => key);
     return this.#exhausted(job).every(({ key, amount }) => held.includes(key) && amount <= (this.#levels.get(key)?.limit ?? 0));
   }
 
   /** Whether the quotas may allow a claim for this job. */
-  isWorthAsking(job: OpenJob): boolean {
+  isWorthAsking(job: PlaceableJob): boolean {
     return this.#exhausted(job).every(({ key }) => this.#freed.has(key));
   }
 
-  #exhausted(job: OpenJob): QuotaNeed[] {
+  #exhausted(job: PlaceableJob): QuotaNeed[] {
     return this.#limiting(job).filter((need) => attemptsLeft(this.#levels, need) === 0);
   }
 
-  #limiting(job: OpenJob): QuotaNeed[] {
+  #limiting(job: PlaceableJob): QuotaNeed[] {
     return this.#levels.size === 0 ? [] : this.#needsOf(job).filter(({ key }) => this.#levels.has(key));
   }
 
-  #needsOf(job: OpenJob): readonly QuotaNeed[] {
+  #needsOf(job: PlaceableJob): readonly QuotaNeed[] {
     if (!this.#needs.has(job))
       this.#needs.set(job, quotaNeeds({ ...job.demand, ...(job.demand.isBuild && { cores: 0 }), tenant: job.tenant, person: job.person }));
     return this.#needs.get(job) ?? [];

@@ -6,7 +6,7 @@ import { type FleetNode, reservedOn, without } from './fleet-node.ts';
 import { type Fleet, MAX_VACATED } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
 import type { Provisional } from './lease.ts';
-import type { OpenJob } from './job-order.ts';
+import type { PlaceableJob } from './job-order.ts';
 import { addAttempt, fillingOf, type ShardRequest } from './shard-request.ts';
 import { precedence } from './sharing/line.ts';
 import { leavesRoom, lendsTo } from './sharing/reservations.ts';
@@ -40,7 +40,7 @@ export class LeaseAhead {
   readonly #fleet: Fleet;
   /** For each job that had shards left over in a placement since the last rescan: the first of them. */
   readonly #waiting = new Map<string, ShardRequest>();
-  readonly #movedAt = new WeakMap<OpenJob, number>();
+  readonly #movedAt = new WeakMap<PlaceableJob, number>();
 
   constructor(fleet: Fleet) {
     this.#fleet = fleet;
@@ -57,12 +57,12 @@ export class LeaseAhead {
   }
 
   /** The job's queues that want attempts, and how many. It counts on the free slots of their machines too. */
-  wanted(job: OpenJob, at: number): Filling[] {
+  wanted(job: PlaceableJob, at: number): Filling[] {
     return this.#fillings(job, at, ({ node }) => (roomBlock(node, job.demand) === null ? node.freeSlots : 0));
   }
 
   /** The machines whose queues or leased workers must yield to the job, if a claim finds that it has a shard waiting. Empty if that is known already. */
-  yieldingTo(job: OpenJob, at: number): FleetNode[] {
+  yieldingTo(job: PlaceableJob, at: number): FleetNode[] {
     if (this.#waiting.has(job.job)) return [];
     const { queues, workerLeases } = this.#fleet.held;
     const ofQueues = [...queues.values()].flatMap((ofJob) => {
@@ -139,7 +139,7 @@ export class LeaseAhead {
   }
 
   /** Takes the newer half of the longest queues, until every idle slot that may run those shards has one. */
-  #forIdle(job: OpenJob, queues: readonly DeviceQueue[], at: number): Reclaim[] {
+  #forIdle(job: PlaceableJob, queues: readonly DeviceQueue[], at: number): Reclaim[] {
     const now = this.#fleet.now();
     if (now - (this.#movedAt.get(job) ?? Number.NEGATIVE_INFINITY) < MOVE_MS) return [];
     const idle = this.#fleet.withRoom(job, at);
@@ -157,7 +157,7 @@ export class LeaseAhead {
     return reclaims;
   }
 
-  #fillings(job: OpenJob, at: number, moreSlots: (queue: DeviceQueue) => number): Filling[] {
+  #fillings(job: PlaceableJob, at: number, moreSlots: (queue: DeviceQueue) => number): Filling[] {
     const { queues, vacated } = this.#fleet.held;
     const ofJob = queues.get(job.job);
     if (ofJob === undefined || vacated > MAX_VACATED) return [];
@@ -171,13 +171,13 @@ export class LeaseAhead {
     return fillings;
   }
 
-  #mayQueue(job: OpenJob, at: number): (node: FleetNode) => boolean {
+  #mayQueue(job: PlaceableJob, at: number): (node: FleetNode) => boolean {
     const mayKeep = this.#mayKeep(job, at);
     // Other programs may have taken the memory or the disk since the running attempts were leased.
     return (node) => roomBlock(afterOne(node, job.demand), job.demand) === null && mayKeep(node);
   }
 
-  #mayKeep(job: OpenJob, at: number): (node: FleetNode) => boolean {
+  #mayKeep(job: PlaceableJob, at: number): (node: FleetNode) => boolean {
     const rivals = [...this.#waiting.values()].filter((request) => this.#outranks(request.job, job));
     return (node) =>
       this.#fleet.mayUse(node, job, at) &&
@@ -185,19 +185,19 @@ export class LeaseAhead {
       !rivals.some((rival) => shardBlock(node, rival.bars) === null && this.#couldUse(node, rival.job, at));
   }
 
-  #couldUse(node: FleetNode, job: OpenJob, at: number): boolean {
+  #couldUse(node: FleetNode, job: PlaceableJob, at: number): boolean {
     return this.#fleet.mayUse(node, job, at) && hasRoomAlone(node, job.demand);
   }
 
   /** Whether work that waits for this machine would get the room that the job frees. */
-  #isOwed(node: FleetNode, job: OpenJob): boolean {
+  #isOwed(node: FleetNode, job: PlaceableJob): boolean {
     const lenders = this.#fleet.reservations.lendersOn(node);
     const ahead = lenders.filter((lender) => !lendsTo(lender, job) && (lender.job === job || this.#outranks(lender.job, job)));
     return ahead.length > 0 && !leavesRoom(afterOne(node, job.demand), job.demand, ahead);
   }
 
   /** Whether `job` would get a slot that `holder` frees. */
-  #outranks(job: OpenJob, holder: OpenJob): boolean {
+  #outranks(job: PlaceableJob, holder: PlaceableJob): boolean {
     const { quotas, shares } = this.#fleet;
     if (job.job === holder.job || (job.tenant !== holder.tenant && quotas.isOverQuota(job))) return false;
     if (personOf(job) !== personOf(holder) && quotas.isBeyondSuspension(job)) return false;

@@ -3,11 +3,11 @@ import { fenceText, type Fence } from '#contract/primitives.ts';
 
 import type { Demand } from './demand.ts';
 import { DeviceQueue } from './device-queue.ts';
-import { charge, refund, reservedOn, resize, type Claim, type FleetNode } from './fleet-node.ts';
-import type { OpenJob } from './job-order.ts';
+import { charge, refund, reservedOn, resize, type ResourceClaim, type FleetNode } from './fleet-node.ts';
+import type { PlaceableJob } from './job-order.ts';
 import type { KnownQuotas } from './known-quotas.ts';
 import {
-  type Attempt,
+  type PlacedAttempt,
   type ChargedLease,
   type Displacement,
   isCharged,
@@ -28,7 +28,7 @@ export class LeaseTable {
   /** By job and device. An empty queue stays until `dropEmptyQueues`, because it has measured the job's run time. */
   readonly queues = new Map<string, Map<string, DeviceQueue>>();
   /** The attempts that may be leases of workers, until they are recalled. */
-  readonly workerLeases = new Map<OpenJob, Set<LeaseEntry>>();
+  readonly workerLeases = new Map<PlaceableJob, Set<LeaseEntry>>();
   readonly displaced = new Map<FleetNode, Set<ChargedLease>>();
   readonly #now: () => number;
   readonly #times: WaitTimes;
@@ -38,7 +38,7 @@ export class LeaseTable {
   readonly #ofDevices = new Map<string, Set<LeaseEntry>>();
   readonly #ofJobs = new Map<string, Set<LeaseEntry>>();
   /** By shard: the run time of its released attempts. A shard that starts again and again must not stay young. */
-  readonly #lostMs = new WeakMap<OpenJob, Map<number, number>>();
+  readonly #lostMs = new WeakMap<PlaceableJob, Map<number, number>>();
   #vacated = 0;
 
   constructor({ shares, quotas, now, times }: { shares: Shares; quotas: KnownQuotas; now: () => number; times: WaitTimes }) {
@@ -117,7 +117,7 @@ export class LeaseTable {
   }
 
   /** An attempt that was assigned to a queue takes a slot that its job has freed on the machine since then. */
-  confirm(attempt: Attempt, { node, job, claim, stake, borrowed, behind, memory = memoryOn(node, job.demand) }: Provisional): void {
+  confirm(attempt: PlacedAttempt, { node, job, claim, stake, borrowed, behind, memory = memoryOn(node, job.demand) }: Provisional): void {
     const ranMs = this.#lostMs.get(job)?.get(attempt.index) ?? 0;
     const lease = this.#hold({ ...attempt, memory, ranMs }, { node, open: job, claim, stake, borrowed, bars: behind?.bars });
     const slots = this.queues.get(job.job)?.get(node.device)?.slots ?? 0;
@@ -133,21 +133,24 @@ export class LeaseTable {
    * Adds an attempt of an earlier session, whose slot is already counted. Its other resources are charged now or when its job opens. Nothing
    * is queued behind it, because a session may bring more attempts than it has slots.
    */
-  adopt(attempt: Attempt, node: FleetNode, open: OpenJob | undefined): void {
+  adopt(attempt: PlacedAttempt, node: FleetNode, open: PlaceableJob | undefined): void {
     const lease = this.#hold(attempt, { node, open: null, claim: null });
     if (node.vitals.displaced?.includes(attempt.fence.seq) === true) this.displace(lease);
     if (open !== undefined) this.#charge(lease, open);
   }
 
   /** Charges the attempts that were waiting for this job to open, and returns their devices. */
-  opened(job: OpenJob): string[] {
+  opened(job: PlaceableJob): string[] {
     const waited = [...(this.#ofJobs.get(job.job) ?? [])].filter(({ open, vacated }) => open === null && !vacated);
     for (const lease of waited) this.#charge(lease, job);
     return waited.map(({ node }) => node.device);
   }
 
   /** Returns the GPUs or slots to send to the agent with a new lease. If the attempt may be queued there, marks it as reclaimable. */
-  grant({ fence, job }: Pick<Attempt, 'fence' | 'job'>): Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> & Pick<Attempt, 'memory'> {
+  grant({
+    fence,
+    job,
+  }: Pick<PlacedAttempt, 'fence' | 'job'>): Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> & Pick<PlacedAttempt, 'memory'> {
     const lease = this.#leases.get(fenceText(fence));
     const gpus = lease?.claim?.gpus ?? [];
     const common = { fence, job, ...(lease?.memory && { memory: lease.memory }) };
@@ -265,7 +268,7 @@ export class LeaseTable {
   }
 
   #hold(
-    { fence, job, index, gpus, memory, ranMs = this.#times.young }: Attempt,
+    { fence, job, index, gpus, memory, ranMs = this.#times.young }: PlacedAttempt,
     place: Pick<LeaseEntry, 'node' | 'open' | 'claim' | 'bars' | 'stake' | 'borrowed'>,
   ): LeaseEntry {
     // A failover that lost commits may issue a fence again.
@@ -277,7 +280,7 @@ export class LeaseTable {
     return lease;
   }
 
-  #join(lease: LeaseEntry, job: OpenJob): void {
+  #join(lease: LeaseEntry, job: PlaceableJob): void {
     const { node } = lease;
     if (job.demand.takesCalls === true) addTo(this.workerLeases, job, lease);
     if (!node.hasQueues || !job.demand.mayQueue) return;
@@ -292,7 +295,7 @@ export class LeaseTable {
     lease.queue = undefined;
   }
 
-  #charge(lease: LeaseEntry, job: OpenJob): void {
+  #charge(lease: LeaseEntry, job: PlaceableJob): void {
     lease.open = job;
     lease.claim = charge(lease.node, job.demand, lease.gpus);
     if (job.demand.measured !== undefined) lease.claim = asAgentCounts(lease, lease.claim);
@@ -335,12 +338,12 @@ export class LeaseTable {
 }
 
 /** Undefined unless the job adapts its memory. */
-function memoryOn(node: FleetNode, demand: Demand): Attempt['memory'] {
+function memoryOn(node: FleetNode, demand: Demand): PlacedAttempt['memory'] {
   return (demand.measured ?? demand.hasOwnLimit) && { limitMiB: demand.memoryMiB, reservedMiB: reservedOn(node, demand) };
 }
 
 /** An adopted or inherited claim takes the size that the attempt's agent counts. */
-function asAgentCounts({ node, memory }: LeaseEntry, claim: Claim): Claim {
+function asAgentCounts({ node, memory }: LeaseEntry, claim: ResourceClaim): ResourceClaim {
   return memory === undefined
     ? claim
     : resize(node, claim, { cores: claim.cores, memoryMiB: Math.min(memory.reservedMiB, node.memoryMiB) });

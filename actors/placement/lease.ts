@@ -1,13 +1,13 @@
 import type { Fence } from '#contract/primitives.ts';
 
 import type { DeviceQueue, QueueEntry } from './device-queue.ts';
-import { type Claim, type FleetNode, without } from './fleet-node.ts';
+import { type ResourceClaim, type FleetNode, without } from './fleet-node.ts';
 import type { ShardBars } from './hard-filters.ts';
-import type { OpenJob } from './job-order.ts';
+import type { PlaceableJob } from './job-order.ts';
 import type { Stake } from './sharing/shares.ts';
 
 /** An attempt of a shard, identified by the fence of its lease. */
-export interface Attempt extends Pick<QueueEntry, 'memory'> {
+export interface PlacedAttempt extends Pick<QueueEntry, 'memory'> {
   readonly fence: Fence;
   readonly job: string;
   readonly index: number;
@@ -17,12 +17,12 @@ export interface Attempt extends Pick<QueueEntry, 'memory'> {
 }
 
 /** The resources of an assignment that is not a lease yet. */
-export interface Provisional extends Pick<Attempt, 'memory'> {
+export interface Provisional extends Pick<PlacedAttempt, 'memory'> {
   readonly shardId: number;
   readonly node: FleetNode;
-  readonly job: OpenJob;
+  readonly job: PlaceableJob;
   /** Null for an attempt that is queued. */
-  readonly claim: Claim | null;
+  readonly claim: ResourceClaim | null;
   readonly stake?: Stake;
   readonly borrowed?: readonly Borrowing[];
   /** For a queued attempt: the slots that its job had on the machine, and the bars of its shard. */
@@ -36,9 +36,9 @@ export interface Provisional extends Pick<Attempt, 'memory'> {
  *              running ◀──▶ displaced             it is suspended, and other work has its slot and cores
  *              running, displaced ──▶ leaving     other work needs its memory or its GPUs
  */
-export interface LeaseEntry extends QueueEntry, Pick<Attempt, 'job' | 'index' | 'gpus'> {
+export interface LeaseEntry extends QueueEntry, Pick<PlacedAttempt, 'job' | 'index' | 'gpus'> {
   /** Null until the job is opened, which is when its demand becomes known. */
-  open: OpenJob | null;
+  open: PlaceableJob | null;
   readonly node: FleetNode;
   queue?: DeviceQueue | undefined;
   stake?: Stake | undefined;
@@ -60,7 +60,7 @@ export interface LeaseEntry extends QueueEntry, Pick<Attempt, 'job' | 'index' | 
 
 /** An attempt has started in room that this job had been waiting for `since` then, while something else blocked the job. */
 export interface Borrowing {
-  readonly job: OpenJob;
+  readonly job: PlaceableJob;
   readonly since: number;
   /** The job came before the attempt's own. */
   readonly wasAhead: boolean;
@@ -75,11 +75,11 @@ export interface Displacement {
   /** `quota`: it gave up its place in its tenant's quota. `loan`: its owner is below their share until the loan ends. */
   readonly cause?: 'quota' | 'loan' | undefined;
   /** The job whose next call may use the room again. */
-  lingersFor?: OpenJob | undefined;
+  lingersFor?: PlaceableJob | undefined;
 }
 
 /** A lease that holds resources, and whose job is known. */
-export type ChargedLease = LeaseEntry & { open: OpenJob; claim: Claim };
+export type ChargedLease = LeaseEntry & { open: PlaceableJob; claim: ResourceClaim };
 
 export function isCharged(lease: LeaseEntry): lease is ChargedLease {
   return lease.open !== null && lease.claim !== null && !lease.vacated;
@@ -98,8 +98,8 @@ export function keptMiB({ claim, displaced, usedMiB = Infinity }: ChargedLease):
   return USE_MARGIN * usedMiB <= memoryMiB / 2 ? Math.ceil(USE_MARGIN * usedMiB) : memoryMiB;
 }
 
-export function freedBy(suspended: readonly ChargedLease[], released: readonly ChargedLease[]): Claim[] {
-  const partOf = (lease: ChargedLease): Claim => ({
+export function freedBy(suspended: readonly ChargedLease[], released: readonly ChargedLease[]): ResourceClaim[] {
+  const partOf = (lease: ChargedLease): ResourceClaim => ({
     cores: lease.claim.cores,
     memoryMiB: lease.claim.memoryMiB - keptMiB(lease),
     diskMiB: 0,

@@ -1,8 +1,8 @@
-import { type Machine, machineOf, speedScore } from '#actors/services/scheduling/estimates.ts';
+import { type MachineEstimate, machineOf, speedScore } from '#actors/services/scheduling/estimates.ts';
 import { type Outlook, plannedWorkMs } from '#actors/services/scheduling/wishes.ts';
 
 import type { FleetNode } from './fleet-node.ts';
-import type { OpenJob } from './job-order.ts';
+import type { PlaceableJob } from './job-order.ts';
 
 /** The confirmation of an adoption may be lost. */
 const ADOPTION_MS = 5_000;
@@ -57,7 +57,7 @@ export class Outlooks {
   }
 
   /** Why the job should get no attempt on this machine now; null if it may. */
-  block({ device, vitals: { endsAt } }: FleetNode, { job }: OpenJob, at: number): 'suspended' | 'lifetime' | 'slow' | null {
+  block({ device, vitals: { endsAt } }: FleetNode, { job }: PlaceableJob, at: number): 'suspended' | 'lifetime' | 'slow' | null {
     if (this.#returned.size > 0 && this.#returned.has(`${job} ${device}`)) return 'suspended';
     const outlook = this.#ofJobs.get(job);
     if (endsAt !== undefined && outlook?.neededMs && outlook.neededMs * (outlook.slowness.get(device) ?? 1) > endsAt - at)
@@ -66,12 +66,12 @@ export class Outlooks {
   }
 
   /** By the job's own measurements. */
-  machineOf({ device, vitals, trusted }: FleetNode, job: string, at: number): Machine {
+  machineOf({ device, vitals, trusted }: FleetNode, job: string, at: number): MachineEstimate {
     return { ...machineOf(vitals, this.#ofJobs.get(job)?.slowness.get(device) ?? 1, at), isTrusted: trusted };
   }
 
   /** The score of machines for the first attempt of a shard. In a verified job, speed above the typical machine's earns nothing. */
-  speedScores({ job, demand }: OpenJob, index: number, at: number): (node: FleetNode) => number {
+  speedScores({ job, demand }: PlaceableJob, index: number, at: number): (node: FleetNode) => number {
     if (demand.takesCalls === true || demand.followsWorker === true) return () => 0;
     const outlook = this.#ofJobs.get(job);
     const workMs = plannedWorkMs(outlook, index);

@@ -14,9 +14,9 @@ import type { SingleAppend } from '#store/appended-shards.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Outlook } from '#actors/services/scheduling/wishes.ts';
 
-import type { Attempt } from './lease.ts';
+import type { PlacedAttempt } from './lease.ts';
 import type { OpenedJob } from './job-order.ts';
-import type { Pause } from './host-backoff.ts';
+import type { BackoffPause } from './host-backoff.ts';
 import type { MachineGroup } from './sharing/shares.ts';
 
 /** Identifies the sending session. Messages from an older session of the same device are ignored. */
@@ -112,7 +112,7 @@ export const PlacementProtocol = protocol('placement', {
       /** The principal of a temporary device. */
       source?: string;
       membership?: Membership;
-      held: readonly Attempt[];
+      held: readonly PlacedAttempt[];
     }
   >(),
   withdraw: tell<SessionOf>(),
@@ -163,7 +163,7 @@ export const PlacementProtocol = protocol('placement', {
   /** Weights or quotas of tenants were changed, or which devices are builders. */
   policiesChanged: tell(),
   /** The jobs and apps that a device is paused from, because they kept failing there. */
-  pauses: ask<string, readonly Pause[]>(),
+  pauses: ask<string, readonly BackoffPause[]>(),
   /** Ends the device's pauses for this app. */
   pardoned: tell<{ device: string; app: string }>(),
   /** The capacity and reservations of the connected devices. A device's id limits the list to it; older coordinators ignore the id. */

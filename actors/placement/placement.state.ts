@@ -7,13 +7,13 @@ import { type Drawn, drawsOf } from './draws.ts';
 import type { FleetNode } from './fleet-node.ts';
 import { Fleet } from './fleet.ts';
 import { roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
-import type { OpenJob } from './job-order.ts';
+import type { PlaceableJob } from './job-order.ts';
 import { LeaseAhead } from './lease-ahead.ts';
-import type { Attempt, Provisional } from './lease.ts';
+import type { PlacedAttempt, Provisional } from './lease.ts';
 import type { AttemptOutcome } from './placement.protocol.ts';
 import type { Wait } from './sharing/waits.ts';
 import { type PlaceOptions, SlotFilling } from './slot-filling.ts';
-import { SpareCopies, type Wanted } from './spare-copies.ts';
+import { SpareCopies, type WantedCopy } from './spare-copies.ts';
 
 /**
  * The transitions of placement. A round is `draws`, the store's claim with its call of `place`, and `settle` (docs/internals/placement.md).
@@ -31,7 +31,7 @@ export class PlacementState extends Fleet {
   }
 
   /** Starts a device session. The attempts of an earlier session are dropped; `held` are those that this one still has. */
-  addNode(node: FleetNode, held: readonly Attempt[] = []): void {
+  addNode(node: FleetNode, held: readonly PlacedAttempt[] = []): void {
     this.removeNode(node.device);
     // Negative if `held` includes unrecorded votes; each frees its slot when the agent sends it again.
     node.freeSlots = node.slots - held.length;
@@ -66,7 +66,7 @@ export class PlacementState extends Fleet {
   }
 
   /** Returns the devices that already held attempts of the job and are charged for them now. */
-  openJob(opened: OpenJob): string[] {
+  openJob(opened: PlaceableJob): string[] {
     // Leases and queues refer to the known object, and must see a new priority.
     const job = Object.assign(this.jobs.get(opened.job) ?? this.held.ofJob(opened.job)[0]?.open ?? opened, opened);
     this.jobs.set(job.job, job);
@@ -76,7 +76,7 @@ export class PlacementState extends Fleet {
   }
 
   /** Charges the attempts that sessions have brought of a job that is paused or has ended. */
-  chargeClosed(job: OpenJob): void {
+  chargeClosed(job: PlaceableJob): void {
     this.held.opened(this.held.ofJob(job.job)[0]?.open ?? job);
   }
 
@@ -140,7 +140,7 @@ export class PlacementState extends Fleet {
   }
 
   /** The attempt of this fence has ended: its slot and reserved resources are free. Returns its job, if known. `at`: wall clock, ms. */
-  release(fence: Fence, { outcome, at }: { outcome: AttemptOutcome; at: number } = YIELDED_NOTHING): OpenJob | null {
+  release(fence: Fence, { outcome, at }: { outcome: AttemptOutcome; at: number } = YIELDED_NOTHING): PlaceableJob | null {
     const held = this.held.end(fence);
     if (held === undefined) return null;
     const { node, job, index } = held;
@@ -169,7 +169,7 @@ export class PlacementState extends Fleet {
   }
 
   /** A lease is no sign of a worker: that of a spare attempt is killed when a slow machine votes after all. */
-  #voted(job: OpenJob | null, node: FleetNode): void {
+  #voted(job: PlaceableJob | null, node: FleetNode): void {
     if (job?.demand.followsWorker === true) this.workers.set(job, new WeakSet([node]));
   }
 
@@ -189,7 +189,7 @@ export class PlacementState extends Fleet {
   draws(limit: number, at: number): Draw[] {
     const room = this.freeSlots(limit);
     const spares = this.copies.spares();
-    const sparesFor = (job: OpenJob): FleetNode[] => this.copies.yieldingTo(job, spares, at);
+    const sparesFor = (job: PlaceableJob): FleetNode[] => this.copies.yieldingTo(job, spares, at);
     const isFull = room <= 0 && !this.ahead.isActive && spares.length === 0;
     this.#drawn = isFull
       ? { room, forSlots: [], forQueues: [], queueing: new Set() }
@@ -209,7 +209,7 @@ export class PlacementState extends Fleet {
   }
 
   /** Like `place`, for the shards that want copies. */
-  placeCopies(candidates: readonly Candidate[], wanted: readonly Wanted[], options: PlaceOptions): Assignment[] {
+  placeCopies(candidates: readonly Candidate[], wanted: readonly WantedCopy[], options: PlaceOptions): Assignment[] {
     const { at, random } = options;
     const slots = this.#begin(candidates, options);
     const ofShards = new Map(wanted.map((one) => [one.shardId, one]));
@@ -264,7 +264,7 @@ export class PlacementState extends Fleet {
   }
 
   /** For each connected device, why it cannot take an attempt of this job (or shard) now; null if it can. */
-  blocks(job: OpenJob, at: number, asked: ShardBars = NO_BARS): (DeviceReason | null)[] {
+  blocks(job: PlaceableJob, at: number, asked: ShardBars = NO_BARS): (DeviceReason | null)[] {
     const alike = asked.alike ?? this.beginning(job, at);
     const bars = alike === undefined ? asked : { ...asked, alike };
     return [...this.nodes.values()].map(

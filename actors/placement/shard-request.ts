@@ -2,12 +2,12 @@ import type { Candidate } from '#store/claims.ts';
 
 import type { FleetNode } from './fleet-node.ts';
 import type { ShardBars } from './hard-filters.ts';
-import type { OpenJob } from './job-order.ts';
+import type { PlaceableJob } from './job-order.ts';
 
 /** A shard that needs attempts, and the machines that are barred from it. */
 export interface ShardRequest {
   readonly candidate: Candidate;
-  readonly job: OpenJob;
+  readonly job: PlaceableJob;
   /** The attempts that this placement has assigned. */
   placed: number;
   readonly bars: {
@@ -21,7 +21,7 @@ export interface ShardRequest {
 
 export function barsOf(
   candidate: Candidate,
-  job: OpenJob,
+  job: PlaceableJob,
   siteOf: (device: string) => string | null,
   beginning: ShardBars['alike'],
 ): ShardRequest['bars'] {

@@ -7,7 +7,7 @@ import type { Drawn } from './draws.ts';
 import type { FleetNode } from './fleet-node.ts';
 import type { Fleet } from './fleet.ts';
 import { roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
-import type { OpenJob } from './job-order.ts';
+import type { PlaceableJob } from './job-order.ts';
 import type { Provisional } from './lease.ts';
 import type { Preferences } from './score.ts';
 import { addAttempt, fillingOf, type ShardRequest } from './shard-request.ts';
@@ -23,7 +23,7 @@ export interface PlaceOptions {
 }
 
 interface DrawnJob {
-  readonly job: OpenJob;
+  readonly job: PlaceableJob;
   /** The next one is at the end. */
   readonly candidates: Candidate[];
   /** The machines that had room when its first shard was placed. */
@@ -134,7 +134,7 @@ export class SlotFilling {
    * The machine that received the last such attempt, while it has capacity and demand exceeds capacity. Every slot is then filled
    * eventually, and the attempts that a machine gets together are sent, signed and recorded together.
    */
-  #next(job: OpenJob, place: string | null, bars: ShardBars): FleetNode | undefined {
+  #next(job: PlaceableJob, place: string | null, bars: ShardBars): FleetNode | undefined {
     const node = place === null ? undefined : this.#filling?.get(place);
     if (node === undefined || roomBlock(node, job.demand) !== null || shardBlock(node, bars) !== null) return undefined;
     return this.#fleet.reservations.keeps(node, job) ? undefined : node;

@@ -1,14 +1,14 @@
 import type { AttemptRecall } from '#actors/job/job-events.ts';
 import { chooseForCopy, isWorthCopy, isWorthMove, type Outlook, type Wish } from '#actors/services/scheduling/wishes.ts';
 import type { CopyRequest } from '#store/claims.ts';
-import type { Machine } from '#actors/services/scheduling/estimates.ts';
+import type { MachineEstimate } from '#actors/services/scheduling/estimates.ts';
 import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
 
 import type { FleetNode } from './fleet-node.ts';
 import type { Fleet } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
 import { type ChargedLease, isCharged, viewWithout } from './lease.ts';
-import { byUrgency, type OpenJob } from './job-order.ts';
+import { byUrgency, type PlaceableJob } from './job-order.ts';
 import type { ShardRequest } from './shard-request.ts';
 import { precedence } from './sharing/line.ts';
 
@@ -19,12 +19,12 @@ const RESCAN_MS = 5_000;
 /** The most machines that are compared for one job's copies. */
 const MAX_COMPARED = 512;
 
-interface Offer extends Machine {
+interface Offer extends MachineEstimate {
   readonly node: FleetNode;
 }
 
 /** A wish that a machine of this coordinator may serve. */
-export interface Wanted extends CopyRequest {
+export interface WantedCopy extends CopyRequest {
   readonly wish: Wish;
   /** The machines that nothing else needs. */
   readonly free: readonly Offer[];
@@ -64,7 +64,7 @@ export class SpareCopies {
   }
 
   /** The machines among those of `spares` that the job could use. */
-  yieldingTo(job: OpenJob, spares: readonly ChargedLease[], at: number): FleetNode[] {
+  yieldingTo(job: PlaceableJob, spares: readonly ChargedLease[], at: number): FleetNode[] {
     return spares.flatMap(({ node }) => (this.#couldUse(node, job, at) ? node : []));
   }
 
@@ -102,7 +102,7 @@ export class SpareCopies {
   }
 
   /** The wishes that are worth a claim now, those of the most urgent job first. */
-  wanted(at: number): Wanted[] {
+  wanted(at: number): WantedCopy[] {
     if (this.due.size === 0) return [];
     const { jobs, outlooks, aside, quotas, reservations } = this.#fleet;
     // A copy would take the quota with which its original can resume.
@@ -117,7 +117,7 @@ export class SpareCopies {
 
   /** The machine for a copy. If the shard can have none, it may be moved instead. `taken` are the machines for which shards have moved. */
   serve(
-    { wish, free, busy }: Wanted,
+    { wish, free, busy }: WantedCopy,
     request: ShardRequest,
     round: { at: number; random: () => number; taken: Set<FleetNode> },
   ): FleetNode | undefined {
@@ -136,7 +136,7 @@ export class SpareCopies {
     return undefined;
   }
 
-  #wantedBy(job: OpenJob, wishes: Outlook['wishes'], isSpare: (node: FleetNode) => boolean, at: number): Wanted[] {
+  #wantedBy(job: PlaceableJob, wishes: Outlook['wishes'], isSpare: (node: FleetNode) => boolean, at: number): WantedCopy[] {
     const fleet = this.#fleet;
     const free: Offer[] = [];
     const occupied: Offer[] = [];
@@ -164,7 +164,7 @@ export class SpareCopies {
     });
   }
 
-  #couldUse(node: FleetNode, job: OpenJob, at: number): boolean {
+  #couldUse(node: FleetNode, job: PlaceableJob, at: number): boolean {
     return this.#fleet.mayUse(node, job, at) && this.#fleet.outlooks.block(node, job, at) === null && hasRoomAlone(node, job.demand);
   }
 

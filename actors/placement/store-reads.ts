@@ -5,7 +5,7 @@ import { isFinal } from '#contract/jobs/job-states.ts';
 import { MEASURED_MS } from '#store/tenant-policy.ts';
 
 import type { ClaimLoop } from './claim-loop.ts';
-import { type OpenJob, openJobOf } from './job-order.ts';
+import { type PlaceableJob, openJobOf } from './job-order.ts';
 import type { PlacementContext } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
 
@@ -26,7 +26,7 @@ export type ReadServices = Services<
 >;
 
 /** Whether the job needs the sites, owners or classes of machines that are not connected here, or the current builders. */
-function needsRecord({ demand }: OpenJob): boolean {
+function needsRecord({ demand }: PlaceableJob): boolean {
   return demand.isBuild || demand.classBy !== null || demand.needsDistinctOwners || demand.constraints.spread === 'site';
 }
 
@@ -36,7 +36,7 @@ function needsRecord({ demand }: OpenJob): boolean {
  */
 export class StoreReads {
   /** The jobs whose `prepare` is under way. One that is closed meanwhile must not open. */
-  readonly preparing = new Map<string, OpenJob>();
+  readonly preparing = new Map<string, PlaceableJob>();
   readonly #context: PlacementContext;
   readonly #services: ReadServices;
   readonly #placement: PlacementState;
@@ -63,7 +63,7 @@ export class StoreReads {
   }
 
   /** Reads what the job's placement depends on. If that fails, `then` is not called, and the job is opened after the next scan. */
-  prepare(job: OpenJob, open: () => void): void {
+  prepare(job: PlaceableJob, open: () => void): void {
     this.preparing.set(job.job, job);
     const then = (): void => {
       if (this.preparing.get(job.job) === job && this.preparing.delete(job.job)) open();

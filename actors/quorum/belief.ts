@@ -12,7 +12,7 @@
  */
 
 /** One vote and its weight. */
-export interface Opinion {
+export interface WeightedVote {
   /** The vote's result. Equal results form one group. */
   readonly group: string;
   readonly principal: string;
@@ -34,7 +34,7 @@ interface Group {
 }
 
 /** The group with the highest belief, and among equals the lowest name. Null without a vote. */
-export function mostBelieved(opinions: readonly Opinion[]): Belief | null {
+export function mostBelieved(opinions: readonly WeightedVote[]): Belief | null {
   const [first] = opinions;
   if (first === undefined) return null;
   // A single vote is by far the most common case.
@@ -63,7 +63,7 @@ export function mostBelieved(opinions: readonly Opinion[]): Belief | null {
   return best === null ? null : { group: best.name, belief: max / sum };
 }
 
-function grouped(opinions: readonly Opinion[]): Group[] {
+function grouped(opinions: readonly WeightedVote[]): Group[] {
   const groups: Group[] = [];
   for (const { group: name, principal, p } of opinions) {
     let group = groups.find((g) => g.name === name);

@@ -2,7 +2,7 @@ import type { JobRef } from '#actors/job/job.protocol.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 
 import type { OpenShards } from './open-shards.ts';
-import { type BallotVote, type Rule, type ShardBallot, USUAL_PLATFORM } from './quorum.state.ts';
+import { type BallotVote, type AcceptanceRule, type ShardBallot, USUAL_PLATFORM } from './quorum.state.ts';
 import type { AppTrust } from './trust-registry.ts';
 
 /** This many different results suggest a non-deterministic program rather than faulty devices. */
@@ -49,7 +49,7 @@ function platformExplanation(platforms: readonly string[]): string {
 
 export interface DisagreementScope {
   readonly spec: JobSpec;
-  readonly rule: Rule;
+  readonly rule: AcceptanceRule;
   readonly fleet: Pick<AppTrust, 'hasDeviceBesides' | 'hasPresentDeviceBesides'>;
   readonly owner: Pick<JobRef, 'warn' | 'abort'>;
   readonly open: Pick<OpenShards, 'every'>;

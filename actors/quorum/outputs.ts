@@ -14,21 +14,21 @@ import { readOutputs } from './read-outputs.ts';
 export type Values = ReadonlyMap<string, Comparable | null> | null;
 
 /** Uploaded outputs by digest: their stored size and hash, and their values for the comparator. */
-export interface Measured {
+export interface MeasuredOutputs {
   readonly stored: ReadonlyMap<string, ObjectRef>;
   readonly values: Values;
   /** Why an output is not a valid set of declared files. */
   readonly problems?: ReadonlyMap<string, string | null>;
 }
 
-export const NOTHING_MEASURED: Measured = { stored: new Map(), values: null };
+export const NOTHING_MEASURED: MeasuredOutputs = { stored: new Map(), values: null };
 
 export interface Outputs {
   /** Reads the votes' outputs for the comparator. */
   valuesOf(votes: readonly Pick<VoteRow, 'output' | 'bytes'>[]): Promise<Values>;
   valueOf(vote: { readonly message: VoteMessage; readonly value?: Comparable | null }): Comparable | null;
   /** Measures and reads the outputs that these votes do not contain. */
-  measured(votes: readonly Pick<VoteMessage, 'output' | 'bytes'>[]): Promise<Measured>;
+  measured(votes: readonly Pick<VoteMessage, 'output' | 'bytes'>[]): Promise<MeasuredOutputs>;
   /** Returns an upload URL, unless a device has already uploaded the same output for this tenant and these pools. */
   leaveToUpload(output: ObjectRef, takesChunks: boolean): Promise<{ put?: SignedRequest; hasRoom: boolean | 'never' }>;
 }

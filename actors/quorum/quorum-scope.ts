@@ -10,10 +10,10 @@ import type { JobRow } from '#store/rows.ts';
 import type { Ballots } from './ballots.ts';
 import type { Outputs } from './outputs.ts';
 import type { QuorumProtocol } from './quorum.protocol.ts';
-import type { Rule } from './quorum.state.ts';
+import type { AcceptanceRule } from './quorum.state.ts';
 import type { SettledLeaves } from './settled-leaves.ts';
 import type { AppTrust } from './trust-registry.ts';
-import type { Turns } from './vote-order.ts';
+import type { VoteOrder } from './vote-order.ts';
 
 /** A vote with what was learned about it before it is checked. */
 export interface PreparedVote extends IncomingVote {
@@ -29,7 +29,7 @@ export interface PreparedVote extends IncomingVote {
 }
 
 /** A vote, and its output as the object store measured it if the vote does not contain it. */
-export interface Arrival {
+export interface MeasuredVote {
   readonly vote: PreparedVote;
   readonly stored: ObjectRef | null;
 }
@@ -42,10 +42,10 @@ export interface QuorumScope {
   readonly epoch: number;
   readonly owner: JobRef;
   readonly isReplaced?: ((fence: { epoch: number; seq: number }) => boolean) | undefined;
-  readonly rule: Rule;
+  readonly rule: AcceptanceRule;
   readonly trust: AppTrust;
   readonly ballots: Ballots;
-  readonly turns: Turns<Arrival>;
+  readonly voteOrder: VoteOrder<MeasuredVote>;
   readonly leaves: SettledLeaves;
   readonly outputs: Outputs;
   readonly isAudited: (job: string, index: number) => boolean;

@@ -11,10 +11,10 @@ import type { JobRow } from '#store/rows.ts';
 import { AUDIT_SHARE, auditCoin } from './audit-coin.ts';
 import { Ballots, type Rows } from './ballots.ts';
 import { OutputRoom } from './output-room.ts';
-import { createOutputs, NOTHING_MEASURED, type Measured } from './outputs.ts';
-import type { Arrival } from './quorum-scope.ts';
+import { createOutputs, NOTHING_MEASURED, type MeasuredOutputs } from './outputs.ts';
+import type { MeasuredVote } from './quorum-scope.ts';
 import { QuorumProtocol } from './quorum.protocol.ts';
-import type { Rule } from './quorum.state.ts';
+import type { AcceptanceRule } from './quorum.state.ts';
 import { createReviewer } from './reviewer.ts';
 import { SettledLeaves } from './settled-leaves.ts';
 import { type ClaimRules, ShardClaims } from './shard-claims.ts';
@@ -24,7 +24,7 @@ import { reasonOf } from './unreachable.ts';
 import { refusalBySignature, refusalOfOffer } from './vote-checks.ts';
 import { createVoteCounter } from './vote-counter.ts';
 import { createVoteIntake, type VoteIntake } from './vote-intake.ts';
-import { Turns } from './vote-order.ts';
+import { VoteOrder } from './vote-order.ts';
 
 /** The interval for checking shards that wait for a device, which may have left or joined. */
 const RECHECK_MS = 5_000;
@@ -59,7 +59,7 @@ export const quorumActor = defineActor({
   async start(context, args: QuorumArgs) {
     const { services, job, epoch, trust, owner, isReplaced } = args;
     const maxError = maxErrorOf(job.spec);
-    const rule: Rule = maxError === null ? { type: 'quorum', votes: quorumOf(job.spec) } : { type: 'belief', maxError };
+    const rule: AcceptanceRule = maxError === null ? { type: 'quorum', votes: quorumOf(job.spec) } : { type: 'belief', maxError };
     const comparator = comparatorOf(job.spec);
     const hasFileSets = job.spec.outputs !== undefined;
     const outputs = createOutputs(services, jobScopeOf(job), comparator, () => context.clock.wall(), hasFileSets);
@@ -70,9 +70,9 @@ export const quorumActor = defineActor({
     const claims = new ShardClaims(args.claimRules, { spec: job.spec, mergeDigest: args.mergeDigest });
     const leaves = new SettledLeaves(job.spec, (index) => claims.of(index).inputDigest);
     const isAudited = auditCoin(args.auditSecret, args.auditShare ?? AUDIT_SHARE);
-    const turns = new Turns<Arrival>();
+    const voteOrder = new VoteOrder<MeasuredVote>();
     const stalled = new StalledShards(ballots, trust, rule, context.clock.now());
-    const scope = { context, services, job, epoch, owner, rule, trust, ballots, turns, leaves, outputs, isAudited, isReplaced };
+    const scope = { context, services, job, epoch, owner, rule, trust, ballots, voteOrder, leaves, outputs, isAudited, isReplaced };
     const counter = createVoteCounter(scope, () => intake.judgeReady());
     const intake: VoteIntake = createVoteIntake(scope, counter, claims, args.signatureRefusal);
     const room = new OutputRoom(owner, services);
@@ -106,14 +106,14 @@ export const quorumActor = defineActor({
     }
 
     function recheck(): void {
-      for (const index of claims.appended.keys()) if (!open.has(index) && !turns.isHeld(index)) claims.appended.delete(index);
+      for (const index of claims.appended.keys()) if (!open.has(index) && !voteOrder.isHeld(index)) claims.appended.delete(index);
       if (!stalled.mayNeedHelp()) return;
       context.pipe(Promise.all([args.registry.refresh(), rule.type === 'belief' ? trust.refresh() : null]), (result) => {
         // PostgreSQL may be unavailable. The next check retries.
         if (!result.ok) return services.log.warn({ error: result.error }, 'the devices and their reputation could not be read');
-        for (const remedy of stalled.remedies(context.clock.now(), (index) => turns.isHeld(index))) applyRemedy(remedy);
+        for (const remedy of stalled.remedies(context.clock.now(), (index) => voteOrder.isHeld(index))) applyRemedy(remedy);
         for (const [index, ballot] of ballots.entries())
-          if (open.has(index) && !turns.isHeld(index)) counter.noteDisagreement(index, ballot, false);
+          if (open.has(index) && !voteOrder.isHeld(index)) counter.noteDisagreement(index, ballot, false);
       });
     }
 
@@ -153,7 +153,7 @@ export const quorumActor = defineActor({
         });
       },
       votes(votes) {
-        const judge = (measured: Measured): void => withClaims(votes.message.votes, () => intake.admitBatch(votes, measured));
+        const judge = (measured: MeasuredOutputs): void => withClaims(votes.message.votes, () => intake.admitBatch(votes, measured));
         if (!hasFileSets && votes.message.votes.every(({ bytes }) => bytes !== undefined)) return judge(NOTHING_MEASURED);
         context.pipe(outputs.measured(votes.message.votes), (result) => {
           if (!result.ok) throw result.error;

@@ -18,7 +18,7 @@ export interface ReviewRequest {
 }
 
 /** How a shard's result was confirmed. */
-export interface Standing {
+export interface Confirmation {
   readonly belief: number | null;
   readonly by: 'quorum' | 'belief' | 'core';
 }
@@ -29,7 +29,7 @@ export interface ReviewAnswer {
   /** Unconfirmed shards on which no device is left to vote. */
   readonly lost: readonly { index: number; reason: string }[];
   /** The confirmed shards, by index. */
-  readonly standing: ReadonlyMap<number, Standing>;
+  readonly confirmations: ReadonlyMap<number, Confirmation>;
 }
 
 /** Leaves of a job's Merkle tree that were hashed while it ran, in windows of `window` shards. */

@@ -1,7 +1,7 @@
 import type { ComparedVote } from '#contract/jobs/comparator.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
-import { mostBelieved, type Opinion } from './belief.ts';
+import { mostBelieved, type WeightedVote } from './belief.ts';
 
 /**
  * The quorum rule: when a shard's result is accepted.
@@ -46,12 +46,12 @@ export interface ShardBallot {
   learned: boolean;
 }
 
-export type Rule = { readonly type: 'quorum'; readonly votes: number } | { readonly type: 'belief'; readonly maxError: number };
+export type AcceptanceRule = { readonly type: 'quorum'; readonly votes: number } | { readonly type: 'belief'; readonly maxError: number };
 
 export type Voters = readonly { readonly device: string; readonly principal: string }[];
 
 /** What a decision needs to know of the devices. */
-export interface Fleet {
+export interface DeviceKnowledge {
   /** The probability that the device is right. Null if its votes do not count. */
   credibility(device: string): number | null;
   /** Whether a device of another principal may still vote, optionally within one machine class. */
@@ -66,7 +66,7 @@ export interface Fleet {
 
 export type Decision = 'none' | 'another' | 'core' | 'accept' | 'unreachable';
 
-export interface Verdict {
+export interface BallotVerdict {
   readonly decision: Decision;
   /** The result with the most votes or the highest belief. Null while no vote counts. */
   readonly leading: Leading | null;
@@ -87,14 +87,14 @@ export interface Leading {
 export const MAX_EXECUTIONS = 9;
 
 /** Decides a shard from its current votes. Does not change the ballot. */
-export function judge(ballot: ShardBallot, rule: Rule, fleet: Fleet): Verdict {
+export function judge(ballot: ShardBallot, rule: AcceptanceRule, fleet: DeviceKnowledge): BallotVerdict {
   const byCore = judgeByCore(ballot, rule, fleet);
   if (byCore !== null) return byCore;
   return rule.type === 'quorum' ? judgeByCount(ballot, rule.votes) : judgeByBelief(ballot, rule.maxError, fleet);
 }
 
 /** A trusted device decides alone: always under the reputation rule, and under a fixed quorum when no other device can vote. */
-function judgeByCore(ballot: ShardBallot, rule: Rule, fleet: Fleet): Verdict | null {
+function judgeByCore(ballot: ShardBallot, rule: AcceptanceRule, fleet: DeviceKnowledge): BallotVerdict | null {
   const core = ballot.votes.filter((vote) => vote.core);
   const [first] = core;
   if (first === undefined) return null;
@@ -109,7 +109,7 @@ function judgeByCore(ballot: ShardBallot, rule: Rule, fleet: Fleet): Verdict | n
   return { decision: fleet.hasCoreBesides(devicesOf(ballot)) ? 'core' : 'unreachable', leading, by: 'core' };
 }
 
-function judgeByCount(ballot: ShardBallot, votes: number): Verdict {
+function judgeByCount(ballot: ShardBallot, votes: number): BallotVerdict {
   const best = leadingByCount(ballot.votes);
   const count = best?.votes ?? 0;
   if (best !== null && count >= votes) return accepted(ballot.votes, best.group, null, 'quorum');
@@ -118,7 +118,7 @@ function judgeByCount(ballot: ShardBallot, votes: number): Verdict {
   return { decision: needed <= ballot.planned ? 'none' : 'another', leading, by: 'quorum' };
 }
 
-function judgeByBelief(ballot: ShardBallot, maxError: number, fleet: Fleet): Verdict {
+function judgeByBelief(ballot: ShardBallot, maxError: number, fleet: DeviceKnowledge): BallotVerdict {
   const whole = weigh(ballot, maxError, fleet);
   if (whole.decision === 'accept' || ballot.votes.every(({ sandbox }) => sandbox === ballot.votes[0]?.sandbox)) return whole;
   for (const version of [...new Set(ballot.votes.flatMap(({ sandbox }) => sandbox ?? []))].sort()) {
@@ -128,8 +128,8 @@ function judgeByBelief(ballot: ShardBallot, maxError: number, fleet: Fleet): Ver
   return whole;
 }
 
-function weigh(ballot: ShardBallot, maxError: number, fleet: Fleet): Verdict {
-  const opinions: Opinion[] = [];
+function weigh(ballot: ShardBallot, maxError: number, fleet: DeviceKnowledge): BallotVerdict {
+  const opinions: WeightedVote[] = [];
   const live: BallotVote[] = [];
   for (const vote of ballot.votes) {
     const p = fleet.credibility(vote.device);
@@ -143,7 +143,7 @@ function weigh(ballot: ShardBallot, maxError: number, fleet: Fleet): Verdict {
   return { decision: whoIsNext(ballot, fleet), leading, by: 'belief' };
 }
 
-function whoIsNext(ballot: ShardBallot, fleet: Fleet): Decision {
+function whoIsNext(ballot: ShardBallot, fleet: DeviceKnowledge): Decision {
   if (ballot.planned > ballot.votes.length) return 'none';
   const principals = new Set(ballot.votes.map((vote) => vote.principal));
   if (ballot.votes.length < MAX_EXECUTIONS && fleet.hasVoiceBesides(principals, classOf(ballot))) return 'another';
@@ -160,7 +160,7 @@ function devicesOf({ votes }: ShardBallot): ReadonlySet<string> {
   return new Set(votes.map((vote) => vote.device));
 }
 
-function accepted(votes: readonly BallotVote[], group: string, belief: number | null, by: Verdict['by']): Verdict {
+function accepted(votes: readonly BallotVote[], group: string, belief: number | null, by: BallotVerdict['by']): BallotVerdict {
   return { decision: 'accept', leading: leadingOf(votes, group, belief), by };
 }
 

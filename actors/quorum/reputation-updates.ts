@@ -1,6 +1,6 @@
 import type { ReputationUpdate } from '#store/changes.ts';
 
-import type { BallotVote, Leading, ShardBallot, Verdict } from './quorum.state.ts';
+import type { BallotVote, Leading, ShardBallot, BallotVerdict } from './quorum.state.ts';
 
 /** What is known of the voting machines, to distinguish a faulty driver from deliberate cheating. */
 export interface Machines {
@@ -23,7 +23,7 @@ const NOBODY: readonly ReputationUpdate[] = [];
  * If exactly the devices of one platform share the wrong result, its driver or compiler may be at fault, and the whole platform is
  * quarantined. Machines report their platform themselves, so this does not apply to a platform whose devices were confirmed before.
  */
-export function reputationUpdatesOf(ballot: ShardBallot, verdict: Verdict, machines: Machines): readonly ReputationUpdate[] {
+export function reputationUpdatesOf(ballot: ShardBallot, verdict: BallotVerdict, machines: Machines): readonly ReputationUpdate[] {
   const { leading } = verdict;
   if (verdict.decision !== 'accept' || leading === null) return NOBODY;
   // A vote from another machine class or sandbox than the deciding one is not comparable.

@@ -1,10 +1,10 @@
 import type { ShardRow, VoteRow } from '#store/rows.ts';
 
-import type { Standing } from './quorum.protocol.ts';
-import { judge, type Decision, type Fleet, type Rule, type ShardBallot } from './quorum.state.ts';
+import type { Confirmation } from './quorum.protocol.ts';
+import { judge, type Decision, type DeviceKnowledge, type AcceptanceRule, type ShardBallot } from './quorum.state.ts';
 
 /** The result of judging a provisional shard again. */
-export interface Review {
+export interface ShardReview {
   readonly shard: ShardRow;
   readonly ballot: ShardBallot;
   /** `accept` if the result is still confirmed, and otherwise who has to vote on it. */
@@ -20,9 +20,9 @@ export interface Review {
 export function review(
   shards: readonly ShardRow[],
   ballotOf: (index: number) => ShardBallot,
-  { rule, fleet, lastWord }: { rule: Rule; fleet: Fleet; lastWord: boolean },
-): Review[] {
-  return shards.flatMap((shard): Review[] => {
+  { rule, fleet, lastWord }: { rule: AcceptanceRule; fleet: DeviceKnowledge; lastWord: boolean },
+): ShardReview[] {
+  return shards.flatMap((shard): ShardReview[] => {
     if (shard.state !== 'provisional') return [];
     const ballot = ballotOf(shard.index);
     const { decision, leading, by } = judge(ballot, rule, fleet);
@@ -55,7 +55,7 @@ export function countedVotes(
   shards: readonly ShardRow[],
   groupsOf: (index: number) => readonly string[],
   quorum: number,
-): ReadonlyMap<number, Standing> {
+): ReadonlyMap<number, Confirmation> {
   return new Map(
     shards.map(({ index, output }) => {
       const agreeing = groupsOf(index).filter((group) => group === output?.sha256).length;

@@ -46,14 +46,14 @@ export function createReviewer(
     // Under a fixed quorum, only the votes of devices that were revoked since can change a decision.
     const doubted = rule.type === 'belief' ? shards : shards.filter(({ index }) => !(byShard.get(index) ?? []).every(isGood));
     if (rule.type === 'quorum' && doubted.length === 0)
-      return { reopened: [], lost: [], standing: countedVotes(shards, groupsOf, rule.votes) };
-    const standing = new Map(rule.type === 'quorum' ? countedVotes(shards, groupsOf, rule.votes) : []);
+      return { reopened: [], lost: [], confirmations: countedVotes(shards, groupsOf, rule.votes) };
+    const confirmations = new Map(rule.type === 'quorum' ? countedVotes(shards, groupsOf, rule.votes) : []);
     const lost: { index: number; reason: string }[] = [];
     const doubtful: (() => Promise<number | null>)[] = [];
     /** The merge shard reads all other results, so it is not reopened while one of them is open. The next review judges it again. */
     const mustWait = (index: number): boolean => index === mapShardCount(job.spec) && (doubtful.length > 0 || !ballots.open.isEmpty);
     for (const { shard, ballot, decision, belief, by } of review(doubted, ballotOf, { rule, fleet: trust, lastWord })) {
-      if (decision === 'accept') standing.set(shard.index, { belief, by });
+      if (decision === 'accept') confirmations.set(shard.index, { belief, by });
       else if (decision === 'unreachable') lost.push({ index: shard.index, reason: reasonOf(ballot, trust, maxErrorOf(job.spec) ?? 0) });
       else if (!mustWait(shard.index)) doubtful.push(() => takeBack(shard, ballot, decision === 'core' ? 'dispute' : null));
     }
@@ -62,6 +62,6 @@ export function createReviewer(
       const taken = await Promise.all(doubtful.slice(i, i + REVIEW_BATCH).map((take) => take()));
       reopened.push(...taken.filter((index) => index !== null));
     }
-    return { reopened, lost, standing };
+    return { reopened, lost, confirmations };
   };
 }

@@ -11,7 +11,7 @@ const DEVICE_LIST_TTL_MS = 5_000;
 /** A retired voter is forgotten this long after its last use. Ballots keep what they need of it. */
 const RETIRED_TTL_MS = 600_000;
 
-export type Member = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabilities' | 'pools'>;
+export type RosterDevice = Pick<DeviceRow, 'id' | 'principal' | 'trusted' | 'state' | 'capabilities' | 'pools'>;
 
 /** Wraps a read so that concurrent callers share it. Its result is reused for `ttlMs` from its start. */
 export function shared(clock: Clock, ttlMs: number, read: () => Promise<void>): () => Promise<void> {
@@ -32,11 +32,11 @@ export function shared(clock: Clock, ttlMs: number, read: () => Promise<void>): 
 export class Roster {
   /** Reads them again if the cache is stale. */
   readonly refresh: () => Promise<void>;
-  readonly #members = new Map<string, Member>();
+  readonly #members = new Map<string, RosterDevice>();
   readonly #processTrees = new Map<string, boolean>();
   readonly #platforms = new Map<string, string>();
   /** Retired devices whose votes may still be counted. */
-  readonly #retired = new Map<string, Member & { usedAt: number }>();
+  readonly #retired = new Map<string, RosterDevice & { usedAt: number }>();
   readonly #clock: Clock;
   readonly #store: Pick<Store, 'listDevices'>;
   #rules = NO_RULES;
@@ -69,13 +69,13 @@ export class Roster {
     this.changed();
   }
 
-  find(device: string): Member | undefined {
+  find(device: string): RosterDevice | undefined {
     const retired = this.#retired.get(device);
     if (retired !== undefined) retired.usedAt = this.#clock.now();
     return this.#members.get(device) ?? retired;
   }
 
-  #keep(row: Member & Pick<DeviceRow, 'retired'>): void {
+  #keep(row: RosterDevice & Pick<DeviceRow, 'retired'>): void {
     const { id, principal, trusted, capabilities } = row;
     if (row.retired) {
       this.#members.delete(id);
@@ -86,7 +86,7 @@ export class Roster {
     this.#platforms.set(id, platformOf(capabilities));
   }
 
-  get members(): ReadonlyMap<string, Member> {
+  get members(): ReadonlyMap<string, RosterDevice> {
     return this.#members;
   }
 
@@ -112,7 +112,7 @@ export class Roster {
     return this.#platforms.get(device);
   }
 
-  meet(voter: Pick<Member, 'id' | 'principal' | 'trusted'>, hasProcessTree: boolean | undefined, platform?: string): void {
+  meet(voter: Pick<RosterDevice, 'id' | 'principal' | 'trusted'>, hasProcessTree: boolean | undefined, platform?: string): void {
     if (platform !== undefined) this.#platforms.set(voter.id, platform);
     if (hasProcessTree !== undefined) this.#processTrees.set(voter.id, hasProcessTree);
     if (this.#members.has(voter.id)) return;

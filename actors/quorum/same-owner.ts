@@ -6,7 +6,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 import { isOwner } from '#store/principal.ts';
 import type { Store } from '#store/store.ts';
 
-import type { BallotVote, Rule, ShardBallot, Verdict } from './quorum.state.ts';
+import type { BallotVote, AcceptanceRule, ShardBallot, BallotVerdict } from './quorum.state.ts';
 
 /** A fixed quorum counts devices, so that a grid with one owner works. The job and its receipts report when that made the difference. */
 
@@ -19,7 +19,7 @@ function restsOnOneOwner(agreeing: readonly Voter[], quorum: number): boolean {
 }
 
 /** Returns a function to call with each accepted shard. It warns the job once. */
-export function watchSameOwner(rule: Rule, job: Pick<JobRef, 'warn'>): (ballot: ShardBallot, verdict: Verdict) => void {
+export function watchSameOwner(rule: AcceptanceRule, job: Pick<JobRef, 'warn'>): (ballot: ShardBallot, verdict: BallotVerdict) => void {
   let hasWarned = false;
   return ({ votes }, { leading }) => {
     if (hasWarned || rule.type !== 'quorum' || rule.votes === 1) return;

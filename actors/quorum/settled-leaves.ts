@@ -7,7 +7,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 import type { VoteRow } from '#store/rows.ts';
 
 import type { KnownLeaves } from './quorum.protocol.ts';
-import type { Verdict } from './quorum.state.ts';
+import type { BallotVerdict } from './quorum.state.ts';
 
 /** The number of shards whose leaves form one subtree: a power of two. */
 export const LEAF_WINDOW = 2_048;
@@ -54,7 +54,7 @@ export class SettledLeaves implements KnownLeaves {
   }
 
   /** Records a shard's decision, which rests on `votes` votes. */
-  settled(index: number, { leading, by }: Verdict, votes: number): void {
+  settled(index: number, { leading, by }: BallotVerdict, votes: number): void {
     const cast = this.#cast.get(index) ?? [];
     this.#cast.delete(index);
     if (!this.#isPlain || leading === null) return;

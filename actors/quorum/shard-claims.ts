@@ -1,6 +1,6 @@
 import { mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
 
-import type { Claim } from './vote-checks.ts';
+import type { SignedContext } from './vote-checks.ts';
 
 /** Pure functions of a job's spec. */
 export interface ClaimRules {
@@ -28,7 +28,7 @@ export class ShardClaims {
     this.inputs = inputs;
   }
 
-  of(index: number): Claim {
+  of(index: number): SignedContext {
     const { spec, mergeDigest = '' } = this.inputs;
     if (spec.open !== undefined) return { module: this.#rules.moduleOf(spec, index), inputDigest: this.appended.get(index) ?? '' };
     const inputDigest = this.#isMerge(index) ? mergeDigest : this.#rules.mapInputDigest(spec, index);

@@ -1,6 +1,6 @@
 import type { Ballots } from './ballots.ts';
 import type { OpenShard } from './open-shards.ts';
-import { judge, type Rule, type ShardBallot, type Verdict } from './quorum.state.ts';
+import { judge, type AcceptanceRule, type ShardBallot, type BallotVerdict } from './quorum.state.ts';
 import type { AppTrust } from './trust-registry.ts';
 
 /** When no trusted device has been connected for this long, shards stop waiting for one. */
@@ -12,17 +12,17 @@ export interface Remedy {
   readonly type: 'ask a trusted device' | 'ask another' | 'accept' | 'give up';
   readonly shard: OpenShard;
   readonly ballot: ShardBallot;
-  readonly verdict: Verdict;
+  readonly verdict: BallotVerdict;
 }
 
 /** Handles shards that wait for a device that has left: they go to another or a trusted device, or fail if no device can decide them. */
 export class StalledShards {
   readonly #ballots: Ballots;
   readonly #trust: AppTrust;
-  readonly #rule: Rule;
+  readonly #rule: AcceptanceRule;
   #coreSeenAt: number;
 
-  constructor(ballots: Ballots, trust: AppTrust, rule: Rule, now: number) {
+  constructor(ballots: Ballots, trust: AppTrust, rule: AcceptanceRule, now: number) {
     this.#ballots = ballots;
     this.#trust = trust;
     this.#rule = rule;
@@ -56,7 +56,7 @@ export class StalledShards {
   }
 
   /** `isExpecting`: another vote was asked for. */
-  #remedyFor({ coreOnly }: OpenShard, { decision }: Verdict, isExpecting: boolean, now: number): Remedy['type'] | null {
+  #remedyFor({ coreOnly }: OpenShard, { decision }: BallotVerdict, isExpecting: boolean, now: number): Remedy['type'] | null {
     // This includes a vote that was requested while a device for it still existed.
     if (decision === 'unreachable') return 'give up';
     if (decision === 'core' && !coreOnly) return 'ask a trusted device';

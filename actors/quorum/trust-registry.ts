@@ -15,9 +15,9 @@ import type { ReputationRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 import { isTemporary } from '#store/principal.ts';
 
-import { type Fleet, type SandboxVersion, USUAL_PLATFORM, type Voters } from './quorum.state.ts';
+import { type DeviceKnowledge, type SandboxVersion, USUAL_PLATFORM, type Voters } from './quorum.state.ts';
 import type { Machines } from './reputation-updates.ts';
-import { type Member, Roster, shared } from './roster.ts';
+import { type RosterDevice, Roster, shared } from './roster.ts';
 
 /** The devices' cached reputation for one module is refreshed when it is older than this. */
 const REPUTATION_CACHE_MS = 1_000;
@@ -46,7 +46,7 @@ export interface TrustRegistry {
 }
 
 /** The devices and their reputation for one module. */
-export interface AppTrust extends Fleet, Machines {
+export interface AppTrust extends DeviceKnowledge, Machines {
   readonly app: string;
   /** Applies reputation rows from a commit result or from the store. */
   keep(reputations: readonly ReputationRow[]): void;
@@ -72,17 +72,17 @@ export interface AppTrust extends Fleet, Machines {
 }
 
 /** Whether the machine's processor or GPUs belong to this class. The empty class matches every machine. */
-function isOf({ capabilities }: Member, machineClass: string): boolean {
+function isOf({ capabilities }: RosterDevice, machineClass: string): boolean {
   if (machineClass === '') return true;
   return capabilities !== null && Object.values(machineClasses(capabilities)).includes(machineClass);
 }
 
-function isHere({ state }: Member): boolean {
+function isHere({ state }: RosterDevice): boolean {
   return state === 'present' || state === 'draining';
 }
 
 /** A draining device gets no shards to decide. */
-function takesWork({ state }: Member): boolean {
+function takesWork({ state }: RosterDevice): boolean {
   return state === 'present';
 }
 
@@ -129,7 +129,7 @@ class Page implements AppTrust {
     return false;
   }
 
-  hasDeviceBesides(voters: Voters, counts = (_member: Member): boolean => true): boolean {
+  hasDeviceBesides(voters: Voters, counts = (_member: RosterDevice): boolean => true): boolean {
     const devices = new Set(voters.map(({ device }) => device));
     const sources = voters.map(({ principal }) => principal).filter(isTemporary);
     for (const member of this.#roster.members.values())
@@ -197,7 +197,7 @@ class Page implements AppTrust {
     }
   }
 
-  memberOf(device: string): Member | null {
+  memberOf(device: string): RosterDevice | null {
     return this.#roster.find(device) ?? null;
   }
 
@@ -215,7 +215,7 @@ class Page implements AppTrust {
 
   votersText(): string | null {
     const { scope } = this.#needs;
-    const isOutside = (member: Member): boolean => scope !== undefined && !deviceMayHave(this.#roster.rules, member, scope);
+    const isOutside = (member: RosterDevice): boolean => scope !== undefined && !deviceMayHave(this.#roster.rules, member, scope);
     return scope !== undefined && [...this.#roster.members.values()].some(isOutside) ? insideText(this.#roster.rules, scope) : null;
   }
 
@@ -223,17 +223,17 @@ class Page implements AppTrust {
     return this.#reputations.get(device)?.quarantine ?? null;
   }
 
-  #hasCore(besides: ReadonlySet<string>, machineClass: string, counts: (member: Member) => boolean): boolean {
+  #hasCore(besides: ReadonlySet<string>, machineClass: string, counts: (member: RosterDevice) => boolean): boolean {
     for (const member of this.#roster.members.values())
       if (member.trusted && counts(member) && this.#mayVote(member) && !besides.has(member.id) && isOf(member, machineClass)) return true;
     return false;
   }
 
-  #mayVote(member: Member): boolean {
+  #mayVote(member: RosterDevice): boolean {
     return this.#takesShards(member) && this.quarantineOf(member.id) === null;
   }
 
-  #takesShards(member: Member): boolean {
+  #takesShards(member: RosterDevice): boolean {
     const { id, state, capabilities, trusted, pools = [] } = member;
     const { needsProcessTree = false, kernel = null, systems, environments = [], access, scope } = this.#needs;
     if (scope !== undefined && !deviceMayHave(this.#roster.rules, member, scope)) return false;

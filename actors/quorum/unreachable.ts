@@ -1,6 +1,6 @@
 import { PRIOR_A } from '#store/rules/reputation-rules.ts';
 
-import { mostBelieved, type Opinion } from './belief.ts';
+import { mostBelieved, type WeightedVote } from './belief.ts';
 import { MAX_EXECUTIONS, type ShardBallot } from './quorum.state.ts';
 import type { AppTrust } from './trust-registry.ts';
 
@@ -18,7 +18,7 @@ export function reasonOf({ votes }: ShardBallot, fleet: Pick<AppTrust, 'credibil
 }
 
 /** A message that explains why a shard cannot reach its job's confidence, and what would help. */
-export function whyUnreachable(opinions: readonly Opinion[], maxError: number): string {
+export function whyUnreachable(opinions: readonly WeightedVote[], maxError: number): string {
   const best = mostBelieved(opinions);
   const reached =
     best === null
@@ -31,7 +31,7 @@ export function whyUnreachable(opinions: readonly Opinion[], maxError: number): 
   return `${asked}. ${others}a trusted device would reach it`;
 }
 
-function newVoicesFor(opinions: readonly Opinion[], group: string, maxError: number): number | null {
+function newVoicesFor(opinions: readonly WeightedVote[], group: string, maxError: number): number | null {
   const all = [...opinions];
   for (let more = 1; more <= MANY; more++) {
     all.push({ group, principal: `one more, number ${more}`, p: PRIOR_A });

@@ -72,7 +72,7 @@ export function rememberingVerify(check: Verify = verify): Verify {
 }
 
 /** What a vote's signature covers in addition to the vote's own fields. */
-export interface Claim {
+export interface SignedContext {
   readonly module: string;
   readonly inputDigest: string;
 }
@@ -81,7 +81,7 @@ export interface Claim {
 export function openBatch(
   { job, signature, votes }: VotesMessage,
   publicKey: string,
-  claimOf: (index: number) => Claim,
+  claimOf: (index: number) => SignedContext,
 ): { readonly proven: boolean; readonly leaves: Uint8Array } {
   const statements = votes.map(({ shard, fence, output }) => voteBytes({ job, shard, fence, output, ...claimOf(shard) }));
   const { bytes, leaves } = wholeBatch(statements, sha256);
@@ -89,7 +89,12 @@ export function openBatch(
 }
 
 /** Checks the signature over everything that the vote claims, with the key that authenticated the session. */
-export function refusalBySignature(message: VoteMessage, publicKey: string, claim: Claim, verifyBatch: Verify = verify): string | null {
+export function refusalBySignature(
+  message: VoteMessage,
+  publicKey: string,
+  claim: SignedContext,
+  verifyBatch: Verify = verify,
+): string | null {
   const own = voteBytes({
     job: message.job,
     shard: message.shard,

@@ -5,7 +5,7 @@ import type { Change, ReputationUpdate, Outcome } from '#store/changes.ts';
 import { watchDisagreement } from './disagreement.ts';
 import type { OpenShard } from './open-shards.ts';
 import type { PreparedVote, QuorumScope } from './quorum-scope.ts';
-import { classOf, judge, type ShardBallot, type Verdict } from './quorum.state.ts';
+import { classOf, judge, type ShardBallot, type BallotVerdict } from './quorum.state.ts';
 import { reputationUpdatesOf } from './reputation-updates.ts';
 import { watchSameOwner } from './same-owner.ts';
 import type { KnownLease } from './vote-checks.ts';
@@ -31,14 +31,14 @@ export interface VoteCounter {
   /** Reopens an accepted shard, or with `core` sends a shard to a trusted device. */
   reopen(shard: OpenShard, ballot: ShardBallot, core: 'audit' | 'dispute' | null, done?: (isReopened: boolean) => void): void;
   /** Accepts a shard whose stored votes have become sufficient without a further vote. */
-  accept(shard: OpenShard, ballot: ShardBallot, verdict: Verdict): void;
+  accept(shard: OpenShard, ballot: ShardBallot, verdict: BallotVerdict): void;
   /** Reports to the JobActor if the votes on a shard keep disagreeing. */
   readonly noteDisagreement: (index: number, ballot: ShardBallot, isAccepted: boolean) => void;
 }
 
 /** @param onCommitted called after each commit, which may have unblocked waiting votes */
 export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): VoteCounter {
-  const { context, job, epoch, owner, rule, trust, ballots, turns, leaves } = scope;
+  const { context, job, epoch, owner, rule, trust, ballots, voteOrder, leaves } = scope;
   const { cast, open } = ballots;
   const { partition } = job;
   const commits = new VoteCommits(scope, onCommitted);
@@ -46,7 +46,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
   const noteDisagreement = watchDisagreement({ spec: job.spec, rule, fleet: trust, owner, open, now: () => context.clock.now() });
   const noteSameOwner = watchSameOwner(rule, owner);
 
-  function reputationUpdates(vote: PreparedVote, ballot: ShardBallot, verdict: Verdict): readonly ReputationUpdate[] {
+  function reputationUpdates(vote: PreparedVote, ballot: ShardBallot, verdict: BallotVerdict): readonly ReputationUpdate[] {
     const updates = reputationUpdatesOf(ballot, verdict, trust);
     return vote.trusted ? updates : [{ device: vote.device, kind: 'voted' }, ...updates];
   }
@@ -70,7 +70,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
     const reputation =
       rule.type === 'belief' ? { reputationUpdates: { app: trust.app, updates: reputationUpdates(vote, ballot, verdict) } } : {};
     cast.set(fenceText(message.fence), message.signature);
-    turns.hold(index);
+    voteOrder.hold(index);
 
     function committed(outcome: Outcome): boolean {
       if (!outcome.applied) {
@@ -78,7 +78,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
         cast.delete(fenceText(message.fence));
         if (shard !== undefined) open.open(shard);
         refuse(vote, 'the attempt had ended before its vote came');
-        turns.release(index);
+        voteOrder.release(index);
         return false;
       }
       leaves.voted(row, vote.publicKey);
@@ -91,7 +91,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
       }
       const known = job.spec.open !== undefined && ballot.votes.length === 1 ? outcomeOf(vote) : undefined;
       if (decision === 'accept') auditOrAnnounce(index, ballot, verdict, shard, known);
-      else turns.release(index);
+      else voteOrder.release(index);
       return true;
     }
     return { vote, change: { ...change, ...accepted, ...reputation }, committed };
@@ -101,13 +101,13 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
   function auditOrAnnounce(
     index: number,
     ballot: ShardBallot,
-    verdict: Verdict,
+    verdict: BallotVerdict,
     shard: OpenShard | undefined,
     outcome?: ShardOutcome,
   ): void {
     function done(isReopened: boolean): void {
       if (!isReopened) announce(index, verdict, outcome);
-      turns.release(index);
+      voteOrder.release(index);
     }
     if (ballot.votes.length > 1) ballot.learned = true;
     const isDrawn = verdict.by === 'belief' && shard !== undefined && scope.isAudited(job.id, index);
@@ -116,7 +116,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
     else done(false);
   }
 
-  function announce(index: number, verdict: Verdict, outcome?: ShardOutcome): void {
+  function announce(index: number, verdict: BallotVerdict, outcome?: ShardOutcome): void {
     noteSameOwner(ballots.of(index), verdict);
     leaves.settled(index, verdict, ballots.of(index).votes.length);
     ballots.forget(index);
@@ -157,13 +157,13 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
     accept({ id: shardId, index }, ballot, verdict) {
       if (verdict.leading === null) return;
       const { output } = verdict.leading;
-      turns.hold(index);
+      voteOrder.hold(index);
       commits.submit({ type: 'accept', partition, epoch, job: job.id, shardId, output, restsOn: ballot.votes.length }, ({ applied }) => {
         if (applied) {
           ballots.close(index);
           announce(index, verdict);
         }
-        turns.release(index);
+        voteOrder.release(index);
       });
     },
   };

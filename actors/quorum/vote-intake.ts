@@ -4,8 +4,8 @@ import { needsDistinctOwners } from '#contract/jobs/spec/trust.ts';
 import { fenceText, type ObjectRef } from '#contract/primitives.ts';
 import { isTemporary } from '#store/principal.ts';
 
-import type { Measured } from './outputs.ts';
-import type { Arrival, PreparedVote, QuorumScope } from './quorum-scope.ts';
+import type { MeasuredOutputs } from './outputs.ts';
+import type { MeasuredVote, PreparedVote, QuorumScope } from './quorum-scope.ts';
 import { ShardClaims } from './shard-claims.ts';
 import { type KnownLease, openBatch, refusalByHash, refusalByLease, refusalBySignature, rememberingVerify } from './vote-checks.ts';
 import type { PendingVote, VoteCounter } from './vote-counter.ts';
@@ -13,7 +13,7 @@ import type { PendingVote, VoteCounter } from './vote-counter.ts';
 /** Checks votes in this order: the lease, the hash, the signature. Those that pass go to the VoteCounter. */
 export interface VoteIntake {
   admit(vote: PreparedVote, stored: ObjectRef | null): void;
-  admitBatch(votes: IncomingVotes, measured: Measured): void;
+  admitBatch(votes: IncomingVotes, measured: MeasuredOutputs): void;
   /** Continues with the votes that have waited for the commit of an earlier vote on their shard. */
   judgeReady(): void;
 }
@@ -24,18 +24,18 @@ export function createVoteIntake(
   claims: ShardClaims,
   signatureRefusal = refusalBySignature,
 ): VoteIntake {
-  const { context, services, job, rule, trust, ballots, turns } = scope;
+  const { context, services, job, rule, trust, ballots, voteOrder } = scope;
   const { leases, cast, open } = ballots;
   const verifyBatch = rememberingVerify();
   /** Votes whose repetition has counted. The first copy may still arrive, and is no replay. */
   const overtaken = new Set<string>();
 
   function judgeReady(): void {
-    for (const ofDevice of Map.groupBy(turns.takeReady(), ({ vote }) => vote.from).values()) judgeAll(ofDevice);
+    for (const ofDevice of Map.groupBy(voteOrder.takeReady(), ({ vote }) => vote.from).values()) judgeAll(ofDevice);
   }
 
   /** Votes of one device. They share one timestamp, so that the store can keep them in one row. */
-  function judgeAll(arrivals: readonly Arrival[]): void {
+  function judgeAll(arrivals: readonly MeasuredVote[]): void {
     const at = context.clock.wall();
     const pending: PendingVote[] = [];
     for (const { vote, stored } of arrivals) {
@@ -48,7 +48,7 @@ export function createVoteIntake(
   /** Returns the lease under which the vote counts, or null if the vote waits or has been answered. */
   function check(vote: PreparedVote, stored: ObjectRef | null): KnownLease | null {
     const { message } = vote;
-    if (turns.wait(message.shard, { vote, stored })) return null;
+    if (voteOrder.wait(message.shard, { vote, stored })) return null;
     const fence = fenceText(message.fence);
     const lease = leases.get(fence);
     // The vote has counted, and its acknowledgement was lost with a session or a restart of this actor.
@@ -88,10 +88,10 @@ export function createVoteIntake(
     return null;
   }
 
-  function admitBatch({ message, ...sender }: IncomingVotes, { stored, values: compared, problems }: Measured): void {
+  function admitBatch({ message, ...sender }: IncomingVotes, { stored, values: compared, problems }: MeasuredOutputs): void {
     const { job: id, signature, votes } = message;
     const { proven, leaves } = openBatch(message, sender.publicKey, (index) => claims.of(index));
-    const arrivals: Arrival[] = [];
+    const arrivals: MeasuredVote[] = [];
     for (const [n, one] of votes.entries()) {
       const single = { type: 'vote', job: id, signature, ...one } as const;
       const value = compared?.get(one.output.sha256) ?? null;

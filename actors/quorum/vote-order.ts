@@ -2,7 +2,7 @@
  * Serialises the votes on each shard: while one is being committed, later ones wait, so that no decision rests on an uncommitted vote.
  * Votes that are unblocked are taken together.
  */
-export class Turns<Vote> {
+export class VoteOrder<Vote> {
   readonly #waiting = new Map<number, Vote[]>();
   #ready: Vote[] = [];
 

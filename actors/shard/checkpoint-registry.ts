@@ -67,7 +67,7 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
   let suspendedAt = -Infinity;
   let waiting = 0;
   let refusals = 0;
-  const inTurn = oneAtATime();
+  const serially = oneAtATime();
 
   /** Moves the attempt's upload into the store. False if there is none of this size. */
   async function promote({ sha256, size }: Placed): Promise<boolean> {
@@ -152,14 +152,14 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
       }
       waiting += 1;
       try {
-        const refusal = await inTurn(() => handleEvent(event, at));
+        const refusal = await serially(() => handleEvent(event, at));
         if (refusal !== null) refusals += 1;
         return refusal;
       } finally {
         waiting -= 1;
       }
     },
-    idle: () => inTurn(() => Promise.resolve()),
+    idle: () => serially(() => Promise.resolve()),
     get refusals() {
       return refusals;
     },

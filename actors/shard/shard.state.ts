@@ -1,6 +1,6 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import type { Fence } from '#contract/primitives.ts';
-import type { Suspension } from '#actors/services/scheduling/estimates.ts';
+import type { ReportedSuspension } from '#actors/services/scheduling/estimates.ts';
 
 /**
  * The states of an attempt.
@@ -50,7 +50,7 @@ export interface AttemptClock {
   /** The sums until then. */
   readonly ranMs: number;
   readonly suspendedMs: number;
-  readonly suspension?: Suspension | undefined;
+  readonly suspension?: ReportedSuspension | undefined;
 }
 
 export function ranMs(clock: AttemptClock, now: number): number {
@@ -66,13 +66,13 @@ export function progressMs({ savedMs, clock }: LiveAttempt, now: number): number
 }
 
 /** `endsInMs` of the clock's suspension counts from `since`. */
-export function clockAfter(clock: AttemptClock, suspension: Suspension | undefined, now: number): AttemptClock {
+export function clockAfter(clock: AttemptClock, suspension: ReportedSuspension | undefined, now: number): AttemptClock {
   if ((clock.suspension === undefined) !== (suspension === undefined))
     return { since: now, ranMs: ranMs(clock, now), suspendedMs: suspendedMs(clock, now), suspension };
   return { ...clock, suspension: suspension && shifted(suspension, now - clock.since) };
 }
 
-export function shifted({ endsInMs, ...cause }: Suspension, ms: number): Suspension {
+export function shifted({ endsInMs, ...cause }: ReportedSuspension, ms: number): ReportedSuspension {
   return { ...cause, endsInMs: endsInMs === undefined || endsInMs + ms <= 0 ? undefined : endsInMs + ms };
 }
 

@@ -8,7 +8,7 @@ import type { Refusal } from '#runtime/net/route.ts';
 import { MODEL_VARIABLES, serveGridModels } from './grid-models.ts';
 
 /** What one attempt may reach. */
-export interface Grant extends Pick<AccessOrder, 'hosts' | 'namedHosts'>, Credentials {
+export interface AccessGrant extends Pick<AccessOrder, 'hosts' | 'namedHosts'>, Credentials {
   /** What the machine's owner allows. It covers `hosts`. */
   readonly ownerHosts: readonly string[];
   readonly gridUrl: () => string;
@@ -23,7 +23,7 @@ function explain(refusal: Refusal): string {
 }
 
 /** Adds the network and the secrets. The job's own variables override those of the network. */
-export function withGrant(request: PreparedProcess, grant: Grant): PreparedProcess {
+export function withGrant(request: PreparedProcess, grant: AccessGrant): PreparedProcess {
   const { hosts, secrets, modelKey, gridUrl } = grant;
   const hasNetwork = hosts.length > 0 || modelKey !== undefined;
   const handlers = new Map(modelKey === undefined ? [] : [[OWN_ADDRESS, serveGridModels(gridUrl, modelKey)]]);

@@ -20,7 +20,7 @@ import { createCheckpointUploader } from './checkpoint-uploader.ts';
 import { buildCacheOf, execute, type ExecutionArgs } from './execution.ts';
 import { FailedFilesUpload } from './failed-files-upload.ts';
 import { resourceMeter } from './resource-meter.ts';
-import { Suspension, type SuspensionArgs } from './suspension.ts';
+import { AttemptSuspension, type SuspensionArgs } from './suspension.ts';
 import type { VoteSigner } from './vote-signer.ts';
 import { withoutJobData } from './without-job-data.ts';
 
@@ -85,8 +85,8 @@ export const attemptActor = defineActor({
     const { command, owner } = args;
     const { fence, job, shard } = command;
     const files = new AttemptFiles(command, args.workFolder);
-    const turn = Promise.withResolvers<void>();
-    if (args.isQueued !== true) turn.resolve();
+    const mayStart = Promise.withResolvers<void>();
+    if (args.isQueued !== true) mayStart.resolve();
     const abort = new AbortController();
     const { transfer, outgoing } = transfersOf(context, args, abort.signal);
     const uploader = createCheckpointUploader({
@@ -105,7 +105,7 @@ export const attemptActor = defineActor({
       resultLogBytes: (command.process?.outputs ?? command.process?.worker) === undefined ? RESULT_LOG_BYTES[command.kind] : undefined,
       isMasked: command.process?.access !== undefined,
     });
-    const suspension: Suspension = new Suspension(context, args, () => uploader.isIdle());
+    const suspension: AttemptSuspension = new AttemptSuspension(context, args, () => uploader.isIdle());
     let finished = false;
     let isHashing = false;
     let sampling: Timer | undefined;
@@ -117,7 +117,7 @@ export const attemptActor = defineActor({
     context.onStop(async () => {
       // Aborting costs more than a small attempt's other steps, and nothing listens after the end.
       if (!finished || isHashing || command.checkpoint !== undefined) abort.abort();
-      turn.resolve();
+      mayStart.resolve();
       if (report !== undefined && command.reports === true) owner.report(report.message);
       const removal = files.remove();
       // A download or a process that is still ending may write to the folder meanwhile.
@@ -157,7 +157,7 @@ export const attemptActor = defineActor({
         files,
         transfer,
         outgoing,
-        turn: turn.promise,
+        mayStart: mayStart.promise,
         now: () => context.clock.wall(),
         log: (stream, bytes) => reporter.log(stream, bytes),
         warn: command.warnings && ((warning) => reporter.warn(warning)),
@@ -206,7 +206,7 @@ export const attemptActor = defineActor({
     });
 
     return {
-      start: () => turn.resolve(),
+      start: () => mayStart.resolve(),
       checkpointMade(checkpoint) {
         if (!finished) uploader.made(checkpoint);
         suspension.checkpointMade();

@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises';
 
-import type { DamagedFileError, Effort, FileSnapshot } from '#agent/bundle/file-snapshot.ts';
+import type { DamagedFileError, ScanDepth, FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import type { DriverCheckpoints, DriverResult, JobRunner } from '#agent/drivers/driver.ts';
 
 /** After a run of this length, comparing every file adds little to its time. */
@@ -22,7 +22,7 @@ export async function runChecked(
   const shared = [module, environment?.snapshot, ...layers.flatMap(({ isOwn, snapshot }) => (isOwn ? [] : snapshot))];
   const all = new Set([...shared, input, ...layers.map(({ snapshot }) => snapshot)]);
 
-  async function findDamage(effort: Effort): Promise<DamagedFileError | undefined> {
+  async function findDamage(effort: ScanDepth): Promise<DamagedFileError | undefined> {
     const found = await Promise.all(Array.from(all, async (snapshot) => snapshot?.damage(effort)));
     return found.find((damage) => damage instanceof Error);
   }

@@ -55,7 +55,7 @@ interface Surroundings extends Required<Pick<PreparedAttempt, 'buildCache' | 'lo
   readonly transfer: Transfer;
   readonly outgoing: Transfer;
   /** Resolves when the attempt has a slot, or is stopped. */
-  readonly turn: Promise<void>;
+  readonly mayStart: Promise<void>;
   readonly now: () => number;
   readonly warn: PreparedProcess['warn'];
   readonly record: PreparedProcess['record'];
@@ -74,7 +74,7 @@ export function buildCacheOf(args: ExecutionArgs, transfer: Transfer, now: () =>
   );
 }
 
-/** Fetches what an attempt needs, waits for its turn and for its worker's seat, and runs it. */
+/** Fetches what an attempt needs, waits for its slot and for its worker's seat, and runs it. */
 export async function execute(args: ExecutionArgs, around: Surroundings): Promise<DriverResult> {
   const { command, bundles, environments, onCollect } = args;
   const { job, kind, limits, kernel, gpus, process: order } = command;
@@ -82,8 +82,8 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
   const { folder, inputPath, outputPath, failedPath } = files;
   const place = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer, outgoing, buildCache, onCollect };
 
-  async function runInTurn(process?: PreparedProcess): Promise<DriverResult> {
-    await around.turn;
+  async function runWhenStarted(process?: PreparedProcess): Promise<DriverResult> {
+    await around.mayStart;
     transfer.signal.throwIfAborted();
     const seat = args.seats?.take(command);
     try {
@@ -144,7 +144,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
   if (!files.isPiped) await files.writeInput(command, transfer, bundles);
   const input = files.isPiped ? undefined : await FileSnapshot.take(inputPath);
   const session = order?.session && (await prepareSession(order.session.idleSeconds, args, around));
-  return order === undefined ? runInTurn() : withPreparedProcess(order, { ...place, session }, runInTurn);
+  return order === undefined ? runWhenStarted() : withPreparedProcess(order, { ...place, session }, runWhenStarted);
 }
 
 /** Fetches the last saved files. The attempt fails without them, because its first checkpoint would replace them. */

@@ -23,7 +23,7 @@ export interface SuspensionArgs {
  *
  * A process whose time for saving is over is paused. The files of a command are still saved then.
  */
-export class Suspension {
+export class AttemptSuspension {
   makeCheckpoint = (): void => undefined;
   readonly #context: Context<typeof AttemptProtocol>;
   readonly #args: SuspensionArgs;

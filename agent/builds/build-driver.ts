@@ -2,7 +2,7 @@ import { mkdtemp, realpath } from 'node:fs/promises';
 import path from 'node:path';
 
 import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
-import { completeOutput, type Outcome } from '#agent/drivers/complete-output.ts';
+import { completeOutput, type UncheckedResult } from '#agent/drivers/complete-output.ts';
 import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driver.ts';
 import { oneLine } from '#agent/drivers/one-line.ts';
 import { createStandIn, type StandIn } from '#agent/environments/stand-in.ts';
@@ -29,7 +29,7 @@ import { COMPILE, installInterpreter } from './interpreter.ts';
 import { installNpm } from './npm.ts';
 import { packBuild } from './pack-build.ts';
 import { installPip } from './pip.ts';
-import { builderMachine, type Machine, SettingsError } from './sources/settings.ts';
+import { builderMachine, type BuilderMachine, SettingsError } from './sources/settings.ts';
 
 export const BUILD_FEATURES: readonly string[] = [ENVIRONMENT_BUILDS, PIP_OVERRIDES, CROSS_BUILDS];
 
@@ -40,11 +40,15 @@ rm -rf ${SCRATCH_PATH} 2>/dev/null || { chmod -R u+rwX ${SCRATCH_PATH} && rm -rf
 chmod -R a+rX .`;
 
 /** Adds builds to the process driver, which runs their commands. A build's output is the archive of its environment. */
-export function withBuilds(driver: Required<Driver>, context: DriverContext, machine: () => Machine = builderMachine): Required<Driver> {
+export function withBuilds(
+  driver: Required<Driver>,
+  context: DriverContext,
+  machine: () => BuilderMachine = builderMachine,
+): Required<Driver> {
   /** No vote waits for these. What they fail to delete is deleted when the agent starts. */
   let removals: Promise<unknown> = Promise.resolve();
 
-  async function build(request: PreparedAttempt, { request: wanted, platform }: BuildOrder): Promise<Outcome> {
+  async function build(request: PreparedAttempt, { request: wanted, platform }: BuildOrder): Promise<UncheckedResult> {
     const folder = await realpath(await mkdtemp(path.join(context.trialFolder, 'build-')));
     let standIn: StandIn | undefined;
     try {

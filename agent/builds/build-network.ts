@@ -11,8 +11,8 @@ import { type ProxySettings, readProxySettings } from '#runtime/net/proxy.ts';
 import { allAuthorities } from '#runtime/net/system-authorities.ts';
 
 import { createRelay, decodedPath, type RelayOptions } from './source-relay.ts';
-import { type Machine, SettingsError, words } from './sources/settings.ts';
-import { type Connection, hasCredentials, type Source } from './sources/source.ts';
+import { type BuilderMachine, SettingsError, words } from './sources/settings.ts';
+import { type Connection, hasCredentials, type PackageSource } from './sources/source.ts';
 
 /** Where the public sources keep their files. */
 const FILE_HOSTS: Readonly<Record<string, string>> = {
@@ -40,7 +40,7 @@ export class BuildNetwork {
   #folders = 0;
 
   /** With `cache`, public sources are relayed too, so that their files can be kept. */
-  constructor(machine: Machine, { proxy, noProxy, authorities }: Connection, cache?: BuildCache) {
+  constructor(machine: BuilderMachine, { proxy, noProxy, authorities }: Connection, cache?: BuildCache) {
     this.#downloads = cache && { cache, hashes: new Map() };
     const { env } = machine;
     const files = [...authorities, ...AUTHORITY_VARIABLES.map((name) => env[name])];
@@ -59,7 +59,7 @@ export class BuildNetwork {
   }
 
   /** Lets commands reach the source, and returns the address under which they find it, without a slash at its end. */
-  add(source: Source, { hasLinks = false, isRelayed = hasCredentials(source) } = {}): string {
+  add(source: PackageSource, { hasLinks = false, isRelayed = hasCredentials(source) } = {}): string {
     const { url } = source;
     if (url.protocol === 'file:') return this.#mount(path.resolve(fileURLToPath(url)));
     const target = `${url.hostname}:${url.port || (url.protocol === 'https:' ? 443 : 80)}`;
@@ -83,7 +83,7 @@ export class BuildNetwork {
     this.#hosts.push(canonicalPattern(pattern) ?? pattern);
   }
 
-  #relay(source: Source, how: Pick<RelayOptions, 'hasLinks' | 'isOptional' | 'files'>): string {
+  #relay(source: PackageSource, how: Pick<RelayOptions, 'hasLinks' | 'isOptional' | 'files'>): string {
     const host = `source-${this.#origins.size + 1}.invalid`;
     const alias = `http://${host}`;
     const relay = createRelay({ source, alias, ...how, downloads: this.#downloads, proxy: this.#proxy, authorities: this.authorities });

@@ -10,7 +10,7 @@ import { removeTree } from '#runtime/os/remove-tree.ts';
 import { BuildFailure, explainFailure, type Tool } from './build-failure.ts';
 import type { BuildNetwork } from './build-network.ts';
 import { type BuildTool, toolFolder } from './build-tools.ts';
-import type { Machine } from './sources/settings.ts';
+import type { BuilderMachine } from './sources/settings.ts';
 
 /**
  * The folder of one build on the agent's disk, and the commands that work in it. Each command gets a new sandbox with:
@@ -61,7 +61,7 @@ export interface BuildOptions {
   readonly standIn: string | undefined;
   readonly request: PreparedAttempt;
   readonly platform: EnvironmentPlatform;
-  readonly machine: Machine;
+  readonly machine: BuilderMachine;
   /** The process driver. */
   readonly run: (request: PreparedAttempt) => Promise<DriverResult>;
 }
@@ -71,7 +71,7 @@ export class BuildWorkspace {
   /** A folder that is empty at the start of each command. */
   readonly tmp: string;
   readonly platform: EnvironmentPlatform;
-  readonly machine: Machine;
+  readonly machine: BuilderMachine;
   readonly cache: PreparedAttempt['buildCache'];
   readonly hasMounts: boolean;
   readonly #options: BuildOptions;

@@ -8,7 +8,7 @@ import { findConda, installProgram, type ProgramName } from '#runtime/programs/p
 import { run } from '#runtime/programs/run-installer.js';
 
 import { type CondaSources, mirrorOfCondaForge, readCondaSources } from './sources/conda-sources.ts';
-import { builderMachine, type Machine } from './sources/settings.ts';
+import { builderMachine, type BuilderMachine } from './sources/settings.ts';
 
 /**
  * Installs programs from conda-forge, also on a machine without any conda client (decision 0024). There pip installs py-rattler, the conda
@@ -45,7 +45,7 @@ export function canUseCondaForge(): boolean {
 }
 
 /** As `installProgram`, through the mirror that the machine's conda settings name. */
-export function installFromCondaForge(name: ProgramName, machine: Machine = builderMachine()): string | undefined {
+export function installFromCondaForge(name: ProgramName, machine: BuilderMachine = builderMachine()): string | undefined {
   let sources: CondaSources;
   try {
     sources = readCondaSources(machine);

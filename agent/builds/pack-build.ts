@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-import type { PreparedAttempt, Place } from '#agent/drivers/driver.ts';
+import type { PreparedAttempt, DriverSetup } from '#agent/drivers/driver.ts';
 import { runConfined } from '#agent/drivers/run-confined.ts';
 import type { FolderToPack } from '#runtime/environments/pack-folder.ts';
 import type { ImageToPack } from '#runtime/environments/pack-image.ts';
@@ -26,7 +26,7 @@ function packagesAround(name: string): string {
  * @throws BuildFailure
  */
 export async function packBuild(
-  place: Place,
+  place: DriverSetup,
   request: PreparedAttempt,
   folder: string,
   options: FolderToPack | ImageToPack,

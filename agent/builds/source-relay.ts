@@ -13,7 +13,7 @@ import { proxyFor, type ProxySettings } from '#runtime/net/proxy.ts';
 
 import { pageLinks } from './page-links.ts';
 import { sharedLookup } from './shared-lookup.ts';
-import { hasCredentials, type Source } from './sources/source.ts';
+import { hasCredentials, type PackageSource } from './sources/source.ts';
 
 /**
  * Serves a source under a made-up host name, and adds its credentials on the way. The credentials never enter the sandbox, where the code of
@@ -32,7 +32,7 @@ const PACKAGE_FILE = /\.(whl|whl\.metadata|tar\.gz|tar\.bz2|tgz|zip|conda)$/;
 type Body = AsyncIterable<Uint8Array>;
 
 export interface RelayOptions {
-  readonly source: Source;
+  readonly source: PackageSource;
   /** The origin under which the sandbox reaches the source. */
   readonly alias: string;
   /** Whether its pages link to its files, as those of Python indexes and npm registries do. */
@@ -56,7 +56,7 @@ export function decodedPath(pathname: string): string {
  *
  * @param linked the decoded paths of the files that relayed pages have listed
  */
-export function mayRelay({ url }: Source, pathname: string, linked: ReadonlySet<string> = new Set()): boolean {
+export function mayRelay({ url }: PackageSource, pathname: string, linked: ReadonlySet<string> = new Set()): boolean {
   const decoded = decodedPath(pathname);
   if (/(^|\/)\.\.|[;\\%]/.test(decoded)) return false;
   const base = url.pathname.replace(/\/$/, '');
@@ -169,7 +169,7 @@ async function readPage(body: Body, origin: string, alias: string): Promise<stri
   return Buffer.concat(chunks).toString().replaceAll(links, alias);
 }
 
-async function sendFile({ status, ok, headers }: Response, body: Body, response: ServerResponse, source: Source): Promise<void> {
+async function sendFile({ status, ok, headers }: Response, body: Body, response: ServerResponse, source: PackageSource): Promise<void> {
   // An error page may quote the request with its credentials.
   if (!ok && hasCredentials(source)) return void response.writeHead(status).end();
   // `fetch` has decompressed an encoded body.

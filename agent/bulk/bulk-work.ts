@@ -8,7 +8,7 @@ import { pause } from '#runtime/net/resumable.ts';
 
 import type { Speed, SpeedRule } from './speed-rules.ts';
 
-export type Channel = 'download' | 'upload' | 'disk';
+export type BulkChannel = 'download' | 'upload' | 'disk';
 
 /** The bulk work for one purpose, such as the inputs of an attempt. paced.ts has its operations. */
 export interface Pace {
@@ -22,13 +22,13 @@ export interface Pace {
 /** What `corpgrid agent status` shows of it. */
 export interface BulkActivity {
   readonly what: string;
-  readonly activity: Channel;
+  readonly activity: BulkChannel;
   readonly speed: Speed;
 }
 
 interface Operation {
   readonly pace: Pace;
-  readonly activity: Channel;
+  readonly activity: BulkChannel;
   interruption?: AbortController;
 }
 
@@ -86,7 +86,7 @@ export class BulkWork {
     return [...this.#operations, ...this.#needs].flatMap(({ pace }) => (this.#speedOf(pace) === 'full' ? [] : (pace.fence ?? [])));
   }
 
-  begin(pace: Pace, activity: Channel): Operation & Disposable {
+  begin(pace: Pace, activity: BulkChannel): Operation & Disposable {
     const operation = { pace, activity, [Symbol.dispose]: (): void => void this.#operations.delete(operation) };
     this.#operations.add(operation);
     return operation;
@@ -112,7 +112,7 @@ export class BulkWork {
   }
 
   /** Waits until some of these bytes may pass, and returns how many. @throws the signal's reason */
-  async take(pace: Pace, channel: Channel, wanted: number, signal: AbortSignal): Promise<number> {
+  async take(pace: Pace, channel: BulkChannel, wanted: number, signal: AbortSignal): Promise<number> {
     const limit = channel === 'disk' ? Infinity : this.bandwidth;
     const slow = this.#speedOf(pace) === 'slow' ? this.#slowRate(channel) : Infinity;
     const bytes = Math.min(wanted, Math.ceil(Math.min(limit * PIECE_MS, slow * SLOW_PIECE_MS) / 1_000));
@@ -129,7 +129,7 @@ export class BulkWork {
     return start - now;
   }
 
-  #slowRate(channel: Channel): number {
+  #slowRate(channel: BulkChannel): number {
     // A metered link is no reason to spare the disk.
     if (channel === 'disk') return this.#vitals.owner === 'present' ? SLOW.disk : Infinity;
     const isKnown = this.#vitals.metered !== true && Math.abs(this.host.clock.wall() - this.#measured.at) < SLOW.validMs;

@@ -1,7 +1,7 @@
 import { type Readable, Transform } from 'node:stream';
 import { addAbortListener } from 'node:events';
 
-import type { Channel, Pace } from './bulk-work.ts';
+import type { BulkChannel, Pace } from './bulk-work.ts';
 import { PageEviction } from './page-cache.ts';
 
 /** The operations of bulk work. Without a pace they run at full speed. Each wait ends with the signal's reason when that aborts. */
@@ -13,7 +13,7 @@ export interface Paced {
 type Bytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
 /** Passes bytes on at the channel's rate. */
-export async function* limited({ pace, signal }: Paced, channel: Channel, source: Bytes): AsyncGenerator<Uint8Array> {
+export async function* limited({ pace, signal }: Paced, channel: BulkChannel, source: Bytes): AsyncGenerator<Uint8Array> {
   if (pace === undefined) return yield* source;
   for await (const chunk of source) {
     for (let at = 0; at < chunk.length;) yield chunk.subarray(at, (at += await pace.bulk.take(pace, channel, chunk.length - at, signal)));
@@ -21,7 +21,7 @@ export async function* limited({ pace, signal }: Paced, channel: Channel, source
 }
 
 /** One direction of a job's connection, within the machine's bandwidth. As with `pipe`, the caller handles a failure of `source`. */
-export function limitedStream(paced: Paced, channel: Channel, source: Readable): Readable {
+export function limitedStream(paced: Paced, channel: BulkChannel, source: Readable): Readable {
   const bulk = paced.pace?.bulk;
   if (bulk === undefined) return source;
   async function pass(chunk: Uint8Array): Promise<void> {
@@ -40,7 +40,7 @@ export function limitedStream(paced: Paced, channel: Channel, source: Readable):
  */
 export async function* interruptible<T>(
   { pace, signal }: Paced,
-  channel: Channel,
+  channel: BulkChannel,
   run: (signal: AbortSignal) => AsyncIterable<T>,
 ): AsyncGenerator<T> {
   if (pace === undefined) return yield* run(signal);

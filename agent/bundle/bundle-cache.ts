@@ -17,7 +17,7 @@ import { CacheIndex } from './cache-index.ts';
 import type { Admit, CacheEntry, SharedCache } from './caches.ts';
 import { hasRoom, requireRoom } from './disk-room.ts';
 import { evictUntilFits } from './evict.ts';
-import { type Listed, listedOf, receive, useOf, type Wanted } from './fetch-listed.ts';
+import { type Listed, listedOf, receive, useOf, type WantedObject } from './fetch-listed.ts';
 import { appendObject, downloadTo } from './fetch-object.ts';
 import { FileSnapshot } from './file-snapshot.ts';
 import { FolderWatch } from './folder-watch.ts';
@@ -85,7 +85,7 @@ const isStored = ({ state }: Cached): boolean => state !== 'absent' && state !==
 
 /** Extracts a file set into the new folder `target` while it downloads, and checks its SHA-256. After a failure the caller removes the folder. */
 export async function fetchTree(
-  wanted: Wanted,
+  wanted: WantedObject,
   target: string,
   transfer: Transfer,
   onListing?: (entries: readonly Entry[]) => Promise<void>,
@@ -347,7 +347,7 @@ export class BundleCache implements SharedCache {
   }
 
   /** Makes room for an entry, and its folder. Returns the entries that have chunks of it, which go only if the disk needs their room. */
-  async #prepare(wanted: Cached, listed: Listed | null, trims: boolean): Promise<NonNullable<Wanted['copies']>> {
+  async #prepare(wanted: Cached, listed: Listed | null, trims: boolean): Promise<NonNullable<WantedObject['copies']>> {
     const { folder, admit, now } = this.#options;
     const bases = listed === null ? [] : await this.#basesOf(listed);
     for (const { cached } of bases) Object.assign(cached, { usedAt: now(), role: cached.role === 'spare' ? 'source' : cached.role });

@@ -56,7 +56,7 @@ export class Caches {
   readonly #options: CachesOptions;
   readonly #caches = new Map<CacheName, SharedCache>();
   /** Evictions run one at a time. */
-  readonly #inTurn = oneAtATime();
+  readonly #serially = oneAtATime();
 
   constructor(options: CachesOptions) {
     this.#options = options;
@@ -105,7 +105,7 @@ export class Caches {
 
   async #evict(fits: () => Promise<boolean>, mayGo: (entry: CacheEntry) => boolean = () => true): Promise<boolean> {
     if (await fits()) return true;
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       const entries = (await Promise.all(Array.from(this.#caches.values(), (cache) => cache.entries()))).flat();
       return evictUntilFits({ idle: () => entries.filter(mayGo), fits, evict: (entry) => entry.evict() });
     });

@@ -26,7 +26,7 @@ export interface Listed {
   readonly use?: ObjectUse | undefined;
 }
 
-export interface Wanted {
+export interface WantedObject {
   readonly body: Body;
   readonly listed: Listed | null;
   /** Earlier versions and interrupted downloads. */
@@ -64,7 +64,11 @@ export async function listedOf(body: Body, transfer: Transfer): Promise<Listed |
 }
 
 /** Passes the wanted bytes to `write`, which resolves when they are in `file`. @throws TransferError, or what `write` throws */
-export async function receive<T>(wanted: Wanted, transfer: Transfer, write: (bytes: AsyncGenerator<Uint8Array>) => Promise<T>): Promise<T> {
+export async function receive<T>(
+  wanted: WantedObject,
+  transfer: Transfer,
+  write: (bytes: AsyncGenerator<Uint8Array>) => Promise<T>,
+): Promise<T> {
   const { body, listed, copies = [], file, span } = wanted;
   const { sha256, size, get } = body;
   const what = `object ${sha256}`;

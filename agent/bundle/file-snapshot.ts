@@ -42,7 +42,7 @@ interface SnapshotOptions {
 }
 
 /** `thorough` compares the paths even without an event. */
-export type Effort = 'quick' | 'normal' | 'thorough';
+export type ScanDepth = 'quick' | 'normal' | 'thorough';
 
 type Recorded = Pick<Stats, 'ino' | 'size' | 'mode' | 'nlink' | 'mtimeMs' | 'ctimeMs'> & Pick<Expected, 'sha256'>;
 
@@ -58,7 +58,7 @@ export class FileSnapshot {
   readonly #onlyContents: boolean;
   readonly #watches: () => readonly FolderWatch[];
   readonly #recorded = new Map<string, Recorded>();
-  readonly #inTurn = oneAtATime();
+  readonly #serially = oneAtATime();
   #nextScan: Promise<void> | undefined;
   #scannedVersion: string | null = null;
   #scannedAt = performance.now();
@@ -91,7 +91,7 @@ export class FileSnapshot {
   }
 
   /** The first damage that was found, now or earlier. Never rejects. */
-  async damage(effort: Effort = 'normal'): Promise<DamagedFileError | null> {
+  async damage(effort: ScanDepth = 'normal'): Promise<DamagedFileError | null> {
     if (this.#damage !== null) return this.#damage;
     const version = await FolderWatch.versionOf(this.#watches());
     if (effort === 'quick' && version === null && performance.now() < this.#reusableUntil) return null;
@@ -151,7 +151,7 @@ export class FileSnapshot {
   /** A running scan may have passed a path before it was damaged, so callers share the next one. */
   #scan(version: string | null): Promise<void> {
     this.#scannedAt = performance.now();
-    return (this.#nextScan ??= this.#inTurn(async () => {
+    return (this.#nextScan ??= this.#serially(async () => {
       this.#nextScan = undefined;
       const since = performance.now();
       let count = 0;

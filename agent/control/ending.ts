@@ -1,7 +1,7 @@
 import type { Clock } from '#runtime/actor/host.ts';
 
 /** An agent that ends by itself. */
-export interface Ending {
+export interface EndConditions {
   /** It ends after this long without work. */
   readonly idleMs?: number | undefined;
   /** When it stops its work, in ms since 1970. */
@@ -18,7 +18,10 @@ export function stopTime(startedAt: number, lifetimeMs: number): number {
 }
 
 /** Returns a function to call regularly. `finished` counts all work so far, because short work may begin and end between two calls. */
-export function watchEnding({ idleMs = Infinity, at = Infinity, end }: Ending, clock: Clock): (hasWork: boolean, finished: number) => void {
+export function watchEnding(
+  { idleMs = Infinity, at = Infinity, end }: EndConditions,
+  clock: Clock,
+): (hasWork: boolean, finished: number) => void {
   let last: { readonly at: number; readonly finished: number } | undefined;
   let hasEnded = false;
   return (hasWork, finished) => {

@@ -24,7 +24,7 @@ import { KeepAwake } from './keep-awake.ts';
 import { readLimits, UNREADABLE_LIMITS } from './limits-file.ts';
 import { LimitsWatch } from './limits-watch.ts';
 import { openRequests, takeRequests } from './requests.ts';
-import { type Ending, watchEnding } from './ending.ts';
+import { type EndConditions, watchEnding } from './ending.ts';
 
 const POLL_MS = 500;
 const SHRINK_MS = 2_000;
@@ -97,7 +97,7 @@ export class LocalControl {
     return new LimitsWatch(() => host.clock.wall(), sensed, await readLimits(folder), admin);
   }
 
-  start(session: SessionRef, limits: LimitsWatch, ending?: Ending): void {
+  start(session: SessionRef, limits: LimitsWatch, ending?: EndConditions): void {
     const { host, folder } = this.#options;
     this.#checkEnd = ending && watchEnding(ending, host.clock);
     this.caches.add('modules', sharedObjects(path.join(folder, CACHE_FOLDERS.modules)));

@@ -6,7 +6,7 @@ import { parseJson } from '#contract/json-value.ts';
 
 import { exceeded } from './limit-reasons.ts';
 import { MAX_REASON, oneLine } from './one-line.ts';
-import type { Ended } from './run-confined.ts';
+import type { ConfinedExit } from './run-confined.ts';
 
 const MEASURED = { exitCode: z.number().int().min(0).max(255).optional(), peakMemoryBytes: z.number().int().nonnegative().optional() };
 
@@ -37,13 +37,13 @@ export function parseLine<T>(schema: z.ZodType<T>, line: string): T | null {
 }
 
 /** The facts that belong to `verdictOfExit`. */
-export function factsOfExit({ because, limit, signal }: Ended, limits: Limits): Partial<ShardFailure> {
+export function factsOfExit({ because, limit, signal }: ConfinedExit, limits: Limits): Partial<ShardFailure> {
   if (limit !== undefined) return exceeded(limit, limits[limit]);
   return because === undefined && signal !== null ? { cause: 'signal', signal } : {};
 }
 
 /** The verdict for a process that ended without sending one, whatever its exit code is. */
-export function verdictOfExit({ because, how, stderr, machineFailed }: Ended): Verdict {
+export function verdictOfExit({ because, how, stderr, machineFailed }: ConfinedExit): Verdict {
   if (because !== undefined) return { ok: false, reason: because };
   const prefix = `the attempt's process ended without a result: ${how}`;
   // The JavaScript heap has a fixed size, so no limit of the job helps.

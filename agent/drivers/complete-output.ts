@@ -7,7 +7,7 @@ import { exceeded, outputReason } from './limit-reasons.ts';
 import { oneLine } from './one-line.ts';
 
 /** A driver's result before the size of the output is checked. */
-export type Outcome = Extract<DriverResult, { ok: false }> | Omit<Extract<DriverResult, { ok: true }>, 'size'>;
+export type UncheckedResult = Extract<DriverResult, { ok: false }> | Omit<Extract<DriverResult, { ok: true }>, 'size'>;
 
 /**
  * Creates the empty output file and runs an attempt that writes it. Afterwards the file is either complete or absent. `run` throws for a
@@ -15,7 +15,7 @@ export type Outcome = Extract<DriverResult, { ok: false }> | Omit<Extract<Driver
  */
 export async function completeOutput(
   { input, outputPath, limits, signal, explain }: Pick<PreparedAttempt, 'input' | 'outputPath' | 'limits' | 'signal' | 'explain'>,
-  run: () => Promise<Outcome>,
+  run: () => Promise<UncheckedResult>,
 ): Promise<DriverResult> {
   try {
     if (signal.aborted) return { ok: false, reason: 'stopped' };

@@ -48,13 +48,13 @@ export type Fingerprint =
 export type DriverHost = Pick<Host, 'clock' | 'scheduler'>;
 
 /** Where attempts run. */
-export interface Place {
+export interface DriverSetup {
   readonly host: DriverHost;
   readonly sandbox: Sandbox;
 }
 
 /** What a driver is created with. */
-export interface DriverContext extends Place {
+export interface DriverContext extends DriverSetup {
   /** Null if jobs may not use the GPUs. */
   readonly gpus: MachineGpus | null;
   /** The folder that stands for `/` when sensors are read. */

@@ -4,7 +4,7 @@ import { type ConfinedProgram, signalIn } from '#agent/sandbox/sandbox.ts';
 import { lowerSessionPriority } from '#runtime/os/priority.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
-import type { PreparedAttempt, Place } from './driver.ts';
+import type { PreparedAttempt, DriverSetup } from './driver.ts';
 import { memoryReason, timeReason } from './limit-reasons.ts';
 import { pausing } from './pausing.ts';
 
@@ -15,7 +15,7 @@ const FROM_OUTSIDE: ReadonlySet<NodeJS.Signals | null> = new Set<NodeJS.Signals>
 export const RUNTIME_ALLOWANCE_MIB = 1024;
 
 /** How a process ended. Nothing of it is still running. */
-export interface Ended {
+export interface ConfinedExit {
   /** Why the agent or the sandbox ended it; undefined if it ended by itself. */
   readonly because: string | undefined;
   /** The limit that `because` names. */
@@ -40,14 +40,14 @@ export interface Ended {
  * @param began receives the process as soon as it exists
  */
 export function runConfined(
-  { host, sandbox }: Place,
+  { host, sandbox }: DriverSetup,
   program: ConfinedProgram,
   { limits, signal, started }: Pick<PreparedAttempt, 'limits' | 'signal' | 'started'>,
   began: (child: ChildProcess) => void = () => undefined,
-): Promise<Ended> {
+): Promise<ConfinedExit> {
   const child = sandbox.spawn({ memoryMiB: limits.memoryMiB + RUNTIME_ALLOWANCE_MIB, ...program });
-  let why: Pick<Ended, 'because' | 'limit'> | undefined;
-  const end = (because: string, limit?: Ended['limit']): void => {
+  let why: Pick<ConfinedExit, 'because' | 'limit'> | undefined;
+  const end = (because: string, limit?: ConfinedExit['limit']): void => {
     why ??= { because, limit };
     // The whole group: if only the outer bubblewrap dies during its start, the inner one waits for it for ever.
     signalGroup(child, 'SIGKILL');
@@ -63,7 +63,7 @@ export function runConfined(
   began(child);
   started?.(running);
   return new Promise((resolve) => {
-    const settle = (by: Pick<Ended, 'code' | 'signal' | 'how'>, fromOutside: boolean): void => {
+    const settle = (by: Pick<ConfinedExit, 'code' | 'signal' | 'how'>, fromOutside: boolean): void => {
       running.end();
       yielding?.cancel();
       signal.removeEventListener('abort', stop);

@@ -23,7 +23,7 @@ import { diskOf, isOutOfSpace } from '#runtime/os/disk-space.ts';
 import { DiskThread } from './disk-thread.ts';
 import { fetchPacks } from './fetch-packs.ts';
 import { createStandIn, type StandIn } from './stand-in.ts';
-import type { Progress, Touched } from './tree-builder.ts';
+import type { TreeProgress, Touched } from './tree-builder.ts';
 
 /**
  * The environments on one machine:
@@ -61,7 +61,7 @@ export interface WantedEnvironment {
 class Lock {
   #last: Promise<unknown> = Promise.resolve();
 
-  /** If `signal` aborts before the task's turn, it rejects at once and the task never runs. */
+  /** If `signal` aborts before the task starts, it rejects at once and the task never runs. */
   async run<T>(task: () => Promise<T>, signal?: AbortSignal): Promise<T> {
     const earlier = this.#last;
     const done = Promise.withResolvers<void>();
@@ -100,7 +100,7 @@ interface Tree {
   ownBytes: number;
   standIn?: StandIn;
   /** Set if its attempt was stopped. Copies may overtake each attempt of a slow machine in less time than it takes to link a new tree. */
-  progress?: Progress | null;
+  progress?: TreeProgress | null;
   usedAt: number;
   readonly watch: FolderWatch;
 }

@@ -96,7 +96,7 @@ export async function fetchPacks(
           at += part.length;
           if ((filled += part.length) < frame.length) continue;
           const unpacked = unpack(pack, frame);
-          // Its failure is reported when its turn comes.
+          // Its failure is reported when it leaves the queue.
           unpacked.catch(() => undefined);
           pack += 1;
           frame = frameOf(pack);

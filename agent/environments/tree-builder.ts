@@ -28,7 +28,7 @@ export interface Touched {
   readonly files: string[];
 }
 
-export interface Plan {
+export interface TreePlan {
   readonly description: Description;
   /** The disk space of the tree's folders, links and names, and that of its distinct files. */
   readonly ownBytes: number;
@@ -46,7 +46,7 @@ export interface TreePlace {
 }
 
 /** How far a download has come. The tree's other files are verified. */
-export interface Progress {
+export interface TreeProgress {
   /** The stored names of the files that the tree lacks, and their disk space. */
   readonly missing: ReadonlySet<string>;
   readonly missingBytes: number;
@@ -114,7 +114,7 @@ export class TreeBuilder {
   #verified = 0;
 
   /** Writes nothing. @throws EnvironmentError */
-  plan(head: ArchiveHead, id: string): Plan {
+  plan(head: ArchiveHead, id: string): TreePlan {
     const manifest = openManifest(head, id);
     const contents = new Map<string, Content>();
     let streamBytes = 0;
@@ -162,7 +162,7 @@ export class TreeBuilder {
   }
 
   /** In place of `linkStored`, for a tree that another builder has left at this progress. */
-  resume(place: TreePlace, { missing, missingBytes }: Progress): number {
+  resume(place: TreePlace, { missing, missingBytes }: TreeProgress): number {
     this.#place = place;
     this.#verified = this.#contents.length;
     for (const { files } of this.#contents) for (const file of files) file.isMissing = missing.has(file.name);
@@ -227,7 +227,7 @@ export class TreeBuilder {
   }
 
   /** In place of `finish`. Null if a pack was written only in part. */
-  progress(): Progress | null {
+  progress(): TreeProgress | null {
     if (this.#hasFailed) return null;
     const missing = this.#contents.flatMap(({ size, files }) =>
       files.flatMap(({ name, isMissing }) => (isMissing ? { name, size: onDisk(size) } : [])),

@@ -56,7 +56,7 @@ export class Holdings {
   #idle = new Set<string>();
   readonly #unsaved = new Set<Holding>();
   /** Files are written and removed one at a time. */
-  readonly #inTurn = oneAtATime();
+  readonly #serially = oneAtATime();
 
   /** @param now wall clock, ms */
   constructor(folder: string, now: () => number) {
@@ -150,7 +150,7 @@ export class Holdings {
 
   /** Writes the holdings that have changed. Never rejects: one that cannot be written is tried again at the next call. */
   save(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       const changed = [...this.#unsaved];
       for (const holding of changed) {
         const { id, kind, terms, usedAt, entries } = holding;
@@ -168,7 +168,7 @@ export class Holdings {
   remove(holding: Holding): Promise<void> {
     this.#all.delete(holding.id);
     this.#unsaved.delete(holding);
-    return holding.kind === 'unknown' ? Promise.resolve() : this.#inTurn(() => rm(path.join(this.#folder, holding.id), { force: true }));
+    return holding.kind === 'unknown' ? Promise.resolve() : this.#serially(() => rm(path.join(this.#folder, holding.id), { force: true }));
   }
 
   #hold(id: string, terms: DataTerms, entries: readonly string[]): Holding {

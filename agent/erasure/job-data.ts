@@ -39,7 +39,7 @@ export class JobData {
   readonly holdings: Holdings;
   readonly #options: JobDataOptions;
   /** Removals run one at a time. */
-  readonly #inTurn = oneAtATime();
+  readonly #serially = oneAtATime();
 
   private constructor(options: JobDataOptions) {
     this.#options = options;
@@ -78,7 +78,7 @@ export class JobData {
     const chosen = this.#chosenBy(orders);
     const jobs = this.jobsOf(orders);
     const ended = Promise.all(chosen.flatMap(({ uses }) => [...uses]));
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       await ended;
       if (chosen.length > 0) await this.#options.cool();
       const erased = new Set(chosen);
@@ -88,7 +88,7 @@ export class JobData {
 
   /** Removes the data whose cache time is over, and saves the times of the other holdings. */
   expire(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       const { now, journal } = this.#options;
       const stored = await this.holdings.forgetEvicted(async () => new Set((await this.#entries()).map(({ name }) => name)));
       const inUse = new Set(this.holdings.all().flatMap(({ uses, entries }) => (uses.size > 0 ? entries : [])));
@@ -109,7 +109,7 @@ export class JobData {
 
   /** Resolves when nothing is being written or removed. Never rejects. */
   async close(): Promise<void> {
-    await this.#inTurn(() => this.holdings.save());
+    await this.#serially(() => this.holdings.save());
   }
 
   #chosenBy(orders: readonly EraseOrder[]): Holding[] {

@@ -9,17 +9,17 @@ export interface ReasoningForm {
   /** The control tokens that must be kept in the text, because they are marks. */
   readonly marks: readonly string[];
   /** The model's state after a prompt with this ending. */
-  placeOf(end: string): Place;
+  placeOf(end: string): ReasoningState;
   /** The text to append to a prompt in this state, so that the model answers without further reasoning. */
-  close(place: Place): string;
+  close(place: ReasoningState): string;
   /** The text that starts the reasoning, if the model has the choice. */
   readonly open: string;
   /** @param place whether the prompt ends inside the reasoning */
-  translate(place: Place): Translator;
+  translate(place: ReasoningState): Translator;
 }
 
 /** The model's state after a prompt. `open`: it is reasoning. `closed`: its reasoning is over or disabled. `free`: it may reason first. */
-export type Place = 'open' | 'closed' | 'free';
+export type ReasoningState = 'open' | 'closed' | 'free';
 
 /** Converts the model's output, in pieces of any size, to the common form. */
 export interface Translator {
@@ -68,7 +68,7 @@ class MarkTranslator implements Translator {
   readonly #marks: [mark: string, common: string][];
   #held: string;
 
-  constructor(open: string, close: string, place: Place) {
+  constructor(open: string, close: string, place: ReasoningState) {
     this.#marks =
       place === 'closed'
         ? []
@@ -131,7 +131,7 @@ class ChannelTranslator implements Translator {
   /** Once the answer has begun, further reasoning is dropped, because reasoning must precede the answer. */
   #answered: boolean;
 
-  constructor(place: Place) {
+  constructor(place: ReasoningState) {
     this.#state = place === 'closed' ? 'answer' : 'header';
     this.#hasStarted = place === 'closed';
     this.#answered = place === 'closed';
@@ -206,7 +206,7 @@ export function thinkingParameters(thinking: Thinking): Record<string, boolean |
 export function leadIn(
   form: ReasoningForm,
   { end, thinking, held, withoutReasoning }: { end: string; thinking: Thinking; held: boolean; withoutReasoning: () => string },
-): { readonly more: string; readonly place: Place } {
+): { readonly more: string; readonly place: ReasoningState } {
   const place = form.placeOf(end);
   // The model does not reason, although its template has the marks. A resumed completion requests no reasoning, and must get the same
   // prompt.

@@ -1,6 +1,6 @@
 import { type ReasoningPart, ReasoningSplitter } from '#contract/inference/reasoning-text.ts';
 
-import type { Place, Translator } from './reasoning.ts';
+import type { ReasoningState, Translator } from './reasoning.ts';
 import { createStopStrings } from './stop-strings.ts';
 
 /** Filters a completion's text for the client, and detects stop strings. */
@@ -20,13 +20,13 @@ export interface ShownTextOptions {
   readonly stop: readonly string[];
   /** Whether the text includes the stop string that ended it. */
   readonly includeStop?: boolean | undefined;
-  /** Strings with which the model ends its turn. */
-  readonly turnEnds: readonly string[];
+  /** Strings with which the model ends its message. */
+  readonly replyEnds: readonly string[];
 }
 
 /** Treats all text as the answer, without reasoning. */
-export function plainText({ stop, includeStop, turnEnds }: ShownTextOptions): ShownText {
-  const stops = createStopStrings([...stop, ...turnEnds], includeStop ? stop : []);
+export function plainText({ stop, includeStop, replyEnds }: ShownTextOptions): ShownText {
+  const stops = createStopStrings([...stop, ...replyEnds], includeStop ? stop : []);
   return { thinking: false, answering: true, push: (text) => stops.push(text), end: () => stops.end() };
 }
 
@@ -38,11 +38,11 @@ export function plainText({ stop, includeStop, turnEnds }: ShownTextOptions): Sh
  * @param place whether the prompt ends inside the reasoning
  */
 export function textWithReasoning(
-  { stop, includeStop, turnEnds }: ShownTextOptions,
+  { stop, includeStop, replyEnds }: ShownTextOptions,
   translator: Translator | undefined,
-  place: Place,
+  place: ReasoningState,
 ): ShownText {
-  const ends = createStopStrings(turnEnds);
+  const ends = createStopStrings(replyEnds);
   const splitter = new ReasoningSplitter();
   const stops = createStopStrings(stop, includeStop ? stop : []);
   let hasStarted = false;

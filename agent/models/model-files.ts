@@ -62,7 +62,7 @@ export class ModelFiles implements SharedCache {
   /** The final sizes of the downloads in progress, by hash. */
   readonly #reserved = new Map<string, number>();
   /** Serializes the reservations of disk space. */
-  readonly #inTurn = oneAtATime();
+  readonly #serially = oneAtATime();
 
   constructor(options: ModelFilesOptions) {
     this.#options = options;
@@ -234,7 +234,7 @@ export class ModelFiles implements SharedCache {
   }
 
   #reserve(sha256: string, size: number, keep: readonly string[]): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       await this.#makeRoom(sha256, size, keep);
       await this.#options.admit?.(size - (await sizeOf(`${this.#placeOf(sha256)}.part`)));
       this.#reserved.set(sha256, size);

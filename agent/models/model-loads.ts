@@ -7,7 +7,7 @@ import { diskFile } from '#runtime/files/disk-file.ts';
 import { deliveredHashes, type ModelFiles } from './model-files.ts';
 import type { Engine } from './model-usage.ts';
 import type { LoadOrder, ModelsProtocol } from './models.protocol.ts';
-import { filesOf, hashesOf, identityOf, isHere, type Offer } from './offered-model.ts';
+import { filesOf, hashesOf, identityOf, isHere, type ModelOffer } from './offered-model.ts';
 import type { Served, ServedModels, ServingArgs } from './served-models.ts';
 
 interface LoadParts extends Pick<ServingArgs, 'host' | 'log' | 'send'> {
@@ -30,11 +30,11 @@ interface PendingLoad {
 /** Carries out the grid's orders to load and unload whole models, and downloads their files. */
 export class ModelLoads {
   readonly #parts: LoadParts;
-  readonly #offered: Offer[];
+  readonly #offered: ModelOffer[];
   /** Models that wait for their download, or for another model of the same name to unload. */
   readonly #pending = new Map<string, PendingLoad>();
 
-  constructor(offered: readonly Offer[], parts: LoadParts) {
+  constructor(offered: readonly ModelOffer[], parts: LoadParts) {
     this.#offered = [...offered];
     this.#parts = parts;
   }
@@ -59,7 +59,7 @@ export class ModelLoads {
     const pending = this.#pending.get(model);
     if (pending !== undefined) return void (pending.wanted = order);
     const known = served.all.get(model);
-    const hasProjector = ({ projector }: Offer): boolean => file === undefined || projector?.sha256 === file.projector?.sha256;
+    const hasProjector = ({ projector }: ModelOffer): boolean => file === undefined || projector?.sha256 === file.projector?.sha256;
     if (known !== undefined && !(served.isAsOrdered(known, order) && hasProjector(known.offer))) {
       // The grid has given the name to another model, or the model other settings or another projector.
       served.remove(model);

@@ -42,7 +42,7 @@ export interface ModelStagesArgs extends Pick<StageOptions, 'isDedicated'> {
 }
 
 /** The head of a split model, as the generations on it see it. */
-export interface Head {
+export interface ServingHead {
   readonly inference: InferenceHost;
   /** The hash of the whole model file. */
   readonly sha256: string;
@@ -50,7 +50,7 @@ export interface Head {
   readonly routes: readonly (readonly StagePart[])[];
 }
 
-interface Held {
+interface StageEntry {
   readonly spec: StageSpec;
   readonly slice: string;
   readonly abort: AbortController;
@@ -77,7 +77,7 @@ const MAX_REASON_LENGTH = 2_000;
 /** This machine's stages of split models, at most one per model. They outlive a session, so that a new coordinator finds them loaded. */
 export class ModelStages {
   readonly #args: ModelStagesArgs;
-  readonly #held = new Map<string, Held>();
+  readonly #held = new Map<string, StageEntry>();
   /** The stages that are being unloaded, by model. */
   readonly #leaving = new Map<string, Promise<void>>();
   #session = 0;
@@ -112,7 +112,7 @@ export class ModelStages {
     return Array.from(this.#held, ([model, { stage }]) => [model, stage?.model]);
   }
 
-  headOf(model: string): Head | undefined {
+  headOf(model: string): ServingHead | undefined {
     const held = this.#held.get(model);
     if (held?.stage === undefined || !held.isClaimed || !held.isRouted) return undefined;
     return { inference: held.stage.model, sha256: held.spec.sha256, routes: held.routes };
@@ -167,7 +167,7 @@ export class ModelStages {
       return this.#tellReady(known, known.stage.model);
     }
     if (known !== undefined) this.#drop(known);
-    const held: Held = {
+    const held: StageEntry = {
       spec,
       slice: sliceKeyOf(slice),
       abort: new AbortController(),
@@ -186,7 +186,7 @@ export class ModelStages {
     });
   }
 
-  async #start(held: Held, { spec, slice: delivery, gpus }: LoadCommand): Promise<void> {
+  async #start(held: StageEntry, { spec, slice: delivery, gpus }: LoadCommand): Promise<void> {
     const { host, log, files, stock, transfer, start, threads, isDedicated } = this.#args;
     const { signal } = held.abort;
     const { model: name, contextSize, sequences, kvCache } = spec;
@@ -242,7 +242,7 @@ export class ModelStages {
     if (wasIdle) this.#args.woke();
   }
 
-  #pass({ id, isClaimed, speed, stage }: Held, frame: Uint8Array): void {
+  #pass({ id, isClaimed, speed, stage }: StageEntry, frame: Uint8Array): void {
     const { host, send, stock } = this.#args;
     if (id === null || !isClaimed) return;
     send({ type: 'frame', stage: id, frame });
@@ -252,7 +252,7 @@ export class ModelStages {
     send({ type: 'stageSpeed', stage: id, bytesPerSecond });
   }
 
-  #unload({ stage, model }: Extract<StageCommand, { type: 'unloadStage' }>, held: Held | undefined): void {
+  #unload({ stage, model }: Extract<StageCommand, { type: 'unloadStage' }>, held: StageEntry | undefined): void {
     const { context, send } = this.#args;
     const session = this.#session;
     if (held !== undefined) this.#drop(held);
@@ -262,7 +262,7 @@ export class ModelStages {
   }
 
   /** @param logged the reason without what an engine wrote, which may quote a request */
-  #fail(held: Held, reason: string, logged = reason): void {
+  #fail(held: StageEntry, reason: string, logged = reason): void {
     const { model, from, to } = held.spec;
     if (this.#held.get(model) !== held) return;
     this.#args.log.warn({ model, from, to, reason: logged }, 'stage failed');
@@ -270,7 +270,7 @@ export class ModelStages {
     this.#drop(held);
   }
 
-  #drop(held: Held): void {
+  #drop(held: StageEntry): void {
     const { spec, stage, abort } = held;
     this.#held.delete(spec.model);
     held.id = null;
@@ -284,11 +284,11 @@ export class ModelStages {
     this.#leaving.set(spec.model, leaving);
   }
 
-  #tellReady(held: Held, { memoryBytes, gpus }: InferenceHost): void {
+  #tellReady(held: StageEntry, { memoryBytes, gpus }: InferenceHost): void {
     this.#tell(held, { state: 'ready', memoryBytes, gpus: [...gpus] });
   }
 
-  #tell({ id }: Held, state: State): void {
+  #tell({ id }: StageEntry, state: State): void {
     if (id !== null) this.#args.send({ type: 'stageState', stage: id, ...state });
   }
 }

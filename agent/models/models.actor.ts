@@ -15,13 +15,13 @@ import { ModelLoads } from './model-loads.ts';
 import { ModelStages, type StartStage } from './model-stages.ts';
 import { describeModels, type Engine, type LoadedModel, mainMemoryOf, type ModelUsage } from './model-usage.ts';
 import { ModelsProtocol } from './models.protocol.ts';
-import { type Offer, partsOf, takesImages } from './offered-model.ts';
+import { type ModelOffer, partsOf, takesImages } from './offered-model.ts';
 import { ServedModels, type ServingArgs } from './served-models.ts';
 import type { StageStore } from './stage-store.ts';
 import { threadShare } from './thread-share.ts';
 
 export interface ModelsArgs extends ServingArgs, GenerationArgs {
-  readonly offered: readonly Offer[];
+  readonly offered: readonly ModelOffer[];
   /** Opens the cache of model files from the grid. */
   readonly files: (inUse: () => ReadonlySet<string>) => ModelFiles;
   readonly gridUrl: () => string;

@@ -31,7 +31,7 @@ export interface OfferedUpstream {
   readonly engine: StartEngine;
 }
 
-export type Offer = OfferedModel | OfferedUpstream;
+export type ModelOffer = OfferedModel | OfferedUpstream;
 
 /** The files that a model is made of, as receipts name them. */
 export interface ModelParts {
@@ -40,12 +40,12 @@ export interface ModelParts {
   readonly adapter?: AdapterPart;
 }
 
-export function partsOf({ file, adapter }: Offer): ModelParts {
+export function partsOf({ file, adapter }: ModelOffer): ModelParts {
   return { model: file.sha256, ...(adapter && { adapter: { sha256: adapter.file.sha256, scale: adapter.scale } }) };
 }
 
 /** The model's estimated memory on this machine; an upstream model needs none. */
-export function needOf(offer: Offer, sequences: number): { needsBytes?: number; layers?: number } {
+export function needOf(offer: ModelOffer, sequences: number): { needsBytes?: number; layers?: number } {
   if ('engine' in offer) return {};
   const { file, adapter, contextSize } = offer;
   const layers = file.header.layout?.layers.length;
@@ -55,7 +55,7 @@ export function needOf(offer: Offer, sequences: number): { needsBytes?: number; 
 }
 
 /** The identity by which the grid recognizes the same model. */
-export function identityOf(offer: Offer): string {
+export function identityOf(offer: ModelOffer): string {
   const { model, adapter } = partsOf(offer);
   return modelIdentityOf(model, adapter, sha256);
 }
@@ -65,15 +65,15 @@ export function filesOf({ file, adapter, projector }: OfferedModel): readonly Ch
   return [file, adapter?.file, projector].filter((one) => one !== undefined);
 }
 
-export function takesImages(offer: Offer): boolean {
+export function takesImages(offer: ModelOffer): boolean {
   return 'engine' in offer ? offer.takesImages === true : offer.projector !== undefined;
 }
 
-export function hashesOf(offer: Offer): string[] {
+export function hashesOf(offer: ModelOffer): string[] {
   return 'engine' in offer ? [] : filesOf(offer).map(({ sha256 }) => sha256);
 }
 
 /** False if one of its files was evicted, or has changed and can be fetched again. */
-export function isHere(offer: Offer, canFetch: boolean): boolean {
+export function isHere(offer: ModelOffer, canFetch: boolean): boolean {
   return 'engine' in offer || filesOf(offer).every((file) => (canFetch ? isUnchanged(file) : existsSync(file.path)));
 }

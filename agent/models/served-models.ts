@@ -14,7 +14,7 @@ import type { Log } from '#runtime/observe/log.ts';
 
 import { LoadSteps, type StepsArgs } from './load-steps.ts';
 import type { LoadOrder } from './models.protocol.ts';
-import { identityOf, type Offer } from './offered-model.ts';
+import { identityOf, type ModelOffer } from './offered-model.ts';
 import { tryImages, tryText } from './try-model.ts';
 
 export interface ServingArgs extends Pick<StepsArgs, 'plansFile'> {
@@ -35,7 +35,7 @@ export interface ServingArgs extends Pick<StepsArgs, 'plansFile'> {
 
 /** The model that one name refers to on this machine. */
 export interface Served {
-  readonly offer: Offer;
+  readonly offer: ModelOffer;
   readonly use: ModelUse;
   readonly inference: InferenceHost;
   /** The order of its last load. */
@@ -73,7 +73,7 @@ export class ServedModels {
     return this.#served;
   }
 
-  add(model: string, offer: Offer, order: LoadOrder): Served {
+  add(model: string, offer: ModelOffer, order: LoadOrder): Served {
     const { host, engineFor, isDedicated, log, send } = this.#args;
     const threads = this.#threads;
     const use = this.#useOf(offer, order);
@@ -204,7 +204,7 @@ export class ServedModels {
     send({ type: 'modelState', model, state, memoryBytes, ...more });
   }
 
-  #useOf(offer: Offer, { file, plan: ordered }: LoadOrder): ModelUse {
+  #useOf(offer: ModelOffer, { file, plan: ordered }: LoadOrder): ModelUse {
     return {
       contextSize: file?.contextSize ?? offer.contextSize,
       sequences: ordered?.sequences ?? offer.sequences ?? this.#args.sequences,

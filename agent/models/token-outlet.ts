@@ -22,7 +22,7 @@ export interface TokenOutletOptions {
 }
 
 /**
- * Batches one generation's tokens for the link. Tokens from one turn of the event loop, or from while the link is full, are sent as one
+ * Batches one generation's tokens for the link. Tokens from one iteration of the event loop, or from while the link is full, are sent as one
  * message, because the cost per message dominates.
  */
 export class TokenOutlet {

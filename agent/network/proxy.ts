@@ -8,7 +8,7 @@ import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import { NETWORK_PORT, type SandboxProxy } from '#agent/sandbox/process-tree.ts';
 import { canonicalPattern } from '#contract/jobs/host-pattern.ts';
 import { endToEndHeaders, framingHeaders, relayRequest } from '#runtime/net/relay-request.ts';
-import { findRoute, machineNetwork, type Network, type NetworkPolicy, type Refusal, type Route } from '#runtime/net/route.ts';
+import { findRoute, machineNetwork, type Network, type NetworkPolicy, type Refusal, type NetworkRoute } from '#runtime/net/route.ts';
 import { connectToUpstream, openTunnel, upstreamHeaders } from '#runtime/net/upstream-proxy.ts';
 
 /**
@@ -95,7 +95,7 @@ export function createProxy(options: ProxyOptions): SandboxProxy {
     }
   }
 
-  async function open(target: string, scheme: 'http' | 'https', signal: AbortSignal): Promise<{ socket: Socket; route: Route }> {
+  async function open(target: string, scheme: 'http' | 'https', signal: AbortSignal): Promise<{ socket: Socket; route: NetworkRoute }> {
     const route = await findRoute(target, scheme, options, network);
     if (route.kind === 'host' || route.kind === 'address') throw new Rejection(403, options.explain(route));
     signal.throwIfAborted();

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 
-import { holdReading, inBackground } from '#agent/telemetry/held-reading.ts';
+import { cacheReading, inBackground } from '#agent/telemetry/cached-reading.ts';
 import { type Ask, run } from '#agent/telemetry/run.ts';
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
@@ -81,7 +81,7 @@ export function wakeReporter(
   read = readWakeInfo,
 ): (vitals: Vitals, sets: readonly MachineLimits[]) => Promise<Vitals> {
   const readOnce = async (): Promise<WakeInfo | undefined> => read(process.platform, root).catch(() => undefined);
-  const held = inBackground(holdReading(clock, readOnce, (info) => (info ? 60_000 : 10_000)));
+  const held = inBackground(cacheReading(clock, readOnce, (info) => (info ? 60_000 : 10_000)));
   return async (vitals, sets) => {
     const choices = sets.map(({ wake }) => wake);
     const wake = !choices.includes('off') && (vitals.owner === 'unwatched' || choices.includes('on')) && (await held());

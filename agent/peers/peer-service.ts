@@ -54,7 +54,7 @@ export class PeerService {
   /** The objects that were reported as too large for the cache. */
   readonly #tooLarge = new Set<string>();
   /** The server starts and stops one step at a time. */
-  readonly #inTurn = oneAtATime();
+  readonly #serially = oneAtATime();
   /** Null unless this session has peers. */
   #send: ((report: PeerReport) => void) | null = null;
   #isAllowed = false;
@@ -123,7 +123,7 @@ export class PeerService {
   async #apply(): Promise<void> {
     const { port, host, log, ...identity } = this.#options;
     if (port === undefined) return;
-    await this.#inTurn(async () => {
+    await this.#serially(async () => {
       const isWanted = this.#isAllowed && this.#isIdle;
       if (isWanted === (this.#server !== null) || (isWanted && host.clock.now() < this.#listenAt)) return;
       this.#server?.close();

@@ -19,7 +19,7 @@ export interface ObjectOfWork {
 
 /** More than the writer of a download has yet to write: two batches, each with a chunk of up to 8 MiB. */
 const RECENT_BYTES = 20 * 1024 ** 2;
-/** Further readers wait for their turn, which bounds the memory of a site's cache. */
+/** Further readers wait, which bounds the memory of a site's cache. */
 const MAX_READERS = 16;
 
 /** An object that this machine has or is downloading. Others can read it up to the last byte that has arrived. */
@@ -66,7 +66,7 @@ export class SharedObject {
 
   /** Waits for the bytes that have yet to arrive, and ends early if the object is closed. @throws what reading the file throws */
   async *read(start: number, end: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    while (this.#readers >= MAX_READERS) await once(this.#events, 'turn', { signal });
+    while (this.#readers >= MAX_READERS) await once(this.#events, 'readerLeft', { signal });
     this.#readers += 1;
     try {
       for (let at = start; at < end && this.file !== undefined;) {
@@ -85,7 +85,7 @@ export class SharedObject {
       }
     } finally {
       this.#readers -= 1;
-      this.#events.emit('turn');
+      this.#events.emit('readerLeft');
     }
   }
 }

@@ -8,7 +8,7 @@ import { bareProcess } from './sandbox.ts';
 export type { FoundSandbox };
 
 /** `platform` and `arch` default to those of this process. */
-export interface Machine extends LinuxMachine {
+export interface SandboxMachine extends LinuxMachine {
   readonly platform?: NodeJS.Platform;
   readonly arch?: string;
 }
@@ -17,7 +17,7 @@ export interface Machine extends LinuxMachine {
  * Returns the best sandbox of this machine that passes its self-test. On Linux it takes over the process's cgroup if that was delegated. Never
  * rejects: the last resort is the grade `weak`.
  */
-export async function findSandbox(machine: Machine = {}): Promise<FoundSandbox> {
+export async function findSandbox(machine: SandboxMachine = {}): Promise<FoundSandbox> {
   const { platform = process.platform, arch = process.arch } = machine;
   try {
     if (arch === 'x64' || arch === 'arm64') {

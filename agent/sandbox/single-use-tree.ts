@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { chmod, lutimes, mkdir, mkdtemp, realpath, symlink, utimes } from 'node:fs/promises';
 import path from 'node:path';
 import type { Duplex, Readable } from 'node:stream';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
@@ -131,10 +131,10 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
     checkpointPath: checkpoint ?? '',
     isReusable: false,
     get channel() {
-      // Output that was written before a reply is readable by then, and is relayed within two turns of the event loop.
+      // Output that was written before a reply is readable by then, and is relayed within two iterations of the event loop.
       async function drainOutput(): Promise<void> {
         await running?.drainRecord?.();
-        await nextTurn().then(() => nextTurn());
+        await yieldToEventLoop().then(() => yieldToEventLoop());
       }
       return (
         running?.pipes && {

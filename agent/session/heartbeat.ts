@@ -13,7 +13,7 @@ import type { Readings } from './worker-seats.ts';
 const BUSY_MS = 1_000;
 const IDLE_MS = 15_000;
 
-export interface Work {
+export interface CurrentWork {
   /** The attempts that have started and have no vote yet. */
   running(): number;
   /** All attempts, and the votes that are not settled. */
@@ -34,14 +34,14 @@ export class Heartbeat {
   readonly #context: SessionContext;
   readonly #readLoad: SessionArgs['readLoad'];
   readonly #uplink: Uplink;
-  readonly #work: Work;
+  readonly #work: CurrentWork;
   readonly #isWatched: boolean;
   #isIdle = false;
   #timer: Timer;
   /** The vitals that were last sent on this connection. */
   #reported: Vitals | null = null;
 
-  constructor(context: SessionContext, { vitals, readLoad, bulk }: SessionArgs, uplink: Uplink, work: Work) {
+  constructor(context: SessionContext, { vitals, readLoad, bulk }: SessionArgs, uplink: Uplink, work: CurrentWork) {
     this.vitals = vitals;
     this.isTooHot = isTooHot(vitals, false);
     this.#context = context;

@@ -32,7 +32,7 @@ export interface OutboxOptions {
 }
 
 /** Sends the journal's results to the grid. */
-export interface Outbox {
+export interface ResultOutbox {
   /** Sends what is due. */
   send(): void;
   /** A vote was written; the others of its batch may follow shortly. */
@@ -61,7 +61,7 @@ export interface Outbox {
  *
  * Only the journal survives a restart. Each output is then offered again, and the grid asks for no upload if it already has it.
  */
-export function createOutbox(options: OutboxOptions): Outbox {
+export function createOutbox(options: OutboxOptions): ResultOutbox {
   const { journal, log, now, after, pipe, send, isConnected, upload, refused, outgoing = (vote) => vote } = options;
   /** When each vote was offered or sent in this session. The others are sent as soon as the link accepts them. */
   const sent = new Map<string, number>();

@@ -32,7 +32,7 @@ export function pauseReason({ outsideHours }: Vitals): string {
   return outsideHours === true ? 'its machine is outside its hours' : 'its machine was paused by its owner';
 }
 
-interface Held extends MeasuredAttempt {
+interface SessionAttempt extends MeasuredAttempt {
   readonly lease: WorkerLease | undefined;
   /** Present for a job with `publish`. */
   readonly input: UserInput | undefined;
@@ -72,8 +72,8 @@ export class SessionAttempts {
   readonly #context: SessionContext;
   readonly #args: SessionArgs;
   readonly #parts: Parts;
-  readonly #held = new Map<string, Held>();
-  readonly #queue = new AttemptQueue<Held>();
+  readonly #held = new Map<string, SessionAttempt>();
+  readonly #queue = new AttemptQueue<SessionAttempt>();
   readonly #signer: VoteSigner;
   readonly #owner: AttemptOwner;
 
@@ -130,7 +130,7 @@ export class SessionAttempts {
     return this.#held.get(fenceText(fence))?.ref;
   }
 
-  heldOf(fence: Fence): Held | undefined {
+  heldOf(fence: Fence): SessionAttempt | undefined {
     return this.#held.get(fenceText(fence));
   }
 
@@ -142,7 +142,7 @@ export class SessionAttempts {
     return Array.from(this.#held.values(), ({ command }) => command);
   }
 
-  started(): Held[] {
+  started(): SessionAttempt[] {
     return [...this.#held.values()].filter((held) => !this.#queue.isWaiting(held));
   }
 
@@ -191,7 +191,7 @@ export class SessionAttempts {
     this.conditionChanged();
   }
 
-  displaced(): Held[] {
+  displaced(): SessionAttempt[] {
     return [...this.#held.values()].filter(
       ({ displacement, preemption }) => displacement !== undefined && preemption?.isSuspended === true,
     );
@@ -346,7 +346,7 @@ export class SessionAttempts {
     return (await this.#args.awaitHostSignal?.(maxMs)) === true && !this.isStopping;
   }
 
-  #free(held: Held): void {
+  #free(held: SessionAttempt): void {
     this.#queue.remove(held);
     // Under a limit, the attempts of other jobs may be waiting for these cores.
     for (const job of this.#parts.heartbeat.vitals.limits === undefined ? [held.command.job] : this.#queue.jobs()) this.#advance(job);
@@ -371,13 +371,13 @@ export class SessionAttempts {
   }
 
   #advance(job: string): void {
-    const mayStart = ({ command }: Held): boolean => this.#parts.uplink.isConnected && this.#mayWork(command);
+    const mayStart = ({ command }: SessionAttempt): boolean => this.#parts.uplink.isConnected && this.#mayWork(command);
     const { started, next } = this.#queue.advance(job, mayStart, ({ command }) => this.#fits(command));
     for (const held of started) this.#start(held);
     for (const held of next) held.ref ??= this.#spawn(held, true);
   }
 
-  #start(held: Held): void {
+  #start(held: SessionAttempt): void {
     held.startedAt = this.#context.clock.wall();
     held.ref?.start();
     const ref = (held.ref ??= this.#spawn(held, false));
@@ -402,7 +402,7 @@ export class SessionAttempts {
     this.#preempt(held);
   }
 
-  #spawn(held: Held, isQueued: boolean): AttemptRef {
+  #spawn(held: SessionAttempt, isQueued: boolean): AttemptRef {
     const { command } = held;
     const { fence, job, shard } = command;
     const onStarted = (process: RunningProcess): void => void (held.process = process);
@@ -433,7 +433,7 @@ export class SessionAttempts {
     return ref;
   }
 
-  #preempt({ preemption, command, isFinishing, displacement, hasCheckpoint }: Held): void {
+  #preempt({ preemption, command, isFinishing, displacement, hasCheckpoint }: SessionAttempt): void {
     const { vitals, isTooHot } = this.#parts.heartbeat;
     const order = isFinishing === true ? undefined : displacement;
     const cause = isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : order === undefined ? null : 'displaced';

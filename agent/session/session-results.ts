@@ -7,7 +7,7 @@ import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import type { AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
-import { createOutbox, type Outbox } from './outbox.ts';
+import { createOutbox, type ResultOutbox } from './outbox.ts';
 import type { SessionArgs } from './session-args.ts';
 import type { SessionContext } from './session.protocol.ts';
 import type { Uplink } from './uplink.ts';
@@ -22,7 +22,7 @@ export const CANNOT_WRITE: AttemptFailure = { reason: 'its machine cannot write 
  * The disk is written in the background, because a large result on a slow one could delay the heartbeat too long.
  */
 export class SessionResults {
-  readonly outbox: Outbox;
+  readonly outbox: ResultOutbox;
   readonly #context: SessionContext;
   readonly #args: SessionArgs;
   readonly #uplink: Uplink;

@@ -1,7 +1,7 @@
 import { constants, statSync } from 'node:fs';
 import { type FileHandle, open, readFile } from 'node:fs/promises';
 import path from 'node:path';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
 
 import { pack, unpack } from 'msgpackr';
@@ -21,7 +21,7 @@ import { replaceFile } from './durable-file.ts';
  *
  *   length (u32, little-endian) │ CRC-32 of the body (u32) │ body (MessagePack)
  *
- * A body is a vote with its time, or a mark that changes the state of an earlier vote. The records that arrive in one turn of the event loop,
+ * A body is a vote with its time, or a mark that changes the state of an earlier vote. The records that arrive in one iteration of the event loop,
  * or during a write, share the next write and its flush. Marks alone are not flushed: a lost one only makes the agent send a vote again.
  * When most of the file is obsolete, it is replaced by one with the remaining votes. An erasure replaces it at once.
  */
@@ -70,7 +70,7 @@ export class VoteLog {
   #isClean = false;
   #handle: FileHandle | undefined;
   #group: { readonly bodies: (LoggedVote | Mark)[]; readonly written: Promise<void> } | null = null;
-  readonly #inTurn = oneAtATime();
+  readonly #serially = oneAtATime();
 
   private constructor(file: string, log: Log) {
     this.#file = file;
@@ -115,7 +115,7 @@ export class VoteLog {
 
   /** Null if the vote is removed or damaged. */
   read(key: string): Promise<LoggedVote | null> {
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       const place = this.#places.get(key);
       if (place === undefined) return null;
       const record = Buffer.alloc(place.end - place.start);
@@ -136,7 +136,7 @@ export class VoteLog {
 
   /** Removes the votes of these jobs and their bytes. Returns their keys. If it rejects, the bytes stay until it is called again. */
   erase(jobs: ReadonlySet<string>): Promise<string[]> {
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       const keys = [...this.#places].flatMap(([key, { job }]) => (jobs.has(job) ? [key] : []));
       for (const key of keys) this.#apply({ key, state: 'removed' }, 0);
       if (!this.#hasDebris && ![...jobs].some((job) => this.#jobs.has(job))) return keys;
@@ -149,8 +149,8 @@ export class VoteLog {
   #append(body: LoggedVote | Mark): Promise<void> {
     if (this.#group === null) {
       const bodies: (LoggedVote | Mark)[] = [];
-      const written = this.#inTurn(async () => {
-        await nextTurn();
+      const written = this.#serially(async () => {
+        await yieldToEventLoop();
         this.#group = null;
         await this.#write(bodies);
         if (this.#end > 2 * this.#liveBytes + SLACK_BYTES)
@@ -195,7 +195,7 @@ export class VoteLog {
 
   async #open(): Promise<FileHandle> {
     this.#handle = await open(this.#file, constants.O_WRONLY | constants.O_CREAT, 0o600);
-    setTimeout(() => void this.#inTurn(() => this.#close()), OPEN_MS).unref();
+    setTimeout(() => void this.#serially(() => this.#close()), OPEN_MS).unref();
     return this.#handle;
   }
 

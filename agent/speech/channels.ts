@@ -10,7 +10,7 @@ const SAME_SAMPLES = 0.5;
 /** Two microphones in a room hear the same syllables at different times and levels, so their levels change together. */
 const SAME_CHANGES = 0.35;
 const CHANGE_FRAMES = 5;
-/** Speakers who overlap for less are read together, which keeps the order of their turns. */
+/** Speakers who overlap for less are read together, which keeps the order of their utterances. */
 const MIN_OVERLAP_FRAMES = FRAMES_PER_SECOND;
 
 /** NaN if one of them is silent. */

@@ -10,10 +10,10 @@ import { type Ask, run } from './run.ts';
 const MAX_SESSION_TRIES = 5;
 const FIELDS = ['Seat', 'Class', 'Type', 'State', 'Active', 'IdleHint', 'IdleSinceHint', 'LockedHint', 'TTY', 'User', 'Desktop'] as const;
 
-export type Session = Partial<Record<(typeof FIELDS)[number], string>>;
+export type LoginSession = Partial<Record<(typeof FIELDS)[number], string>>;
 
 /** Null on a machine without logind. */
-export async function readSessions(root = '/', ask: Ask = run): Promise<Session[] | null> {
+export async function readSessions(root = '/', ask: Ask = run): Promise<LoginSession[] | null> {
   for (let tries = 1; ; tries++) {
     const sessions = await listSessions(root);
     if (sessions === null) return null;
@@ -35,20 +35,20 @@ async function listSessions(root: string): Promise<string[] | null> {
 }
 
 /** The text has a block of `Field=value` lines for each session, with an empty line between blocks. */
-function parseSessions(text: string): Session[] {
-  const parse = (block: string): Session => Object.fromEntries(block.split('\n').map((line) => line.trim().split('=')));
+function parseSessions(text: string): LoginSession[] {
+  const parse = (block: string): LoginSession => Object.fromEntries(block.split('\n').map((line) => line.trim().split('=')));
   const sessions = text.split(/\n\s*\n/).map(parse);
   // A session is closing if its user has logged out and left a process behind.
   return sessions.filter(({ State }) => State !== 'closing');
 }
 
-export const isGraphical = ({ Type = '' }: Session): boolean => ['x11', 'wayland', 'mir'].includes(Type);
+export const isGraphical = ({ Type = '' }: LoginSession): boolean => ['x11', 'wayland', 'mir'].includes(Type);
 /** A greeter or a cron job is not a user's session. `user-early` is that of root. */
-export const isUnlockedUser = ({ Class, LockedHint }: Session): boolean =>
+export const isUnlockedUser = ({ Class, LockedHint }: LoginSession): boolean =>
   (Class === 'user' || Class === 'user-early') && LockedHint !== 'yes';
 
 /** A desktop reports its own idleness, which calls and presentations inhibit. A terminal is judged by its last input. */
-export function isInUse(session: Session, root: string, wall: number): boolean {
+export function isInUse(session: LoginSession, root: string, wall: number): boolean {
   if (!isUnlockedUser(session) || session.Active !== 'yes' || session.IdleHint !== 'no') return false;
   if (isGraphical(session)) return true;
   const inputAt = Number(session.IdleSinceHint) / 1_000;

@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import type { Clock } from '#runtime/actor/host.ts';
 
-import { holdReading } from './held-reading.ts';
+import { cacheReading } from './cached-reading.ts';
 import { AWAY_AFTER_MS, byIdleness, hasRecentInput, type Owner } from './idleness.ts';
 import type { Ask } from './run.ts';
 
@@ -17,7 +17,7 @@ export function watchMacUser(clock: Clock, root: string, ask: Ask, sinceInput: (
     ask('ioreg', ['-c', 'IOHIDSystem', '-d', '4'])
       .then(macIdleMs)
       .then(sinceInput, () => -1);
-  const idleMs = holdReading(clock, readInput, (ms) => (ms < 0 ? 0 : AWAY_AFTER_MS - ms));
+  const idleMs = cacheReading(clock, readInput, (ms) => (ms < 0 ? 0 : AWAY_AFTER_MS - ms));
   const outputOf = (program: string, ...args: string[]): Promise<string> => ask(program, args).catch(() => '');
   return async () => {
     if (!(await outputOf('ioreg', '-n', 'Root', '-d', '1')).includes('"IOConsoleLocked" = Yes')) {

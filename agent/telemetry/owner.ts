@@ -1,6 +1,6 @@
 import type { Clock } from '#runtime/actor/host.ts';
 
-import { holdReading, inBackground } from './held-reading.ts';
+import { cacheReading, inBackground } from './cached-reading.ts';
 import { AWAY_AFTER_MS, byIdleness, type Owner } from './idleness.ts';
 import { isInUse, readSessions } from './logind.ts';
 import { watchMacUser } from './mac-user.ts';
@@ -59,7 +59,7 @@ export function watchOwner(options: OwnerOptions): OwnerWatch {
     return session !== 'unwatched' && (await isBusy()) ? 'present' : session;
   }
   // The MSI's service must empty its pipe at each reading.
-  const held = holdReading(clock, read, (owner) => (owner === 'away' || windows || wsl ? 0 : holdsMs()));
+  const held = cacheReading(clock, read, (owner) => (owner === 'away' || windows || wsl ? 0 : holdsMs()));
   return { read: held, isUnattended: () => session === 'away' };
 }
 

@@ -8,7 +8,7 @@ import { IS_SYSTEM_PACKAGE } from '#runtime/programs/locations.js';
 
 import type { GpuWatch } from './gpus/find-gpus.ts';
 import { heatJudge } from './heat.ts';
-import { holdReading, inBackground } from './held-reading.ts';
+import { cacheReading, inBackground } from './cached-reading.ts';
 import { logFullDisk } from './log-full-disk.ts';
 import { readFreeMemory } from './memory.ts';
 import { isMetered } from './metered.ts';
@@ -67,7 +67,7 @@ export function openSensors({ clock, folder, root, gpus, whileInUse, isLocal, lo
   const user = whileInUse ? undefined : watchOwner({ clock, platform, root, windows, wsl });
   const busyCores = platform === 'win32' ? busyCoresMeter() : undefined;
   const readMetered = async (): Promise<boolean> => wsl?.read()?.isMetered ?? isMetered(platform, root);
-  const metered = inBackground(holdReading(clock, readMetered, () => METERED_HOLDS_MS));
+  const metered = inBackground(cacheReading(clock, readMetered, () => METERED_HOLDS_MS));
   const judgeHeat = heatJudge(clock);
   const probeWriting = writeProbe(clock, folder);
   let memoryFreeBytes = 0;
@@ -82,8 +82,8 @@ export function openSensors({ clock, folder, root, gpus, whileInUse, isLocal, lo
     };
   };
   // On a Mac these readings start two programs, so they are also cached while it runs on battery.
-  const held = holdReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
-  const whilePresent = holdReading(clock, held, () => PRESENT_HOLDS_MS);
+  const held = cacheReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
+  const whilePresent = cacheReading(clock, held, () => PRESENT_HOLDS_MS);
   const logged = logFullDisk(folder.root, log);
   return {
     async read(environments) {

@@ -48,7 +48,7 @@ const now = (): number => performance.timeOrigin + performance.now();
 let events: LeaseEvent[] = [];
 let finishing = false;
 
-interface Held {
+interface SimulatedAttempt {
   readonly command: AttemptSpec;
   vote: FromAgent | null;
 }
@@ -56,7 +56,7 @@ interface Held {
 class Agent {
   readonly #number: number;
   readonly #key = generateKeyPair();
-  readonly #held = new Map<string, Held>();
+  readonly #held = new Map<string, SimulatedAttempt>();
   #socket: SocketLike | undefined;
   #isGone = false;
   #link: LinkClient<FromAgent> | undefined;

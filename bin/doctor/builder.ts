@@ -2,12 +2,12 @@ import { canUseCondaForge, INSTALL_PYTHON, NEEDS_PYTHON } from '#agent/builds/co
 import { readCondaSources } from '#agent/builds/sources/conda-sources.ts';
 import { readNpmSources } from '#agent/builds/sources/npm-sources.ts';
 import { readPythonSources } from '#agent/builds/sources/python-sources.ts';
-import { builderMachine, type Machine, SettingsError } from '#agent/builds/sources/settings.ts';
+import { builderMachine, type BuilderMachine, SettingsError } from '#agent/builds/sources/settings.ts';
 
 import { ok, type Verdict, warn } from './finding.ts';
 
 /** Whether this machine could build environments, and from which sources. It contacts none of them. */
-export function checkBuilder(machine: Machine = builderMachine(), hasTools = canUseCondaForge()): Verdict {
+export function checkBuilder(machine: BuilderMachine = builderMachine(), hasTools = canUseCondaForge()): Verdict {
   if (!hasTools) {
     return warn(`as a builder, this machine needs ${NEEDS_PYTHON}; running jobs needs none`, `run ${INSTALL_PYTHON}`);
   }

@@ -31,23 +31,23 @@ const FunctionName = z
   .regex(/^[A-Za-z0-9_.-]+$/);
 const CallId = z.string().min(1).max(100);
 
-/** The feature of agents that take more than 128 tools or calls in a turn, and descriptions of more than 20,000 characters. */
+/** The feature of agents that take more than 128 tools or calls in a message, and descriptions of more than 20,000 characters. */
 export const MANY_TOOLS = 'many-tools';
 
 /** The feature of agents that understand `ToolUse.freeArguments`. */
 export const FREE_ARGUMENTS = 'free-arguments';
 
-/** A call that the assistant made in an earlier turn. `arguments` is JSON text. */
+/** A call that the assistant made in an earlier message. `arguments` is JSON text. */
 export const ToolCall = z.strictObject({ id: CallId, name: FunctionName, arguments: Text });
 export type ToolCall = z.infer<typeof ToolCall>;
 
-/** One turn. Only assistant messages have `toolCalls` and `thoughts`; only tool messages have a `toolCallId`. */
+/** One message. Only assistant messages have `toolCalls` and `thoughts`; only tool messages have a `toolCallId`. */
 export const ChatMessage = z.strictObject({
   role: z.enum(['system', 'user', 'assistant', 'tool']),
   content: Text,
   toolCalls: z.array(ToolCall).optional(),
   toolCallId: CallId.optional(),
-  /** The assistant's reasoning in this turn. Only with `thinking`; the chat template decides how much of it the model sees again. */
+  /** The assistant's reasoning in this message. Only with `thinking`; the chat template decides how much of it the model sees again. */
   thoughts: Text.optional(),
   /** In user and tool messages, ordered by position. Only for agents with the feature `images`. */
   images: z.array(ChatImage).min(1).max(MAX_IMAGES).optional(),

@@ -8,20 +8,20 @@ import { principalOfPool } from '#store/principal.ts';
 import type { DeviceRow } from '#store/rows.ts';
 
 import { machinesWanted, observe, type ScaledPool, whyUnserved } from './scaling-rules.ts';
-import { idleNodeOf, type Waiting, type WaitingSources, watchWaitingWork } from './waiting-work.ts';
+import { idleNodeOf, type WaitingItem, type WaitingSources, watchWaitingWork } from './waiting-work.ts';
 import { withSleepers } from './wake-rules.ts';
 
 /** An autoscaler or a temporary device that has been silent for this long is taken to have ended. */
 const SILENT_MS = 60_000;
 
-const sumOf = (work: readonly Waiting[]): number => work.reduce((sum, { count }) => sum + count, 0);
+const sumOf = (work: readonly WaitingItem[]): number => work.reduce((sum, { count }) => sum + count, 0);
 
 /**
  * The demand of each pool, and the grid's side of its autoscaler. A machine counts against the bound from the creation of its token, so the
  * autoscaler itself needs no state.
  */
 export class PoolDemand implements DemandService {
-  readonly waiting: () => Promise<readonly Waiting[]>;
+  readonly waiting: () => Promise<readonly WaitingItem[]>;
   readonly #sources: WaitingSources;
   readonly #devices: Pick<DeviceService, 'find'>;
 
@@ -86,7 +86,7 @@ export class PoolDemand implements DemandService {
   }
 
   /** Adds to the reason of work that lacks a machine what the waker and the autoscalers of its pools are doing about that. */
-  readonly explain = async (plain: JobWait, work: Waiting, rules: PoolRules, devices: readonly DeviceRow[] = []): Promise<JobWait> => {
+  readonly explain = async (plain: JobWait, work: WaitingItem, rules: PoolRules, devices: readonly DeviceRow[] = []): Promise<JobWait> => {
     const { job } = work;
     const now = this.#sources.clock.wall();
     const wait = withSleepers(plain, work, devices, rules);

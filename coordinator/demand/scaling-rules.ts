@@ -1,7 +1,7 @@
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import type { Autoscaler } from '#store/pools.ts';
 
-import type { Waiting } from './waiting-work.ts';
+import type { WaitingItem } from './waiting-work.ts';
 
 /** How many machines an autoscaler should request, as pure functions. Times are in ms. */
 
@@ -22,7 +22,7 @@ export interface ScaledPool {
 }
 
 /** Why the pool's machines do not help this work; null if they may. The text continues "its machines". */
-export function whyUnserved({ name, autoscaler, sample, builds }: ScaledPool, work: Waiting, now: number): string | null {
+export function whyUnserved({ name, autoscaler, sample, builds }: ScaledPool, work: WaitingItem, now: number): string | null {
   if (work.needsTrust) return 'are not trusted';
   if (work.isBuild && !builds) return `may not build environments (corpgrid pools set ${name} --temporary-builders on)`;
   if (sample !== undefined && work.capacityOf(sample) === 0) return `do not meet the requirements (corpgrid devices ${sample.device})`;
@@ -34,7 +34,7 @@ export function whyUnserved({ name, autoscaler, sample, builds }: ScaledPool, wo
 export function observe(
   before: Autoscaler,
   isWorking: ReadonlyMap<string, boolean>,
-  work: readonly Waiting[],
+  work: readonly WaitingItem[],
   now: number,
 ): Pick<Autoscaler, 'unused' | 'declined'> {
   const waiting = new Set(work.flatMap(({ job }) => job ?? []));
@@ -57,7 +57,7 @@ export function observe(
 }
 
 /** @param work what the pool's machines may serve */
-export function machinesWanted({ autoscaler, sample }: ScaledPool, work: readonly Waiting[]): number {
+export function machinesWanted({ autoscaler, sample }: ScaledPool, work: readonly WaitingItem[]): number {
   const { max, requested, machines, unused, declined } = autoscaler;
   // Another machine would stay idle too.
   if (Object.values(unused).some((one) => one !== null)) return 0;

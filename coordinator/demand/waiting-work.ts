@@ -16,7 +16,7 @@ import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
 /** The shards of a job, or the requests for a model, that wait only for a machine. Calls and entities' turns travel in shards. */
-export interface Waiting {
+export interface WaitingItem {
   readonly job?: string;
   readonly tenant: string;
   readonly count: number;
@@ -58,7 +58,7 @@ export function idleNodeOf(row: DeviceRow, rules: PoolRules): FleetNode | undefi
   });
 }
 
-export function waitingShards(job: string, demand: Demand, count: number): Waiting {
+export function waitingShards(job: string, demand: Demand, count: number): WaitingItem {
   const { scope, isBuild, cores, memoryMiB, gpus } = demand;
   return {
     job,
@@ -79,7 +79,7 @@ export function waitingShards(job: string, demand: Demand, count: number): Waiti
 }
 
 /** Requests that were refused lately count too, because their clients will try again, until a replica for them is ready or loading. */
-export async function waitingRequests(store: Store, report: PoolReport): Promise<Waiting[]> {
+export async function waitingRequests(store: Store, report: PoolReport): Promise<WaitingItem[]> {
   const { unserved = [], overflow = [], settings, stored, minBytes, replicas } = report;
   if (stored === null || unserved.length + overflow.length === 0) return [];
   const live = replicas.filter(({ state, reason }) => state !== 'offered' && reason === undefined).map(({ device }) => device);
@@ -104,12 +104,12 @@ export async function waitingRequests(store: Store, report: PoolReport): Promise
 }
 
 /** Returns a function that reads the waiting work of the whole grid. Its callers share a reading. */
-export function watchWaitingWork(sources: WaitingSources): () => Promise<readonly Waiting[]> {
+export function watchWaitingWork(sources: WaitingSources): () => Promise<readonly WaitingItem[]> {
   const { store, placement, models, clock } = sources;
   const jobs = new Map<string, { readonly outline: JobOutline; readonly demand: Demand; readonly kind: string }>();
   let lacksMachine = new Map<string, boolean>();
   let checkedAt = 0;
-  let all: readonly Waiting[] = [];
+  let all: readonly WaitingItem[] = [];
 
   async function load(running: ReadonlyMap<string, number>): Promise<void> {
     for (const id of jobs.keys()) if (!running.has(id)) jobs.delete(id);
@@ -121,7 +121,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
     }
   }
 
-  async function readShards(): Promise<Waiting[]> {
+  async function readShards(): Promise<WaitingItem[]> {
     const attempts = await placement.attemptCounts(undefined, SLOW_ASK);
     await load(attempts);
     if (jobs.size === 0) return [];
@@ -130,7 +130,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
       lacksMachine = new Map();
       checkedAt = clock.now();
     }
-    const found: Waiting[] = [];
+    const found: WaitingItem[] = [];
     for (const [id, { outline, demand, kind }] of jobs) {
       const counts = tallies.get(id)?.counts;
       const held = attempts.get(id) ?? 0;

@@ -5,7 +5,7 @@ import type { JobWait } from '#contract/jobs/why-pending.ts';
 import type { PoolRules } from '#contract/pools/pool-rules.ts';
 import type { DeviceRow, SleepNote } from '#store/rows.ts';
 
-import { idleNodeOf, limitsOf, type Waiting } from './waiting-work.ts';
+import { idleNodeOf, limitsOf, type WaitingItem } from './waiting-work.ts';
 
 /** Which sleeping machines may be woken, and through which agents, as pure functions. */
 
@@ -64,7 +64,7 @@ export function barsAt(now: number, rules: PoolRules): (sleeper: Sleeper) => str
 }
 
 /** Adds to the reason of a job that lacks a machine what happens to the sleeping machines that could run it. */
-export function withSleepers(wait: JobWait, work: Waiting, devices: readonly DeviceRow[], rules: PoolRules): JobWait {
+export function withSleepers(wait: JobWait, work: WaitingItem, devices: readonly DeviceRow[], rules: PoolRules): JobWait {
   const states = devices.flatMap((row) => {
     const node = isSleeper(row) && idleNodeOf(row, rules);
     return (node && work.capacityOf(node) > 0 && sleepOf(row)) || [];

@@ -8,7 +8,7 @@ import type { Log } from '#runtime/observe/log.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { idleNodeOf, type Waiting } from './waiting-work.ts';
+import { idleNodeOf, type WaitingItem } from './waiting-work.ts';
 import { barsAt, isSleeper, routesAmong, type Sleeper } from './wake-rules.ts';
 
 /**
@@ -32,14 +32,14 @@ interface WakerArgs {
   readonly store: Store;
   /** Of all coordinators. */
   readonly devices: DevicesRef;
-  readonly waiting: () => Promise<readonly Waiting[]>;
+  readonly waiting: () => Promise<readonly WaitingItem[]>;
   /** True for one coordinator at a time. */
   readonly isLeader: () => boolean;
   readonly log: Pick<Log, 'warn'>;
 }
 
 interface Need {
-  work: Waiting;
+  work: WaitingItem;
   /** What no machine has been found for in this poll. */
   left: number;
   /** If a woken machine takes none of the work, as when a quorum needs another owner, the next one is woken ever later. */

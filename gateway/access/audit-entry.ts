@@ -5,7 +5,7 @@ import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 import type { NewAuditEvent } from '#store/access-log.ts';
 
 /** A request or socket event that was answered. */
-export interface Answered {
+export interface AnsweredRequest {
   readonly action: string;
   readonly requestId: string;
   readonly address: string | undefined;
@@ -79,7 +79,7 @@ const MAX_TEXT_LENGTH = 200;
 const SECRET = /(cg_[0-9A-Za-z]{16}_|cg[ts]_(?:tmp_)?)[0-9A-Za-z]{16,}/g;
 
 /** The entry of the audit log, without its time. */
-export function auditEntry(answered: Answered): Omit<NewAuditEvent, 'at'> {
+export function auditEntry(answered: AnsweredRequest): Omit<NewAuditEvent, 'at'> {
   const { action, requestId, by, parameter, status, identity } = answered;
   // The body of a refused request was not validated.
   const [body, response] = status < 400 ? [fieldsOf(answered.body), fieldsOf(answered.response)] : [{}, {}];
@@ -114,7 +114,7 @@ export function auditEntry(answered: Answered): Omit<NewAuditEvent, 'at'> {
 }
 
 /** An admin's action belongs to the tenant that it affects, and otherwise to the grid. */
-function tenantOf({ by, action, owner }: Answered, response: Fields): string | null {
+function tenantOf({ by, action, owner }: AnsweredRequest, response: Fields): string | null {
   if (by !== undefined && (by.role !== 'admin' || action.includes(' /v1/'))) return by.tenant;
   return owner ?? (typeof response['tenant'] === 'string' ? response['tenant'] : null);
 }

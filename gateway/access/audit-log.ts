@@ -2,7 +2,7 @@ import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { AccessLogMethods, NewAuditEvent } from '#store/access-log.ts';
 
-import { type Answered, auditEntry } from './audit-entry.ts';
+import { type AnsweredRequest, auditEntry } from './audit-entry.ts';
 
 const EVENTS_PER_WRITE = 500;
 const RETRY_MS = 1_000;
@@ -30,7 +30,7 @@ export class AuditLog {
   }
 
   /** Failures of unidentified callers are not recorded, because anyone can cause them. */
-  record(answered: Answered): void {
+  record(answered: AnsweredRequest): void {
     const event = { ...auditEntry(answered), at: this.#host.clock.wall() };
     if (event.status >= 400 && (event.actor === null || !this.#countFailure(event))) return;
     if (this.#isClosed || this.#pending.length >= MAX_PENDING) return this.#spill(event);

@@ -10,11 +10,11 @@ import type { GatewayArgs } from '../context.ts';
 import { clientAddress } from '../http/client-address.ts';
 import { bearerOf, whenClosed } from '../http/requests.ts';
 import { routeNameOf } from '../http/router.ts';
-import type { Answered } from './audit-entry.ts';
+import type { AnsweredRequest } from './audit-entry.ts';
 import type { AuditLog } from './audit-log.ts';
 import { changesState, denial, takesKey } from './permissions.ts';
 
-type Draft = { -readonly [Field in 'action' | 'by' | 'parameter' | 'owner' | 'response' | 'identity']?: Answered[Field] };
+type Draft = { -readonly [Field in 'action' | 'by' | 'parameter' | 'owner' | 'response' | 'identity']?: AnsweredRequest[Field] };
 
 /** The audit entries of requests that have not been answered yet. */
 const drafts = new WeakMap<FastifyRequest, Draft>();

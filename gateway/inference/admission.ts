@@ -3,7 +3,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Store } from '#store/store.ts';
 
-import { KeyMeter, untilNextMonth, type Admission, type Demand } from './key-limits.ts';
+import { KeyMeter, untilNextMonth, type LimitDecision, type LimitCost } from './key-limits.ts';
 
 /** How often limits and usage sums are read again, and so how soon a change takes effect. */
 const READ_AGAIN_MS = 5_000;
@@ -11,9 +11,9 @@ const SUMS_AGAIN_MS = 60_000;
 
 /** A request that was refused for the limits of its key. */
 export class RateLimited extends GridError {
-  readonly admission: Admission;
+  readonly admission: LimitDecision;
 
-  constructor(message: string, admission: Admission) {
+  constructor(message: string, admission: LimitDecision) {
     super('BUSY', message);
     this.admission = admission;
   }
@@ -78,7 +78,7 @@ export class AdmissionControl {
     return this.#take(meter, { requests, tokens: meter.limits.tokensPerMinute === null ? 0 : (estimate?.() ?? null) });
   }
 
-  #take(meter: KeyMeter, demand: Demand, onSettled?: () => void): Admitted {
+  #take(meter: KeyMeter, demand: LimitCost, onSettled?: () => void): Admitted {
     const admission = meter.admit(demand, this.#clock.now(), this.#clock.wall());
     if (!admission.allowed) throw new RateLimited(messageOf(admission, meter, demand), admission);
     let settled = false;
@@ -128,7 +128,7 @@ export class AdmissionControl {
   }
 }
 
-function messageOf({ limit, retryAfterMs }: Admission, { limits, monthUsed }: KeyMeter, { tokens, budgeted = 0 }: Demand): string {
+function messageOf({ limit, retryAfterMs }: LimitDecision, { limits, monthUsed }: KeyMeter, { tokens, budgeted = 0 }: LimitCost): string {
   const wait = `Please try again in ${Math.max(1, Math.ceil(retryAfterMs / 1_000))} s.`;
   if (limit === 'budget' && tokens !== null && budgeted > 0) {
     const left = Math.max(0, (limits.monthlyTokens ?? 0) - monthUsed - (budgeted - tokens));

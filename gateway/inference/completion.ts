@@ -13,7 +13,16 @@ import { fitConversation } from './fit-conversation.ts';
 import { sendWhole, type Whole } from './http-reply.ts';
 import { ignoredHeader, SCHEMA_HEADER } from './ignored-header.ts';
 import { withPlainImages } from './image-conversion/plain-images.ts';
-import { admitAndParse, admitToModel, type Call, findModel, type InferenceContext, NamedBody, nowInSeconds, receiptIds } from './intake.ts';
+import {
+  admitAndParse,
+  admitToModel,
+  type EndpointCall,
+  findModel,
+  type InferenceContext,
+  NamedBody,
+  nowInSeconds,
+  receiptIds,
+} from './intake.ts';
 import { type KeptStreams, MAX_CHOICES } from './kept-streams.ts';
 import { type Reply, type ReplySink, startReply } from './reply.ts';
 import { mayCallTools } from './request/chat-request.ts';
@@ -43,7 +52,12 @@ interface Accepted<Parsed = Completion> {
  *
  * @throws the errors that occur before generation starts; the route's error handler formats them
  */
-export async function serveCompletion(context: StreamingContext, dialect: Dialect, call: Call, reply: FastifyReply): Promise<FastifyReply> {
+export async function serveCompletion(
+  context: StreamingContext,
+  dialect: Dialect,
+  call: EndpointCall,
+  reply: FastifyReply,
+): Promise<FastifyReply> {
   const accepted = await accept(context, dialect, call);
   if (!accepted.completion.stream) return sendWhole(reply, startWhole(accepted));
   await startStream(context, accepted, call, reply).over;
@@ -55,15 +69,15 @@ export async function serveCompletion(context: StreamingContext, dialect: Dialec
  *
  * @throws as `serveCompletion`
  */
-export async function completeWhole(context: InferenceContext, dialect: Dialect<WholeCompletion>, call: Call): Promise<Whole> {
+export async function completeWhole(context: InferenceContext, dialect: Dialect<WholeCompletion>, call: EndpointCall): Promise<Whole> {
   return startWhole(await accept(context, dialect, call));
 }
 
 /** Parses the request for the model that will answer it. */
-async function parseForModel<Parsed extends WholeCompletion>(context: InferenceContext, dialect: Dialect<Parsed>, asked: Call) {
+async function parseForModel<Parsed extends WholeCompletion>(context: InferenceContext, dialect: Dialect<Parsed>, asked: EndpointCall) {
   const newSeed = (): number => Math.floor(context.args.host.random() * 0x1_0000_0000);
   const named = NamedBody.safeParse(asked.body).data;
-  function parse(call: Call, found: FoundModel | null, isFallback = false) {
+  function parse(call: EndpointCall, found: FoundModel | null, isFallback = false) {
     const sampling = defaultsFor(
       dialect.samplingField === undefined ? named : named?.[dialect.samplingField],
       found?.settings?.sampling ?? {},
@@ -89,7 +103,7 @@ async function parseForModel<Parsed extends WholeCompletion>(context: InferenceC
 async function accept<Parsed extends WholeCompletion>(
   context: InferenceContext,
   dialect: Dialect<Parsed>,
-  asked: Call,
+  asked: EndpointCall,
 ): Promise<Accepted<Parsed>> {
   const { args } = context;
   const { completion, known, defaults, call, isFallback } = await admitAndParse(context, asked, () =>
@@ -97,7 +111,7 @@ async function accept<Parsed extends WholeCompletion>(
   );
   const instructed = completion.requests.map((request) => withChatSettings(request, known));
   const fitting =
-    completion.dropsOldTurns === true && known !== null
+    completion.dropsOldMessages === true && known !== null
       ? await Promise.all(instructed.map((request) => fitConversation(context, call, known, request)))
       : instructed;
   const ignored = [...(completion.ignored ?? [])];
@@ -167,7 +181,7 @@ function startWhole({ completion, headers, formatError, start }: Accepted<WholeC
   };
 }
 
-function startStream({ args, streams }: StreamingContext, accepted: Accepted, call: Call, reply: FastifyReply): EventStream {
+function startStream({ args, streams }: StreamingContext, accepted: Accepted, call: EndpointCall, reply: FastifyReply): EventStream {
   const { completion, choices, headers, formatError, start } = accepted;
   const { id, resumeState, framing = 'server-sent-events' } = completion;
   const first = completion.renderEvents(0);

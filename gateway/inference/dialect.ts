@@ -3,7 +3,7 @@ import type { GenerationRequest, TokenLogprob } from '#contract/inference/genera
 import type { ModelKind } from '#contract/inference/model-kind.ts';
 import type { SamplingDefaults } from '#contract/inference/model-settings.ts';
 
-import type { Call } from './intake.ts';
+import type { EndpointCall } from './intake.ts';
 import type { ReplyUsage } from './reply.ts';
 import type { Tier } from './tier.ts';
 
@@ -15,7 +15,7 @@ export interface Dialect<Parsed extends WholeCompletion = Completion> {
   /** The field of a request body that holds its sampling values. Default: they are at the top level. */
   readonly samplingField?: string;
   /** @throws GridError for an invalid request */
-  parse(call: Call, defaults: RequestDefaults): Parsed;
+  parse(call: EndpointCall, defaults: RequestDefaults): Parsed;
   /** Formats any thrown value, including the typed errors of `errors.ts` and `RateLimited`. Must not reveal the details of a defect. */
   formatError(error: unknown, requestId: string): HttpReply;
 }
@@ -56,8 +56,8 @@ export interface Completion {
   readonly stream: boolean;
   /** Default: server-sent events. */
   readonly framing?: Framing;
-  /** A conversation that exceeds the context loses its oldest turns instead of being refused (see fit-conversation.ts). */
-  readonly dropsOldTurns?: boolean;
+  /** A conversation that exceeds the context loses its oldest messages instead of being refused (see fit-conversation.ts). */
+  readonly dropsOldMessages?: boolean;
   /** The value whose JSON size estimates the prompt tokens for rate limits. Default: the request body. */
   readonly prompt?: unknown;
   /** The request fields that have no effect, as paths such as `messages[].id`. The core lists them in `x-corpgrid-ignored`. */

@@ -1,4 +1,4 @@
-import type { Failure } from '#actors/generation/generation-work.ts';
+import type { WorkFailure } from '#actors/generation/generation-work.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { asRefusal } from '#runtime/database/connection-errors.ts';
 import { GridError, isListed, statusOf } from '#runtime/errors.ts';
@@ -7,13 +7,13 @@ import { GridError, isListed, statusOf } from '#runtime/errors.ts';
 
 /** No replica of the model can serve the request; the client has to change it. */
 export class ModelRefused extends GridError {
-  readonly failure: Failure;
+  readonly failure: WorkFailure;
   /** The model's context, in tokens. */
   readonly contextSize: number;
   /** The request has a list of inputs that are read one by one, and `failure.reason` names the one at fault. */
   readonly isList: boolean;
 
-  constructor(failure: Failure, contextSize: number, isList = false) {
+  constructor(failure: WorkFailure, contextSize: number, isList = false) {
     super('BAD_REQUEST', failure.reason);
     this.failure = failure;
     this.contextSize = contextSize;

@@ -7,7 +7,7 @@ import { generatesText } from '#contract/inference/model-kind.ts';
 import { type DeviceLimits, permits } from '#contract/inference/model-settings.ts';
 
 import type { WholeCompletion } from './dialect.ts';
-import { type Call, findModel, type InferenceContext } from './intake.ts';
+import { type EndpointCall, findModel, type InferenceContext } from './intake.ts';
 import { type Tier, waitingAs } from './tier.ts';
 
 /** A model that is still loading after this time counts as available. No keep-alive is sent meanwhile, and proxies allow about 60 s. */
@@ -19,7 +19,7 @@ const PROBE_MS = 25_000;
  */
 export async function fallbackFor(
   context: InferenceContext,
-  call: Call,
+  call: EndpointCall,
   named: FoundModel,
   { requests, scoring, tier }: WholeCompletion,
 ): Promise<{ readonly found: FoundModel; readonly by: Principal } | null> {

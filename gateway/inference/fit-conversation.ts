@@ -2,7 +2,7 @@ import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { imagesOf, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 
-import type { Call, InferenceContext } from './intake.ts';
+import type { EndpointCall, InferenceContext } from './intake.ts';
 import { promptTask, startTask } from './task.ts';
 
 /** The largest share of the context that is kept free for the reply. */
@@ -12,14 +12,14 @@ const MAX_COUNTS = 4;
 const USUAL_TOKEN_BYTES = 4;
 
 /**
- * Drops the oldest turns of a conversation until it leaves room for a reply. System messages and the last turn of the user always stay. A
+ * Drops the oldest messages of a conversation until it leaves room for a reply. System messages and the last message of the user always stay. A
  * conversation whose tokens cannot be counted, as for the model of an upstream, is returned as it is.
  *
  * @throws RateLimited
  */
 export async function fitConversation(
   context: InferenceContext,
-  call: Call,
+  call: EndpointCall,
   { model }: FoundModel,
   request: GenerationRequest,
 ): Promise<GenerationRequest> {
@@ -33,14 +33,14 @@ export async function fitConversation(
     const bytes = messages.reduce((sum, message) => sum + bytesOf(message), Buffer.byteLength(JSON.stringify(toolUse ?? null)));
     const imageTokens = imagesOf(fitted).length * USUAL_IMAGE_TOKENS;
     // A token has at least one byte, so a short conversation needs no count.
-    if (bytes + imageTokens <= limit || turnStarts(messages).length === 0) break;
+    if (bytes + imageTokens <= limit || exchangeStarts(messages).length === 0) break;
     const tokens = await countTokens(context, call, model.name, fitted);
     if (tokens === undefined || tokens + imageTokens <= limit) break;
     const tokensOf = (message: ChatMessage): number =>
       (bytesOf(message) * tokens) / bytes + (message.images?.length ?? 0) * USUAL_IMAGE_TOKENS;
     const excess = tokens + imageTokens - limit;
-    const turnTokens = messages.reduce((sum, message) => sum + (message.role === 'system' ? 0 : tokensOf(message)), 0);
-    stable ??= stableStarts(all, 1 - excess / turnTokens);
+    const exchangeTokens = messages.reduce((sum, message) => sum + (message.role === 'system' ? 0 : tokensOf(message)), 0);
+    stable ??= stableStarts(all, 1 - excess / exchangeTokens);
     const first = firstFitting(all, start, excess, tokensOf);
     start = stable.find((at) => at >= first) ?? first;
     fitted = { ...request, messages: all.filter(({ role }, at) => role === 'system' || at >= start) };
@@ -53,13 +53,13 @@ function bytesOf({ images: _images, ...message }: ChatMessage): number {
 }
 
 /** Where a shorter conversation may start. A cut at a message of the user keeps each tool call with its result. */
-function turnStarts(messages: readonly ChatMessage[]): number[] {
+function exchangeStarts(messages: readonly ChatMessage[]): number[] {
   const first = messages.findIndex(({ role }) => role !== 'system');
   return messages.flatMap(({ role }, at) => (role === 'user' && at > first ? [at] : []));
 }
 
 /**
- * The starts that a growing conversation uses for many turns each, since every new start makes the model read it again. They are the turns
+ * The starts that a growing conversation uses for many requests each, since every new start makes the model read it again. They are the messages
  * that contain a multiple of a step, counted in bytes from the first message. The step is a quarter to a half of what fits. It is a power
  * of two, so that it rarely changes with the estimate.
  *
@@ -73,14 +73,14 @@ function stableStarts(messages: readonly ChatMessage[], share: number): number[]
   });
   const step = 2 ** Math.floor(Math.log2(Math.max(1, (total * share) / 2)));
   const stepsBefore = (at: number): number => Math.floor((ends[at - 1] ?? 0) / step);
-  return turnStarts(messages).filter((at, n, starts) => stepsBefore(starts[n + 1] ?? at) > stepsBefore(at));
+  return exchangeStarts(messages).filter((at, n, starts) => stepsBefore(starts[n + 1] ?? at) > stepsBefore(at));
 }
 
 /** The first start that drops `excess` more tokens than `from` does, or else the last. */
 function firstFitting(messages: readonly ChatMessage[], from: number, excess: number, tokensOf: (message: ChatMessage) => number): number {
   let start = from;
   let dropped = 0;
-  for (const next of turnStarts(messages).filter((at) => at > from)) {
+  for (const next of exchangeStarts(messages).filter((at) => at > from)) {
     if (dropped >= excess) break;
     for (const message of messages.slice(start, next)) if (message.role !== 'system') dropped += tokensOf(message);
     start = next;
@@ -88,7 +88,12 @@ function firstFitting(messages: readonly ChatMessage[], from: number, excess: nu
   return start;
 }
 
-async function countTokens(context: InferenceContext, call: Call, model: string, request: GenerationRequest): Promise<number | undefined> {
+async function countTokens(
+  context: InferenceContext,
+  call: EndpointCall,
+  model: string,
+  request: GenerationRequest,
+): Promise<number | undefined> {
   let count: number | undefined;
   const ended = { status: 200, body: {} };
   // The completion reserves the prompt's tokens, and reports a failure of the model.

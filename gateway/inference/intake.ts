@@ -24,7 +24,7 @@ export interface InferenceContext {
 }
 
 /** A request to an endpoint: an HTTP request or a line of a batch. */
-export interface Call {
+export interface EndpointCall {
   readonly by: Principal;
   readonly body: unknown;
   /** A UUID. It also names the first choice, so the id that the client sees finds the receipt and the log lines. */
@@ -46,7 +46,7 @@ export interface Entered {
  */
 export async function admitAndParse<T>(
   { admission }: InferenceContext,
-  { by, body }: Call,
+  { by, body }: EndpointCall,
   parse: (body: unknown) => T | Promise<T>,
 ): Promise<T> {
   await admission.admit(by, () => 0);
@@ -77,7 +77,7 @@ export const NamedBody = z.looseObject({ model: z.string().max(200) });
  */
 export async function admitToModel(
   context: InferenceContext,
-  { by, body, images = [] }: Call & { readonly images?: readonly ChatImage[] },
+  { by, body, images = [] }: EndpointCall & { readonly images?: readonly ChatImage[] },
   model: string | FoundModel,
   outputTokens: number,
 ): Promise<Entered> {
@@ -110,7 +110,7 @@ export function nowInSeconds({ args }: InferenceContext): number {
 /** Creates one receipt id per choice, and the header that lists the first of them. */
 export function receiptIds(
   { args }: InferenceContext,
-  { requestId }: Call,
+  { requestId }: EndpointCall,
   count: number,
 ): { names: string[]; headers: Record<string, string> } {
   const names = [requestId];

@@ -12,7 +12,7 @@ interface Bucket {
   at: number;
 }
 
-export interface Admission {
+export interface LimitDecision {
   readonly allowed: boolean;
   /** The time after which a retry may succeed. */
   readonly retryAfterMs: number;
@@ -22,7 +22,7 @@ export interface Admission {
   readonly headers: Readonly<Record<string, string>>;
 }
 
-export interface Demand {
+export interface LimitCost {
   readonly requests: 0 | 1;
   /** Null skips the token bucket. */
   readonly tokens: number | null;
@@ -66,9 +66,9 @@ export class KeyMeter {
    * Takes requests and their estimated tokens from the buckets, or says when to retry. A request that exceeds a whole minute's tokens is
    * admitted when the bucket is full, because it could never run otherwise.
    */
-  admit({ requests, tokens, budgeted = 0 }: Demand, now: number, wall: number): Admission {
+  admit({ requests, tokens, budgeted = 0 }: LimitCost, now: number, wall: number): LimitDecision {
     const { requestsPerMinute, tokensPerMinute, monthlyTokens } = this.limits;
-    let refusal: Pick<Admission, 'limit' | 'retryAfterMs'> | null = null;
+    let refusal: Pick<LimitDecision, 'limit' | 'retryAfterMs'> | null = null;
     if (requestsPerMinute !== null) {
       refill(this.#requests, requestsPerMinute, now);
       if (this.#requests.left < requests)

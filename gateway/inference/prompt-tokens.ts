@@ -7,7 +7,7 @@ import { GridError } from '#runtime/errors.ts';
 import { withChatSettings } from './chat-settings.ts';
 import type { HttpReply } from './dialect.ts';
 import type { Whole } from './http-reply.ts';
-import { admitAndParse, type Call, findModel, type InferenceContext, NamedBody } from './intake.ts';
+import { admitAndParse, type EndpointCall, findModel, type InferenceContext, NamedBody } from './intake.ts';
 import { promptTask, startTask } from './task.ts';
 
 /** The endpoints that run a model's chat template or tokenizer, and generate nothing. */
@@ -22,7 +22,11 @@ export interface TokenizerWork {
 }
 
 /** As `admitAndParse`, for a conversation: an image is a note in the prompt of a model that cannot read it. */
-export function admitConversation<T>(context: InferenceContext, call: Call, parse: (body: unknown, images?: ImageInput) => T): Promise<T> {
+export function admitConversation<T>(
+  context: InferenceContext,
+  call: EndpointCall,
+  parse: (body: unknown, images?: ImageInput) => T,
+): Promise<T> {
   return admitAndParse(context, call, async (body) => {
     const named = NamedBody.safeParse(body).data;
     return parse(body, named && (await findModel(context, call.by, named.model))?.images);
@@ -38,7 +42,11 @@ export function promptWork(
 }
 
 /** @throws as `startTask` */
-export async function startTokenizer(context: InferenceContext, call: Call, { render, task, ...work }: TokenizerWork): Promise<Whole> {
+export async function startTokenizer(
+  context: InferenceContext,
+  call: EndpointCall,
+  { render, task, ...work }: TokenizerWork,
+): Promise<Whole> {
   let body: object | undefined;
   return startTask(context, call, {
     ...work,

@@ -1,5 +1,5 @@
 import type { GenerationResult, GenerationSink } from '#actors/generation/generation-sink.ts';
-import type { Failure } from '#actors/generation/generation-work.ts';
+import type { WorkFailure } from '#actors/generation/generation-work.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { atLevelOne } from '#actors/generation/legacy/older-work.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
@@ -58,7 +58,7 @@ export interface OpenReplyOptions {
   readonly n: number;
   readonly sink: ReplySink;
   /** Creates the error for a request that the model refuses. */
-  readonly refused: (why: Failure) => Error;
+  readonly refused: (why: WorkFailure) => Error;
 }
 
 export interface ReplyOptions extends Pick<GenerationSink, 'downgraded'> {
@@ -160,7 +160,7 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
 /** Starts every choice of a reply as a generation of its own. */
 export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options: ReplyOptions): Reply {
   const { by, found, requests, n, sink, answers, resumeState } = options;
-  const refused = (why: Failure): Error => new ModelRefused(why, found.model.contextSize);
+  const refused = (why: WorkFailure): Error => new ModelRefused(why, found.model.contextSize);
   const reply = openReply({ choices: requests.length * n, n, sink, refused });
   requests.forEach((asked, prompt) => {
     // A completion that needs agents of version 0.2.0, as its author or its auditors, gets their form from the start.

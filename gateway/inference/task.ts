@@ -6,7 +6,7 @@ import type { HttpReply } from './dialect.ts';
 import { ModelRefused, requestCancelled } from './errors.ts';
 import type { Whole } from './http-reply.ts';
 import { ignoredHeader } from './ignored-header.ts';
-import { admitToModel, type Call, type InferenceContext } from './intake.ts';
+import { admitToModel, type EndpointCall, type InferenceContext } from './intake.ts';
 import { type Tier, tierFor, waitingAs } from './tier.ts';
 
 /** Work on a model whose result is numbers, such as embeddings and rerank scores, with the dialect's renderers. */
@@ -32,7 +32,7 @@ export function promptTask(request: GenerationRequest): ModelTask {
 }
 
 /** @throws as `admitToModel` */
-export async function startTask(context: InferenceContext, call: Call, task: Task): Promise<Whole> {
+export async function startTask(context: InferenceContext, call: EndpointCall, task: Task): Promise<Whole> {
   const { found, admitted } = await admitToModel(context, call, task.model, 0);
   const { promise, resolve } = Promise.withResolvers<{ readonly promptTokens: number } | { readonly error: unknown }>();
   const headers = { ...admitted.headers, ...ignoredHeader(task.ignored) };

@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 
 import { type WebSocket, WebSocketServer } from 'ws';
 
-import { holdSession } from '#actors/device/held-session.ts';
+import { bufferSession } from '#actors/device/buffered-session.ts';
 import { withSharedFeatures } from '#actors/device/shared-features.ts';
 import { laneOfCommand } from '#contract/agent/agent-lanes.ts';
 import { GRID_LINK_LIMITS } from '#contract/agent/agent-limits.ts';
@@ -29,7 +29,7 @@ const PEER_PATH = '/peer';
 const SOCKET_IO_PATH = '/socket.io/';
 const MAX_PAYLOAD = largestFrame();
 /**
- * Node accepts one connection per turn of the event loop, so a reconnecting fleet arrives one agent at a time. Handshakes within this time
+ * Node accepts one connection per iteration of the event loop, so a reconnecting fleet arrives one agent at a time. Handshakes within this time
  * continue together, and share the store's statements that look devices up and open their sessions.
  */
 const HANDSHAKE_BATCH_MS = 50;
@@ -75,7 +75,7 @@ export function openAgentSocket(server: Server, args: GatewayArgs): { close(): P
         return session.close('the hello contains U+0000 or invalid Unicode');
       }
       // Without the copy, each decoded string would keep the text of the whole hello in memory.
-      devices.opened({ session: holdSession(session), hello: withSharedFeatures(structuredClone(hello.data)) });
+      devices.opened({ session: bufferSession(session), hello: withSharedFeatures(structuredClone(hello.data)) });
     },
   });
 

@@ -6,7 +6,7 @@ import { type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runt
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { ByteRange } from '#runtime/objects/objects.ts';
 
-import { recordsOf, type Report, type ResultRecord, UnreadResult } from './result-records.ts';
+import { recordsOf, type ReportLoss, type ResultRecord, UnreadResult } from './result-records.ts';
 
 /** Parsing more would hold up the coordinator's other work. */
 const MAX_RESULT_BYTES = MIB;
@@ -34,7 +34,7 @@ async function verified(chunks: AsyncIterable<Uint8Array>, { sha256 }: ObjectRef
 export async function readResult(
   { output, outputBase64, outputPatterns }: ShardReport,
   open: OpenStored,
-  report: Report,
+  report: ReportLoss,
 ): Promise<ResultRecord[]> {
   if (output === null) return [];
   const read: Read = async function* (range) {
@@ -62,7 +62,7 @@ async function listFiles(read: Read, { size }: ObjectRef): Promise<(FileEntry & 
   }
 }
 
-async function readDeclared(read: Read, output: ObjectRef, report: Report): Promise<ResultRecord[]> {
+async function readDeclared(read: Read, output: ObjectRef, report: ReportLoss): Promise<ResultRecord[]> {
   const files = await listFiles(read, output);
   const contentsOf = (file: (typeof files)[number]): Promise<Buffer> =>
     verified(read({ first: file.first, last: file.first + file.size - 1 }), file);

@@ -22,7 +22,7 @@ const MAX_NAME_LENGTH = 500;
 const MAX_DAMAGED_LINES = 10_000;
 
 /** Takes a description of what the records lack. */
-export type Report = (loss: string) => void;
+export type ReportLoss = (loss: string) => void;
 
 /** The result has no place in a table. The message says why. */
 export class UnreadResult extends Error {}
@@ -76,7 +76,7 @@ function isData(line: string, isAfterRecords: boolean): boolean {
 }
 
 /** Objects and arrays of objects that start and end with a line. `isNamed`: the file's name says that it has no messages between them. */
-function jsonRecords(text: string, isNamed: boolean, report: Report): ResultRecord[] | null {
+function jsonRecords(text: string, isNamed: boolean, report: ReportLoss): ResultRecord[] | null {
   const whole = parseJson(text);
   if (whole !== undefined) return objectsOf(whole)?.map((object) => flatten(object)) ?? null;
   const lines = text.trimEnd().split('\n');
@@ -156,14 +156,14 @@ function csvRecords(text: string, isNamed: boolean): ResultRecord[] | null {
 }
 
 /** `name` is the path of a declared output, and empty for a standard output. @throws UnreadResult */
-export function recordsOf(bytes: Uint8Array, name: string, report: Report): ResultRecord[] {
+export function recordsOf(bytes: Uint8Array, name: string, report: ReportLoss): ResultRecord[] {
   const what = name === '' ? 'the result' : name;
   if (bytes.includes(0)) throw new UnreadResult(`${what} is not UTF-8 text`);
   // Not `trim`: a tab at either end may belong to an empty cell.
   const lines = new TextDecoder().decode(bytes).replaceAll('\r\n', '\n');
   const text = lines.trim();
   if (text === '') return [];
-  const reportHere: Report = (loss) => report(`${what}: ${loss}`);
+  const reportHere: ReportLoss = (loss) => report(`${what}: ${loss}`);
   if (!isUtf8(bytes)) reportHere('bytes that are not UTF-8 were replaced');
   const isTable = /\.[ct]sv$/i.test(name);
   const isJson = /^[{[]/.test(text) && /[}\]]$/.test(text) && !isTable;

@@ -100,7 +100,7 @@ export async function uploadChunks({ url, list, read, send, recover, onProgress 
       answer = await send(requestFor(known));
     } catch (error) {
       if (readErrors.length > 0) throw readErrors[0];
-      // Waiting for a turn is no failure.
+      // Waiting for admission is no failure.
       await recover(error, error instanceof GridError && error.code === 'BUSY' ? Math.max(1, failures) : (failures += 1));
       // Only the grid knows how much of the part has arrived.
       if (known.state === 'wants') known = { state: 'working', session: known.session, position: known.start };

@@ -8,7 +8,7 @@ import { Messaging, type NodeObserver } from './messaging.ts';
 import { createOwnership, type Ownership } from './ownership.ts';
 import type { LinkStatus } from './peers.ts';
 import { isStandby } from './serving-side.ts';
-import { Standing } from './standing.ts';
+import { ServingStatus } from './serving-status.ts';
 
 /**
  * What this node knows about the nodes and partitions. A member polls the database every second (less often when alone), and at once when
@@ -19,7 +19,7 @@ export class ClusterView implements NodeObserver {
   readonly failures: FailureDetector;
   readonly messaging: Messaging;
   readonly ownership: Ownership;
-  readonly standing: Standing;
+  readonly servingStatus: ServingStatus;
   readonly #options: ClusterOptions;
   readonly #times: ClusterTimes;
   readonly #membership: Membership;
@@ -37,7 +37,7 @@ export class ClusterView implements NodeObserver {
     this.#membership = membership;
     this.messaging = new Messaging(options, membership, this);
     const { peers, router } = this.messaging;
-    this.standing = new Standing(options, membership, this.messaging);
+    this.servingStatus = new ServingStatus(options, membership, this.messaging);
     this.failures = createFailureDetector({
       clock: host.clock,
       me: node.id,
@@ -77,7 +77,7 @@ export class ClusterView implements NodeObserver {
 
   linkChanged({ failure }: LinkStatus): void {
     if (failure === null) this.poll();
-    else this.standing.review(this.#nodes);
+    else this.servingStatus.review(this.#nodes);
   }
 
   sawEpoch(partition: number, epoch: number): void {
@@ -108,7 +108,7 @@ export class ClusterView implements NodeObserver {
       })
       .finally(() => {
         this.#polling = undefined;
-        this.standing.review(this.#nodes);
+        this.servingStatus.review(this.#nodes);
         this.#schedule();
         if (!this.#pollsAgain) return;
         this.#pollsAgain = false;
@@ -147,10 +147,10 @@ export class ClusterView implements NodeObserver {
     // A node that is no longer listed finds that out from its lease, and takes nothing until then.
     if (!this.#lists(current)) return;
     this.#reportOutdated(partitions);
-    const { rows, candidates } = await this.standing.settle(current, nodes);
+    const { rows, candidates } = await this.servingStatus.settle(current, nodes);
     if (this.#membership.incarnation !== current) return;
     this.#nodes = this.#nodes.map((one) => rows.find(({ id }) => id === one.id) ?? one);
-    this.standing.review(this.#nodes);
+    this.servingStatus.review(this.#nodes);
     await this.ownership.reconcile(current, candidates, partitions, this.epochs);
     this.#isSettled = true;
   }

@@ -63,7 +63,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     lost: () => router.died(),
     expelled() {
       view.cancelNextPoll();
-      view.standing.review(view.nodes);
+      view.servingStatus.review(view.nodes);
       return ownership.loseAll();
     },
     rejoined: () => view.poll(),
@@ -98,23 +98,24 @@ export function createCluster(options: ClusterOptions): Cluster {
       if (membership.graceLeftMs > 0) await pause(host, membership.graceLeftMs).then(() => view.poll());
       await view.polling;
       const deadline = host.clock.now() + START_MS;
-      while (view.standing.standby !== null && !membership.isLeaving() && host.clock.now() < deadline) await pause(host, START_POLL_MS);
+      while (view.servingStatus.standby !== null && !membership.isLeaving() && host.clock.now() < deadline)
+        await pause(host, START_POLL_MS);
       await view.polling;
     },
     tell: (kind, id, name, payload) => router.tell(kind, id, name, payload),
     ask: (kind, id, name, payload, timeoutMs) => router.ask(kind, id, name, payload, timeoutMs),
     get peers() {
-      return peers.ids.filter((id) => view.standing.peers.includes(id));
+      return peers.ids.filter((id) => view.servingStatus.peers.includes(id));
     },
     get nodes() {
       return view.nodes;
     },
     get standby() {
-      return view.standing.standby;
+      return view.servingStatus.standby;
     },
-    onStandby: (callback) => void view.standing.listeners.push(callback),
-    contact: view.standing.contact,
-    storage: view.standing.storage,
+    onStandby: (callback) => void view.servingStatus.listeners.push(callback),
+    contact: view.servingStatus.contact,
+    storage: view.servingStatus.storage,
     answers: (peer) => peers.answers(peer),
     accept: (socket) => peers.accept(socket),
     get isHeld() {

@@ -11,7 +11,7 @@ import type { Cancellable, Host } from '#runtime/actor/host.ts';
  *
  * The deadline counts from before the renewal was sent, so it precedes the database's deadline whatever the latency was.
  */
-export interface Lease {
+export interface NodeLease {
   readonly state: 'held' | 'overdue' | 'lost' | 'ended';
   /** Returns whether the lease is held. It reads the clock, so call it once per dispatcher slice and not per message. */
   check(): boolean;
@@ -35,9 +35,9 @@ export interface LeaseOptions {
 /** A renewal that failed is tried again after this long. */
 const RETRY_MS = 250;
 
-export function startLease(options: LeaseOptions): Lease {
+export function startLease(options: LeaseOptions): NodeLease {
   const { host, ttlMs, renewMs, marginMs } = options;
-  let state: Lease['state'] = 'held';
+  let state: NodeLease['state'] = 'held';
   let deadline = options.since + ttlMs - marginMs;
   let next: Cancellable = host.scheduler.after(renewMs, renew);
   let alarm: Cancellable = host.scheduler.after(deadline - host.clock.now(), () => void check());

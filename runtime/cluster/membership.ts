@@ -2,7 +2,7 @@ import type { Cancellable } from '#runtime/actor/host.ts';
 
 import type { ClusterOptions, ClusterTimes } from './cluster-options.ts';
 import type { NodeIncarnation } from './cluster-store.ts';
-import { type Lease, startLease } from './lease.ts';
+import { type NodeLease, startLease } from './lease.ts';
 
 export interface MembershipEvents {
   /** The lease is valid again. */
@@ -28,7 +28,7 @@ export class Membership {
   readonly #events: MembershipEvents;
   #state: 'outside' | 'member' | 'leaving' = 'outside';
   #incarnation: NodeIncarnation | undefined;
-  #lease: Lease | undefined;
+  #lease: NodeLease | undefined;
   #rejoin: Cancellable | undefined;
   #joining: Promise<void> | undefined;
   #judgeAfter = 0;
@@ -52,7 +52,7 @@ export class Membership {
     return this.#incarnation;
   }
 
-  get lease(): Lease['state'] | undefined {
+  get lease(): NodeLease['state'] | undefined {
     return this.#lease?.state;
   }
 

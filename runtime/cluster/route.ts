@@ -22,7 +22,7 @@ export interface RouteOptions extends Pick<CourierOptions, 'peers'> {
 const CAPACITY = 4_096;
 
 /** This node's view of one partition, and the messages that wait for it. router.ts describes the states. */
-export class Route {
+export class PartitionRoute {
   readonly #partition: number;
   readonly #options: RouteOptions;
   readonly #courier: Courier;

@@ -4,7 +4,7 @@ import { currentContext } from '#runtime/observe/trace-context.ts';
 import { partitionOfEntity } from './assignment.ts';
 import { Courier, type CourierOptions, type Envelope } from './courier.ts';
 import type { EntityMessage, NodeMessage } from './node-message.ts';
-import { type LocalPartition, Route, type RouteOptions } from './route.ts';
+import { type LocalPartition, PartitionRoute, type RouteOptions } from './route.ts';
 
 /**
  * Routes messages to entities, on whichever node owns their partition. This node sees a partition as:
@@ -68,9 +68,9 @@ export function createRouter(options: RouterOptions): Router {
   const counts = { sent: 0, received: 0 };
   let probes = 0;
   const nextProbe = (): number => (probes += 1);
-  const routes = Array.from({ length: options.partitions }, (_, partition) => new Route(partition, options, courier, nextProbe));
+  const routes = Array.from({ length: options.partitions }, (_, partition) => new PartitionRoute(partition, options, courier, nextProbe));
 
-  function routeOf(partition: number): Route {
+  function routeOf(partition: number): PartitionRoute {
     const route = routes[partition];
     if (route === undefined) throw new RangeError(`there is no partition ${partition}`);
     return route;

@@ -6,7 +6,7 @@ import { isRetryable, type RetryOptions, withDatabaseRetry } from './connection-
 /**
  * Group commit: many callers share one commit at a time, and each gets its result only when its change is durable.
  *
- * States: `idle` → (a change arrives, with all others of the same turn) → `committing` → (the commit ends) → `gathering`, while the queued
+ * States: `idle` → (a change arrives, with all others of the same event-loop iteration) → `committing` → (the commit ends) → `gathering`, while the queued
  * changes are fewer than a batch and younger than `maxDelayMs` → `committing` again, or `idle` if nothing is queued. So a single change is
  * not delayed, and under load the batches grow: what arrives during one commit forms the next. `close` commits what is queued and accepts
  * no more. Nothing is persisted here.

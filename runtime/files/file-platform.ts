@@ -77,7 +77,7 @@ export interface FilePlatform {
   readonly isAscii: (bytes: Uint8Array) => boolean;
   readonly isUtf8: (bytes: Uint8Array) => boolean;
   /** Lets signal handlers and timers run. */
-  readonly nextTurn: () => Promise<void>;
+  readonly yieldToEventLoop: () => Promise<void>;
 }
 
 // Windows has neither flag.
@@ -116,7 +116,7 @@ const node: FilePlatform = {
   sha256Of: (bytes) => crypto.hash('sha256', bytes),
   isAscii: isAsciiBytes,
   isUtf8: isUtf8Bytes,
-  nextTurn: () => setImmediate(),
+  yieldToEventLoop: () => setImmediate(),
 };
 
 export const {
@@ -139,5 +139,5 @@ export const {
   sha256Of,
   isAscii,
   isUtf8,
-  nextTurn,
+  yieldToEventLoop,
 } = node;

@@ -47,12 +47,12 @@ export interface AttemptOptions {
   readonly onFailed: (error: unknown) => void;
 }
 
-export interface Attempt {
+export interface ConnectionAttempt {
   /** Aborts the attempt without calling any callback. */
   cancel(): void;
 }
 
-export function createAttempt(options: AttemptOptions): Attempt {
+export function createAttempt(options: AttemptOptions): ConnectionAttempt {
   const { host, limits, versions, key, serverKey, entropy } = options;
   let over = false;
   let socket: SocketLike | undefined;

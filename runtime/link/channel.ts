@@ -29,7 +29,7 @@ import { LinkViolation } from './violation.ts';
  * - silently, by `close` or `abandon` on this side.
  */
 export interface Channel {
-  /** Schedules a flush for the next turn of the event loop, or sooner if much is queued. */
+  /** Schedules a flush for the next iteration of the event loop, or sooner if much is queued. */
   requestFlush(): void;
   receive(data: Uint8Array): void;
   socketClosed(): void;
@@ -110,7 +110,7 @@ class OpenChannel implements Channel {
   #sentFrames = 0;
   #receivedFrames = 0;
   #flushRequested = false;
-  /** Enough control messages are queued to flush before the next turn of the event loop. */
+  /** Enough control messages are queued to flush before the next iteration of the event loop. */
   #promptly = false;
 
   /** Frames with data or with pieces of a large message that the peer has not confirmed yet. */

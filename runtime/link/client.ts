@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 
 import type { Admission } from '#runtime/actor/ref.ts';
 
-import { type Attempt, type AttemptOptions, createAttempt } from './attempt.ts';
+import { type ConnectionAttempt, type AttemptOptions, createAttempt } from './attempt.ts';
 import type { Down } from './channel.ts';
 import { createConversation, windowsOf } from './conversation.ts';
 import { Dialer, LiveSocket } from './dialer.ts';
@@ -117,7 +117,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     }
   }
 
-  function attempt(): Attempt {
+  function attempt(): ConnectionAttempt {
     return createAttempt({
       host,
       limits,

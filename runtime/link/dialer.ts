@@ -1,7 +1,7 @@
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
-import type { Attempt } from './attempt.ts';
+import type { ConnectionAttempt } from './attempt.ts';
 import type { Channel } from './channel.ts';
 import type { Receiver } from './server-handshake.ts';
 import type { LinkLimits } from './limits.ts';
@@ -11,14 +11,14 @@ import type { SocketLike } from './socket.ts';
 export class Dialer {
   readonly #host: Host;
   readonly #limits: LinkLimits;
-  readonly #start: () => Attempt;
-  #attempt: Attempt | undefined;
+  readonly #start: () => ConnectionAttempt;
+  #attempt: ConnectionAttempt | undefined;
   #retry: Cancellable | undefined;
   #failures = 0;
   #refusals = 0;
   #openedAt = 0;
 
-  constructor(host: Host, limits: LinkLimits, start: () => Attempt) {
+  constructor(host: Host, limits: LinkLimits, start: () => ConnectionAttempt) {
     this.#host = host;
     this.#limits = limits;
     this.#start = start;

@@ -5,7 +5,7 @@ import { LinkViolation } from './violation.ts';
 /** The sender estimates sizes, and the table of a message's large bodies adds to that estimate. */
 const SLACK_BYTES = 64 * 1024;
 
-interface Held {
+interface InboxEntry {
   readonly bytes: number;
   consumed: boolean;
 }
@@ -19,7 +19,7 @@ export class Inbox {
   #last = 0;
   #consumed = 0;
   /** Delivered and not consumed, from number `#consumed + 1` on; those before `#head` are done. */
-  #held: Held[] = [];
+  #held: InboxEntry[] = [];
   #head = 0;
   #heldBytes = 0;
   /** The large message being received. It survives its connection, and the next one continues it. */

@@ -15,7 +15,7 @@ import { LinkViolation } from './violation.ts';
 export const BODY_BYTES = 16 * 1024;
 export const PREFIX_BYTES = 8;
 
-export type Place = readonly [path: readonly (string | number)[], bytes: number];
+export type BinaryPosition = readonly [path: readonly (string | number)[], bytes: number];
 
 /** Reads a large message piece by piece. */
 export interface LargeMessage {
@@ -27,7 +27,7 @@ export interface LargeMessage {
 /** The message's bytes from `offset` on. Throws `LinkViolation` if the peer cannot have received that many. */
 export function openLargeMessage(message: unknown, offset: number): LargeMessage {
   const bodies: Uint8Array[] = [];
-  const places: Place[] = [];
+  const places: BinaryPosition[] = [];
   const head = createCodec().encode([detach(message, [0], bodies, places), places]);
   const total = bodies.reduce((sum, body) => sum + body.length, PREFIX_BYTES + head.length);
   if (offset >= total) throw new LinkViolation(`The peer claims ${offset} bytes of a message that has ${total}.`);
@@ -69,7 +69,7 @@ export function openLargeMessage(message: unknown, offset: number): LargeMessage
  * Returns the message without its large byte arrays. Containers of such arrays are copied, and the rest is shared. `path` leads to the
  * value.
  */
-function detach(value: unknown, path: (string | number)[], bodies: Uint8Array[], places: Place[]): unknown {
+function detach(value: unknown, path: (string | number)[], bodies: Uint8Array[], places: BinaryPosition[]): unknown {
   if (typeof value !== 'object' || value === null) return value;
   if (value instanceof Uint8Array) {
     if (value.length < BODY_BYTES) return value;

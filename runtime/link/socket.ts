@@ -3,7 +3,7 @@
  * simulated network.
  *
  * A socket delivers each message whole and in order, or it closes. It may also become half-open, which the link detects with its own pings.
- * `onMessage` and `onClose` are each called once, in the turn in which the socket is handed over.
+ * `onMessage` and `onClose` are each called once, in the event-loop iteration in which the socket is handed over.
  */
 export interface SocketLike {
   /**

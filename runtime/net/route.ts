@@ -48,7 +48,7 @@ export interface Endpoint {
   readonly refusal: (isLocal: boolean) => Error;
 }
 
-export type Route =
+export type NetworkRoute =
   | { readonly kind: 'direct'; readonly addresses: readonly string[]; readonly port: number }
   | { readonly kind: 'upstream'; readonly proxy: URL };
 
@@ -63,7 +63,7 @@ export async function findRoute(
   scheme: 'http' | 'https',
   policy: NetworkPolicy,
   network: Network,
-): Promise<Route | Refusal> {
+): Promise<NetworkRoute | Refusal> {
   // The name is checked first, because a DNS query can carry data out too.
   const limit = policy.scopeFor(target);
   if (limit === null) return { kind: 'host', target };

@@ -94,7 +94,7 @@ class TimingWheel {
   /** Moves the cursor, and moves the entries whose deadline has passed to `due`. */
   advance(now: number, due: PresenceEntry[]): void {
     const target = Math.floor(now / this.#tickMs);
-    // After a long pause, one full turn checks every entry.
+    // After a long pause, one full rotation checks every entry.
     this.#cursor = Math.max(this.#cursor, target - this.#buckets.length);
     while (this.#cursor < target) {
       this.#cursor++;
@@ -112,7 +112,7 @@ class TimingWheel {
   }
 
   #place(entry: Entry): void {
-    // Never the cursor's own bucket, which was already checked, nor a full turn ahead, which is the same bucket.
+    // Never the cursor's own bucket, which was already checked, nor a full rotation ahead, which is the same bucket.
     const tick = Math.min(Math.max(Math.ceil(entry.deadline / this.#tickMs), this.#cursor + 1), this.#cursor + this.#buckets.length - 1);
     entry.bucket?.delete(entry);
     entry.bucket = this.#bucketAt(tick);

@@ -59,7 +59,7 @@ export function virtualHost(seed: number, { isolated = false }: VirtualHostOptio
   };
 
   /** Runs what has yielded, or else the next timer that is due by `end`. False: there is neither. */
-  function turn(end: number): boolean {
+  function runNext(end: number): boolean {
     if (yields.length > 0) {
       if (++rounds > MAX_ROUNDS) throw new Error('the host does not settle: a task keeps yielding');
       const due = yields;
@@ -75,9 +75,9 @@ export function virtualHost(seed: number, { isolated = false }: VirtualHostOptio
     return true;
   }
 
-  /** Returns false if the event loop has to turn before more can run. */
-  function turns(end: number): boolean {
-    while (turn(end)) {
+  /** Returns false if the event loop needs an iteration before more can run. */
+  function runMany(end: number): boolean {
+    while (runNext(end)) {
       if (!isolated) return false;
       runMicrotasks();
     }
@@ -89,7 +89,7 @@ export function virtualHost(seed: number, { isolated = false }: VirtualHostOptio
     new Promise((resolve, reject) => {
       function go(): void {
         try {
-          if (turns(end)) resolve();
+          if (runMany(end)) resolve();
           else setImmediate(go);
         } catch (error) {
           reject(error);

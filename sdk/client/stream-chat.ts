@@ -6,7 +6,7 @@ import { FALLBACK_HEADER } from '#contract/inference/model-settings.ts';
 
 import { bytesOf, type GridClient } from './grid-client.ts';
 
-export interface ChatTurn {
+export interface TextMessage {
   readonly role: 'system' | 'user' | 'assistant';
   readonly content: string;
 }
@@ -14,7 +14,7 @@ export interface ChatTurn {
 /** The body of a request to `/v1/chat/completions`. Further fields, such as `temperature`, are sent as they are. */
 export interface ChatRequest {
   readonly model: string;
-  readonly messages: readonly ChatTurn[];
+  readonly messages: readonly TextMessage[];
   readonly [field: string]: unknown;
 }
 

@@ -79,8 +79,8 @@ function llama3Factors(scaling: Scaling, base: number, headSize: number): Float3
   const high = scaling.high_freq_factor ?? missing('high_freq_factor');
   const original = scaling.original_max_position_embeddings ?? missing('original_max_position_embeddings');
   return Float32Array.from({ length: headSize / 2 }, (_, pair) => {
-    const turns = original / (2 * Math.PI * base ** ((2 * pair) / headSize));
-    const kept = turns <= low ? 0 : turns >= high ? 1 : (turns - low) / (high - low);
+    const rotations = original / (2 * Math.PI * base ** ((2 * pair) / headSize));
+    const kept = rotations <= low ? 0 : rotations >= high ? 1 : (rotations - low) / (high - low);
     return 1 / (kept + (1 - kept) / factor);
   });
 }

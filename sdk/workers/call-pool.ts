@@ -153,7 +153,7 @@ export class CallPool {
     return size;
   }
 
-  /** Waits for the other calls of this turn of the event loop. */
+  /** Waits for the other calls of this iteration of the event loop. */
   #planFlush(): void {
     if (this.#isFlushPlanned) return;
     this.#isFlushPlanned = true;

@@ -78,7 +78,7 @@ export function withinParallelCapacity(candidates: readonly Candidate[], capacit
   });
 }
 
-export interface Admitted {
+export interface AdmittedCandidate {
   readonly candidate: Candidate;
   readonly device: string;
   readonly machineClass?: string;
@@ -101,7 +101,7 @@ export function admissible(
   candidates: readonly Candidate[],
   { devices, classes, takeAny, quotas }: Admission,
   assignments: readonly Assignment[],
-): readonly Admitted[] {
+): readonly AdmittedCandidate[] {
   const offered = new Set(devices);
   const open = new Map(
     candidates.map((candidate) => [

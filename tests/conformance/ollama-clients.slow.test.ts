@@ -106,8 +106,8 @@ it('a long conversation is shortened with the model’s own tokenizer', async ()
   expect(await grid.corpgrid('models', 'pull', await hubModel(SMOL, 'Q8_0'), '--name', 'short', '--context', '256')).toMatchObject({
     code: 0,
   });
-  const turns = Array.from({ length: 100 }, (_, at) => ({ role: at % 2 === 0 ? 'user' : 'assistant', content: `Message ${at}.` }));
-  const body = { model: 'short', messages: [...turns, ...messages], options, stream: false };
+  const history = Array.from({ length: 100 }, (_, at) => ({ role: at % 2 === 0 ? 'user' : 'assistant', content: `Message ${at}.` }));
+  const body = { model: 'short', messages: [...history, ...messages], options, stream: false };
   const [fitted] = (await ask(proxy.url, '/api/chat', body)).objects;
   expect(fitted.prompt_eval_count).toBeGreaterThan(150);
   expect(fitted.prompt_eval_count).toBeLessThanOrEqual(256 - options.num_predict);

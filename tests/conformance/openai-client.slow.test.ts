@@ -259,7 +259,7 @@ describe('the official openai client', () => {
     expect(cut).toMatchObject({ status: 'incomplete', incomplete_details: { reason: 'max_output_tokens' } });
   });
 
-  it('calls functions and follows schemas in the Responses API, over several turns', async () => {
+  it('calls functions and follows schemas in the Responses API, over several requests', async () => {
     const tools = [{ type: 'function' as const, name: 'add', parameters: ADD.function.parameters ?? {}, strict: true }];
     const input: OpenAI.Responses.ResponseInput = [{ role: 'user', content: [{ type: 'input_text', text: 'add' }] }];
     const first = await openai.responses.create({ model: SCRIPTED, input, tools });

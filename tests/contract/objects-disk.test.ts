@@ -344,10 +344,10 @@ describe('the disk store with bad requests and faults', () => {
     socket.write(`PUT ${target} HTTP/1.1\r\nHost: x\r\nContent-Length: ${ref.size}\r\n\r\n`);
     socket.write(body.subarray(0, 50_000));
     const uploads = join(disk.folder, 'tmp');
-    const turn = (): Promise<void> => new Promise((done) => setImmediate(done));
-    while (readdirSync(uploads).length === 0) await turn();
+    const tick = (): Promise<void> => new Promise((done) => setImmediate(done));
+    while (readdirSync(uploads).length === 0) await tick();
     socket.destroy();
-    while (readdirSync(uploads).length > 0) await turn();
+    while (readdirSync(uploads).length > 0) await tick();
     expect(await storedFiles()).toEqual([]);
     expect(await disk.objects.put(body, ref)).toEqual(ref);
   });

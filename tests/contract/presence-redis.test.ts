@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { inspect } from 'node:util';
 
 import { Redis } from 'ioredis';
@@ -67,7 +67,7 @@ async function makeCoordinator(
     for (let i = 0; i < 3; i++) {
       // Replies arrive in request order. A lost connection has none pending.
       await client.ping().catch(() => undefined);
-      await nextTurn();
+      await yieldToEventLoop();
       await host.settle();
     }
   };
@@ -235,7 +235,7 @@ describe('when Redis fails', () => {
   async function until(what: string, check: () => boolean | Promise<boolean>): Promise<void> {
     await waitUntil(what, async () => {
       await test.host.advance(POLL_MS);
-      await nextTurn();
+      await yieldToEventLoop();
       return check();
     });
   }
@@ -386,7 +386,7 @@ describe('when Redis fails', () => {
     await direct.flushall();
     await waitUntil('the orphan is known', async () => {
       await asked.host.advance(POLL_MS);
-      await nextTurn();
+      await yieldToEventLoop();
       return (await stored('orphan')) !== null;
     });
     expect(calls).toBe(3);

@@ -30,11 +30,11 @@ export function usePostgres(): void {
   afterAll(() => databases.close());
 }
 
-/** Yields for a seeded number of turns at every statement, row and commit. */
+/** Yields for a seeded number of ticks at every statement, row and commit. */
 function pauses(seed: number): Pace {
   const random = seededRandom(seed);
   return async () => {
-    for (let turns = random() < 0.5 ? 0 : Math.floor(random() * 30); turns > 0; turns--) await Promise.resolve();
+    for (let ticks = random() < 0.5 ? 0 : Math.floor(random() * 30); ticks > 0; ticks--) await Promise.resolve();
   };
 }
 

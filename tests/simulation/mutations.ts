@@ -54,8 +54,8 @@ export const MUTATIONS: readonly KnownMutation[] = [
     world: 'grid',
     seed: 2,
     file: 'actors/quorum/vote-counter.ts',
-    find: '    turns.hold(index);\n\n',
-    replace: "      turns.hold(index);\n      vote.from.voteSettled({ fence: message.fence, outcome: 'accepted' });\n",
+    find: '    voteOrder.hold(index);\n\n',
+    replace: "      voteOrder.hold(index);\n      vote.from.voteSettled({ fence: message.fence, outcome: 'accepted' });\n",
   },
   {
     name: 'an agent does not resend the votes that a failover has lost',

@@ -1,4 +1,4 @@
-/** A request of the shape that Claude Code sends to `/v1/messages?beta=true` in the second turn of a session. The texts are invented. */
+/** A request of the shape that Claude Code sends to `/v1/messages?beta=true` in the second request of a session. The texts are invented. */
 
 export const CLAUDE_CODE_HEADERS = {
   'anthropic-version': '2023-06-01',

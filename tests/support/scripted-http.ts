@@ -49,7 +49,7 @@ export function events(data: readonly unknown[], how: 'ends' | 'cut' | 'open' = 
     response.writeHead(200, { 'content-type': 'text/event-stream' });
     response.write(asEvents(data));
     if (how === 'ends') response.end();
-    // Wait one turn of the event loop, so that the events are sent first.
+    // Wait one iteration of the event loop, so that the events are sent first.
     else if (how === 'cut') setImmediate(() => response.destroy());
   };
 }

@@ -18,7 +18,7 @@ export interface ScriptedSocket extends GridSocket {
 
 /** Runs the promise callbacks that a reply has triggered. */
 const settle = async (): Promise<void> => {
-  for (let turn = 0; turn < 10; turn++) await Promise.resolve();
+  for (let tick = 0; tick < 10; tick++) await Promise.resolve();
 };
 
 export function scriptedSocket(initial: Connection = { phase: 'connected', lagMs: 1 }): ScriptedSocket {

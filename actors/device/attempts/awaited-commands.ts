@@ -4,7 +4,7 @@ import { fenceText, type Fence } from '#contract/primitives.ts';
 import type { AttemptMemory } from '#contract/agent/auto-memory.ts';
 
 /** A lease, and the fields of its command that placement decides. */
-export interface Grant extends Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> {
+export interface GrantedLease extends Pick<AttemptSpec, 'fence' | 'job' | 'gpus' | 'slots'> {
   readonly scope: JobScope;
   readonly memory?: AttemptMemory | undefined;
 }
@@ -19,9 +19,9 @@ interface Marks {
 
 /** Leases that placement has counted, but whose command the job has not sent yet. */
 export class AwaitedCommands {
-  readonly #leases = new Map<string, Grant & Marks>();
+  readonly #leases = new Map<string, GrantedLease & Marks>();
 
-  add(grants: readonly Grant[]): void {
+  add(grants: readonly GrantedLease[]): void {
     for (const grant of grants) this.#leases.set(fenceText(grant.fence), grant);
   }
 
@@ -36,7 +36,7 @@ export class AwaitedCommands {
   }
 
   /** Stops waiting for this lease's command. Returns undefined if it was not awaited. */
-  take(fence: Fence): (Grant & Marks) | undefined {
+  take(fence: Fence): (GrantedLease & Marks) | undefined {
     const grant = this.#leases.get(fenceText(fence));
     this.#leases.delete(fenceText(fence));
     return grant;

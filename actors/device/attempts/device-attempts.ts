@@ -17,7 +17,7 @@ import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 
 import { commandFor, lacksChunks, RECALL, refusalOf, STOP_EPOCHS } from '../agent-features.ts';
 import { attemptEndOf, isCrowdedOut } from './attempt-ends.ts';
-import { AwaitedCommands, type Grant } from './awaited-commands.ts';
+import { AwaitedCommands, type GrantedLease } from './awaited-commands.ts';
 import { type CommandBatcher, type CommandBatcherOptions, createCommandBatcher } from './command-batcher.ts';
 import { type DeviceGate, NOT_ALLOWED } from '../device-gate.ts';
 import type { StopOrder, VoteOutcome } from '../device.protocol.ts';
@@ -155,7 +155,7 @@ export class DeviceAttempts {
     return strays;
   }
 
-  leased(grants: readonly Grant[]): void {
+  leased(grants: readonly GrantedLease[]): void {
     this.#awaited.add(grants);
     this.#options.after(COMMAND_TIMEOUT_MS, () => this.#abandon(grants.map(({ fence }) => fence)));
   }
@@ -424,7 +424,7 @@ export class DeviceAttempts {
   }
 }
 
-function memoryFields({ limits, about }: AttemptSpec, memory: Grant['memory']): Pick<AttemptSpec, 'limits' | 'about'> | undefined {
+function memoryFields({ limits, about }: AttemptSpec, memory: GrantedLease['memory']): Pick<AttemptSpec, 'limits' | 'about'> | undefined {
   return memory && { limits: { ...limits, memoryMiB: memory.limitMiB }, about: about && { ...about, memoryMiB: memory.reservedMiB } };
 }
 

@@ -5,10 +5,10 @@ import type { AttemptMemory } from '#contract/agent/auto-memory.ts';
 
 import type { ResourceSeries } from '../resource-series.ts';
 
-export type Offer = Extract<FromAgent, { type: 'offer' }>;
+export type OfferMessage = Extract<FromAgent, { type: 'offer' }>;
 
 /** An agent's message that its job must answer. */
-export type PendingMessage = VoteMessage | VotesMessage | Offer;
+export type PendingMessage = VoteMessage | VotesMessage | OfferMessage;
 
 export interface HeldAttempt {
   readonly job: string;

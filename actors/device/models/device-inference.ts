@@ -92,7 +92,7 @@ export class DeviceInference {
     const { models } = args.hello.capabilities;
     const sender = { device: status.row.id, ref: context.self };
     this.announce();
-    this.generations.turn(status.condition.stay);
+    this.generations.setStay(status.condition.stay);
     if (models.length > 0) args.models().offered({ ...sender, models });
     for (const { model, isHead } of this.stages.held) if (isHead) args.models().foundHead({ ...sender, model });
   }
@@ -137,7 +137,7 @@ export class DeviceInference {
     }
     this.stages.conditionChanged();
     this.announce();
-    this.generations.turn(condition.stay);
+    this.generations.setStay(condition.stay);
   }
 
   /** Resumes a completion that an earlier coordinator started on this device. */

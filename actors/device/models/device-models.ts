@@ -6,10 +6,10 @@ import type { DeviceSummary } from '#contract/api/live.ts';
 import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { MIB } from '#contract/primitives.ts';
 import { type MachineLedger, newLedger } from '#actors/services/scheduling/machine-ledger.ts';
-import type { Hold, Standing } from '#actors/services/scheduling/memory-rule.ts';
+import type { MemoryObstacle, EvictionTerms } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { LoadOrder } from '../device.protocol.ts';
-import { type Grant, MIN_GPU_SHARE } from './load-choices.ts';
+import { type MemoryGrant, MIN_GPU_SHARE } from './load-choices.ts';
 import { type PlannedLoad, planLoad } from './load-plan.ts';
 import { gpuBytesOf, type MemoryPool, poolsOf } from './memory-pools.ts';
 import { ModelMemory, type ModelMemoryEvents } from './model-memory.ts';
@@ -168,21 +168,21 @@ export class DeviceModels {
   }
 
   /** Reports a load as failed before the agent has allocated anything. */
-  notLoaded(model: string, reason: string, hold?: Hold): void {
+  notLoaded(model: string, reason: string, hold?: MemoryObstacle): void {
     this.memory.leaves(model);
     this.memory.state(model, 'failed', 0);
     this.#neverStarted(model, { state: 'failed', reason, hold });
   }
 
-  #neverStarted(model: string, end: { state: 'unloaded' | 'failed'; reason?: string; hold?: Hold | undefined }): void {
+  #neverStarted(model: string, end: { state: 'unloaded' | 'failed'; reason?: string; hold?: MemoryObstacle | undefined }): void {
     const served = this.#served.get(model);
     if (served === undefined) return;
     served.state = { name: model, state: 'unloaded', memoryBytes: 0 };
     served.pool.state({ device: this.#device, memoryBytes: 0, ...end });
   }
 
-  standing(model: string, standing: Standing, isStage: boolean): void {
-    this.memory.standing(isStage ? stageKeyOf(model) : model, standing);
+  setEvictionTerms(model: string, terms: EvictionTerms, isStage: boolean): void {
+    this.memory.setEvictionTerms(isStage ? stageKeyOf(model) : model, terms);
   }
 
   /** Counts a generation of the model that starts (1) or ends (-1). */
@@ -229,7 +229,7 @@ export class DeviceModels {
     this.#served.get(model)?.pool.tried({ device: this.#device, results, isComplete });
   }
 
-  #order(model: string, gpus: readonly number[], grant: Omit<Grant, 'debit'>): void {
+  #order(model: string, gpus: readonly number[], grant: Omit<MemoryGrant, 'debit'>): void {
     const served = this.#served.get(model);
     if (served === undefined) return;
     const plan = served.planFor(grant);

@@ -1,4 +1,4 @@
-import type { Claimant } from '#actors/services/scheduling/memory-rule.ts';
+import type { MemoryClaimant } from '#actors/services/scheduling/memory-rule.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { AgentHello, ToAgent } from '#contract/agent/agent-link.ts';
@@ -25,7 +25,7 @@ import type { MemoryPool } from './memory-pools.ts';
 import type { ModelMemory } from './model-memory.ts';
 import { backendsOf, engineOn } from './stage-backends.ts';
 import {
-  type Backend,
+  type StageBackend,
   CLAIM_MS,
   type RouteStage,
   type StageClaim,
@@ -166,7 +166,7 @@ export class DeviceStages {
   }
 
   /** The backends on which the device could run a stage if all of its memory were free. Undefined if its agent runs no stages. */
-  get backends(): Backend[] | undefined {
+  get backends(): StageBackend[] | undefined {
     if (!this.#isSupported) return undefined;
     return this.#backends(this.#pools.map(({ totalBytes, overheadBytes }) => Math.max(0, totalBytes - overheadBytes)));
   }
@@ -272,7 +272,7 @@ export class DeviceStages {
     this.#memory.awaitShards(stageKeyOf(model), fits, AWAITED_MS);
   }
 
-  #capacity(model: string, table: string | undefined, claimant: Claimant | undefined): StageCapacity {
+  #capacity(model: string, table: string | undefined, claimant: MemoryClaimant | undefined): StageCapacity {
     const stage = this.#stages.get(model);
     const backends = this.#backends(this.#memory.reclaimable([model, stageKeyOf(model)], claimant));
     const { gpus, features } = this.#args.hello.capabilities;
@@ -294,7 +294,7 @@ export class DeviceStages {
     };
   }
 
-  #backends(free: readonly number[]): Backend[] {
+  #backends(free: readonly number[]): StageBackend[] {
     return backendsOf(this.#args.hello.capabilities.gpus, this.#pools, free, this.#speeds);
   }
 
@@ -334,7 +334,7 @@ export class DeviceStages {
     if (stage !== undefined) this.#remove(stage, reason);
   }
 
-  #evict(model: string, to: Claimant | undefined): void {
+  #evict(model: string, to: MemoryClaimant | undefined): void {
     const stage = this.#stages.get(model);
     if (stage?.owner === null) this.#unload(stage);
     else if (stage !== undefined) this.#tell(stage, { type: 'evict', to });

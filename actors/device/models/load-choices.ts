@@ -1,13 +1,13 @@
 import { ENGINE_BYTES } from '#contract/gguf/memory-estimate.ts';
 
-import { type Debit, groupsOf, type MemoryPool, type ModelNeed, placeModel, USUAL_LAYERS } from './memory-pools.ts';
+import { type Debit, groupsOf, type MemoryPool, type MemoryNeed, placeModel, USUAL_LAYERS } from './memory-pools.ts';
 
 /**
  * The ways to load a model on one device, the best first: wholly on GPUs, partly on GPUs, in main memory. Within the first and the last,
  * more parallel sequences come before fewer.
  */
 
-export interface LoadNeed extends ModelNeed {
+export interface LoadNeed extends MemoryNeed {
   /** The same model with fewer sequences, the most first. */
   readonly fewer?: readonly { readonly sequences: number; readonly bytes: number }[];
   /** Whether the agent can keep a part of the model in main memory. */
@@ -18,7 +18,7 @@ export interface LoadNeed extends ModelNeed {
 }
 
 /** The memory that a load gets. */
-export interface Grant {
+export interface MemoryGrant {
   readonly debit: Debit;
   /** Absent: the requested number. */
   readonly sequences?: number;
@@ -27,7 +27,7 @@ export interface Grant {
 }
 
 /** Null if the load does not fit this way into the free bytes of the pools. */
-export type LoadChoice = (free: readonly number[]) => Grant | null;
+export type LoadChoice = (free: readonly number[]) => MemoryGrant | null;
 
 /** With less of a model on the GPUs, the CPU determines the speed and the GPUs are better left to other models. */
 export const MIN_GPU_SHARE = 1 / 3;
@@ -42,10 +42,14 @@ export function loadChoicesOf(need: LoadNeed, pools: readonly MemoryPool[], mayH
   const least = variants.at(-1) ?? first;
   const main = pools.findIndex(({ gpu }) => gpu === null);
   const gpuGroups = need.isCpuOnly ? [] : groupsOf(pools).filter((group) => !group.includes(main));
-  const granted = ({ bytes: _bytes, ...sequences }: typeof least, debit: Debit | null): Grant | null => debit && { debit, ...sequences };
+  const granted = ({ bytes: _bytes, ...sequences }: typeof least, debit: Debit | null): MemoryGrant | null =>
+    debit && { debit, ...sequences };
 
   /** Charges main memory with the part that stays there, and lets `place` choose for the rest. */
-  function besideMain(variant: (typeof variants)[number], place: (rest: ModelNeed, free: readonly number[]) => Grant | null): LoadChoice {
+  function besideMain(
+    variant: (typeof variants)[number],
+    place: (rest: MemoryNeed, free: readonly number[]) => MemoryGrant | null,
+  ): LoadChoice {
     const mainBytes = need.mainBytesWith?.(variant.sequences) ?? 0;
     return (free) => {
       const grant = place({ bytes: variant.bytes - mainBytes, layers }, free);
@@ -77,10 +81,10 @@ export function loadChoicesOf(need: LoadNeed, pools: readonly MemoryPool[], mayH
 
 /** Gives the model all free memory of a group's GPUs, and main memory for the rest. */
 function offload(
-  { bytes, layers = USUAL_LAYERS }: ModelNeed,
+  { bytes, layers = USUAL_LAYERS }: MemoryNeed,
   free: readonly number[],
   { group, main, share }: { readonly group: readonly number[]; readonly main: number; readonly share: number },
-): Required<Pick<Grant, 'debit' | 'gpuBytes'>> | null {
+): Required<Pick<MemoryGrant, 'debit' | 'gpuBytes'>> | null {
   const layerBytes = Math.ceil(bytes / (layers + 1));
   const gpus = group.filter((at) => (free[at] ?? 0) >= 2 * layerBytes);
   const gpuBytes = Math.floor(gpus.reduce((sum, at) => sum + (free[at] ?? 0), 0));

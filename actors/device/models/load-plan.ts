@@ -4,12 +4,12 @@ import { DEFAULT_SEQUENCES, sequenceCounts } from '#contract/gguf/default-contex
 import { LOAD_PLANS, type LoadPlan } from '#contract/inference/model-settings.ts';
 
 import type { LoadOrder } from '../device.protocol.ts';
-import type { Grant, LoadNeed } from './load-choices.ts';
+import type { MemoryGrant, LoadNeed } from './load-choices.ts';
 
 export interface PlannedLoad {
   readonly need: LoadNeed;
   /** What the agent is told once the ledger has granted memory. Undefined for an agent that takes no plan. */
-  readonly planFor: (grant: Omit<Grant, 'debit'>) => LoadPlan | undefined;
+  readonly planFor: (grant: Omit<MemoryGrant, 'debit'>) => LoadPlan | undefined;
 }
 
 /** What an order takes on a device. An older agent ignores the model's settings: it loads its own number of sequences with a 16-bit cache. */

@@ -20,7 +20,7 @@ export interface MemoryPool {
 const DRIVER_BYTES = 512 * 1024 ** 2;
 
 /** The memory that a model needs. */
-export interface ModelNeed {
+export interface MemoryNeed {
   readonly bytes: number;
   /** Parts that cannot be split further. */
   readonly layers?: number | undefined;
@@ -65,7 +65,7 @@ export function gpuBytesOf(pools: readonly MemoryPool[]): number {
  * layer
  */
 export function placeModel(
-  need: ModelNeed,
+  need: MemoryNeed,
   free: readonly number[],
   group: readonly number[],
   mayHaveMore: (at: number) => boolean = () => false,
@@ -84,7 +84,7 @@ export function placeModel(
   return null;
 }
 
-function sparesLayer({ bytes, layers = USUAL_LAYERS }: ModelNeed, free: readonly number[]): boolean {
+function sparesLayer({ bytes, layers = USUAL_LAYERS }: MemoryNeed, free: readonly number[]): boolean {
   const all = free.reduce((sum, part) => sum + part, 0);
   return free.every((part) => part - (bytes * part) / all >= bytes / (layers + 1));
 }
@@ -93,7 +93,7 @@ function sparesLayer({ bytes, layers = USUAL_LAYERS }: ModelNeed, free: readonly
  * The bytes of a model on each of several GPUs, as llama.cpp assigns them (`load_tensors` in src/llama-model.cpp): whole layers, in GPU
  * order, in proportion to the free memory. The output counts as a layer.
  */
-export function splitByLayers({ bytes, layers = USUAL_LAYERS }: ModelNeed, free: readonly number[]): number[] {
+export function splitByLayers({ bytes, layers = USUAL_LAYERS }: MemoryNeed, free: readonly number[]): number[] {
   const all = free.reduce((sum, part) => sum + part, 0);
   const parts = layers + 1;
   const counts = free.map(() => 0);

@@ -1,18 +1,18 @@
 import {
   addClaim,
-  type Claim,
+  type ResourceClaim,
   freeMiB,
   ledgerWithout,
   type MachineLedger,
   removeClaim,
   useOf,
 } from '#actors/services/scheduling/machine-ledger.ts';
-import type { Claimant, Hold, Holders, Standing, Urgency } from '#actors/services/scheduling/memory-rule.ts';
+import type { MemoryClaimant, MemoryObstacle, Holders, EvictionTerms, Urgency } from '#actors/services/scheduling/memory-rule.ts';
 import { mustLeave } from '#actors/services/scheduling/must-leave.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import { ForeignUse } from './foreign-use.ts';
-import { type Grant, type LoadChoice, loadChoicesOf, type LoadNeed } from './load-choices.ts';
+import { type MemoryGrant, type LoadChoice, loadChoicesOf, type LoadNeed } from './load-choices.ts';
 import type { Debit, MemoryPool } from './memory-pools.ts';
 import { holderName, shortageText } from './shortage-text.ts';
 
@@ -33,14 +33,14 @@ import { holderName, shortageText } from './shortage-text.ts';
 
 export interface ModelMemoryEvents {
   /** There is enough memory: the load may start on these GPUs, or on the CPU if the list is empty. */
-  load(model: string, gpus: readonly number[], grant: Omit<Grant, 'debit'>): void;
+  load(model: string, gpus: readonly number[], grant: Omit<MemoryGrant, 'debit'>): void;
   /** Asks the model's pool to unload it. The pool replies with `keeps` if the model is busy, or else the state `unloaded` follows. */
-  askToGo(model: string, to?: Claimant): void;
+  askToGo(model: string, to?: MemoryClaimant): void;
   /** The load for which the model was asked to go is no longer wanted. */
   mayStay?(model: string): void;
   /** With a `hold`, the load may fit later. */
-  refuse(model: string, reason: string, hold?: Hold): void;
-  waits?(model: string, reason: string, hold: Hold): void;
+  refuse(model: string, reason: string, hold?: MemoryObstacle): void;
+  waits?(model: string, reason: string, hold: MemoryObstacle): void;
 }
 
 interface Wanted extends LoadNeed, Urgency {
@@ -50,8 +50,8 @@ interface Wanted extends LoadNeed, Urgency {
 interface Resident {
   debit: Debit;
   /** The debit with the overhead of the model's process, as it is in the ledger. */
-  claim?: Claim;
-  readonly grant: Omit<Grant, 'debit'>;
+  claim?: ResourceClaim;
+  readonly grant: Omit<MemoryGrant, 'debit'>;
   state: 'loading' | 'ready' | 'yielding' | 'leaving';
   /** The number of running generations. */
   busy: number;
@@ -61,8 +61,8 @@ interface Resident {
   stays: boolean;
   /** The load has finished. Earlier readings are assumed not to include the model, whose download may take minutes. */
   isLoaded: boolean;
-  standing?: Standing;
-  askedFor?: Claimant | undefined;
+  terms?: EvictionTerms;
+  askedFor?: MemoryClaimant | undefined;
 }
 
 /** A request that waits for the memory of shards. */
@@ -117,11 +117,11 @@ export class ModelMemory {
   }
 
   /** As `free`, after the eviction of all idle models and of those in `own`. */
-  reclaimable(own: readonly string[], claimant?: Claimant): number[] {
+  reclaimable(own: readonly string[], claimant?: MemoryClaimant): number[] {
     if (claimant === 'batch' && this.#wanted.size > 0) return this.#pools.map(() => 0);
-    // A model without a standing has just been loaded, probably for a request.
+    // A model without eviction terms has just been loaded, probably for a request.
     const isIdle = (held: Resident): boolean =>
-      !held.stays && (held.standing ? !held.standing.fixed : claimant !== 'batch') && mayEvict(held, { claimant });
+      !held.stays && (held.terms ? !held.terms.fixed : claimant !== 'batch') && mayEvict(held, { claimant });
     const evictable = [...this.#held].filter(
       ([model, held]) => own.includes(model) || (held.state === 'ready' ? isIdle(held) : held.state !== 'loading'),
     );
@@ -129,7 +129,7 @@ export class ModelMemory {
   }
 
   /** The bytes of each pool that a load could have without these claims. */
-  #room(gone: readonly Claim[], claimant?: Claimant, countsForeign = true): number[] {
+  #room(gone: readonly ResourceClaim[], claimant?: MemoryClaimant, countsForeign = true): number[] {
     const ledger = ledgerWithout(this.#ledger, gone);
     return this.#pools.map(({ totalBytes, overheadBytes, gpu }, at) => {
       const use = useOf(ledger, gpu);
@@ -143,17 +143,17 @@ export class ModelMemory {
     return this.#pools.map(({ gpu }) => useOf(this.#ledger, gpu).shardsMiB * MIB);
   }
 
-  #keptForJobs(at: number, claimant?: Claimant): number {
+  #keptForJobs(at: number, claimant?: MemoryClaimant): number {
     if (claimant !== 'batch') return 0;
     const isRecent = this.#now() - this.#recentJobs.at < BETWEEN_SHARDS_MS;
     return Math.max(this.#lastJobs[at] ?? 0, isRecent ? (this.#recentJobs.debit[at] ?? 0) : 0);
   }
 
-  /** The free memory once the turns of the loaded models are over, and `without` these amounts, all jobs, or anything at all. */
-  roomLater(claimant: Claimant | undefined, without: readonly Claim[] | 'jobs' | 'anything' = []): number[] {
+  /** The free memory once the residencies of the loaded models are over, and `without` these amounts, all jobs, or anything at all. */
+  roomLater(claimant: MemoryClaimant | undefined, without: readonly ResourceClaim[] | 'jobs' | 'anything' = []): number[] {
     const all = [...this.#held];
     const isSettled = this.#now() - this.#loadedAt >= UNSETTLED_MS && all.every(([, { isLoaded }]) => isLoaded);
-    const models = claimsOf(all.filter(([, { standing }]) => without === 'anything' || standing?.fixed === undefined));
+    const models = claimsOf(all.filter(([, { terms }]) => without === 'anything' || terms?.fixed === undefined));
     if (typeof without === 'string') return this.#room([...models, ...this.#ledger.shards], undefined, isSettled);
     return this.#room([...models, ...without], claimant, isSettled);
   }
@@ -182,16 +182,16 @@ export class ModelMemory {
     else this.#settle();
   }
 
-  standing(model: string, standing: Standing): void {
+  setEvictionTerms(model: string, terms: EvictionTerms): void {
     const held = this.#held.get(model);
     if (held === undefined) return;
-    held.standing = standing;
+    held.terms = terms;
     this.#debit(model, held, held.debit);
     this.#changed();
   }
 
   /** Evicts the models that keep a shard from this claim, as far as they give way to jobs. */
-  freeForJob(claim: Claim): void {
+  freeForJob(claim: ResourceClaim): void {
     const needs = this.#pools.map(({ gpu }) => partOf(claim, gpu) * MIB);
     const most = this.#room(this.#ledger.models.filter(({ model }) => model?.givesWayToJobs));
     this.#recentJobs = { debit: needs.map((bytes, at) => bytes + (this.#jobs[at] ?? 0)), at: this.#now() };
@@ -328,7 +328,7 @@ export class ModelMemory {
 
   /** Adds or replaces the model's claim. */
   #debit(model: string, held: Resident, debit: Debit): void {
-    const { claim, standing } = held;
+    const { claim, terms } = held;
     const parts = this.#pools.map(({ gpu, overheadBytes }, at) => ({ gpu, mib: debit[at] ? (debit[at] + overheadBytes) / MIB : 0 }));
     if (claim !== undefined) removeClaim(this.#ledger, claim);
     held.debit = debit;
@@ -337,7 +337,7 @@ export class ModelMemory {
       diskMiB: 0,
       memoryMiB: parts.find(({ gpu }) => gpu === null)?.mib ?? 0,
       gpus: parts.flatMap(({ gpu, mib }) => (gpu === null ? [] : { index: gpu, memoryMiB: mib })),
-      model: { words: holderName(model, standing), givesWayToJobs: standing?.givesWayTo.includes('job') === true },
+      model: { words: holderName(model, terms), givesWayToJobs: terms?.givesWayTo.includes('job') === true },
     });
     this.#held.set(model, held);
   }
@@ -412,13 +412,13 @@ export class ModelMemory {
     return loadChoicesOf(need, this.#pools, (at) => mayHaveMore[at] === true);
   }
 
-  #roomFor(need: Wanted): Grant | 'is being made' | null {
+  #roomFor(need: Wanted): MemoryGrant | 'is being made' | null {
     const free = this.#room([], need.claimant);
     let getsGpus = false;
     for (const choice of this.#choices(need)) {
       const later = need.claimant === undefined ? null : choice(this.roomLater(need.claimant));
       const isOnGpus = later !== null && later.gpuBytes === undefined && this.#gpusOf(later.debit).length > 0;
-      // Waiting for a turn on the GPUs is quicker than computing on the CPU.
+      // Waiting for a residency on the GPUs is quicker than computing on the CPU.
       if (getsGpus && !isOnGpus) return null;
       getsGpus = isOnGpus;
       const grant = choice(free);
@@ -456,9 +456,9 @@ export class ModelMemory {
     return evicted !== null;
   }
 
-  holders(claimant?: Claimant): Holders {
+  holders(claimant?: MemoryClaimant): Holders {
     return [
-      ...Array.from(this.#held, ([model, { debit, standing }]) => [holderName(model, standing), sum(debit)] as const),
+      ...Array.from(this.#held, ([model, { debit, terms }]) => [holderName(model, terms), sum(debit)] as const),
       ['jobs', sum(this.#jobs.map((bytes, at) => Math.max(bytes, this.#keptForJobs(at, claimant))))],
       ['other programs', sum(this.#pools.map(({ gpu }) => (this.#foreign.get(gpu)?.mib ?? 0) * MIB))],
     ];
@@ -471,18 +471,18 @@ export class ModelMemory {
   }
 }
 
-/** A standing may be a second old, so the model's pool has the last word. Only a load that has no other machine interrupts work. */
-function mayEvict({ busy, standing }: Resident, { claimant = 'request', waits = false }: Urgency): boolean {
-  if (busy === 0 && (claimant === 'request' || standing === undefined)) return true;
-  return (busy === 0 || waits) && standing?.givesWayTo.includes(claimant) === true;
+/** The terms may be a second old, so the model's pool has the last word. Only a load that has no other machine interrupts work. */
+function mayEvict({ busy, terms }: Resident, { claimant = 'request', waits = false }: Urgency): boolean {
+  if (busy === 0 && (claimant === 'request' || terms === undefined)) return true;
+  return (busy === 0 || waits) && terms?.givesWayTo.includes(claimant) === true;
 }
 
-function claimsOf(models: readonly (readonly [string, Resident])[]): Claim[] {
+function claimsOf(models: readonly (readonly [string, Resident])[]): ResourceClaim[] {
   return models.flatMap(([, { claim }]) => claim ?? []);
 }
 
 /** The MiB of a claim on one GPU, or with null in the main memory. */
-function partOf(claim: Claim | undefined, gpu: number | null): number {
+function partOf(claim: ResourceClaim | undefined, gpu: number | null): number {
   return (gpu === null ? claim : claim?.gpus.find(({ index }) => index === gpu))?.memoryMiB ?? 0;
 }
 

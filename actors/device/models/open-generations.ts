@@ -81,7 +81,7 @@ export class OpenGenerations {
   readonly #events: OpenGenerationsEvents;
   #stay: Stay = 'back';
   /** The number of changes of `#stay`. */
-  #turns = 0;
+  #stayChanges = 0;
 
   constructor(events: OpenGenerationsEvents) {
     this.#events = events;
@@ -181,10 +181,10 @@ export class OpenGenerations {
   }
 
   /** Sets what running and future generations are told. */
-  turn(stay: Stay): void {
+  setStay(stay: Stay): void {
     if (stay === this.#stay) return;
     this.#stay = stay;
-    this.#turns += 1;
+    this.#stayChanges += 1;
     for (const generation of this.#open.keys()) this.#notify(generation);
   }
 
@@ -227,10 +227,10 @@ export class OpenGenerations {
     const open = this.#open.get(generation);
     if (open === undefined) return;
     if (this.#stay !== 'unheard') return void open.owner[this.#stay](generation);
-    const turn = this.#turns;
+    const changes = this.#stayChanges;
     const lostMs = open.readMs ?? this.#events.now() - open.began;
     this.#events.after(Math.min(Math.max(lostMs, MIN_WAIT_MS), MAX_WAIT_MS), () => {
-      if (turn === this.#turns && this.#open.has(generation)) open.owner.leave(generation);
+      if (changes === this.#stayChanges && this.#open.has(generation)) open.owner.leave(generation);
     });
   }
 }

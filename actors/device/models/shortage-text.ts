@@ -1,4 +1,4 @@
-import { type Holders, holdersText, type Standing } from '#actors/services/scheduling/memory-rule.ts';
+import { type Holders, holdersText, type EvictionTerms } from '#actors/services/scheduling/memory-rule.ts';
 import { mibWords } from '#contract/agent/machine-limits.ts';
 import { gib } from '#contract/gib.ts';
 import { mentionOf } from '#contract/inference/hidden-models.ts';
@@ -15,8 +15,8 @@ interface Shortage {
   readonly holders: Holders;
 }
 
-export function holderName(key: string, standing?: Standing): string {
-  return `${mentionOf(modelOfStageKey(key) ?? key)}${standing?.fixed === undefined ? '' : ` (${standing.fixed})`}`;
+export function holderName(key: string, terms?: EvictionTerms): string {
+  return `${mentionOf(modelOfStageKey(key) ?? key)}${terms?.fixed === undefined ? '' : ` (${terms.fixed})`}`;
 }
 
 /** Why a model does not fit, and what holds the memory. */

@@ -1,4 +1,4 @@
-import type { Claimant, Hold, Holders } from '#actors/services/scheduling/memory-rule.ts';
+import type { MemoryClaimant, MemoryObstacle, Holders } from '#actors/services/scheduling/memory-rule.ts';
 import type { StageSpec } from '#contract/agent/stage-link.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
 import type { StagePart } from '#contract/inference/split-plan.ts';
@@ -14,7 +14,7 @@ export interface StageClaim {
 }
 
 /** One way in which a machine can run a stage: on its GPUs or on its CPU. */
-export interface Backend {
+export interface StageBackend {
   /** Null for the CPU. */
   readonly engine: ModelEngine | null;
   readonly freeBytes: number;
@@ -24,11 +24,11 @@ export interface Backend {
 
 /** What a device can give to a model now. Its free memory includes what idle models would release. */
 export interface StageCapacity {
-  readonly backends: readonly Backend[];
-  /** The same after the turns of the loaded models, and if the grid ran nothing else there. */
-  readonly later: Readonly<Record<Hold, readonly Backend[]>>;
-  /** The same after those turns, and without shards. A coordinator of version 0.2.0 or older omits it. */
-  readonly withoutShards?: readonly Backend[];
+  readonly backends: readonly StageBackend[];
+  /** The same after the residencies of the loaded models, and if the grid ran nothing else there. */
+  readonly later: Readonly<Record<MemoryObstacle, readonly StageBackend[]>>;
+  /** The same after those residencies, and without shards. A coordinator of version 0.2.0 or older omits it. */
+  readonly withoutShards?: readonly StageBackend[];
   readonly holders: Holders;
   /** The largest whole replica that it could load. */
   readonly wholeBytes: number;
@@ -63,7 +63,7 @@ export type StageEvent =
   | { readonly type: 'failed'; readonly reason: string }
   | { readonly type: 'routeFailed'; readonly route: number; readonly code: 'BAD_FRAME' | 'ROUTE_SILENT'; readonly reason: string }
   /** Another model needs the memory. The pool unloads the stage or replies with `keepStage`. */
-  | { readonly type: 'evict'; readonly to?: Claimant | undefined };
+  | { readonly type: 'evict'; readonly to?: MemoryClaimant | undefined };
 
 export interface RouteStage extends StagePart {
   readonly engine: ModelEngine | null;

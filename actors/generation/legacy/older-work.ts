@@ -3,13 +3,13 @@ import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { COMMON_LEVELS, isLevel, nearestLevels } from '#contract/inference/reasoning-effort.ts';
 
-import type { Work } from '../generation-work.ts';
+import type { ModelWork } from '../generation-work.ts';
 
 /**
  * The same work for older agents, which sample differently and do not separate reasoning. A completion stays with one kind of agent: an
  * audit repeats all of its sampling, and a continuation counts the characters of its text. Null if it needs nothing that older agents lack.
  */
-export function asOlderAgentsDo(work: Work): Work | null {
+export function asOlderAgentsDo(work: ModelWork): ModelWork | null {
   if (!('request' in work)) return olderTask(work.task);
   if (work.request.template !== undefined) return null;
   const released = atLevelOne(work.request) ?? atLevelZero(work.request);
@@ -51,7 +51,7 @@ function atLevelZero({ plainResults, ...request }: GenerationRequest): Generatio
   return { ...request, messages };
 }
 
-function olderTask(task: ModelTask): Work | null {
+function olderTask(task: ModelTask): ModelWork | null {
   if ('instruction' in task) {
     const { instruction: _instruction, ...plain } = task;
     return { task: plain };
@@ -63,14 +63,14 @@ function olderTask(task: ModelTask): Work | null {
 }
 
 /** An older agent reads each input in full, and refuses one that exceeds the context. */
-function withoutTruncation(task: ModelTask): Work | null {
+function withoutTruncation(task: ModelTask): ModelWork | null {
   if (!('truncation' in task)) return null;
   const { truncation: _truncation, ...whole } = task;
   return { task: whole };
 }
 
 /** Null if the request has template variables, which older agents cannot pass on. Its `grammar` enforces strict tools there. */
-function withGenericTemplate({ nativeTemplate: _nativeTemplate, toolUse, ...request }: GenerationRequest): Work | null {
+function withGenericTemplate({ nativeTemplate: _nativeTemplate, toolUse, ...request }: GenerationRequest): ModelWork | null {
   if (request.templateArguments !== undefined) return null;
   if (toolUse === undefined) return { request };
   return { request: { ...request, toolUse: { ...toolUse, tools: toolUse.tools.map(({ strict: _strict, ...tool }) => tool) } } };

@@ -15,7 +15,7 @@ export class UnusableSources extends Error {}
 export class LostOutput extends Error {}
 
 /** An entry whose contents begin at `offset` in `object`. */
-export interface Stored {
+export interface StoredEntry {
   readonly entry: Entry;
   readonly object: ObjectRef;
   readonly offset: number;
@@ -64,7 +64,7 @@ export class SourceBytes {
   }
 
   /** The contents of a file, checked against its hash. @throws UnusableSources */
-  async *contents({ entry, object, offset }: Stored): AsyncGenerator<Uint8Array> {
+  async *contents({ entry, object, offset }: StoredEntry): AsyncGenerator<Uint8Array> {
     if (entry.type !== 'file' || entry.size === 0) return;
     try {
       const kept = (await this.#keep(object))?.subarray(offset, offset + entry.size);
@@ -81,12 +81,12 @@ export class SourceBytes {
   }
 
   /** The file set of these entries, which are in path order. */
-  async *fileSet(files: readonly Stored[]): AsyncGenerator<Uint8Array> {
+  async *fileSet(files: readonly StoredEntry[]): AsyncGenerator<Uint8Array> {
     yield encodeListing(files.map(({ entry }) => entry));
     for (const file of files) yield* this.contents(file);
   }
 
-  putFileSet(files: readonly Stored[]): Promise<ObjectRef> {
+  putFileSet(files: readonly StoredEntry[]): Promise<ObjectRef> {
     const listing = encodeListing(files.map(({ entry }) => entry));
     return this.put(
       this.fileSet(files),

@@ -10,7 +10,7 @@ import type { JobRow } from '#store/rows.ts';
 
 import { provingVotes, type VoteSource } from '../evidence/proving-votes.ts';
 import { outputsIn } from '../small-outputs.ts';
-import { LostOutput, type SourceBytes, type Stored, UnusableSources } from './source-bytes.ts';
+import { LostOutput, type SourceBytes, type StoredEntry, UnusableSources } from './source-bytes.ts';
 
 /** Lists the output files of a job's sources, and finds the paths that clash. */
 
@@ -23,7 +23,7 @@ export interface SourceOutput {
   readonly entries: number;
 }
 
-export interface PlacedFile extends Stored {
+export interface PlacedFile extends StoredEntry {
   readonly path: string;
   /** Wall clock, ms. */
   readonly modifiedAt: number;

@@ -1,7 +1,7 @@
 import type { shardActivity } from '#contract/api/interruptions.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 
-import type { Pace } from '../job.protocol.ts';
+import type { JobPace } from '../job.protocol.ts';
 
 /** A shorter observation gives an estimate that misleads more than it helps. */
 const MIN_OBSERVED_MS = 2_000;
@@ -19,7 +19,7 @@ interface Observation {
 export class JobProgress {
   /** By shard and attempt. */
   readonly #running = new Map<number, Map<number, number>>();
-  #pace: (Pace & { readonly at: number }) | undefined;
+  #pace: (JobPace & { readonly at: number }) | undefined;
   #start: Observation | null = null;
 
   /** Work is under way. The first call after the start or after `pause` begins the observation. `finished` counts whole shards. */
@@ -42,7 +42,7 @@ export class JobProgress {
   }
 
   /** Returns whether the reason for having no estimate has changed. */
-  paced(pace: Pace, at: number): boolean {
+  paced(pace: JobPace, at: number): boolean {
     const before = this.#obstacle();
     this.#pace = { ...pace, at };
     // A report may arrive after its attempt was released.

@@ -1,14 +1,14 @@
-import { turnMs } from '#actors/services/scheduling/memory-rule.ts';
+import { residencyMs } from '#actors/services/scheduling/memory-rule.ts';
 
 import type { ReplicaReport, StageHost } from '../model-pool.protocol.ts';
-import type { Entry } from '../replica-entry.ts';
-import { downloadedShare, type Member, stageReport } from './pipeline.state.ts';
+import type { ReplicaEntry } from '../replica-entry.ts';
+import { downloadedShare, type PipelineStage, stageReport } from './pipeline.state.ts';
 import { tokenMsOf } from './plan-split.ts';
 import type { PoolAccess } from './pool-access.ts';
 
 interface PipelineView {
   /** The stages of the route if it is ready, and otherwise those of the target. */
-  readonly chain: readonly Member[];
+  readonly chain: readonly PipelineStage[];
   readonly isReady: boolean;
   readonly sequences: number;
   readonly isStranded: boolean;
@@ -18,7 +18,7 @@ interface PipelineView {
 export class PipelineEntry {
   readonly #pool: PoolAccess;
   readonly #unload: () => void;
-  #entry: Entry | undefined;
+  #entry: ReplicaEntry | undefined;
   #device = '';
   #shown = '';
 
@@ -64,12 +64,13 @@ export class PipelineEntry {
     const draining = isStranded || this.#pool.isClosed();
     const now = context.clock.now();
     if (entry.loadingAt === 0 || state === 'downloading' || chain.some(({ status }) => status === null)) entry.loadingAt = now;
-    if (isReady) entry.turnEndsAt ||= now + turnMs(now - entry.loadingAt);
+    if (isReady) entry.residencyEndsAt ||= now + residencyMs(now - entry.loadingAt);
     const shown = [state, share, devices, avoided, draining].join();
     if (shown === this.#shown) return;
     this.#shown = shown;
     entry.split.devices = devices;
-    entry.split.tell = (standing) => chain.forEach(({ host }) => host.ref.modelStanding({ model: model.name, standing, isStage: true }));
+    entry.split.tell = (terms) =>
+      chain.forEach(({ host }) => host.ref.modelStanding({ model: model.name, standing: terms, isStage: true }));
     entry.avoided = avoided;
     entry.draining = draining;
     entry.engine = chain.every(({ status }) => status?.engine != null) ? (head?.status?.engine ?? null) : null;
@@ -78,7 +79,7 @@ export class PipelineEntry {
     this.#pool.changed();
   }
 
-  report(chain: readonly Member[]): ReplicaReport {
+  report(chain: readonly PipelineStage[]): ReplicaReport {
     const now = this.#pool.context.clock.now();
     const { state = 'loading', engine = null, active = 0, sequences } = this.#entry ?? {};
     const stages = chain.map((member) => stageReport(member, now));

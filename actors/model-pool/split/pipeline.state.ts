@@ -15,7 +15,7 @@ import type { PlannedStage } from './plan-split.ts';
  *
  * The head is replaced like any other stage; its completions then resume on the new head from their token logs.
  */
-export interface Member {
+export interface PipelineStage {
   readonly plan: PlannedStage;
   readonly host: StageHost;
   readonly unwatch: () => void;
@@ -34,25 +34,25 @@ const AWAY_MS = 500;
 /** A route survives a shorter outage, because the link resumes without loss, and a new route has to read all contexts again. */
 export const ROUTE_OUTAGE_MS = 3_000;
 
-export function isLost({ isGone, awaySince }: Member, now: number): boolean {
+export function isLost({ isGone, awaySince }: PipelineStage, now: number): boolean {
   return isGone || (awaySince !== null && now - awaySince >= AWAY_MS);
 }
 
 /** Whether all stages are ready, and none has been disconnected for `outageMs` or longer. */
-export function isUsable(chain: readonly Member[], now: number, outageMs = 0): boolean {
-  const works = ({ isGone, status, awaySince }: Member): boolean =>
+export function isUsable(chain: readonly PipelineStage[], now: number, outageMs = 0): boolean {
+  const works = ({ isGone, status, awaySince }: PipelineStage): boolean =>
     !isGone && status?.state === 'ready' && (awaySince === null || now - awaySince < outageMs);
   return chain.length > 0 && chain.every(works);
 }
 
 export interface Replacement {
-  readonly members: readonly Member[];
+  readonly members: readonly PipelineStage[];
   /** Whether machines that their users need may take over. */
   readonly mayUseAvoided: boolean;
 }
 
 /** The sets of stages to replace, the most thorough first. Empty if all stages can stay. */
-export function replacementsOf(chain: readonly Member[], now: number, isSuspect: (device: string) => boolean): Replacement[] {
+export function replacementsOf(chain: readonly PipelineStage[], now: number, isSuspect: (device: string) => boolean): Replacement[] {
   const lost = chain.filter((member) => isLost(member, now));
   const others = chain.filter((member) => !lost.includes(member));
   const draining = others.filter(({ status }) => status?.draining === true);
@@ -65,7 +65,7 @@ export function replacementsOf(chain: readonly Member[], now: number, isSuspect:
   ].filter(({ members }) => members.length > 0);
 }
 
-export function stageReport(member: Member, now: number): StageReport {
+export function stageReport(member: PipelineStage, now: number): StageReport {
   const { plan, host, status } = member;
   const { device, from, to } = plan;
   return {
@@ -80,8 +80,9 @@ export function stageReport(member: Member, now: number): StageReport {
 }
 
 /** The downloaded share of all stages, by their memory. Undefined if none is downloading. */
-export function downloadedShare(chain: readonly Member[]): number | undefined {
+export function downloadedShare(chain: readonly PipelineStage[]): number | undefined {
   if (!chain.some(({ status }) => status?.state === 'downloading')) return undefined;
-  const sum = (shareOf: (member: Member) => number): number => chain.reduce((all, one) => all + one.plan.memoryBytes * shareOf(one), 0);
+  const sum = (shareOf: (member: PipelineStage) => number): number =>
+    chain.reduce((all, one) => all + one.plan.memoryBytes * shareOf(one), 0);
   return sum(({ status }) => (status?.state === 'downloading' ? (status.progress ?? 0) : 1)) / sum(() => 1);
 }

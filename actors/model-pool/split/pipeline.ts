@@ -7,7 +7,7 @@ import type { Timer } from '#runtime/actor/actor.ts';
 import type { ModelPoolRef, ReplicaReport, StageHost } from '../model-pool.protocol.ts';
 import { planNew, planRepair, whyNoPlan } from './choose-plan.ts';
 import { PipelineEntry } from './pipeline-entry.ts';
-import { isLost, isUsable, type Member, replacementsOf, ROUTE_OUTAGE_MS } from './pipeline.state.ts';
+import { isLost, isUsable, type PipelineStage, replacementsOf, ROUTE_OUTAGE_MS } from './pipeline.state.ts';
 import type { PlannedStage, SplitPlan } from './plan-split.ts';
 import type { PoolAccess } from './pool-access.ts';
 import type { FailureKind } from './stage-failures.ts';
@@ -21,8 +21,8 @@ export interface PipelineEnd {
 
 /** Includes the time in which a device evicts idle models. */
 const RESERVE = { timeoutMs: 30_000 };
-/** Includes the turns of other models, and ends before the requests' own wait. */
-const RESERVE_IN_TURN = { timeoutMs: 270_000 };
+/** Includes the residencies of other models, and ends before the requests' own wait. */
+const RESERVE_AND_WAIT = { timeoutMs: 270_000 };
 const TICK_MS = 250;
 /** The interval of the status requests that renew the claims and make up for lost events. */
 const RENEW_MS = 10_000;
@@ -49,9 +49,9 @@ export class Pipeline {
   readonly #entry: PipelineEntry;
   readonly #timers: readonly Timer[];
   /** The stages that it has claimed, by device: those of the target and of the route. */
-  readonly #members = new Map<string, Member>();
-  #target: readonly Member[] = [];
-  #routed: readonly Member[] = [];
+  readonly #members = new Map<string, PipelineStage>();
+  #target: readonly PipelineStage[] = [];
+  #routed: readonly PipelineStage[] = [];
   #sequences = 1;
   #route = 0;
   #traffic: 'held' | 'changing' | 'live' = 'held';
@@ -173,11 +173,11 @@ export class Pipeline {
   }
 
   /** Gives the stages a new route. The head gets it last, because it sends the first frame. */
-  #connect(chain: readonly Member[]): void {
+  #connect(chain: readonly PipelineStage[]): void {
     const { context, log, model } = this.#pool;
     const route = 1 + Math.max(this.#route, ...chain.map(({ status }) => status?.route ?? 0));
     const stages = chain.map(({ plan: { device, from, to }, status }) => ({ device, from, to, engine: status?.engine ?? null }));
-    const give = async ({ host }: Member, at: number): Promise<boolean> =>
+    const give = async ({ host }: PipelineStage, at: number): Promise<boolean> =>
       host.ref.routeStage({ ...this.#claim, route, next: (chain[(at + 1) % chain.length]?.host ?? host).ref, stages }, ASK);
     const giveAll = async (): Promise<boolean> => {
       const given = await Promise.all(chain.slice(0, -1).map(give));
@@ -198,7 +198,7 @@ export class Pipeline {
     });
   }
 
-  #routeFailed(reporter: Member, { code, reason }: Extract<StageEvent, { type: 'routeFailed' }>): void {
+  #routeFailed(reporter: PipelineStage, { code, reason }: Extract<StageEvent, { type: 'routeFailed' }>): void {
     const { log, model } = this.#pool;
     const chain = this.#routed;
     log.warn({ model: model.name, device: reporter.plan.device, code, reason }, 'the route of a split model failed');
@@ -249,7 +249,7 @@ export class Pipeline {
     });
   }
 
-  #setStatus(member: Member, status: StageStatus): void {
+  #setStatus(member: PipelineStage, status: StageStatus): void {
     const before = member.status;
     if (before?.avoided !== status.avoided || before.draining !== status.draining) this.#searchedAt = Number.NEGATIVE_INFINITY;
     member.status = status;
@@ -326,7 +326,7 @@ export class Pipeline {
   #reserve(plan: SplitPlan, hosts: readonly StageHost[]): void {
     const { context, log, model } = this.#pool;
     const before = this.#target;
-    const keptAs = (stage: PlannedStage): Member | undefined => before.find((member) => member.plan === stage);
+    const keptAs = (stage: PlannedStage): PipelineStage | undefined => before.find((member) => member.plan === stage);
     const head = plan.stages.at(-1);
     const successor = head && keptAs(head) === undefined ? hosts.find(({ device }) => device === head.device)?.pool : undefined;
     if (successor !== undefined && successor !== context.self) {
@@ -342,7 +342,7 @@ export class Pipeline {
     this.#isPlanning = true;
     this.#isStranded = false;
     log.info({ model: model.name, stages: added.map(({ plan: stage }) => `${stage.device} ${layersText(stage)}`) }, 'loading stages');
-    const deadline = plan.waits === true ? RESERVE_IN_TURN : RESERVE;
+    const deadline = plan.waits === true ? RESERVE_AND_WAIT : RESERVE;
     let open = added.length;
     for (const member of added) {
       const order = { spec: this.#pool.specOf(member.plan, plan.sequences), pool: context.self, pipeline: this.id, waits: plan.waits };
@@ -358,7 +358,7 @@ export class Pipeline {
     }
   }
 
-  #reserved(added: readonly Member[], before: readonly Member[]): void {
+  #reserved(added: readonly PipelineStage[], before: readonly PipelineStage[]): void {
     const { context, need } = this.#pool;
     this.#isPlanning = false;
     if (added.some(({ isGone }) => isGone)) {
@@ -387,20 +387,20 @@ export class Pipeline {
     this.#step();
   }
 
-  #admit(plan: PlannedStage, hosts: readonly StageHost[]): Member | undefined {
+  #admit(plan: PlannedStage, hosts: readonly StageHost[]): PipelineStage | undefined {
     const host = hosts.find(({ device }) => device === plan.device);
     if (host === undefined) return undefined;
     const unwatch = this.#pool.context.watch(host.ref, () => {
       this.#lose(member, 'its device was lost');
       this.#step();
     });
-    const member: Member = { plan, host, unwatch, status: null, isGone: false, awaySince: null, badFrameAt: null };
+    const member: PipelineStage = { plan, host, unwatch, status: null, isGone: false, awaySince: null, badFrameAt: null };
     this.#members.set(plan.device, member);
     return member;
   }
 
   /** @param kind absent if the stage is not at fault */
-  #lose(member: Member, reason: string, kind?: FailureKind): void {
+  #lose(member: PipelineStage, reason: string, kind?: FailureKind): void {
     if (member.isGone) return;
     const { log, model, failures } = this.#pool;
     const { host, plan } = member;
@@ -412,7 +412,7 @@ export class Pipeline {
     this.#release(member, kind === 'refused');
   }
 
-  #release(member: Member, keepsWeights: boolean): void {
+  #release(member: PipelineStage, keepsWeights: boolean): void {
     if (member.isGone) return;
     member.isGone = true;
     member.unwatch();

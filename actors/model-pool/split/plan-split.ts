@@ -1,9 +1,9 @@
-import type { Backend } from '#actors/device/models/stage-claim.ts';
+import type { StageBackend } from '#actors/device/models/stage-claim.ts';
 import type { LayerRange } from '#contract/gguf/split-architectures.ts';
 import { MAX_STAGES } from '#contract/inference/split-plan.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 
-import { chainOf, type Span } from './stage-chain.ts';
+import { chainOf, type LayerSpan } from './stage-chain.ts';
 
 /**
  * Decides which machine runs which layers of a model. It is pure. Its preferences, the strongest first:
@@ -27,7 +27,7 @@ export interface SplitModel {
 export interface StageMachine {
   readonly device: string;
   readonly site: string | null;
-  readonly backends: readonly Backend[];
+  readonly backends: readonly StageBackend[];
   /** The machine is used only if there is no plan without it. */
   readonly avoided: boolean;
 }
@@ -45,7 +45,7 @@ export interface SplitPlan {
   /** In the order of their layers; the last one is the head. */
   readonly stages: readonly PlannedStage[];
   readonly sequences: number;
-  /** Requests are queued, so its stages wait for the turns of other models to end. */
+  /** Requests are queued, so its stages wait for the residencies of other models to end. */
   readonly waits?: boolean;
 }
 
@@ -90,7 +90,7 @@ export function siteCountOf({ stages }: SplitPlan): number {
 export function plannedStage(
   model: SplitModel,
   { device, site }: Pick<StageMachine, 'device' | 'site'>,
-  { engine, bytesPerSecond }: Backend,
+  { engine, bytesPerSecond }: StageBackend,
   { from, to, sequences }: LayerRange & { readonly sequences: number },
 ): PlannedStage {
   const ms = (1_000 * model.readBytesOf(from, to)) / bytesPerSecond;
@@ -123,7 +123,7 @@ function complete({ model, machines, count, kept = [] }: PlanRequest, sequences:
   const gaps = gapsOf(kept, layers);
   for (let gap = gaps.pop(); gap !== undefined; gap = gaps.pop()) {
     const { from, to } = gap;
-    const span: Span = {
+    const span: LayerSpan = {
       cuts: model.cuts.filter((cut) => cut >= from && cut <= to),
       excludedLengths: model.excludedLengths,
       bytesOf: (start, end) => model.bytesOf(start, end, sequences),

@@ -1,4 +1,4 @@
-import { type Claimant, holdersText } from '#actors/services/scheduling/memory-rule.ts';
+import { type MemoryClaimant, holdersText } from '#actors/services/scheduling/memory-rule.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { isSameStage } from '#contract/agent/stage-link.ts';
@@ -38,7 +38,7 @@ interface Attempt {
   readonly exclude: readonly string[];
   /** The work for which it is started. Without it, any device pools will do. */
   readonly scope?: WorkScope | undefined;
-  readonly claimant?: Claimant | undefined;
+  readonly claimant?: MemoryClaimant | undefined;
   /** It starts a pipeline only if no coordinator has one. */
   readonly isFirst?: boolean;
 }
@@ -113,7 +113,7 @@ export class Splits {
   }
 
   /** For a waiting request that no whole replica can serve. */
-  loadFor(exclude: readonly string[], scope: WorkScope, claimant?: Claimant): Outcome {
+  loadFor(exclude: readonly string[], scope: WorkScope, claimant?: MemoryClaimant): Outcome {
     const now = this.#now;
     if (this.#attempts > 0 || this.#isChanging || this.#args.replicas.all.some((r) => r.split && r.isYielding)) return 'loading';
     if (this.#handedOver !== null && now - this.#handedOver.at < OUTCOME_MS) return this.#handedOver.pool;
@@ -265,7 +265,7 @@ export class Splits {
       bySamePools(hosts.map((host) => (host.backends.length > 0 ? { ...host, backends: backendsOf(host) } : host)))
         .map((group) => pool.machinesOf(group).filter(({ device }) => !exclude.includes(device)))
         .sort((a, b) => b.length - a.length);
-    // A stage keeps its memory while the others wait. So only requests wait in the ledgers, and only for turns, which end soon.
+    // A stage keeps its memory while the others wait. So only requests wait in the ledgers, and only for residencies, which end soon.
     const waits = claimant === 'request';
     const groups = groupsWith(({ backends }) => backends);
     for (const machines of waits ? [...groups, ...groupsWith(({ later }) => later.turn)] : groups) {

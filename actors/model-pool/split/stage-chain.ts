@@ -1,11 +1,11 @@
-import type { Backend } from '#actors/device/models/stage-claim.ts';
+import type { StageBackend } from '#actors/device/models/stage-claim.ts';
 
-export interface DeviceBackend extends Backend {
+export interface DeviceBackend extends StageBackend {
   readonly device: string;
 }
 
 /** Consecutive layers that are to be divided among machines. */
-export interface Span {
+export interface LayerSpan {
   /** The permitted boundaries in ascending order, including the first layer and the end. */
   readonly cuts: readonly number[];
   /** No stage may have one of these numbers of layers. */
@@ -26,12 +26,12 @@ export interface Link {
 const MIN_GAIN = 1.1;
 
 /** Divides a span among exactly `count` different machines, in pipeline order. Null if they cannot hold it. */
-export function chainOf(span: Span, backends: readonly DeviceBackend[], count: number): Link[] | null {
+export function chainOf(span: LayerSpan, backends: readonly DeviceBackend[], count: number): Link[] | null {
   const largest = largestChain(span, backends, count);
   return largest && (assignLayers(span, withFasterBackends(span, largest, backends)) ?? assignLayers(span, largest));
 }
 
-function largestChain(span: Span, backends: readonly DeviceBackend[], count: number): DeviceBackend[] | null {
+function largestChain(span: LayerSpan, backends: readonly DeviceBackend[], count: number): DeviceBackend[] | null {
   const bySize = backends.toSorted((a, b) => b.freeBytes - a.freeBytes || byDevice(a, b));
   const machines = [...Map.groupBy(bySize, ({ device }) => device).values()].flatMap((own) => own.slice(0, 1));
   if (machines.length < count || span.cuts.length <= count) return null;
@@ -45,7 +45,7 @@ function largestChain(span: Span, backends: readonly DeviceBackend[], count: num
 }
 
 /** Whether the chain holds the span, if each machine from the last one on takes all that it can. */
-function holds({ cuts, bytesOf }: Span, chain: readonly DeviceBackend[]): boolean {
+function holds({ cuts, bytesOf }: LayerSpan, chain: readonly DeviceBackend[]): boolean {
   let end = cuts.length - 1;
   for (const [at, { freeBytes }] of [...chain.entries()].reverse()) {
     let start = end;
@@ -56,7 +56,11 @@ function holds({ cuts, bytesOf }: Span, chain: readonly DeviceBackend[]): boolea
   return end === 0;
 }
 
-function withFasterBackends(span: Span, given: readonly DeviceBackend[], backends: readonly DeviceBackend[]): readonly DeviceBackend[] {
+function withFasterBackends(
+  span: LayerSpan,
+  given: readonly DeviceBackend[],
+  backends: readonly DeviceBackend[],
+): readonly DeviceBackend[] {
   const bytes = span.bytesOf(span.cuts[0] ?? 0, span.cuts.at(-1) ?? 0);
   let chain = given;
   for (const backend of backends.toSorted((a, b) => b.bytesPerSecond - a.bytesPerSecond || byDevice(a, b))) {
@@ -88,7 +92,7 @@ function roughSeconds(bytes: number, chain: readonly DeviceBackend[]): number {
  * Chooses the cuts by dynamic programming. One stream waits for the sum of the stages' times, and concurrent streams for the slowest stage.
  * The cost is therefore each time plus its square: much faster machines are filled first, and equal machines get equal shares.
  */
-function assignLayers({ cuts, excludedLengths, bytesOf, readBytesOf }: Span, chain: readonly DeviceBackend[]): Link[] | null {
+function assignLayers({ cuts, excludedLengths, bytesOf, readBytesOf }: LayerSpan, chain: readonly DeviceBackend[]): Link[] | null {
   const [first = 0] = cuts;
   const last = cuts.at(-1) ?? 0;
   const unit = Math.max(1, readBytesOf(first, last)) / Math.max(...chain.map(({ bytesPerSecond }) => bytesPerSecond));

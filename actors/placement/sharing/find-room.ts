@@ -3,12 +3,12 @@ import type { Obstacle } from '#contract/jobs/why-pending.ts';
 
 import { type FleetNode, withoutModels } from '../fleet-node.ts';
 import type { Fleet } from '../fleet.ts';
-import type { OpenJob } from '../job-order.ts';
+import type { PlaceableJob } from '../job-order.ts';
 import { type ChargedLease, viewWithout } from '../lease.ts';
 import { precedence } from './line.ts';
 import { fits } from './reservations.ts';
 import { interruptionBar, type Lender, mayRelease, mayTake, mayTakeOnLoan, mustGiveBack } from './rights.ts';
-import { addUsage, NO_USAGE, partyOf, personOf, type Usage } from './shares.ts';
+import { addUsage, NO_USAGE, partyOf, personOf, type ShareUsage } from './shares.ts';
 
 /** The attempts that make room on one machine. */
 export interface RoomPlan {
@@ -21,7 +21,7 @@ export interface RoomPlan {
 /** How far a search goes. Each includes the recall of borrowers. */
 export type Means = 'recall' | 'suspend' | 'release' | 'loan';
 
-type Holders = readonly (readonly [OpenJob, readonly ChargedLease[]])[];
+type Holders = readonly (readonly [PlaceableJob, readonly ChargedLease[]])[];
 
 /** The attempts of a machine that may be interrupted, the newest first, and the machine as it would be without them. */
 interface Interruptible {
@@ -138,7 +138,7 @@ export class RoomFinder {
     if (!this.#mayAsk(node, waiter)) return undefined;
     const needsQuota = waiter.lease === undefined || waiter.lease.displaced?.cause === 'quota';
     const { shares } = this.#fleet;
-    const freed = (leases: readonly ChargedLease[]): Usage => sumOf(leases.filter(({ open }) => open.tenant === tenant));
+    const freed = (leases: readonly ChargedLease[]): ShareUsage => sumOf(leases.filter(({ open }) => open.tenant === tenant));
     // A resumption cannot wait for models to leave, because it follows the suspension at once.
     const base = waiter.lease === undefined ? withoutModels(node) : node;
     function isEnough(suspended: readonly ChargedLease[], released: readonly ChargedLease[]): boolean {
@@ -158,7 +158,7 @@ export class RoomFinder {
     return this.#mayTake(job, by, lease.open, lost) && (by !== 'loan' || (chosen.length === 0 && this.#isLoanDue(job, lease)));
   }
 
-  #mayTake(job: OpenJob, by: Means, holder: OpenJob, lost: Usage): boolean {
+  #mayTake(job: PlaceableJob, by: Means, holder: PlaceableJob, lost: ShareUsage): boolean {
     const { shares, jobs } = this.#fleet;
     if (by === 'loan') return mayTakeOnLoan(shares, job, holder);
     // The suspended attempts of a paused job have no share that would protect their memory.
@@ -167,7 +167,7 @@ export class RoomFinder {
   }
 
   /** A job gets one loan, and none while an earlier one of its person has ended in a suspension. Calls cannot wait for that. */
-  #isLoanDue(job: OpenJob, { lendsAt = -Infinity }: ChargedLease): boolean {
+  #isLoanDue(job: PlaceableJob, { lendsAt = -Infinity }: ChargedLease): boolean {
     const { waits, held, now } = this.#fleet;
     if (job.demand.takesCalls === true) return true;
     if (now() < lendsAt || (waits.of(job.job)?.hasLeased === true && !job.demand.isAwaited)) return false;
@@ -175,9 +175,9 @@ export class RoomFinder {
   }
 
   /** Attempts whose suspension would leave cores or GPUs idle give last. */
-  #givingOrder(a: OpenJob, b: OpenJob, job: OpenJob | undefined): number {
+  #givingOrder(a: PlaceableJob, b: PlaceableJob, job: PlaceableJob | undefined): number {
     const { cores = 1, gpus = 0 } = job?.demand ?? {};
-    const isLarger = ({ demand }: OpenJob): number => Number(demand.cores > cores) + Number(demand.gpus > gpus);
+    const isLarger = ({ demand }: PlaceableJob): number => Number(demand.cores > cores) + Number(demand.gpus > gpus);
     return isLarger(a) - isLarger(b) || precedence(this.#fleet.shares, b, a);
   }
 
@@ -209,6 +209,6 @@ function except(leases: readonly ChargedLease[], others: readonly ChargedLease[]
   return leases.filter((lease) => !others.includes(lease));
 }
 
-function sumOf(leases: readonly ChargedLease[]): Usage {
+function sumOf(leases: readonly ChargedLease[]): ShareUsage {
   return leases.reduce((sum, { stake }) => addUsage(sum, stake?.usage), { ...NO_USAGE });
 }

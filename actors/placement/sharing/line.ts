@@ -1,6 +1,6 @@
-import { byUrgency, type OpenJob } from '../job-order.ts';
+import { byUrgency, type PlaceableJob } from '../job-order.ts';
 import type { KnownQuotas } from '../known-quotas.ts';
-import { NO_USAGE, partyOf, personOf, type Shares, type Usage } from './shares.ts';
+import { NO_USAGE, partyOf, personOf, type Shares, type ShareUsage } from './shares.ts';
 
 /** A small shard has one core, no GPU, and at most this much memory. */
 const SMALL_MIB = 4_096;
@@ -9,14 +9,14 @@ const SMALL_MIB = 4_096;
  * Whether the job gets one attempt despite the rival's priority, if its party runs nothing. Among colleagues that holds for a small shard or a build.
  * Among one person's jobs it holds only for work that a caller waits for.
  */
-export function isOwedOne(job: OpenJob, rival: OpenJob): boolean {
+export function isOwedOne(job: PlaceableJob, rival: PlaceableJob): boolean {
   const { cores, gpus, memoryMiB, isAwaited, isBuild } = job.demand;
   if (job.priority < 0 && job.tenant === rival.tenant) return false;
   return personOf(job) === personOf(rival) ? isAwaited : isBuild || (cores <= 1 && gpus === 0 && memoryMiB <= SMALL_MIB);
 }
 
 /** Negative if `job` gets a free slot before `rival`, and 0 for equal rights. `lost` is subtracted from the rival's usage. */
-export function precedence(shares: Shares, job: OpenJob, rival: OpenJob, lost: Usage = NO_USAGE): number {
+export function precedence(shares: Shares, job: PlaceableJob, rival: PlaceableJob, lost: ShareUsage = NO_USAGE): number {
   if (job.job === rival.job) return 0;
   const own = shares.against(job, rival);
   const other = shares.against(rival, job, lost, -1);
@@ -27,21 +27,21 @@ export function precedence(shares: Shares, job: OpenJob, rival: OpenJob, lost: U
 }
 
 /** Like `precedence`; parties with equal rights alternate. */
-export function comesFirst(shares: Shares, job: OpenJob, rival: OpenJob): boolean {
+export function comesFirst(shares: Shares, job: PlaceableJob, rival: PlaceableJob): boolean {
   return (precedence(shares, job, rival) || shares.servedAt(partyOf(job, rival)) - shares.servedAt(partyOf(rival, job))) < 0;
 }
 
 /** Splits work into lanes, within which the order does not depend on shares. Each person has one lane for awaited work, and one for the rest. */
-export function lanesOf<T>(shares: Shares, items: Iterable<T>, jobOf: (item: T) => OpenJob): T[][] {
+export function lanesOf<T>(shares: Shares, items: Iterable<T>, jobOf: (item: T) => PlaceableJob): T[][] {
   const lanes = Map.groupBy(items, (item) => `${jobOf(item).demand.isAwaited} ${personOf(jobOf(item))}`);
-  const isServed = ({ job, demand }: OpenJob): number => Number(demand.isAwaited && shares.isRunning(job));
-  const inOrder = (a: OpenJob, b: OpenJob): number =>
+  const isServed = ({ job, demand }: PlaceableJob): number => Number(demand.isAwaited && shares.isRunning(job));
+  const inOrder = (a: PlaceableJob, b: PlaceableJob): number =>
     a === b ? 0 : b.priority - a.priority || isServed(a) - isServed(b) || byUrgency(a, b);
   return Array.from(lanes.values(), (lane) => lane.sort((a, b) => inOrder(jobOf(a), jobOf(b))));
 }
 
 /** Work in the order in which it is served. That order changes with every attempt that is added to the shares. */
-export class Line<T extends { readonly job: OpenJob }> {
+export class Line<T extends { readonly job: PlaceableJob }> {
   readonly #shares: Shares;
   readonly #quotas: KnownQuotas | undefined;
   /** The lanes of each tenant. A lane's first item is at its end. */
@@ -79,7 +79,7 @@ export class Line<T extends { readonly job: OpenJob }> {
   }
 
   /** A job for certain pools goes before one that it does not compete with, because the job behind it may compete. */
-  #overtakes(job: OpenJob, other: OpenJob): boolean {
+  #overtakes(job: PlaceableJob, other: PlaceableJob): boolean {
     const order = this.#quotas?.resourceOrder(job, other) ?? 0;
     if (order !== 0) return order < 0;
     if (this.#shares.compete(job, other)) return comesFirst(this.#shares, job, other);

@@ -3,7 +3,7 @@ import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Demand } from '../demand.ts';
 import { awaitedLoad, fitsGpu, type FleetNode, freeCores, freeMemoryMiB, reservedOn, withoutModels } from '../fleet-node.ts';
 import { roomBlock } from '../hard-filters.ts';
-import type { OpenJob } from '../job-order.ts';
+import type { PlaceableJob } from '../job-order.ts';
 import type { LeaseTable } from '../lease-table.ts';
 import { type Borrowing, type ChargedLease, ranMsOf, viewWithout } from '../lease.ts';
 import { precedence } from './line.ts';
@@ -68,12 +68,12 @@ export class Reservations {
   }
 
   /** The jobs with a displaced attempt that lacks only a place in the quota. It gets that before any new shard of its job. */
-  awaitingQuota(): Set<OpenJob> {
+  awaitingQuota(): Set<PlaceableJob> {
     const nodes = [...this.#leases.displaced].filter(([, leases]) => [...leases].some(({ displaced }) => displaced?.cause === 'quota'));
     return new Set(nodes.flatMap(([node]) => this.displacedOn(node).flatMap((lender) => (fits(node, lender) ? lender.job : []))));
   }
 
-  openTo(job: OpenJob, nodes: readonly FleetNode[]): readonly FleetNode[] {
+  openTo(job: PlaceableJob, nodes: readonly FleetNode[]): readonly FleetNode[] {
     return this.#isEmpty ? nodes : nodes.filter((node) => node.freeSlots > 0 && !this.keeps(node, job));
   }
 
@@ -94,7 +94,7 @@ export class Reservations {
   }
 
   /** Whether one more attempt of the job would take what the machine keeps for other work. */
-  keeps(node: FleetNode, job: OpenJob): boolean {
+  keeps(node: FleetNode, job: PlaceableJob): boolean {
     if (!this.#isInvolved(node)) return false;
     const granted = this.granted.get(node);
     const reservation = granted ?? this.collecting.get(node);
@@ -109,13 +109,13 @@ export class Reservations {
   }
 
   /** Why the job cannot start although the machine has a free slot; null if no waiting work is the cause. */
-  block(node: FleetNode, job: OpenJob): DeviceReason | null {
+  block(node: FleetNode, job: PlaceableJob): DeviceReason | null {
     if (roomBlock(node, job.demand) === null) return this.keeps(node, job) ? 'reserved' : null;
     return node.freeSlots > 0 && this.collecting.get(node)?.job === job ? 'emptying' : null;
   }
 
   /** What an attempt of the job would borrow by starting or resuming on the machine now. */
-  borrowedBy(node: FleetNode, job: OpenJob): Borrowing[] {
+  borrowedBy(node: FleetNode, job: PlaceableJob): Borrowing[] {
     if (this.granted.has(node)) return [];
     return this.lendersOn(node)
       .filter((lender) => mayBorrow(node, job, lender) && !fits(viewWithout(node, this.borrowersOf(node, lender)), lender))
@@ -135,7 +135,7 @@ export class Reservations {
   }
 
   /** Work holds nothing while it lacks quota, or memory that no running attempt will free. */
-  #holdsAgainst(node: FleetNode, lender: Lender, job: OpenJob): boolean {
+  #holdsAgainst(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
     if (lendsTo(lender, job) || this.#passes(node, lender, job)) return false;
     if (lender.lease?.displaced?.cause === 'quota' && !this.#shares.allows(lender.job.tenant)) return false;
     if (!this.#leases.displaced.has(node) || lender.job === job || fits(node, lender)) return true;
@@ -143,7 +143,7 @@ export class Reservations {
   }
 
   /** Whether the job comes before the lender. GPUs cannot be borrowed, so a reservation of several has its own rules (decision 0096). */
-  #passes(node: FleetNode, lender: Lender, job: OpenJob): boolean {
+  #passes(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
     const precedes = precedence(this.#shares, lender.job, job) > 0;
     const differsInPriority = job.tenant === lender.job.tenant && job.priority !== lender.job.priority;
     if (lender.demand.gpus < 2 || job.demand.gpus === 0 || differsInPriority) return precedes;
@@ -154,7 +154,7 @@ export class Reservations {
     return !fits(viewWithout(node, [], recent), lender);
   }
 
-  #lends(node: FleetNode, lender: Lender, job: OpenJob): boolean {
+  #lends(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
     if (!mayBorrow(node, job, lender)) return false;
     const borrowers = this.borrowersOf(node, lender);
     if (fits(viewWithout(node, borrowers), lender)) return false;
@@ -178,7 +178,7 @@ export function fits(node: FleetNode, { demand, lease }: Pick<Lender, 'demand' |
 }
 
 /** Whether the lender's room is on loan to the job's calls. */
-export function lendsTo({ lease }: Lender, job: OpenJob): boolean {
+export function lendsTo({ lease }: Lender, job: PlaceableJob): boolean {
   return lease?.displaced?.cause === 'loan' && lease.displaced.lingersFor === job;
 }
 

@@ -1,7 +1,7 @@
 import { awaitedLoad, type FleetNode } from '../fleet-node.ts';
 import type { Fleet } from '../fleet.ts';
 import { isBlockedByModels, roomBlock, shardBlock } from '../hard-filters.ts';
-import { byUrgency, type OpenJob } from '../job-order.ts';
+import { byUrgency, type PlaceableJob } from '../job-order.ts';
 import { type Displacement, freedBy, type Provisional } from '../lease.ts';
 import type { ShardRequest } from '../shard-request.ts';
 import { type Means, RoomFinder, type RoomPlan } from './find-room.ts';
@@ -23,11 +23,11 @@ export interface ReviewOptions {
   /** The waits that a probe has just confirmed. Room is made only for those. */
   readonly confirmed: ReadonlySet<Wait>;
   /** False while another coordinator may make room for the job. */
-  readonly mayTake: (job: OpenJob) => boolean;
+  readonly mayTake: (job: PlaceableJob) => boolean;
 }
 
 interface WaitingJob {
-  readonly job: OpenJob;
+  readonly job: PlaceableJob;
   readonly wait: Wait;
   /** Its shards that have found room in this review. */
   served: number;
@@ -36,7 +36,7 @@ interface WaitingJob {
 }
 
 /** One pass over the work that has no room (docs/internals/placement.md). It suspends, releases, resumes and reserves, but leases nothing. */
-export class Review {
+export class SharingReview {
   /** The machines whose displaced or released attempts have changed. */
   readonly changed = new Set<FleetNode>();
   /** When time alone may change the outcome. Monotonic, ms. */
@@ -184,7 +184,7 @@ export class Review {
     return this.#finder.find(waiter, able, means);
   }
 
-  #mayApply({ by }: RoomPlan, job: OpenJob): boolean {
+  #mayApply({ by }: RoomPlan, job: PlaceableJob): boolean {
     return by === 'recall' || this.#options.mayTake(job);
   }
 
@@ -194,7 +194,7 @@ export class Review {
   }
 
   /** `job` is absent for a model. */
-  #apply({ node, suspended, released, by }: RoomPlan, job?: OpenJob): void {
+  #apply({ node, suspended, released, by }: RoomPlan, job?: PlaceableJob): void {
     const { held, shares } = this.#fleet;
     let cause: Displacement['cause'];
     if (job !== undefined && !shares.allows(job.tenant)) cause = 'quota';

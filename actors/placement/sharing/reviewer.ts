@@ -2,11 +2,11 @@ import type { Timer } from '#runtime/actor/actor.ts';
 
 import type { DeviceSessions } from '../device-sessions.ts';
 import { charge, type FleetNode, withoutModels } from '../fleet-node.ts';
-import type { OpenJob } from '../job-order.ts';
+import type { PlaceableJob } from '../job-order.ts';
 import type { PlacementContext, PlacementRef, SharesReport } from '../placement.protocol.ts';
 import type { PlacementState } from '../placement.state.ts';
 import { fits } from './reservations.ts';
-import { Review } from './review.ts';
+import { SharingReview } from './review.ts';
 import type { Wait } from './waits.ts';
 
 /** The most jobs of one probe. Each costs a statement. */
@@ -67,7 +67,11 @@ export class Reviewer {
     for (const job of this.paused) this.suspendJob(job);
     const { collecting, granted } = placement.reservations;
     const reserved = [...collecting, ...granted];
-    const review = new Review(placement, { at: clock.wall(), confirmed: new Set(confirmed), mayTake: (job) => this.#mayTake(job) }).run();
+    const review = new SharingReview(placement, {
+      at: clock.wall(),
+      confirmed: new Set(confirmed),
+      mayTake: (job) => this.#mayTake(job),
+    }).run();
     // The order of a release is repeated, because vitals do not show whether it has arrived.
     for (const node of new Set([...review.changed, ...granted.keys()])) this.sendOrders(node);
     this.#evictModels();
@@ -133,7 +137,7 @@ export class Reviewer {
     }
   }
 
-  #mayTake({ job }: OpenJob): boolean {
+  #mayTake({ job }: PlaceableJob): boolean {
     const reports = [...this.#reports.values()];
     const ranks = reports.flatMap(({ rank }) => rank ?? []);
     if (ranks.length === 0) return true;

@@ -3,10 +3,10 @@ import { makesRoom } from '#contract/pools/pool-rules.ts';
 
 import type { Demand } from '../demand.ts';
 import type { FleetNode } from '../fleet-node.ts';
-import type { OpenJob } from '../job-order.ts';
+import type { PlaceableJob } from '../job-order.ts';
 import { type ChargedLease, ranMsOf } from '../lease.ts';
 import { isOwedOne, precedence } from './line.ts';
-import { type Shares, type Usage, usageOf } from './shares.ts';
+import { type Shares, type ShareUsage, usageOf } from './shares.ts';
 
 /** Who may take room from whom (decision 0096). In each rule, `lost` is all that the holder's party would lose. */
 
@@ -25,7 +25,7 @@ export function mayRelease(lease: ChargedLease, now: number, youngMs: number): b
   return savedAt !== undefined && (displaced?.since ?? now) - savedAt < youngMs + open.demand.checkpointMs;
 }
 
-export function mayTake(shares: Shares, job: OpenJob, holder: OpenJob, lost: Usage): boolean {
+export function mayTake(shares: Shares, job: PlaceableJob, holder: PlaceableJob, lost: ShareUsage): boolean {
   if (job.job === holder.job) return false;
   const own = shares.against(job, holder);
   const left = shares.against(holder, job, lost, -1);
@@ -38,7 +38,7 @@ export function mayTake(shares: Shares, job: OpenJob, holder: OpenJob, lost: Usa
 }
 
 /** Whether the job may briefly take the holder's last attempt, which is larger than its own first one, or which delays a caller. */
-export function mayTakeOnLoan(shares: Shares, job: OpenJob, holder: OpenJob): boolean {
+export function mayTakeOnLoan(shares: Shares, job: PlaceableJob, holder: PlaceableJob): boolean {
   if (job.job === holder.job || shares.against(job, holder) > 0 || !isOwedOne(job, holder)) return false;
   const { takesCalls, isBuild, isAwaited, mayInterrupt, cores } = job.demand;
   return takesCalls === true || isBuild || (mayInterrupt && (isAwaited || cores < holder.demand.cores));
@@ -46,7 +46,7 @@ export function mayTakeOnLoan(shares: Shares, job: OpenJob, holder: OpenJob): bo
 
 /** Work that waits for one machine: a job that has reserved it, or an attempt that was displaced there. */
 export interface Lender {
-  readonly job: OpenJob;
+  readonly job: PlaceableJob;
   /** What must be free for it. */
   readonly demand: Demand;
   /** Monotonic, ms. */
@@ -55,7 +55,7 @@ export interface Lender {
 }
 
 /** Only a smaller attempt borrows, so two jobs never borrow from each other. A suspension would not give a GPU back. */
-export function mayBorrow(node: FleetNode, { demand }: OpenJob, { job: { demand: large } }: Lender): boolean {
+export function mayBorrow(node: FleetNode, { demand }: PlaceableJob, { job: { demand: large } }: Lender): boolean {
   if (demand.gpus > 0 || interruptionBar(node, demand) !== null) return false;
   return demand.cores < large.cores || (demand.cores <= Math.min(1, large.cores) && (large.gpus > 0 || demand.memoryMiB < large.memoryMiB));
 }
@@ -65,7 +65,7 @@ export function mustGiveBack(
   shares: Shares,
   { job, since, lease }: Lender,
   { open, startedAt, borrowed }: ChargedLease,
-  lost?: Usage,
+  lost?: ShareUsage,
 ): boolean {
   if (lease?.displaced?.cause === 'loan') return startedAt >= since && open !== job;
   const borrowing = borrowed?.find((one) => one.job === job && one.since === since);

@@ -3,23 +3,23 @@ import type { TenantPolicy } from '#store/tenant-policy.ts';
 
 import type { Demand } from '../demand.ts';
 import type { FleetNode } from '../fleet-node.ts';
-import type { OpenJob } from '../job-order.ts';
+import type { PlaceableJob } from '../job-order.ts';
 
-export interface Usage {
+export interface ShareUsage {
   slots: number;
   cores: number;
   memoryMiB: number;
   gpus: number;
 }
 
-export const NO_USAGE: Readonly<Usage> = noUsage();
+export const NO_USAGE: Readonly<ShareUsage> = noUsage();
 
 /** A literal is much faster than a copy of NO_USAGE, and a review compares thousands of shares. */
-function noUsage(): Usage {
+function noUsage(): ShareUsage {
   return { slots: 0, cores: 0, memoryMiB: 0, gpus: 0 };
 }
 
-export function addUsage(sum: Usage, usage: Usage = NO_USAGE, times: 1 | -1 = 1): Usage {
+export function addUsage(sum: ShareUsage, usage: ShareUsage = NO_USAGE, times: 1 | -1 = 1): ShareUsage {
   sum.slots += times * usage.slots;
   // Sums of fractional cores would drift, and equal shares must compare as equal.
   sum.cores = Math.round(1e6 * (sum.cores + times * usage.cores)) / 1e6;
@@ -29,7 +29,7 @@ export function addUsage(sum: Usage, usage: Usage = NO_USAGE, times: 1 | -1 = 1)
 }
 
 /** What one running attempt counts. */
-export function usageOf({ cores, gpus, measured, memoryMiB: limitMiB }: Demand, memoryMiB = measured?.reservedMiB ?? limitMiB): Usage {
+export function usageOf({ cores, gpus, measured, memoryMiB: limitMiB }: Demand, memoryMiB = measured?.reservedMiB ?? limitMiB): ShareUsage {
   return { slots: 1, cores, memoryMiB, gpus };
 }
 
@@ -40,23 +40,23 @@ export interface MachineGroup extends Pick<FleetNode, 'os' | 'arch' | 'site' | '
   readonly pools: readonly string[];
   readonly backends: readonly string[];
   /** The most that one of them has had. */
-  readonly largest: Usage;
-  readonly total: Usage;
+  readonly largest: ShareUsage;
+  readonly total: ShareUsage;
   /** By party, which is a tenant, a person or a job. */
-  readonly used: Map<string, Usage>;
+  readonly used: Map<string, ShareUsage>;
 }
 
 /** What an attempt adds to the shares of its job, its person and its tenant. */
 export interface Stake {
-  readonly job: OpenJob;
+  readonly job: PlaceableJob;
   readonly group: MachineGroup;
-  readonly usage: Usage;
+  readonly usage: ShareUsage;
 }
 
 /** A new string would be hashed again in every lookup. */
 const PERSONS = new WeakMap<object, string>();
 
-export function personOf(job: Pick<OpenJob, 'tenant' | 'person'>): string {
+export function personOf(job: Pick<PlaceableJob, 'tenant' | 'person'>): string {
   const known = PERSONS.get(job);
   if (known !== undefined) return known;
   const person = `${job.tenant}\n${job.person}`;
@@ -69,7 +69,7 @@ export function jobParty(id: string): string {
 }
 
 /** The party for which `job` competes with `rival`: its tenant, within a tenant its person, and for one person the job itself. */
-export function partyOf(job: OpenJob, rival: OpenJob): string {
+export function partyOf(job: PlaceableJob, rival: PlaceableJob): string {
   if (job.tenant !== rival.tenant) return job.tenant;
   return job.person === rival.person ? jobParty(job.job) : personOf(job);
 }
@@ -86,7 +86,7 @@ export class Shares {
   #served = 0;
   #remote: readonly MachineGroup[] = [];
   #rules = NO_RULES;
-  #groupsOfJob = new WeakMap<OpenJob, ReadonlySet<MachineGroup>>();
+  #groupsOfJob = new WeakMap<PlaceableJob, ReadonlySet<MachineGroup>>();
 
   /** The groups of this coordinator's machines. */
   get local(): MachineGroup[] {
@@ -120,7 +120,7 @@ export class Shares {
     addUsage(this.#groupOf(node).total, capacityOf(node), -1);
   }
 
-  add(job: OpenJob, node: FleetNode, usage: Usage): Stake {
+  add(job: PlaceableJob, node: FleetNode, usage: ShareUsage): Stake {
     const stake = { job, group: this.#groupOf(node), usage };
     count(stake, 1);
     return stake;
@@ -131,7 +131,7 @@ export class Shares {
   }
 
   /** An attempt of the job has started or resumed. */
-  served(job: OpenJob): void {
+  served(job: PlaceableJob): void {
     this.#served += 1;
     this.#servedAt.set(job.tenant, this.#served).set(personOf(job), this.#served);
   }
@@ -141,7 +141,7 @@ export class Shares {
     return this.#servedAt.get(party) ?? 0;
   }
 
-  usedBy(party: string): Usage {
+  usedBy(party: string): ShareUsage {
     return [...this.#groups.values(), ...this.#remote].reduce((sum, { used }) => addUsage(sum, used.get(party)), { ...NO_USAGE });
   }
 
@@ -158,12 +158,12 @@ export class Shares {
   }
 
   /** Whether some machines are open to both jobs. */
-  compete(job: OpenJob, rival: OpenJob): boolean {
+  compete(job: PlaceableJob, rival: PlaceableJob): boolean {
     return [...this.#groupsFor(job)].some((group) => this.#groupsFor(rival).has(group));
   }
 
   /** The share of the job's party against the rival's, after it has gained (1) or lost (-1) `change`. */
-  against(job: OpenJob, rival: OpenJob, change: Usage = NO_USAGE, times: 1 | -1 = 1): number {
+  against(job: PlaceableJob, rival: PlaceableJob, change: ShareUsage = NO_USAGE, times: 1 | -1 = 1): number {
     const party = partyOf(job, rival);
     const ofRival = this.#groupsFor(rival);
     const used = addUsage(noUsage(), change, times);
@@ -186,7 +186,7 @@ export class Shares {
     return group;
   }
 
-  #groupsFor(job: OpenJob): ReadonlySet<MachineGroup> {
+  #groupsFor(job: PlaceableJob): ReadonlySet<MachineGroup> {
     const known = this.#groupsOfJob.get(job);
     if (known !== undefined) return known;
     const admits = ({ pools }: MachineGroup): boolean => mayHave({ pools, rules: this.#rules }, job.demand.scope);
@@ -212,7 +212,7 @@ function count({ job, group: { used }, usage }: Stake, times: 1 | -1): void {
   }
 }
 
-function capacityOf({ slots, cores, memoryMiB, gpus }: FleetNode): Usage {
+function capacityOf({ slots, cores, memoryMiB, gpus }: FleetNode): ShareUsage {
   return { slots, cores, memoryMiB, gpus: gpus.length };
 }
 

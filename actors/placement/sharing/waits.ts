@@ -1,6 +1,6 @@
 import { YOUNG_MS } from '#actors/services/scheduling/estimates.ts';
 
-import type { OpenJob } from '../job-order.ts';
+import type { PlaceableJob } from '../job-order.ts';
 import type { ShardRequest } from '../shard-request.ts';
 import { personOf } from './shares.ts';
 
@@ -28,7 +28,7 @@ export type WaitTimes = typeof WAIT_MS;
 
 /** What placement knows about the shards of a job that need an attempt. Times are monotonic, in ms. */
 export interface Wait {
-  readonly job: OpenJob;
+  readonly job: PlaceableJob;
   /** Equal for the jobs of one person that fit into the same room. */
   shape: string;
   /** Null while nothing is thought to wait. */
@@ -66,7 +66,7 @@ export class Waits {
     return this.#ofJobs.get(job);
   }
 
-  open(job: OpenJob): void {
+  open(job: PlaceableJob): void {
     const before = this.#submittedAt.get(personOf(job)) ?? -Infinity;
     const followsPause = job.submittedAt - before >= PAUSE_MS;
     this.#submittedAt.set(personOf(job), Math.max(before, job.submittedAt));
@@ -139,7 +139,7 @@ export class Waits {
   }
 }
 
-function shapeOf({ tenant, person, priority, deadlineAt, demand }: OpenJob): string {
+function shapeOf({ tenant, person, priority, deadlineAt, demand }: PlaceableJob): string {
   const { app: _app, work: _work, measured: _measured, cachedMiB: _cached, ...needs } = demand;
   return JSON.stringify([tenant, person, priority, deadlineAt === null, needs]);
 }

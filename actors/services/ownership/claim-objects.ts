@@ -16,7 +16,7 @@ export interface OwnershipServices {
   readonly objects: Pick<Objects, 'head' | 'headStaged' | 'promoteStaged'>;
 }
 
-export interface Claimant {
+export interface ClaimingTenant {
   /** The tenant that will own the objects. */
   readonly tenant: string;
   /** The tenant of an admin who acts for `tenant`. Its objects may be named too. */
@@ -38,13 +38,13 @@ const MAX_PARALLEL_LOOKUPS = 32;
  */
 export async function requireObjects(
   services: OwnershipServices,
-  claimant: Claimant,
+  claiming: ClaimingTenant,
   named: readonly NamedObject[],
   at: number,
 ): Promise<void> {
   const available = await claimObjects(
     services,
-    claimant,
+    claiming,
     named.map(({ ref }) => ref),
     at,
   );
@@ -64,7 +64,7 @@ export async function requireObjects(
  */
 export async function claimObjects(
   services: OwnershipServices,
-  { tenant, uploader = tenant }: Claimant,
+  { tenant, uploader = tenant }: ClaimingTenant,
   refs: readonly ObjectRef[],
   at: number,
 ): Promise<ReadonlyMap<string, ObjectRef>> {

@@ -14,7 +14,7 @@ export const YOUNG_MS = 5 * MINUTE_MS;
 /** A desk's user adds this share to the time of long work. */
 const PRESENCE = 0.3;
 
-export interface Machine {
+export interface MachineEstimate {
   /** Its time for a shard of the job, divided by the typical machine's. */
   readonly slowness: number;
   readonly hasUser: boolean;
@@ -30,7 +30,7 @@ export function hasUser({ owner }: Pick<Vitals, 'owner'>): boolean {
 }
 
 /** @param at wall clock */
-export function machineOf(vitals: Vitals, slowness: number, at: number): Machine {
+export function machineOf(vitals: Vitals, slowness: number, at: number): MachineEstimate {
   // Work that outlasts a machine starts again elsewhere.
   const { endsAt, closes = endsAt === undefined ? undefined : { at: endsAt, until: endsAt + (endsAt - at) } } = vitals;
   const closing = closes && { inMs: closes.at - at, forMs: Math.max(0, closes.until - closes.at) };
@@ -38,7 +38,7 @@ export function machineOf(vitals: Vitals, slowness: number, at: number): Machine
 }
 
 /** The time until the machine has done what takes the typical machine `workMs` without interruptions. */
-export function expectedMs(machine: Machine, workMs: number): number {
+export function expectedMs(machine: MachineEstimate, workMs: number): number {
   const { slowness, closing, busyMs = 0 } = machine;
   const runMs = workMs * slowness;
   const userMs = machine.hasUser ? PRESENCE * runMs * Math.min(1, runMs / (WORKING_DAY_MS / 2)) : 0;
@@ -46,13 +46,13 @@ export function expectedMs(machine: Machine, workMs: number): number {
 }
 
 /** The part of a machine's score for its expected time: 0 for a typical server, and -1 for twice as long. Short work hardly counts. */
-export function speedScore(machine: Machine, workMs: number): number {
+export function speedScore(machine: MachineEstimate, workMs: number): number {
   const overheadMs = 5_000;
   return Math.min(1, -Math.log2((expectedMs(machine, workMs) + overheadMs) / (workMs + overheadMs)));
 }
 
 /** A suspension, as its device's session reports it. */
-export interface Suspension {
+export interface ReportedSuspension {
   /** It does not wait for a user: the machine is cooling down, or the attempt is displaced. */
   readonly isBrief?: boolean | undefined;
   readonly isDisplaced?: boolean | undefined;
@@ -61,7 +61,7 @@ export interface Suspension {
 }
 
 /** @param at wall clock */
-export function suspensionOf(vitals: Vitals, at: number, isDisplaced: boolean): Suspension {
+export function suspensionOf(vitals: Vitals, at: number, isDisplaced: boolean): ReportedSuspension {
   const until = vitals.paused?.until ?? at;
   return { isDisplaced, isBrief: !isWantedBack(vitals) && !isMeteredOut(vitals), endsInMs: until > at ? until - at : undefined };
 }
@@ -70,7 +70,7 @@ export function suspensionOf(vitals: Vitals, at: number, isDisplaced: boolean): 
  * How much longer a suspension will last. It is `likely` to last as long again. A decision that discards no progress prepares for what is
  * `possible`.
  */
-export function waitMs({ isBrief, endsInMs = 0 }: Suspension, waitedMs: number, outlook: 'likely' | 'possible'): number {
+export function waitMs({ isBrief, endsInMs = 0 }: ReportedSuspension, waitedMs: number, outlook: 'likely' | 'possible'): number {
   if (endsInMs > 0) return endsInMs;
   return outlook === 'likely' || isBrief === true ? waitedMs : Math.max(waitedMs, WORKING_DAY_MS);
 }

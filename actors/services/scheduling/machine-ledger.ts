@@ -3,7 +3,7 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 import { MIB } from '#contract/primitives.ts';
 
 /** What one attempt or one model holds of a machine. */
-export interface Claim {
+export interface ResourceClaim {
   readonly cores: number;
   readonly memoryMiB: number;
   readonly diskMiB: number;
@@ -26,7 +26,7 @@ export interface AwaitedLoad {
   /** Monotonic, ms. */
   readonly since: number;
   /** Whether the model would get its memory if these amounts were free as well. */
-  fitsWithout(amounts: readonly Claim[]): boolean;
+  fitsWithout(amounts: readonly ResourceClaim[]): boolean;
 }
 
 /**
@@ -34,8 +34,8 @@ export interface AwaitedLoad {
  * Placement writes the claims of shards, and the DeviceActor everything else.
  */
 export interface MachineLedger {
-  readonly shards: Set<Claim>;
-  models: readonly Claim[];
+  readonly shards: Set<ResourceClaim>;
+  models: readonly ResourceClaim[];
   cores: number;
   diskMiB: number;
   inputMiB: number;
@@ -51,23 +51,23 @@ export function newLedger({ gpus }: Pick<Capabilities, 'gpus'>, { gpuUsedBytes }
   return { shards: new Set(), models: [], cores: 0, diskMiB: 0, inputMiB: 0, main: unclaimed(0), gpus: ofGpus, awaited: undefined };
 }
 
-export function addClaim(ledger: MachineLedger, claim: Claim): Claim {
+export function addClaim(ledger: MachineLedger, claim: ResourceClaim): ResourceClaim {
   if (claim.model === undefined) ledger.shards.add(claim);
   else ledger.models = [...ledger.models, claim];
   count(ledger, claim, 1);
   return claim;
 }
 
-export function removeClaim(ledger: MachineLedger, claim: Claim): void {
+export function removeClaim(ledger: MachineLedger, claim: ResourceClaim): void {
   if (claim.model === undefined) ledger.shards.delete(claim);
   else ledger.models = ledger.models.filter((other) => other !== claim);
   count(ledger, claim, -1);
 }
 
 /** A copy in which these amounts are free. An amount may be a part of a shard's claim, so the copy has only the sums of the shards. */
-export function ledgerWithout(ledger: MachineLedger, amounts: readonly Claim[] | 'shards'): MachineLedger {
+export function ledgerWithout(ledger: MachineLedger, amounts: readonly ResourceClaim[] | 'shards'): MachineLedger {
   const copyOf = (use: MemoryUse): MemoryUse => ({ ...use, shardsMiB: amounts === 'shards' ? 0 : use.shardsMiB });
-  const copy = { ...ledger, shards: new Set<Claim>(), main: copyOf(ledger.main), gpus: ledger.gpus.map(copyOf) };
+  const copy = { ...ledger, shards: new Set<ResourceClaim>(), main: copyOf(ledger.main), gpus: ledger.gpus.map(copyOf) };
   if (amounts === 'shards') return Object.assign(copy, { cores: 0, diskMiB: 0, inputMiB: 0 });
   for (const amount of amounts) removeClaim(copy, amount);
   return copy;
@@ -85,7 +85,7 @@ export function useOf({ main, gpus }: MachineLedger, gpu: number | null): Memory
   return use;
 }
 
-function count(ledger: MachineLedger, claim: Claim, sign: 1 | -1): void {
+function count(ledger: MachineLedger, claim: ResourceClaim, sign: 1 | -1): void {
   const sum = claim.model === undefined ? 'shardsMiB' : 'modelsMiB';
   ledger.cores += sign * claim.cores;
   ledger.diskMiB += sign * claim.diskMiB;

@@ -6,43 +6,46 @@ import { gib } from '#contract/gib.ts';
  */
 
 /** The work that needs memory. `batch` stands for all low-priority requests. */
-export type Claimant = 'request' | 'batch' | 'job';
+export type MemoryClaimant = 'request' | 'batch' | 'job';
 
 export interface Urgency {
   /** Absent if no work is queued for the load. */
-  readonly claimant?: Claimant | undefined;
+  readonly claimant?: MemoryClaimant | undefined;
   /** No other machine has the memory, so the load waits for it instead of being refused. */
   readonly waits?: boolean | undefined;
 }
 
-/** What keeps a load from fitting: models whose turn will end, or anything else, such as jobs. */
-export type Hold = 'turn' | 'other';
+/** What keeps a load from fitting: models whose residency will end (`turn` in the coordinators' messages), or anything else, such as jobs. */
+export type MemoryObstacle = 'turn' | 'other';
 
-/** What a device's ledger knows about the use of a loaded model. */
-export interface Standing {
-  readonly givesWayTo: readonly Claimant[];
-  /** Why its turn does not end. */
+/** For which work a device may unload a model. The model's pool decides this. */
+export interface EvictionTerms {
+  readonly givesWayTo: readonly MemoryClaimant[];
+  /** Why its residency does not end. */
   readonly fixed?: 'kept loaded' | undefined;
 }
 
-export interface ModelUse {
+export interface ModelActivity {
   /** The most urgent work that it is computing. */
   readonly serves: 'request' | 'batch' | null;
   readonly sinceRequestMs: number;
-  readonly isTurnOver: boolean;
+  readonly isResidencyOver: boolean;
 }
 
 /** Jobs and batches leave a model alone for this long after a request, so that a chat does not reload it for each message. */
 const QUIET_MS = 30_000;
 
-export function givesWayTo({ serves, sinceRequestMs, isTurnOver }: ModelUse): Claimant[] {
-  if (serves === 'request') return isTurnOver ? ['request'] : [];
+export function givesWayTo({ serves, sinceRequestMs, isResidencyOver }: ModelActivity): MemoryClaimant[] {
+  if (serves === 'request') return isResidencyOver ? ['request'] : [];
   if (sinceRequestMs < QUIET_MS) return ['request'];
-  return serves === 'batch' && !isTurnOver ? ['request', 'job'] : ['request', 'job', 'batch'];
+  return serves === 'batch' && !isResidencyOver ? ['request', 'job'] : ['request', 'job', 'batch'];
 }
 
-/** Models that take turns spend at most a sixth of the time on loads, unless that would make a turn longer than a minute. */
-export function turnMs(loadMs: number): number {
+/**
+ * A residency is the time for which a busy model keeps its memory although another model waits for it. Alternating models spend at most a
+ * sixth of the time on loads, unless that would make a residency longer than a minute.
+ */
+export function residencyMs(loadMs: number): number {
   return Math.min(Math.max(5 * loadMs, 5_000), 60_000);
 }
 

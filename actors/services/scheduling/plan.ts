@@ -1,7 +1,7 @@
 import type { Fence } from '#contract/primitives.ts';
 
 import { type Durations, durationsOf, OVERDUE, type Samples } from './durations.ts';
-import { expectedMs, WORKING_DAY_MS, MINUTE_MS, type Suspension, waitMs, YOUNG_MS } from './estimates.ts';
+import { expectedMs, WORKING_DAY_MS, MINUTE_MS, type ReportedSuspension, waitMs, YOUNG_MS } from './estimates.ts';
 import type { Wish } from './wishes.ts';
 
 /**
@@ -29,7 +29,7 @@ export interface PlannedAttempt {
   readonly hasUser: boolean;
   /** Its run time, including that before the checkpoint from which it resumed. */
   readonly progressMs: number;
-  readonly suspension?: (Suspension & { readonly waitedMs: number }) | undefined;
+  readonly suspension?: (ReportedSuspension & { readonly waitedMs: number }) | undefined;
 }
 
 export interface JobView {

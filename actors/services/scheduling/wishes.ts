@@ -1,6 +1,6 @@
 import type { Fence } from '#contract/primitives.ts';
 
-import { expectedMs, WORKING_DAY_MS, HOUR_MS, type Machine } from './estimates.ts';
+import { expectedMs, WORKING_DAY_MS, HOUR_MS, type MachineEstimate } from './estimates.ts';
 
 /** A group of attempts that another machine may overtake. Only placement knows whether there is one. */
 export interface Wish {
@@ -47,7 +47,7 @@ export function plannedWorkMs(outlook: Outlook | undefined, index: number): numb
 }
 
 /** A wrong result takes no time, so speed above the typical machine's earns no copy. */
-function withoutAdvantage(machine: Machine): Machine {
+function withoutAdvantage(machine: MachineEstimate): MachineEstimate {
   return machine.slowness >= 1 ? machine : { ...machine, slowness: 1 };
 }
 
@@ -55,20 +55,20 @@ function withoutAdvantage(machine: Machine): Machine {
  * Each copy is another chance for a lying device to get the shard. In a verified job, an untrusted device therefore gets a copy only when
  * the shard would otherwise move.
  */
-export function isWorthCopy(wish: Wish, machine: Machine): boolean {
+export function isWorthCopy(wish: Wish, machine: MachineEstimate): boolean {
   const { copyMs, finishMs, isVerified } = wish;
   if (isVerified && machine.isTrusted !== true && !isWorthMove(wish, machine)) return false;
   return copyMs !== null && expectedMs(withoutAdvantage(machine), copyMs) < finishMs;
 }
 
 /** On another desk the shard may lose as much again. */
-export function isWorthMove({ move }: Wish, machine: Machine): boolean {
+export function isWorthMove({ move }: Wish, machine: MachineEstimate): boolean {
   return move !== undefined && expectedMs(withoutAdvantage(machine), move.workMs) + (machine.hasUser ? move.lossMs : 0) < move.beforeMs;
 }
 
 /** A random one of the machines that would finish a copy first. In a verified job all are equal, so that none can choose whom it votes with. */
-export function chooseForCopy<T extends Machine>(wish: Wish, machines: readonly T[], random: number): T | undefined {
-  const timeOf = (machine: Machine): number =>
+export function chooseForCopy<T extends MachineEstimate>(wish: Wish, machines: readonly T[], random: number): T | undefined {
+  const timeOf = (machine: MachineEstimate): number =>
     wish.isVerified ? 0 : expectedMs(withoutAdvantage(machine), Math.max(wish.copyMs ?? 0, HOUR_MS));
   const worthy = machines.filter((machine) => isWorthCopy(wish, machine));
   const bestMs = worthy.reduce((least, machine) => Math.min(least, timeOf(machine)), Infinity);

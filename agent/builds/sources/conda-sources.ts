@@ -3,8 +3,8 @@ import path from 'node:path';
 import { parse } from 'yaml';
 import { z } from 'zod';
 
-import { configFolder, expand, type Machine, parseFiles, words } from './settings.ts';
-import { type Connection, hasCredentials, type Source, sourceOf } from './source.ts';
+import { configFolder, expand, type BuilderMachine, parseFiles, words } from './settings.ts';
+import { type Connection, hasCredentials, type PackageSource, sourceOf } from './source.ts';
 
 const Addresses = z.record(z.string(), z.string()).nullish();
 const Names = z.array(z.string()).nullish();
@@ -29,13 +29,13 @@ const DEFAULT_ALIAS = 'https://conda.anaconda.org';
 export interface CondaSources extends Connection {
   /** The names of the channels that every build searches. */
   readonly channels: readonly string[];
-  channel(name: string): Source;
+  channel(name: string): PackageSource;
   /** Why builds may not use this channel, with the fix; undefined if they may. */
   refusalOf(name: string): string | undefined;
 }
 
 /** The first file takes precedence, as in conda's search path. */
-function filesOf(machine: Machine): (string | undefined)[] {
+function filesOf(machine: BuilderMachine): (string | undefined)[] {
   const { env, home } = machine;
   const inFolder = (folder: string | undefined): string[] =>
     folder ? ['.mambarc', '.condarc', 'condarc'].map((name) => path.join(folder, name)) : [];
@@ -51,7 +51,7 @@ function filesOf(machine: Machine): (string | undefined)[] {
   return [env['MAMBARC'], env['CONDARC'], ...folders.flatMap(inFolder)];
 }
 
-function fromVariables({ env }: Machine): Condarc {
+function fromVariables({ env }: BuilderMachine): Condarc {
   const variable = (name: string): string | undefined => env[`MAMBA_${name}`] || env[`CONDA_${name}`] || undefined;
   return {
     channels: words(variable('CHANNELS')),
@@ -65,7 +65,7 @@ function fromVariables({ env }: Machine): Condarc {
 const isAddress = (entry: string): boolean => entry.includes('://') || entry.startsWith('/');
 
 /** Takes the token out of `https://host/t/TOKEN/channel`. */
-function channelAt(address: string, machine: Machine): Source {
+function channelAt(address: string, machine: BuilderMachine): PackageSource {
   const source = sourceOf(expand(address, machine).replace(/\/+$/, ''), 'a conda channel', machine);
   const { url } = source;
   const token = url.protocol === 'file:' ? null : /\/t\/[^/]+(?=\/)/.exec(url.pathname);
@@ -84,7 +84,7 @@ export function mirrorOfCondaForge(sources: CondaSources): string | undefined {
 }
 
 /** `defaults` counts only where `default_channels` defines it: Anaconda's own repository needs a licence. */
-export function readCondaSources(machine: Machine): CondaSources {
+export function readCondaSources(machine: BuilderMachine): CondaSources {
   const settings = [
     fromVariables(machine),
     ...parseFiles(machine, filesOf(machine), (text) => Condarc.parse(parse(text, { logLevel: 'error' })) ?? {}),
@@ -111,7 +111,7 @@ export function readCondaSources(machine: Machine): CondaSources {
     const base = first((each) => own(each.custom_channels, name)) ?? first((each) => each.channel_alias);
     return byName.get(name) ?? first((each) => own(each.mirrored_channels, name)?.[0]) ?? (base && `${base.replace(/\/+$/, '')}/${name}`);
   };
-  const channel = (name: string): Source => channelAt(configured(name) || `${DEFAULT_ALIAS}/${name}`, machine);
+  const channel = (name: string): PackageSource => channelAt(configured(name) || `${DEFAULT_ALIAS}/${name}`, machine);
   const isAmong = (entries: readonly string[], name: string): boolean =>
     withDefaults(entries).some(
       (entry) => (isAddress(entry) ? channelAt(entry, machine) : channel(entry)).url.href === channel(name).url.href,

@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { type Machine, parseFiles, words } from './settings.ts';
+import { type BuilderMachine, parseFiles, words } from './settings.ts';
 
 const Login = z.object({ auth: z.string().optional(), identitytoken: z.string().optional() });
 const DockerConfig = z.object({ auths: z.record(z.string(), Login).default({}) });
@@ -27,7 +27,7 @@ function hostOf(entry: string): string {
 }
 
 /** Reads CORPGRID_BUILD_REGISTRIES and the logins of Docker and Podman. As for Docker, a registry on loopback needs no TLS. */
-export function readRegistry(registry: string, machine: Machine): Registry {
+export function readRegistry(registry: string, machine: BuilderMachine): Registry {
   const { env, home } = machine;
   const listed = words(env['CORPGRID_BUILD_REGISTRIES']);
   const entry = listed.find((each) => hostOf(each) === registry);

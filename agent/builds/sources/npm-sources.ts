@@ -1,16 +1,16 @@
 import path from 'node:path';
 
-import { expand, type Machine, parseFiles, parseIni } from './settings.ts';
-import { basicAuthorization, type Connection, type Source, sourceOf } from './source.ts';
+import { expand, type BuilderMachine, parseFiles, parseIni } from './settings.ts';
+import { basicAuthorization, type Connection, type PackageSource, sourceOf } from './source.ts';
 
 export interface NpmSources extends Connection {
   /** By the key of npm's configuration: `registry` or `@scope:registry`. */
-  readonly registries: ReadonlyMap<string, Source>;
+  readonly registries: ReadonlyMap<string, PackageSource>;
 }
 
 const DEFAULT_REGISTRY = 'https://registry.npmjs.org/';
 
-function settingsOf(machine: Machine): Map<string, string> {
+function settingsOf(machine: BuilderMachine): Map<string, string> {
   const variables = new Map<string, string>();
   for (const [variable, value] of Object.entries(machine.env)) {
     const name = /^npm_config_(.+)$/i.exec(variable)?.[1];
@@ -36,7 +36,7 @@ function authorizationOf(address: string, settings: ReadonlyMap<string, string>)
   return undefined;
 }
 
-export function readNpmSources(machine: Machine): NpmSources {
+export function readNpmSources(machine: BuilderMachine): NpmSources {
   const settings = settingsOf(machine);
   const addresses = new Map([['registry', DEFAULT_REGISTRY], ...[...settings].filter(([key]) => /^(@[\w.~-]+:)?registry$/.test(key))]);
   return {

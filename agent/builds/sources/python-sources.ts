@@ -3,13 +3,13 @@ import path from 'node:path';
 import { parse } from 'smol-toml';
 import { z } from 'zod';
 
-import { configFolder, type Machine, parseFiles, parseIni, words } from './settings.ts';
-import { basicAuthorization, type Connection, type Source, sourceOf } from './source.ts';
+import { configFolder, type BuilderMachine, parseFiles, parseIni, words } from './settings.ts';
+import { basicAuthorization, type Connection, type PackageSource, sourceOf } from './source.ts';
 
 export interface PythonSources extends Connection {
   /** In the order in which they are searched. The last is the default index. Empty with `no-index`. */
-  readonly indexes: readonly Source[];
-  readonly findLinks: readonly Source[];
+  readonly indexes: readonly PackageSource[];
+  readonly findLinks: readonly PackageSource[];
   /** By default uv takes a package from the first index that has its name, so that a public index cannot replace a private package. */
   readonly indexStrategy: string | undefined;
 }
@@ -38,7 +38,7 @@ interface Configured {
   readonly hasNoIndex: boolean;
 }
 
-function ofUv(machine: Machine): Configured & Pick<PythonSources, 'indexStrategy'> {
+function ofUv(machine: BuilderMachine): Configured & Pick<PythonSources, 'indexStrategy'> {
   const { env } = machine;
   const given = env['UV_CONFIG_FILE'];
   const files = parseFiles(machine, given ? [given] : [path.join(configFolder(machine), 'uv/uv.toml'), '/etc/uv/uv.toml'], (text) =>
@@ -61,7 +61,7 @@ function ofUv(machine: Machine): Configured & Pick<PythonSources, 'indexStrategy
   };
 }
 
-function pipSettings(machine: Machine): (name: string) => string | undefined {
+function pipSettings(machine: BuilderMachine): (name: string) => string | undefined {
   const { env, home } = machine;
   const places = [
     env['PIP_CONFIG_FILE'],
@@ -79,7 +79,7 @@ function pipSettings(machine: Machine): (name: string) => string | undefined {
 }
 
 /** uv's settings, or pip's on a machine where uv has no sources of its own. */
-export function readPythonSources(machine: Machine): PythonSources {
+export function readPythonSources(machine: BuilderMachine): PythonSources {
   const pip = pipSettings(machine);
   const uv = ofUv(machine);
   const { main, extra, findLinks, hasNoIndex } =
@@ -91,7 +91,7 @@ export function readPythonSources(machine: Machine): PythonSources {
           findLinks: words(pip('find-links'), /\s+/),
           hasNoIndex: /^(1|true|yes|on)$/i.test(pip('no-index') ?? ''),
         };
-  const source = (written: string): Source => {
+  const source = (written: string): PackageSource => {
     const [, name = '', address = written] = /^([\w.-]+)=(.+)$/.exec(written) ?? [];
     const [user, password] = ['USERNAME', 'PASSWORD'].map(
       (part) => machine.env[`UV_INDEX_${name.toUpperCase().replaceAll(/\W/g, '_')}_${part}`],

@@ -5,14 +5,14 @@ import path from 'node:path';
 /** Reads the configuration files of package managers. */
 
 /** The builder's machine, which tests replace. */
-export interface Machine {
+export interface BuilderMachine {
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly home: string;
   /** Undefined if the file cannot be read. */
   read(file: string): string | undefined;
 }
 
-export function builderMachine(): Machine {
+export function builderMachine(): BuilderMachine {
   return { env: process.env, home: homedir(), read: readIfPossible };
 }
 
@@ -27,12 +27,12 @@ export function readIfPossible(file: string): string | undefined {
 /** The error's message names a file or a variable, and never quotes a value, which may contain a password. */
 export class SettingsError extends Error {}
 
-export function configFolder({ env, home }: Machine): string {
+export function configFolder({ env, home }: BuilderMachine): string {
   return env['XDG_CONFIG_HOME'] || path.join(home, '.config');
 }
 
 /** Parses those of the files that exist, in their order. */
-export function parseFiles<T>(machine: Machine, files: readonly (string | undefined)[], parse: (text: string) => T): T[] {
+export function parseFiles<T>(machine: BuilderMachine, files: readonly (string | undefined)[], parse: (text: string) => T): T[] {
   return [...new Set(files)].flatMap((file) => {
     const text = file ? machine.read(file) : undefined;
     try {
@@ -44,7 +44,7 @@ export function parseFiles<T>(machine: Machine, files: readonly (string | undefi
 }
 
 /** Fills in `${NAME}`. */
-export function expand(text: string, { env }: Machine): string {
+export function expand(text: string, { env }: BuilderMachine): string {
   return text.replaceAll(/\$\{(\w+)\??\}/g, (_, name: string) => env[name] ?? '');
 }
 

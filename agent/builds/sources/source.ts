@@ -2,10 +2,10 @@ import path from 'node:path';
 import { unescape } from 'node:querystring';
 import { pathToFileURL } from 'node:url';
 
-import { type Machine, SettingsError, words } from './settings.ts';
+import { type BuilderMachine, SettingsError, words } from './settings.ts';
 
 /** A channel, an index or a registry. */
-export interface Source {
+export interface PackageSource {
   /** An http, https or file URL without credentials. */
   readonly url: URL;
   /** The value of the header. */
@@ -20,7 +20,7 @@ export function basicAuthorization(user: string, password: string): string {
 }
 
 /** Takes the credentials out of an address, or else finds them in `.netrc`. `what` names the setting in an error. */
-export function sourceOf(address: string, what: string, machine: Machine, authorization?: string): Source {
+export function sourceOf(address: string, what: string, machine: BuilderMachine, authorization?: string): PackageSource {
   const url = path.isAbsolute(address) ? pathToFileURL(address) : URL.parse(address);
   if (url === null || !['http:', 'https:', 'file:'].includes(url.protocol))
     throw new SettingsError(`${what} is not a URL or an absolute path`);
@@ -31,7 +31,7 @@ export function sourceOf(address: string, what: string, machine: Machine, author
   return { url, authorization: own ?? authorization ?? netrcAuthorization(url.hostname, machine) };
 }
 
-function netrcAuthorization(host: string, machine: Machine): string | undefined {
+function netrcAuthorization(host: string, machine: BuilderMachine): string | undefined {
   const tokens = words(machine.read(machine.env['NETRC'] || path.join(machine.home, '.netrc')), /\s+/);
   const start = tokens.findIndex((token, n) => token === 'machine' && tokens[n + 1] === host);
   if (start < 0) return undefined;
@@ -41,7 +41,7 @@ function netrcAuthorization(host: string, machine: Machine): string | undefined 
   return basicAuthorization(fields.get('login') ?? '', fields.get('password') ?? '');
 }
 
-export function hasCredentials({ authorization, token }: Source): boolean {
+export function hasCredentials({ authorization, token }: PackageSource): boolean {
   return authorization !== undefined || token !== undefined;
 }
 

@@ -8,7 +8,7 @@ import { installCommand } from '#agent/engines/engines.ts';
 import { backendOf, type KernelBackend, KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
 import { messageOf } from '#runtime/errors.ts';
 
-import type { Failure } from './child/verdict.ts';
+import type { FailedVerdict } from './child/verdict.ts';
 import { runKernelProcess, WEBGPU } from './kernel-process.ts';
 import { KNOWN_ARGS, KNOWN_INPUT, KNOWN_LAUNCH, KNOWN_OUTPUT, KNOWN_SOURCES } from './known-kernel.ts';
 import { runKernel } from './run-kernel.ts';
@@ -64,7 +64,7 @@ async function findDevices(context: DriverContext, backend: KernelBackend): Prom
   return devices.length > 0 ? { devices } : { missing: 'this back end finds no GPU', isFault: true };
 }
 
-function missingOf({ reason, notInstalled }: Pick<Failure, 'reason' | 'notInstalled'>): Missing {
+function missingOf({ reason, notInstalled }: Pick<FailedVerdict, 'reason' | 'notInstalled'>): Missing {
   return { missing: reason.replace(/^KERNEL_UNAVAILABLE: /, ''), isFault: notInstalled !== true };
 }
 

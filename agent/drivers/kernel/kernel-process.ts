@@ -5,9 +5,9 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { z } from 'zod';
 
 import { factsOfExit, parseLine, parseVerdict, type Verdict, verdictOfExit } from '#agent/drivers/child-verdict.ts';
-import type { PreparedAttempt, Place } from '#agent/drivers/driver.ts';
+import type { PreparedAttempt, DriverSetup } from '#agent/drivers/driver.ts';
 import { exceeded } from '#agent/drivers/limit-reasons.ts';
-import { type Ended, runConfined, RUNTIME_ALLOWANCE_MIB } from '#agent/drivers/run-confined.ts';
+import { type ConfinedExit, runConfined, RUNTIME_ALLOWANCE_MIB } from '#agent/drivers/run-confined.ts';
 import { engineFiles, engineFolder, isEngineInstalled } from '#agent/engines/engines.ts';
 import type { GpuAccess } from '#agent/sandbox/sandbox.ts';
 import type { KernelBackend } from '#contract/jobs/kernels/kernel-sources.ts';
@@ -57,7 +57,7 @@ export interface KernelProcess extends Pick<PreparedAttempt, 'limits' | 'signal'
   readonly onSpawn?: ((requestCheckpoint: () => void) => void) | undefined;
 }
 
-export async function runKernelProcess(place: Place, options: KernelProcess): Promise<Verdict & { readonly seconds: number }> {
+export async function runKernelProcess(place: DriverSetup, options: KernelProcess): Promise<Verdict & { readonly seconds: number }> {
   const { backend, gpus, task, bufferBytes = 0, limits, onEvent, onSpawn } = options;
   const { memoryMiB } = limits;
   const marker = randomUUID();
@@ -106,7 +106,7 @@ function withCudaSettings(gpus: GpuAccess): GpuAccess {
   return { ...gpus, environment: { ...gpus.environment, ...search, CUDA_CACHE_DISABLE: '1' } };
 }
 
-function verdictOfEnd(ended: Ended): Verdict {
+function verdictOfEnd(ended: ConfinedExit): Verdict {
   const { because, limit } = ended;
   if (because !== undefined && limit !== undefined) return failure(limit === 'memoryMiB' ? 'KERNEL_MEMORY' : 'KERNEL_TIMEOUT', because);
   const verdict = verdictOfExit(ended);

@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises';
 
-import type { Outcome } from '#agent/drivers/complete-output.ts';
-import type { PreparedAttempt, Place } from '#agent/drivers/driver.ts';
+import type { UncheckedResult } from '#agent/drivers/complete-output.ts';
+import type { PreparedAttempt, DriverSetup } from '#agent/drivers/driver.ts';
 import { grantedAccess, grantedName, type MachineGpus } from '#agent/sandbox/gpu-access.ts';
 import { type KernelLaunch, namedBufferBytes } from '#contract/jobs/kernels/gpu-kernel.ts';
 import { backendOf, type KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
@@ -14,14 +14,14 @@ import { openKernelCheckpoints } from './kernel-checkpoints.ts';
 import { runKernelProcess } from './kernel-process.ts';
 import { kernelProgramOf } from './kernel-program.ts';
 
-export interface KernelPlace extends Place {
+export interface KernelPlace extends DriverSetup {
   readonly gpus: MachineGpus;
 }
 
 type KernelAttempt = PreparedAttempt & { readonly kernel: KernelLaunch };
 
 /** Runs one attempt with the module's source in this language, on the first GPU that the attempt was granted. */
-export async function runKernel(place: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<Outcome> {
+export async function runKernel(place: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<UncheckedResult> {
   try {
     return await run(place, language, request);
   } catch (error) {
@@ -30,7 +30,7 @@ export async function runKernel(place: KernelPlace, language: KernelLanguage, re
   }
 }
 
-async function run(place: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<Outcome> {
+async function run(place: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<UncheckedResult> {
   const { kernel: launch, args, inputPath, outputPath, limits, signal, started } = request;
   const { steps, outputBytes, buffers = [] } = launch;
   const [grant] = request.gpus ?? [];

@@ -9,7 +9,7 @@ import { oneLine } from '../one-line.ts';
 
 /** Recognises the failures that come from the difference between a sandbox and the user's own shell, and names their cause. */
 
-export type Surroundings = Partial<Pick<PreparedProcess, 'layers' | 'network' | 'environment'>> & Pick<Sandbox, 'own'>;
+export type HintContext = Partial<Pick<PreparedProcess, 'layers' | 'network' | 'environment'>> & Pick<Sandbox, 'own'>;
 
 const SHELL_ONLY = "it is a command of the shell, so write the job's command as bash -c '…'";
 const NO_SCHEDULER = 'the grid has no Slurm: start the program directly, and reserve cores with --cpus';
@@ -27,7 +27,7 @@ const INSTEAD: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Why the command of this name was not found or not started, or null if it is simply not installed. */
-export function commandProblem(command: string, { layers = [], environment, own }: Surroundings): string | null {
+export function commandProblem(command: string, { layers = [], environment, own }: HintContext): string | null {
   if (own !== undefined && /^\/(work|corpgrid)\//.test(command)) return NO_MOUNTS;
   if (command.includes('\\') && process.platform !== 'win32') return 'this system separates folders with /, not with a backslash';
   const name = path.posix.normalize(command).replace(/^\/work\//, '');
@@ -105,7 +105,7 @@ export function ownLimitIn(stderr: string): string | undefined {
 }
 
 /** The cause that a program's exit code and stderr point to, or null. */
-export function causeOf(code: number | null, stderr: string, surroundings: Surroundings, exists = existsSync): string | null {
+export function causeOf(code: number | null, stderr: string, surroundings: HintContext, exists = existsSync): string | null {
   const lines = stderr.trimEnd().split('\n').slice(-LAST_LINES);
   const text = `${lines.join('\n')}${stderr.includes('\r\n') ? '\r' : ''}`;
   const last = lines.slice(-3).join('\n');
@@ -131,7 +131,7 @@ export function causeOf(code: number | null, stderr: string, surroundings: Surro
   return folder === undefined ? null : `the sandbox does not have your ${folder}: send files with --input, and use relative paths`;
 }
 
-function networkCause(stderr: string, { network, own }: Surroundings): string {
+function networkCause(stderr: string, { network, own }: HintContext): string {
   if (own !== undefined) return 'the job has no network in the sandbox grade "own": send the data with --input';
   const host = HOST.exec(stderr)?.[1] ?? 'HOST';
   if (network?.hosts?.length) return `the job reaches only ${network.hosts.join(', ')}: allow another host with --allow-host ${host}:PORT`;

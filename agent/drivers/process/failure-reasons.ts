@@ -6,7 +6,7 @@ import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
 import type { PreparedAttempt } from '../driver.ts';
 import { exceeded, memoryReason, outputReason, raiseAdvice, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
-import { causeOf, commandProblem, type Surroundings } from './failure-hints.ts';
+import { causeOf, commandProblem, type HintContext } from './failure-hints.ts';
 import { maskText } from './mask-secrets.ts';
 import { bringAdvice, condaAdvice, installable, missingLibraryIn, unknownCommandIn } from './missing-programs.ts';
 import type { ProgramLimits } from './program-limits.ts';
@@ -82,7 +82,7 @@ function notFound(command: string | undefined, layout: EnvironmentLayout | undef
 }
 
 /** `command` is the first word of the command, or undefined for a module. */
-export function startFailure(errno: string, command: string | undefined, surroundings: Surroundings = {}): ShardFailure {
+export function startFailure(errno: string, command: string | undefined, surroundings: HintContext = {}): ShardFailure {
   const layout = surroundings.environment?.layout;
   const name = command === undefined ? 'the program' : JSON.stringify(oneLine(command, 200));
   const failure = (message: string): ShardFailure => ({ cause: 'other', message, startError: errno });
@@ -115,7 +115,7 @@ export function exitFailure(
   { code, signal }: CommandExit,
   { stderr, stdout = '' }: { readonly stderr: string; readonly stdout?: string },
   { processes, memoryMiB }: ProgramLimits,
-  surroundings: Surroundings = {},
+  surroundings: HintContext = {},
 ): ShardFailure {
   const layout = surroundings.environment?.layout;
   const last = lastLines(stderr);

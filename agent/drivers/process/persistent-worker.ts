@@ -8,18 +8,18 @@ import type { FromWorker } from '#contract/jobs/worker.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 
-import type { Outcome } from '../complete-output.ts';
+import type { UncheckedResult } from '../complete-output.ts';
 import type { DriverHost, KeptWorker, LeasedCalls, PreparedAttempt } from '../driver.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
 import { exitFailure, failureFor, reportFailure, startFailure } from './failure-reasons.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
-import type { Lease, SandboxNeeds, SandboxPool } from './sandbox-pool.ts';
+import type { BorrowedSandbox, SandboxNeeds, SandboxPool } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
 import { type LimitWatch, watchLimits } from './watch-limits.ts';
 import { deliverRecord } from './watch-record.ts';
 import { FrameDecoder, type FramePart, WorkerProtocolError } from './worker-frames.ts';
-import { type Reply, type WorkerCause, WorkerShard } from './worker-shard.ts';
+import { type WorkerReply, type WorkerCause, WorkerShard } from './worker-shard.ts';
 import { OVERLAY_WARNINGS } from './overlay-layers.ts';
 
 /**
@@ -42,7 +42,7 @@ const EXPECTED: Readonly<Record<State, readonly FromWorker['type'][]>> = {
 };
 
 /** Runs the attempt in the worker of its seat, and first starts one if there is none that fits. @throws for a fault of the machine */
-export async function runInWorker(host: DriverHost, pool: SandboxPool, needs: SandboxNeeds): Promise<Outcome> {
+export async function runInWorker(host: DriverHost, pool: SandboxPool, needs: SandboxNeeds): Promise<UncheckedResult> {
   const { request, gpus } = needs;
   const { process } = request;
   if (process?.worker === undefined) throw new TypeError('the attempt has no worker');
@@ -70,7 +70,7 @@ class PersistentWorker implements KeptWorker {
   readonly key: string;
   readonly closed: Promise<void>;
   readonly #host: DriverHost;
-  readonly #lease: Lease;
+  readonly #lease: BorrowedSandbox;
   readonly #needs: Omit<SandboxNeeds, 'request'>;
   readonly #ready = Promise.withResolvers<void>();
   /** Resolves when no process is left, and all messages are read. */
@@ -86,7 +86,7 @@ class PersistentWorker implements KeptWorker {
   /** Why the agent has ended the worker, and where the worker was then. */
   #ending: { readonly cause: WorkerCause; readonly at: FailurePlace } | undefined;
 
-  constructor(host: DriverHost, lease: Lease, { request: _request, ...needs }: SandboxNeeds, key: string) {
+  constructor(host: DriverHost, lease: BorrowedSandbox, { request: _request, ...needs }: SandboxNeeds, key: string) {
     this.key = key;
     this.#host = host;
     this.#lease = lease;
@@ -107,7 +107,7 @@ class PersistentWorker implements KeptWorker {
     return this.closed;
   }
 
-  serve(request: PreparedAttempt): Promise<Outcome> {
+  serve(request: PreparedAttempt): Promise<UncheckedResult> {
     const outcome = this.#serve(request);
     this.#serving = outcome.catch(() => undefined);
     return outcome;
@@ -119,7 +119,7 @@ class PersistentWorker implements KeptWorker {
     return channel;
   }
 
-  async #serve(request: PreparedAttempt): Promise<Outcome> {
+  async #serve(request: PreparedAttempt): Promise<UncheckedResult> {
     const shard = new WorkerShard(this.#host, request, this.#needs.limits, (cause) => this.#end(cause));
     const stop = (): void => this.#end('stopped');
     this.#shard = shard;
@@ -128,7 +128,7 @@ class PersistentWorker implements KeptWorker {
     if (this.#state === 'starting') void this.#run(shard);
     else shard.attach(this.#lease.tree);
     if (request.signal.aborted) stop();
-    let reply: Reply;
+    let reply: WorkerReply;
     try {
       reply = await this.#exchange(shard);
     } catch (error) {
@@ -158,20 +158,20 @@ class PersistentWorker implements KeptWorker {
   }
 
   /** Resolves when the shard has its reply and its log, and the worker is idle or has ended. */
-  async #exchange(shard: WorkerShard): Promise<Reply> {
+  async #exchange(shard: WorkerShard): Promise<WorkerReply> {
     await this.#ready.promise;
     const reply = await (this.isIdle ? this.#requests(shard) : shard.reply.promise);
     await (this.isIdle ? this.#channel.drainOutput() : this.#ended.promise);
     return reply;
   }
 
-  async #requests(shard: WorkerShard): Promise<Reply> {
+  async #requests(shard: WorkerShard): Promise<WorkerReply> {
     shard.begin();
     const header = await shard.provide(this.#channel);
     return shard.calls === undefined ? this.#request(shard, header) : this.#serveCalls(shard, header, shard.calls);
   }
 
-  async #request(shard: WorkerShard, header: object, input?: Uint8Array): Promise<Reply> {
+  async #request(shard: WorkerShard, header: object, input?: Uint8Array): Promise<WorkerReply> {
     if (!this.isIdle) return null;
     this.#state = 'busy';
     shard.reply = Promise.withResolvers();
@@ -180,7 +180,7 @@ class PersistentWorker implements KeptWorker {
   }
 
   /** Resolves to the reply that ends the lease: an empty result, unless its last call has failed or has a large one. */
-  async #serveCalls(shard: WorkerShard, header: object, calls: LeasedCalls): Promise<Reply> {
+  async #serveCalls(shard: WorkerShard, header: object, calls: LeasedCalls): Promise<WorkerReply> {
     let served = 0;
     let repliedSeconds = 0;
     shard.rest();

@@ -7,7 +7,7 @@ import { FileSetError } from '#runtime/files/file-set.ts';
 import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 
-import { completeOutput, type Outcome } from '../complete-output.ts';
+import { completeOutput, type UncheckedResult } from '../complete-output.ts';
 import type { Driver, DriverContext, PreparedAttempt, Fingerprint } from '../driver.ts';
 import { oneLine } from '../one-line.ts';
 import { type CheckpointStore, liveFolder, openCheckpointStore } from './checkpoint-set.ts';
@@ -29,7 +29,7 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     ? { state: 'healthy', features: layouts.map((layout) => LAYOUT_FEATURES[layout]) }
     : { state: 'undetected', reason: 'this machine has no sandbox for native programs' };
 
-  async function runInSandbox(request: PreparedAttempt, store?: CheckpointStore): Promise<Outcome> {
+  async function runInSandbox(request: PreparedAttempt, store?: CheckpointStore): Promise<UncheckedResult> {
     const hidesDevices = context.sandbox.own === undefined;
     const gpus = (request.process?.gpus ?? 0) > 0 ? context.gpus && grantedAccess(context.gpus, request.gpus, hidesDevices) : undefined;
     if (gpus === null) return { ok: false, reason: 'this machine does not let jobs use its GPUs', machineFailed: true };
@@ -47,7 +47,7 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     if (request.process?.worker !== undefined) return runInWorker(context.host, pool, needs);
     for (let mayBeWarm = true; ; mayBeWarm = false) {
       const lease = await pool.acquire(needs, mayBeWarm);
-      let outcome: Outcome | null = null;
+      let outcome: UncheckedResult | null = null;
       try {
         outcome = await runProgram(context.host, lease, needs, store);
       } finally {
@@ -57,7 +57,7 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     }
   }
 
-  async function run(request: PreparedAttempt): Promise<Outcome> {
+  async function run(request: PreparedAttempt): Promise<UncheckedResult> {
     const { checkpoints, limits, process } = request;
     const { argv } = commandOf(request);
     if (argv.length === 0) return { ok: false, reason: 'the job’s environment has no entrypoint and no command: give the command to run' };

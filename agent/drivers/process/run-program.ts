@@ -10,7 +10,7 @@ import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 
-import type { Outcome } from '../complete-output.ts';
+import type { UncheckedResult } from '../complete-output.ts';
 import type { DriverHost, PreparedAttempt } from '../driver.ts';
 import { exceeded } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
@@ -25,7 +25,7 @@ import { maskText } from './mask-secrets.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
 import { createProgramOutput } from './program-output.ts';
 import type { Repeating } from './repeat.ts';
-import type { Lease, SandboxNeeds } from './sandbox-pool.ts';
+import type { BorrowedSandbox, SandboxNeeds } from './sandbox-pool.ts';
 import { createScratchMeter } from './scratch-meter.ts';
 import { createSuspension } from './suspension.ts';
 import { type CheckpointTaker, takeCheckpoints } from './take-checkpoints.ts';
@@ -60,7 +60,12 @@ interface Ran {
  *
  * @throws for a fault of the machine
  */
-export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxNeeds, store?: CheckpointStore): Promise<Outcome | null> {
+export async function runProgram(
+  host: DriverHost,
+  lease: BorrowedSandbox,
+  needs: SandboxNeeds,
+  store?: CheckpointStore,
+): Promise<UncheckedResult | null> {
   const { process } = needs.request;
   const differences = process?.warn && (await machineDifferences(process, host.clock.wall()));
   if (differences) warn(needs.request, 'machine', differences);
@@ -77,7 +82,7 @@ export async function runProgram(host: DriverHost, lease: Lease, needs: SandboxN
   return outcome;
 }
 
-async function holdForShell({ tree }: Lease, { request, gpus }: SandboxNeeds, hasFailed: boolean): Promise<void> {
+async function holdForShell({ tree }: BorrowedSandbox, { request, gpus }: SandboxNeeds, hasFailed: boolean): Promise<void> {
   const { shell, network } = request.process ?? {};
   if (shell === undefined) return;
   let using: Promise<void> | undefined;
@@ -88,7 +93,7 @@ async function holdForShell({ tree }: Lease, { request, gpus }: SandboxNeeds, ha
   await (using ?? noteOf(request)('there is no shell, because the sandbox has ended with the program'));
 }
 
-async function outcomeOf(ran: Ran, lease: Lease, { request, limits, own }: SandboxNeeds): Promise<Outcome> {
+async function outcomeOf(ran: Ran, lease: BorrowedSandbox, { request, limits, own }: SandboxNeeds): Promise<UncheckedResult> {
   const surroundings = { ...request.process, own };
   const { end, cause, seconds, sampledBytes, bytes } = ran;
   const exit = end.kind === 'exit' ? end : undefined;
@@ -96,7 +101,7 @@ async function outcomeOf(ran: Ran, lease: Lease, { request, limits, own }: Sandb
   const killedAt = exit === undefined && cause === 'memory' ? limits.memoryMiB * MIB : 0;
   const peakMemoryBytes = Math.max(sampledBytes, exit?.maxResidentBytes ?? 0, killedAt) || undefined;
   const measured = { seconds, exitCode: exit?.code ?? undefined, peakMemoryBytes };
-  const failed = (failure: ShardFailure | string, machineFailed = false): Outcome => ({
+  const failed = (failure: ShardFailure | string, machineFailed = false): UncheckedResult => ({
     ok: false,
     reason: reportFailure(request, failure),
     machineFailed,
@@ -125,7 +130,7 @@ function isSuccess(end: CommandEnd, { process }: PreparedAttempt): boolean {
   return end.kind === 'exit' && end.code !== null && (process?.okExitCodes ?? [0]).includes(end.code);
 }
 
-async function supervise(host: DriverHost, lease: Lease, needs: SandboxNeeds, store?: CheckpointStore): Promise<Ran> {
+async function supervise(host: DriverHost, lease: BorrowedSandbox, needs: SandboxNeeds, store?: CheckpointStore): Promise<Ran> {
   const { request, limits, gpus } = needs;
   const { tree } = lease;
   const { signal, checkpoints: order } = request;
@@ -260,7 +265,7 @@ function noteOf(request: PreparedAttempt): (text: string) => void {
   };
 }
 
-async function collectFailed({ tree }: Lease, request: PreparedAttempt): Promise<void> {
+async function collectFailed({ tree }: BorrowedSandbox, request: PreparedAttempt): Promise<void> {
   const { process } = request;
   try {
     await process?.collectFailed?.(tree.files(), noteOf(request));
@@ -270,7 +275,7 @@ async function collectFailed({ tree }: Lease, request: PreparedAttempt): Promise
 }
 
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect({ tree }: Lease, request: PreparedAttempt): Promise<string | null> {
+async function collect({ tree }: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
   const { process, outputPath, limits, explain } = request;
   if (process?.collect === undefined) return null;
   await rm(outputPath);

@@ -32,7 +32,7 @@ export interface SandboxNeeds extends Pick<DriverContext, 'isOverDiskLimit'>, Pi
 }
 
 /** A sandbox for one attempt. */
-export interface Lease {
+export interface BorrowedSandbox {
   readonly tree: ProcessTree;
   /** The entries that the sandbox has in every working directory, and those that this attempt adds. */
   readonly shared: WorkPlan;
@@ -48,13 +48,13 @@ export interface Lease {
 
 export interface SandboxPool {
   /** @throws if no sandbox can be started */
-  acquire(needs: SandboxNeeds, mayBeWarm: boolean): Promise<Lease>;
+  acquire(needs: SandboxNeeds, mayBeWarm: boolean): Promise<BorrowedSandbox>;
   /** Closes the idle sandboxes. */
   cool(): Promise<void>;
   close(): Promise<void>;
 }
 
-interface Opened extends Pick<Lease, 'copied'> {
+interface Opened extends Pick<BorrowedSandbox, 'copied'> {
   readonly tree: ProcessTree;
   readonly shared: WorkPlan;
   /** Attempts with the same key may reuse the sandbox. Null: it is not reused. */
@@ -94,7 +94,7 @@ export function createSandboxPool({
     await Promise.all(closing);
   }
 
-  function leaseOf(opened: Opened, own: WorkPlan, isWarm: boolean): Lease {
+  function leaseOf(opened: Opened, own: WorkPlan, isWarm: boolean): BorrowedSandbox {
     const { tree, shared, key, oomKills, copied } = opened;
     return {
       tree,

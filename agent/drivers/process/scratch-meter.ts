@@ -4,7 +4,7 @@ import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 
 import type { Cause } from './failure-reasons.ts';
-import type { Lease, SandboxNeeds } from './sandbox-pool.ts';
+import type { BorrowedSandbox, SandboxNeeds } from './sandbox-pool.ts';
 import { walkFolder } from './walk-folder.ts';
 import { MAX_COPIED } from './working-directory.ts';
 
@@ -35,7 +35,7 @@ export interface ScratchMeter {
 
 export function createScratchMeter(
   clock: Clock,
-  { tree, shared, own }: Lease,
+  { tree, shared, own }: BorrowedSandbox,
   needs: Omit<SandboxNeeds, 'request'>,
   stdoutPath?: string,
 ): ScratchMeter {

@@ -4,7 +4,7 @@ import type { RunningProcess } from '../driver.ts';
 import type { TimeLimit } from '../time-limit.ts';
 
 /** Freezes a tree while the attempt is paused or a checkpoint is being saved, and runs the time limit only while the program can run. */
-export interface Suspension extends RunningProcess {
+export interface SuspendableProcess extends RunningProcess {
   isPaused(): boolean;
   /** Freezes the tree until the returned function is called, whatever `resume` says. */
   hold(): () => void;
@@ -12,7 +12,7 @@ export interface Suspension extends RunningProcess {
   attach(tree: ProcessTree | null): void;
 }
 
-export function createSuspension(time: TimeLimit): Suspension {
+export function createSuspension(time: TimeLimit): SuspendableProcess {
   let tree: ProcessTree | null = null;
   let isPaused = false;
   let holds = 0;

@@ -3,7 +3,7 @@ import type { ProcessTree } from '#agent/sandbox/process-tree.ts';
 import { type DriverCheckpoints, type DriverHost, HANDLER_MS } from '../driver.ts';
 import { oneLine } from '../one-line.ts';
 import type { CheckpointStore } from './checkpoint-set.ts';
-import type { Suspension } from './suspension.ts';
+import type { SuspendableProcess } from './suspension.ts';
 
 /**
  * Takes the checkpoints of a running program, one at a time:
@@ -32,7 +32,7 @@ export interface CheckpointParts {
   readonly order: DriverCheckpoints;
   readonly store: CheckpointStore;
   readonly tree: ProcessTree;
-  readonly suspension: Suspension;
+  readonly suspension: SuspendableProcess;
   /** Tells the user through the attempt's log. */
   readonly note: (text: string) => void;
   /** Tells the user in the job's summary. */

@@ -12,7 +12,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { PreparedProcess } from '../driver.ts';
 import { resultsInTmp } from './results-in-tmp.ts';
-import type { Lease } from './sandbox-pool.ts';
+import type { BorrowedSandbox } from './sandbox-pool.ts';
 
 /** Finds what a successful command did to its files that the user does not get back. */
 
@@ -33,12 +33,12 @@ interface Ended {
   readonly observed: readonly Observed[];
 }
 
-export async function findUncollected(lease: Lease, process: PreparedProcess, ended: Ended): Promise<ShardWarning[]> {
+export async function findUncollected(lease: BorrowedSandbox, process: PreparedProcess, ended: Ended): Promise<ShardWarning[]> {
   return [...(await workdirWarnings(lease, process)), ...tmpWarnings(lease, process, ended)];
 }
 
 function tmpWarnings(
-  { tree }: Lease,
+  { tree }: BorrowedSandbox,
   { argv = [], collect }: PreparedProcess,
   { stdout, stderr, outputPath, observed }: Ended,
 ): ShardWarning[] {
@@ -50,7 +50,7 @@ function tmpWarnings(
 }
 
 /** It follows no link, because a warning would then tell the job which files exist outside its sandbox. */
-async function workdirWarnings(lease: Lease, process: PreparedProcess): Promise<ShardWarning[]> {
+async function workdirWarnings(lease: BorrowedSandbox, process: PreparedProcess): Promise<ShardWarning[]> {
   const { tree, shared, own } = lease;
   const { outputs = [], env } = process;
   const { workdir, changes } = tree.files();

@@ -1,7 +1,7 @@
 import { type Dir, lstatSync, opendirSync, type Stats } from 'node:fs';
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
-/** Synchronous calls cost a tenth of asynchronous ones. The event loop gets a turn after this many. */
+/** Synchronous calls cost a tenth of asynchronous ones. The event loop runs after this many. */
 const BATCH = 256;
 
 /**

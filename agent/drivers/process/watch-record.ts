@@ -15,7 +15,7 @@ import { programDigest } from '#runtime/os/program-digest.ts';
 
 import type { PreparedAttempt } from '../driver.ts';
 import { maskText } from './mask-secrets.ts';
-import type { Lease } from './sandbox-pool.ts';
+import type { BorrowedSandbox } from './sandbox-pool.ts';
 
 /** Turns what a sandbox has observed into the record of an attempt. */
 
@@ -36,7 +36,7 @@ function digestOf(file: string): string | undefined {
 }
 
 /** The name of an absolute path in a record. It is the same in every grade. */
-function nameOf(file: string, { tree }: Lease): string {
+function nameOf(file: string, { tree }: BorrowedSandbox): string {
   const { PWD: work = '', HOME: home = '' } = tree.environment;
   const normal = path.resolve(file);
   const below = (folder: string): string | undefined => (`${normal}/`.startsWith(`${folder}/`) ? normal.slice(folder.length) : undefined);
@@ -47,7 +47,7 @@ function nameOf(file: string, { tree }: Lease): string {
   return below(path.dirname(work)) || (file.startsWith(`${work}/`) ? path.resolve('/work', file.slice(work.length + 1)) : normal);
 }
 
-function observationOf({ kind, subject, detail }: Observed, lease: Lease, { process }: PreparedAttempt): Observation | undefined {
+function observationOf({ kind, subject, detail }: Observed, lease: BorrowedSandbox, { process }: PreparedAttempt): Observation | undefined {
   if (kind === 'refused' || kind === 'incomplete' || kind === 'shadowed') return [kind, subject, ''];
   const name = nameOf(maskText(subject, process?.secrets ?? []), lease);
   if (kind === 'started') {
@@ -61,7 +61,7 @@ function observationOf({ kind, subject, detail }: Observed, lease: Lease, { proc
 }
 
 /** Passes the record to `PreparedProcess.record`, unless the sandbox did not watch or ended before it could report. */
-export function deliverRecord(observed: readonly Observed[], lease: Lease, request: PreparedAttempt, failed: boolean): void {
+export function deliverRecord(observed: readonly Observed[], lease: BorrowedSandbox, request: PreparedAttempt, failed: boolean): void {
   const times = observed.filter(({ kind }) => kind === 'seconds');
   if (times.length === 0) return;
   const kept = new Map<string, Observation>();

@@ -12,14 +12,14 @@ import { createTimeLimit, type TimeLimit } from '../time-limit.ts';
 import type { Cause } from './failure-reasons.ts';
 import type { ProgramLimits } from './program-limits.ts';
 import { createProgramOutput, type ProgramOutput } from './program-output.ts';
-import { createSuspension, type Suspension } from './suspension.ts';
+import { createSuspension, type SuspendableProcess } from './suspension.ts';
 import { encodeHead } from './worker-frames.ts';
 
 /** Why the agent ends a worker. `start`: it was not ready in time. */
 export type WorkerCause = Cause | 'start' | { readonly protocol: string };
 
 /** A worker's answer to a shard. Null: it has ended without one. */
-export type Reply = { readonly type: 'result' } | { readonly type: 'error'; readonly message: string } | null;
+export type WorkerReply = { readonly type: 'result' } | { readonly type: 'error'; readonly message: string } | null;
 
 /** One attempt in a persistent worker: its time limits, its log, its request and its result. A lease has a request for each call. */
 export class WorkerShard {
@@ -27,9 +27,9 @@ export class WorkerShard {
   readonly calls: LeasedCalls | undefined;
   readonly output: ProgramOutput;
   readonly result: OutputWriter;
-  readonly suspension: Suspension;
+  readonly suspension: SuspendableProcess;
   /** Of the current request. */
-  reply = Promise.withResolvers<Reply>();
+  reply = Promise.withResolvers<WorkerReply>();
   /** Where a failure would be now. */
   at: FailurePlace = 'start';
   resultBytes = 0;

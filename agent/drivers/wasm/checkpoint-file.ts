@@ -51,21 +51,21 @@ export interface CheckpointOwner {
   readonly inputDigest: string;
 }
 
-export interface Progress {
+export interface ModuleProgress {
   readonly steps: number;
   readonly inputRead: number;
   readonly nanoseconds: bigint;
   readonly random: readonly [number, number, number, number];
 }
 
-export interface CheckpointState extends Progress {
+export interface CheckpointState extends ModuleProgress {
   /** A whole number of pages. */
   readonly memory: Uint8Array;
   /** Descriptor of the file that holds the output so far. */
   readonly output: number;
 }
 
-export interface OpenedCheckpoint extends Progress {
+export interface OpenedCheckpoint extends ModuleProgress {
   /** The size of the memory in pages. */
   readonly pages: number;
   /** Copies the stored pages into a zeroed memory. */

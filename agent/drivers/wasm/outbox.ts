@@ -21,7 +21,7 @@ const STDERR = { sent: 3, end: 4 } as const;
 const OMITTED_AT = 24;
 const BUFFERS_AT = 32;
 
-export interface Outbox {
+export interface StreamOutbox {
   /** Returns the streams of a new attempt. Only the main thread may call it. */
   open(): { readonly stdout: OutputSink; readonly stderr: ByteSink };
   /** Sends the pending output. */
@@ -40,7 +40,7 @@ export function allocateOutbox(): SharedArrayBuffer {
 }
 
 /** @param transmit writes whole frames, and returns when they are written */
-export function createOutbox(memory: SharedArrayBuffer, transmit: (frames: Uint8Array) => void): Outbox {
+export function createOutbox(memory: SharedArrayBuffer, transmit: (frames: Uint8Array) => void): StreamOutbox {
   const fields = new Int32Array(memory, 0, OMITTED_AT / 4);
   const omitted = new Float64Array(memory, OMITTED_AT, 1);
   const stdout = { ...STDOUT, type: FRAME.stdout, buffer: new Uint8Array(memory, BUFFERS_AT, STDOUT_BYTES) };

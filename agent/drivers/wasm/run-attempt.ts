@@ -6,7 +6,7 @@ import { quoteNote } from '#contract/jobs/failure-words.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 
 import { factsOfExit, parseLine, parseVerdict, type Verdict, verdictOfExit } from '../child-verdict.ts';
-import type { Outcome } from '../complete-output.ts';
+import type { UncheckedResult } from '../complete-output.ts';
 import type { DriverHost, PreparedAttempt } from '../driver.ts';
 import { exceeded, outputReason, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
@@ -26,7 +26,7 @@ const INVALID: Verdict = { ok: false, reason: 'the WASM runner sent an invalid m
  *
  * @param frames the attempt's `input` and `request` frames
  */
-export async function runAttempt(host: DriverHost, runner: Runner, request: PreparedAttempt, frames: Buffer): Promise<Outcome> {
+export async function runAttempt(host: DriverHost, runner: Runner, request: PreparedAttempt, frames: Buffer): Promise<UncheckedResult> {
   const { limits, signal, checkpoints, log } = request;
   const { child } = runner;
   const decided = Promise.withResolvers<void>();

@@ -3,8 +3,8 @@ import type { ChildProcess } from 'node:child_process';
 import type { ConfinedProgram } from '#agent/sandbox/sandbox.ts';
 import type { Limits } from '#contract/jobs/spec/limits.ts';
 
-import type { Place } from '../driver.ts';
-import { type Ended, runConfined } from '../run-confined.ts';
+import type { DriverSetup } from '../driver.ts';
+import { type ConfinedExit, runConfined } from '../run-confined.ts';
 import { frameDecoder } from './attempt-protocol.ts';
 import { STDERR_BYTES } from './outbox.ts';
 
@@ -23,11 +23,11 @@ export interface RunnerListener {
   frame(type: number, payload: Buffer): void;
   /** The runner sent bytes that are not a valid frame. */
   invalid(): void;
-  exited(ended: Ended): void;
+  exited(ended: ConfinedExit): void;
 }
 
 /** Starts a runner in the sandbox. It has no time limit of its own; each attempt has one. */
-export function startRunner(place: Place, program: ConfinedProgram, limits: Limits): Runner {
+export function startRunner(place: DriverSetup, program: ConfinedProgram, limits: Limits): Runner {
   const abort = new AbortController();
   const lifetime = { limits: { ...limits, timeoutSeconds: Number.POSITIVE_INFINITY }, signal: abort.signal };
   let child: ChildProcess | undefined;

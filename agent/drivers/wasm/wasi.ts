@@ -46,7 +46,7 @@ export interface WasiState {
 }
 
 /** The state between two steps of a module. */
-export interface Pause extends WasiState {
+export interface StateBetweenSteps extends WasiState {
   readonly steps: number;
   readonly memory: WebAssembly.Memory;
   /** Makes the module copy its globals and tables into its memory. Null if it does not support checkpoints. */
@@ -57,7 +57,7 @@ export interface WasiRun {
   /** Called with the new instance's memory before any of its code runs. */
   readonly instantiated?: (memory: WebAssembly.Memory) => void;
   /** Called after each step that is not the last. */
-  readonly between?: (pause: Pause) => void;
+  readonly between?: (pause: StateBetweenSteps) => void;
   /** Resumes from this state instead of calling `_start`; `fill` restores the memory. */
   readonly from?: WasiState & { readonly steps: number; readonly fill: (memory: WebAssembly.Memory) => void };
 }

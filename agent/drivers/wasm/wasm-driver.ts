@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises';
 
-import { completeOutput, type Outcome } from '../complete-output.ts';
-import type { Driver, PreparedAttempt, Place } from '../driver.ts';
+import { completeOutput, type UncheckedResult } from '../complete-output.ts';
+import type { Driver, PreparedAttempt, DriverSetup } from '../driver.ts';
 import { type AttemptRequest, encodeFrame, FRAME } from './attempt-protocol.ts';
 import { CHILD, childCommand } from './child-command.ts';
 import { runAttempt } from './run-attempt.ts';
@@ -28,7 +28,7 @@ export const MAX_PIPED_INPUT_BYTES = 4 * 1024 * 1024;
  * Determinism: the bits of a NaN are the only thing that differs between processors. A job must keep them out of its output, by testing with
  * `x != x` and writing a value of its own.
  */
-export function createWasmDriver(place: Place): Required<Driver> {
+export function createWasmDriver(place: DriverSetup): Required<Driver> {
   const pool = createRunnerPool(place.host.scheduler);
   return {
     kind: 'wasm',
@@ -39,7 +39,7 @@ export function createWasmDriver(place: Place): Required<Driver> {
   };
 }
 
-async function runModule(place: Place, pool: RunnerPool, request: PreparedAttempt): Promise<Outcome> {
+async function runModule(place: DriverSetup, pool: RunnerPool, request: PreparedAttempt): Promise<UncheckedResult> {
   const { job, modulePath, limits } = request;
   const input = request.input ?? (request.checkpoints === undefined ? await readSmallInput(request.inputPath) : null);
   const attempt = input === null ? attemptWithFiles(request) : { args: request.args };

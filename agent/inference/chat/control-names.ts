@@ -28,7 +28,7 @@ const NORMAL = 1;
 const UNKNOWN = 2;
 const CONTROL = 3;
 
-/** Some vocabularies, such as DeepSeek's, declare their turn marks as user-defined tokens. Those have a bar in their name. */
+/** Some vocabularies, such as DeepSeek's, declare their message marks as user-defined tokens. Those have a bar in their name. */
 function isControlName(piece: string, type: number | undefined): boolean {
   if (type === CONTROL || type === UNKNOWN) return piece.trim() !== '';
   return type !== undefined && type !== NORMAL && /^<.*[|｜].*>$/.test(piece);

@@ -5,12 +5,12 @@ import { REASONING_CLOSE } from '#contract/inference/reasoning-text.ts';
 import { parseJson } from '#contract/json-value.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
-import { type Place, thinkingParameters } from '../reasoning.ts';
+import { type ReasoningState, thinkingParameters } from '../reasoning.ts';
 import { HERMES } from './call-formats.ts';
 import { createShields, type PromptText, type Shield, type Vocabulary } from './control-names.ts';
 import { effortVariables } from './effort-levels.ts';
 import { compileTemplate, type Render, TemplateTooSlow } from './jinja.ts';
-import { type Output, outputOf } from './output-grammar.ts';
+import { type OutputConstraint, outputOf } from './output-grammar.ts';
 import { framingOf } from './reasoning-formats.ts';
 import { withDocuments, withFlatSchema } from './template-fallbacks.ts';
 import { templateVariables } from './template-messages.ts';
@@ -33,10 +33,10 @@ export type ChatRequest = Pick<
 export interface ChatPrompt {
   readonly texts: readonly PromptText[];
   /** Whether the prompt ends inside the reasoning, after it, or before the model has chosen. */
-  readonly place: Place;
+  readonly place: ReasoningState;
 }
 
-/** Coding agents send the same tools with every turn, and compiling them takes tens of milliseconds. */
+/** Coding agents send the same tools with every request, and compiling them takes tens of milliseconds. */
 const KEPT_OUTPUTS = 16;
 const KEPT_TEMPLATES = 4;
 /** Marks the end of an assistant message that is being continued. The rendered prompt is cut there. */
@@ -58,13 +58,13 @@ export class ModelChat {
   readonly traits: TemplateTraits;
   /** The control tokens that the parser needs to see. Engines leave all others out of the text. */
   readonly marks: readonly string[];
-  /** The control token or text with which the template ends an assistant's turn. */
-  readonly turnEnd: string | undefined;
-  /** `turnEnd`, unless it is a control token. A reply may spell out the name of a control token, such as `</s>`, and continue. */
+  /** The control token or text with which the template ends an assistant's message. */
+  readonly replyEnd: string | undefined;
+  /** `replyEnd`, unless it is a control token. A reply may spell out the name of a control token, such as `</s>`, and continue. */
   readonly endTexts: readonly string[];
   readonly #render: Render;
   readonly #newShield: () => Shield;
-  readonly #outputs = new Map<string, Output>();
+  readonly #outputs = new Map<string, OutputConstraint>();
 
   /** Null for a model without a template, and for a template that cannot render even one message. Engines then use their own renderer. */
   static of(source: string, vocabulary: Vocabulary): ModelChat | null {
@@ -101,15 +101,15 @@ export class ModelChat {
     this.#newShield = createShields(vocabulary);
     const traits = traitsOf(source, this.#render);
     this.traits = isLegacy ? legacyTraits(traits) : traits;
-    const { calls = HERMES, reasoning, turnEnd } = this.traits;
+    const { calls = HERMES, reasoning, replyEnd } = this.traits;
     const syntax = stringsIn([calls, HERMES, reasoning]).join(' ');
     this.marks = vocabulary.controlNames.filter((name) => syntax.includes(name));
     const end = framingOf(reasoning)
-      .reduce((text, mark) => text.replace(mark, ''), turnEnd)
+      .reduce((text, mark) => text.replace(mark, ''), replyEnd)
       .trim();
     const name = vocabulary.controlNames.find((each) => end.startsWith(each)) ?? /^<[^<>\s]+>/.exec(end)?.[0];
-    this.turnEnd = name === undefined || syntax.includes(name) ? undefined : name;
-    this.endTexts = this.turnEnd === undefined || vocabulary.controlNames.includes(this.turnEnd) ? [] : [this.turnEnd];
+    this.replyEnd = name === undefined || syntax.includes(name) ? undefined : name;
+    this.endTexts = this.replyEnd === undefined || vocabulary.controlNames.includes(this.replyEnd) ? [] : [this.replyEnd];
   }
 
   /**
@@ -126,7 +126,7 @@ export class ModelChat {
     const last = messages.at(-1);
     const prefill = prefillOf(messages);
     const continues = prefill !== undefined;
-    const turns = continues ? [...messages.slice(0, -1), { ...prefill, content: prefill.content + CUT }] : messages;
+    const toRender = continues ? [...messages.slice(0, -1), { ...prefill, content: prefill.content + CUT }] : messages;
     const tools = toolUse === undefined || toolUse.choice === 'none' ? [] : toolUse.tools;
     const shield = this.#newShield();
     const options = this.#variables(thinking, { ...(isRevised && this.#effortVariables(thinking)), ...shield.protect(variables) });
@@ -136,15 +136,15 @@ export class ModelChat {
         ...templateVariables({ messages: conversation, tools: listed, plainResults, parse }, this.traits, shield, alternates),
         add_generation_prompt: !continues,
       });
-    let text = tryRender(() => write(turns, tools)) ?? tryRender(() => write(turns, tools, true));
+    let text = tryRender(() => write(toRender, tools)) ?? tryRender(() => write(toRender, tools, true));
     if (text === undefined) {
       const listed = tools.map((tool) => (tryRender(() => write([PROBE], [tool])) === undefined ? withFlatSchema(tool) : tool));
-      text = tryRender(() => write(turns, listed)) ?? write(turns, listed, true);
+      text = tryRender(() => write(toRender, listed)) ?? write(toRender, listed, true);
     }
     if (continues) return { texts: shield.restore(text.slice(0, text.includes(CUT) ? text.lastIndexOf(CUT) : undefined)), place: 'closed' };
-    // After text, a call and its result, Gemma 4's template ends the turn and starts no new one.
-    const { turnEnd, turnStart } = this.traits;
-    if (last?.role === 'tool' && this.turnEnd !== undefined && text.endsWith(turnEnd)) text += turnStart;
+    // After text, a call and its result, Gemma 4's template ends the message and starts no new one.
+    const { replyEnd, replyStart } = this.traits;
+    if (last?.role === 'tool' && this.replyEnd !== undefined && text.endsWith(replyEnd)) text += replyStart;
     const { more, place } = this.#leadIn(text, thinking, tools.length > 0);
     // Hunyuan 3 has no switch, and reasons only at a level.
     if (isRevised && thinking === 'on' && place === 'closed' && this.traits.efforts.length > 0)
@@ -153,7 +153,7 @@ export class ModelChat {
   }
 
   /** @throws Error for schemas that cannot be compiled */
-  output({ toolUse, grammar, jsonSchema, chatRevision }: ChatRequest, place: Place): Output {
+  output({ toolUse, grammar, jsonSchema, chatRevision }: ChatRequest, place: ReasoningState): OutputConstraint {
     const key = JSON.stringify([
       place,
       chatRevision,
@@ -206,7 +206,7 @@ export class ModelChat {
   }
 
   /** Ends the reasoning in the prompt for a request that wants none, if the template has not. */
-  #leadIn(prompt: string, thinking: Thinking, hasTools: boolean): { more: string; place: Place } {
+  #leadIn(prompt: string, thinking: Thinking, hasTools: boolean): { more: string; place: ReasoningState } {
     const { reasoning, hasThinkingSwitch } = this.traits;
     if (reasoning === undefined) return { more: '', place: 'closed' };
     const { open, close, resume, direct } = reasoning;

@@ -4,7 +4,7 @@ import { Effort, TooComplex } from '#contract/inference/grammar/effort.ts';
 import { either, Gbnf, literal, TooLong } from '#contract/inference/grammar/gbnf.ts';
 import { AmbiguousSchema, SchemaWriter, UnsupportedSchema } from '#contract/inference/grammar/json-schema.ts';
 
-import type { Place } from '../reasoning.ts';
+import type { ReasoningState } from '../reasoning.ts';
 import { ArgumentGrammar, parameterTypes, patternGrammar } from './argument-grammar.ts';
 import { type CallFormat, HERMES } from './call-formats.ts';
 import { callPatterns, openingsOf, withName } from './call-patterns.ts';
@@ -17,10 +17,10 @@ import { textThen, textUntil } from './text-until.ts';
 export interface OutputRequest extends Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema' | 'chatRevision'> {
   readonly calls: CallFormat;
   readonly reasoning: ReasoningFormat | undefined;
-  readonly place: Place;
+  readonly place: ReasoningState;
 }
 
-export interface Output {
+export interface OutputConstraint {
   /** Undefined: the reply may be any text. */
   readonly grammar: string | undefined;
   readonly syntax: OutputSyntax;
@@ -31,7 +31,7 @@ const MAX_EFFORT = 60_000;
 const SPACE = String.raw`[ \n]{0,3}`;
 
 /** @throws UnsupportedSchema, TooComplex for strict schemas that the gateway should have refused */
-export function outputOf(request: OutputRequest): Output {
+export function outputOf(request: OutputRequest): OutputConstraint {
   const { toolUse, reasoning, grammar } = request;
   if (toolUse === undefined || toolUse.choice === 'none')
     return {
@@ -86,7 +86,7 @@ interface Tool {
 }
 
 /** @param isLoose only strict tools are held to their schemas, because all together are too large */
-function withTools(gbnf: Gbnf, request: OutputRequest, toolUse: ToolUse, isLoose: boolean): Output {
+function withTools(gbnf: Gbnf, request: OutputRequest, toolUse: ToolUse, isLoose: boolean): OutputConstraint {
   const { tools: given, choice, parallel, freeArguments = false } = toolUse;
   const { calls: format, reasoning, jsonSchema, place } = request;
   gbnf.define('root', '""');

@@ -1,7 +1,7 @@
 import { overlap, REASONING_CLOSE, REASONING_OPEN } from '#contract/inference/reasoning-text.ts';
 import { CALL_ARGUMENTS, CALL_CLOSE, CALL_NAME, CALL_OPEN } from '#contract/inference/tool-text.ts';
 
-import type { Place, Translator } from '../reasoning.ts';
+import type { ReasoningState, Translator } from '../reasoning.ts';
 import type { CallFormat } from './call-formats.ts';
 import { anyOf, argumentsEnd, callPatterns, openingsOf, rawStringEnds, regExpOf, withName } from './call-patterns.ts';
 import { elementReader } from './element-reader.ts';
@@ -99,7 +99,7 @@ export class OutputReader implements Translator {
   #space: string | null = '';
 
   /** @param place whether the prompt ends inside the reasoning */
-  constructor(syntax: OutputSyntax, place: Place) {
+  constructor(syntax: OutputSyntax, place: ReasoningState) {
     this.#syntax = syntax;
     this.#state = { in: place === 'open' ? 'reasoning' : 'text' };
     this.#output = place === 'open' ? REASONING_OPEN : '';

@@ -34,24 +34,24 @@ function mainType(schema: unknown): string {
  * assistant follows a result. A user's text after a result, which coding agents send all the time, is appended to that result.
  */
 export function withAlternatingRoles(messages: readonly ChatMessage[]): ChatMessage[] {
-  const turns: ChatMessage[] = [];
+  const merged: ChatMessage[] = [];
   let callIds = new Set<string | undefined>();
   for (const given of messages) {
     const isOrphan = given.role === 'tool' && !callIds.has(given.toolCallId);
     const message: ChatMessage = isOrphan ? { role: 'user', content: `<tool_response>\n${given.content}\n</tool_response>` } : given;
     const { role, content, toolCalls = [] } = message;
     if (role === 'assistant') callIds = new Set(toolCalls.map(({ id }) => id));
-    const last = turns.at(-1);
-    if (last !== undefined && isSameTurn(last, message)) {
+    const last = merged.at(-1);
+    if (last !== undefined && canMerge(last, message)) {
       const gap = last.content === '' || content === '' ? '' : role === 'user' && content.startsWith('<tool_response>') ? '\n' : '\n\n';
-      turns[turns.length - 1] = { ...last, ...(role === 'assistant' && message), content: last.content + gap + content };
-    } else turns.push(message);
+      merged[merged.length - 1] = { ...last, ...(role === 'assistant' && message), content: last.content + gap + content };
+    } else merged.push(message);
   }
-  const first = turns[0]?.role === 'system' ? 1 : 0;
-  return turns[first]?.role === 'user' ? turns : turns.toSpliced(first, 0, { role: 'user', content: '' });
+  const first = merged[0]?.role === 'system' ? 1 : 0;
+  return merged[first]?.role === 'user' ? merged : merged.toSpliced(first, 0, { role: 'user', content: '' });
 }
 
-function isSameTurn(last: ChatMessage, { role }: ChatMessage): boolean {
+function canMerge(last: ChatMessage, { role }: ChatMessage): boolean {
   if (role === 'assistant') return last.role === 'assistant' && (last.toolCalls ?? []).length === 0;
   return role === 'user' && (last.role === 'user' || last.role === 'tool');
 }

@@ -24,10 +24,10 @@ export function templateVariables(conversation: Conversation, traits: TemplateTr
   const messages = plainResults && traits.calls === undefined ? withPlainResults(conversation.messages) : conversation.messages;
   const isListed = traits.calls !== undefined && traits.showsTools;
   const instructed = tools.length === 0 || isListed ? messages : withInstructions(messages, tools, traits);
-  const given = withSystemRole(withOneCallPerTurn(instructed, traits), traits);
-  const turns = alternates ? withAlternatingRoles(given) : given;
+  const given = withSystemRole(withOneCallPerMessage(instructed, traits), traits);
+  const ordered = alternates ? withAlternatingRoles(given) : given;
   const names = new Map<string, string>();
-  const separate = turns.map((message): Record<string, unknown> => {
+  const separate = ordered.map((message): Record<string, unknown> => {
     for (const { id, name } of message.toolCalls ?? []) names.set(id, name);
     return templateMessage(message, names, traits, shield, parse);
   });
@@ -73,12 +73,12 @@ function templateMessage(
   return { ...assistantMessage({ content, reasoning, calls }, shape) };
 }
 
-/** A model that was not trained on tool results repeats their tags or its call, unless the turn asks it for an answer. */
+/** A model that was not trained on tool results repeats their tags or its call, unless the message asks it for an answer. */
 function withPlainResults(messages: readonly ChatMessage[]): ChatMessage[] {
   return messages.map((message, index) => {
     if (message.role !== 'tool') return message;
-    const endsTurn = (messages[index + 1]?.role ?? 'assistant') === 'assistant';
-    const request = endsTurn ? '\n\nIf this is enough, tell me the answer in your own words.' : '';
+    const precedesReply = (messages[index + 1]?.role ?? 'assistant') === 'assistant';
+    const request = precedesReply ? '\n\nIf this is enough, tell me the answer in your own words.' : '';
     return { role: 'user', content: `The result is:\n${message.content}${request}` };
   });
 }
@@ -88,8 +88,8 @@ function withInstructions(messages: readonly ChatMessage[], tools: readonly Tool
   return withSystemText(messages, instructions);
 }
 
-/** The templates of families without parallel calls drop or refuse a turn's other calls, so each call is followed by its result. */
-function withOneCallPerTurn(messages: readonly ChatMessage[], { calls: format }: TemplateTraits): readonly ChatMessage[] {
+/** The templates of families without parallel calls drop or refuse a message's other calls, so each call is followed by its result. */
+function withOneCallPerMessage(messages: readonly ChatMessage[], { calls: format }: TemplateTraits): readonly ChatMessage[] {
   if (format === undefined || format.separator !== undefined) return messages;
   const moved = new Set<ChatMessage>();
   return messages.flatMap((message, index) => {

@@ -26,9 +26,9 @@ export interface TemplateTraits {
   /** How the template wants an assistant's message. */
   readonly shape: MessageShape;
   /** What it writes after an assistant's answer. */
-  readonly turnEnd: string;
-  /** What it writes to start an assistant's turn. */
-  readonly turnStart: string;
+  readonly replyEnd: string;
+  /** What it writes to start an assistant's message. */
+  readonly replyStart: string;
 }
 
 export interface MessageShape {
@@ -47,7 +47,7 @@ export interface MessageShape {
   readonly textBesideReasoning: boolean;
 }
 
-export interface AssistantTurn {
+export interface AssistantReply {
   readonly content: string;
   readonly reasoning?: string | undefined;
   readonly calls?: readonly { readonly id: string; readonly name: string; readonly arguments: unknown }[];
@@ -57,7 +57,7 @@ export function contentOf(text: string, { blocks }: Pick<MessageShape, 'blocks'>
   return blocks ? [{ type: 'text', text }] : text;
 }
 
-export function assistantMessage({ content, reasoning = '', calls = [] }: AssistantTurn, shape: MessageShape): object {
+export function assistantMessage({ content, reasoning = '', calls = [] }: AssistantReply, shape: MessageShape): object {
   const text = calls.length > 0 && reasoning !== '' && !shape.textBesideReasoning ? '' : content;
   const message: Record<string, unknown> = { role: 'assistant', content: contentOf(text, shape) };
   if (calls.length > 0) {
@@ -99,10 +99,10 @@ export function traitsOf(source: string, render: Render): TemplateTraits {
     reasoningField: 'reasoning_content',
     textBesideReasoning: true,
   };
-  const exchange = (shape: MessageShape, turn: Partial<AssistantTurn> = {}, id = SHORT_ID): string => {
+  const exchange = (shape: MessageShape, overrides: Partial<AssistantReply> = {}, id = SHORT_ID): string => {
     const calls = [{ id, name: 'probeTool', arguments: shape.textArguments ? '{"probeKey": "probeValue"}' : { probeKey: 'probeValue' } }];
     const result = { ...message('tool', 'probeResult'), name: 'probeTool', tool_call_id: id };
-    return attempt([user, assistantMessage({ content: '', calls, ...turn }, shape), result], { tools: TOOLS });
+    return attempt([user, assistantMessage({ content: '', calls, ...overrides }, shape), result], { tools: TOOLS });
   };
   const answered = (shape: MessageShape): string =>
     attempt([user, assistantMessage({ content: 'probeAnswer', reasoning: 'probeReasoning' }, shape)], { add_generation_prompt: false });
@@ -137,8 +137,8 @@ export function traitsOf(source: string, render: Render): TemplateTraits {
     hasThinkingSwitch: attempt([user]) !== attempt([user], { enable_thinking: false, thinking: false }),
     efforts: effortLevelsOf((variables) => attempt([user], variables)),
     shape,
-    turnStart: attempt([user]).slice(attempt([user], { add_generation_prompt: false }).length),
-    turnEnd: answer.split('probeAnswer')[1] ?? '',
+    replyStart: attempt([user]).slice(attempt([user], { add_generation_prompt: false }).length),
+    replyEnd: answer.split('probeAnswer')[1] ?? '',
   };
 }
 

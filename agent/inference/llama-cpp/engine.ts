@@ -131,7 +131,7 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
     const batches = new Batches({ ...batching, context: addon, threads, isSerial, onBatch: () => evaluating.batch() });
     const rounds = new Rounds({ ...batching, host, evaluating, sequences: options.sequences });
     // Two contexts take turns, because they would exceed the CPU threads, and because Vulkan's back end is not thread-safe.
-    const inTurn = (other: NumberContext): NumberContext => ({
+    const withinRounds = (other: NumberContext): NumberContext => ({
       ...other,
       compute: (tokens) => batches.between(() => other.compute(tokens)),
     });
@@ -142,9 +142,9 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
       purpose,
       options,
       openSequence: addonSequences({ model, context: addon, batches, window, checkpoints, piecesOf: (tokens) => rounds.piecesOf(tokens) }),
-      turnsOf: ({ canWait }) => (canWait ? rounds.later : rounds),
-      embedder: () => numbers.embedder().then(inTurn),
-      ranker: () => numbers.ranker().then(inTurn),
+      roundsFor: ({ canWait }) => (canWait ? rounds.later : rounds),
+      embedder: () => numbers.embedder().then(withinRounds),
+      ranker: () => numbers.ranker().then(withinRounds),
       grammar: createGrammars(llama, model),
       get memoryBytes() {
         return memoryBytes();

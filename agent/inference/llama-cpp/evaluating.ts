@@ -44,7 +44,7 @@ export class Evaluating {
       return await work;
     } finally {
       this.#count -= 1;
-      // A single stream pauses between any two tokens, so report only a pause that outlasts this turn of the event loop.
+      // A single stream pauses between any two tokens, so report only a pause that outlasts this iteration of the event loop.
       if (this.#count === 0) this.#host.scheduler.yieldThen(() => this.#settle());
     }
   }

@@ -6,7 +6,7 @@ import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { Credit } from '../credit.ts';
 import type { Ending } from '../host-protocol.ts';
 import { PenaltyHistory } from '../penalty-history.ts';
-import type { Place } from '../reasoning.ts';
+import type { ReasoningState } from '../reasoning.ts';
 import type { TokenBatcher } from '../token-batcher.ts';
 import { Drafter } from './drafts/drafter.ts';
 import { type AnswerText, createAnswerText } from './text/answer-text.ts';
@@ -14,10 +14,10 @@ import type { MarkedPrompt } from './text/prompt-marks.ts';
 import { type LastToken, lastLikelihoods } from './last-likelihoods.ts';
 import type { LoadedModel } from './loaded-model.ts';
 import { prefill, prefillCheckpoints } from './prefill.ts';
-import type { Turns } from './rounds.ts';
+import type { GenerationRounds } from './rounds.ts';
 import type { SequencePool } from './sequence-pool.ts';
 import type { GrammarState, Sequence } from './sequence.ts';
-import { createTokenSource, type Drawn, type TokenSource } from './token-source.ts';
+import { createTokenSource, type SampledToken, type TokenSource } from './token-source.ts';
 
 export interface RunOptions {
   readonly loaded: LoadedModel;
@@ -26,7 +26,7 @@ export interface RunOptions {
   readonly prompt: readonly Token[];
   readonly marked: MarkedPrompt;
   /** Whether the prompt ends inside the reasoning. */
-  readonly place: Place;
+  readonly place: ReasoningState;
   readonly grammar: GrammarState | undefined;
   readonly request: GenerationRequest;
   /** Whether to compute the likelihoods after the last token. */
@@ -38,7 +38,7 @@ export interface RunOptions {
   readonly credit: Credit;
   readonly batcher: TokenBatcher;
   readonly cancelled: AbortSignal;
-  readonly rounds: Turns;
+  readonly rounds: GenerationRounds;
 }
 
 export interface RunResult {
@@ -70,7 +70,7 @@ export async function runGeneration(options: RunOptions): Promise<RunResult> {
     tokens,
     options.tenant,
     request.deterministic === true,
-    marked.isUserTurn ? marked.replyAt : undefined,
+    marked.followsUser ? marked.replyAt : undefined,
   );
   const { sequence, cached } = acquired;
   try {
@@ -151,7 +151,7 @@ async function sample(sources: Sources, text: AnswerText, { last, before }: Begi
   let unread = last;
   let lastToken = before.at(-1);
   /** The tokens of the last batch that are not reported yet. All but its last one are accepted draft tokens. */
-  let ahead: (Drawn | null)[] = [];
+  let ahead: (SampledToken | null)[] = [];
   const drafts = { proposed: 0, accepted: 0 };
 
   /** @param rest also send the held-back text. A cancelled generation keeps it, because another device may complete the character. */

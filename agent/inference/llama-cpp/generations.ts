@@ -155,7 +155,7 @@ export class Generations {
     const before = checkTokens(model, resume?.tokens ?? []);
     const { parts, place }: WrittenPrompt =
       request.prompt === undefined ? written(() => chatPrompt(template, request)) : { parts: plainPrompt(model, request), place: 'free' };
-    const tokens = await tokenizer.read(parts, { room: contextSize - 1 - before.length, contextSize, pause: () => turn(host) });
+    const tokens = await tokenizer.read(parts, { room: contextSize - 1 - before.length, contextSize, pause: () => yieldToEventLoop(host) });
     if (tokens.length === 0) throw new Failure('PROMPT', 'The prompt is empty.');
     return { tokens, place };
   }
@@ -182,9 +182,9 @@ export class Generations {
         promptOf: this.#markedPrompt,
         grammarOf: (request, place) => this.#grammar(request, place),
         cancelled,
-        rounds: loaded.turnsOf({ canWait: false, cancelled }),
+        rounds: loaded.roundsFor({ canWait: false, cancelled }),
         evaluating: (work) => evaluating.during(work),
-        pause: () => turn(host),
+        pause: () => yieldToEventLoop(host),
         count: (tokens) => (promptTokens += tokens),
         values: (values) => send({ type: 'values', id, values }),
       });
@@ -218,7 +218,7 @@ export class Generations {
       promptTokens = prompt.length;
       const grammar = this.#grammar(request, place);
       const pool = this.#pool;
-      const rounds = loaded.turnsOf({ canWait: (request.priority ?? 0) < 0, cancelled: cancel.signal });
+      const rounds = loaded.roundsFor({ canWait: (request.priority ?? 0) < 0, cancelled: cancel.signal });
       const { likelihoods, ...result } = await runGeneration({
         loaded,
         pool,
@@ -259,7 +259,7 @@ function written(prompt: () => WrittenPrompt): WrittenPrompt {
 }
 
 /** Yields to the event loop. */
-function turn({ scheduler }: Host): Promise<void> {
+function yieldToEventLoop({ scheduler }: Host): Promise<void> {
   return new Promise((resolve) => scheduler.yieldThen(resolve));
 }
 

@@ -2,7 +2,7 @@ import type { Token } from 'node-llama-cpp';
 
 import { MAX_LIKELIHOODS } from '#contract/receipts/answer-receipt.ts';
 
-import type { Turns } from './rounds.ts';
+import type { GenerationRounds } from './rounds.ts';
 import type { Sequence } from './sequence.ts';
 import { FAR } from './audit/token-deviation.ts';
 
@@ -25,7 +25,11 @@ export interface LastToken {
  *
  * Undefined for recurrent and hybrid models, which would have to reread everything to erase one token.
  */
-export async function lastLikelihoods(sequence: Sequence, { token, at }: LastToken, rounds: Turns): Promise<number[] | undefined> {
+export async function lastLikelihoods(
+  sequence: Sequence,
+  { token, at }: LastToken,
+  rounds: GenerationRounds,
+): Promise<number[] | undefined> {
   if (sequence.isRecurrent) return undefined;
   if (sequence.length > at) await sequence.truncate(at);
   if (sequence.length !== at) return undefined;

@@ -8,7 +8,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 import type { LoadOptions } from '../host-protocol.ts';
 import type { NumberContext } from './number-contexts.ts';
 import { type ChatTemplate, createChatTemplate } from './text/prompt.ts';
-import type { Turns } from './rounds.ts';
+import type { GenerationRounds } from './rounds.ts';
 import type { GrammarState, Sequence } from './sequence.ts';
 import { bytesOfPiece } from './text/token-bytes.ts';
 import { Tokenizer } from './text/tokenizer.ts';
@@ -32,7 +32,7 @@ export interface LoadedModel extends ModelText {
   /** An empty sequence. At most `options.sequences` may be open. */
   openSequence(): Sequence;
   /** Schedules the work of one generation or task. Work that cannot proceed may reject with the reason of `cancelled`. */
-  turnsOf(work: { readonly canWait: boolean; readonly cancelled: AbortSignal }): Turns;
+  roundsFor(work: { readonly canWait: boolean; readonly cancelled: AbortSignal }): GenerationRounds;
   /** Compiles a GBNF grammar. @throws Error if it is invalid */
   readonly grammar: (text: string) => GrammarState;
   /** The embedding context, created on first use. @throws Error if the model computes no embeddings */

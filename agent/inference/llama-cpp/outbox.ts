@@ -3,7 +3,7 @@ import type { Host } from '#runtime/actor/host.ts';
 import type { FromHost } from '../host-protocol.ts';
 
 /**
- * Returns the function with which the engine's thread sends its messages, in order. A completion's output waits for two turns of the
+ * Returns the function with which the engine's thread sends its messages, in order. A completion's output waits for two iterations of the
  * event loop, or for a message of another kind. By then a busy engine has usually begun its next batch, so it does not wait for the
  * sending, and the tokens of all streams wake each process on their way only once.
  */

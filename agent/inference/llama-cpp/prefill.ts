@@ -1,6 +1,6 @@
 import type { Token } from 'node-llama-cpp';
 
-import type { Turns } from './rounds.ts';
+import type { GenerationRounds } from './rounds.ts';
 import type { Acquired } from './sequence-pool.ts';
 import type { Sequence } from './sequence.ts';
 import type { MarkedPrompt } from './text/prompt-marks.ts';
@@ -11,7 +11,7 @@ const WORTH_A_CHECKPOINT = 64;
 const QUESTION_TOKENS = 256;
 
 interface PrefillOptions {
-  readonly rounds: Turns;
+  readonly rounds: GenerationRounds;
   readonly cancelled: AbortSignal;
 }
 
@@ -41,7 +41,7 @@ export async function prefillCheckpoints(
   prompt: MarkedPrompt,
   options: PrefillOptions,
 ): Promise<void> {
-  const { tokens, replyAt, isUserTurn } = prompt;
+  const { tokens, replyAt, followsUser } = prompt;
   if (!sequence.hasCheckpoints || replyAt < Math.max(cached, WORTH_A_CHECKPOINT)) return;
   async function saveAt(length: number, isOfUser: boolean): Promise<void> {
     await prefill(sequence, options.rounds.piecesOf(tokens.slice(sequence.length, length)), options);
@@ -50,5 +50,5 @@ export async function prefillCheckpoints(
   const earlier = [shared, ...(cached === 0 ? [await prompt.systemLength()] : []), replyAt - QUESTION_TOKENS];
   for (const length of earlier.sort((a, b) => a - b))
     if (length >= sequence.length + WORTH_A_CHECKPOINT && length < replyAt) await saveAt(length, false);
-  await saveAt(replyAt, isUserTurn);
+  await saveAt(replyAt, followsUser);
 }

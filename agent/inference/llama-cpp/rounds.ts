@@ -1,7 +1,7 @@
 import type { Host } from '#runtime/actor/host.ts';
 
 import type { RowOrder } from './batches.ts';
-import { DraftPlanner, type Offer } from './drafts/draft-planner.ts';
+import { DraftPlanner, type DraftOffer } from './drafts/draft-planner.ts';
 import type { Evaluating } from './evaluating.ts';
 import { RowCosts } from './row-costs.ts';
 
@@ -33,12 +33,12 @@ export interface RoundsOptions {
   readonly order: RowOrder;
 }
 
-interface Turn {
+interface RoundEntry {
   readonly rows: number;
   readonly alone: boolean;
   readonly canWait: boolean;
   readonly isFirst: boolean;
-  readonly offer?: Offer;
+  readonly offer?: DraftOffer;
   /** Never rejects. */
   readonly begin: (draftLength: number) => Promise<void>;
 }
@@ -50,7 +50,7 @@ export function promptPieces<T>(tokens: readonly T[], { size, sequences }: Pick<
 }
 
 /** The part of `Rounds` that one generation uses. */
-export type Turns = Pick<Rounds, 'piecesOf' | 'piecesBeforeAnswer' | 'take' | 'takeFirst' | 'takeDraft'>;
+export type GenerationRounds = Pick<Rounds, 'piecesOf' | 'piecesBeforeAnswer' | 'take' | 'takeFirst' | 'takeDraft'>;
 
 /**
  * Schedules the engine's batches. A round is one batch. The next round begins when all participants have their results and have had time to
@@ -75,7 +75,7 @@ export class Rounds {
   readonly #options: RoundsOptions;
   readonly #costs = new RowCosts();
   readonly #planner = new DraftPlanner();
-  #waiting: Turn[] = [];
+  #waiting: RoundEntry[] = [];
   #running = false;
   #wasAlone = false;
   #wasFirst = false;
@@ -122,12 +122,12 @@ export class Rounds {
   }
 
   /** Like `take`, for one token and a draft. The work gets the draft's length, which may be 0, or more than was offered. */
-  takeDraft<T>(offer: Offer, work: (length: number) => Promise<T>, canWait = false): Promise<T> {
+  takeDraft<T>(offer: DraftOffer, work: (length: number) => Promise<T>, canWait = false): Promise<T> {
     return this.#take({ rows: 1, alone: false, canWait, isFirst: false, offer }, work);
   }
 
   /** The same methods for low-priority work. */
-  get later(): Turns {
+  get later(): GenerationRounds {
     const take = <T>(rows: number, work: () => Promise<T>, alone = false): Promise<T> =>
       this.#take({ rows, alone, canWait: true, isFirst: false }, work);
     return {
@@ -139,9 +139,9 @@ export class Rounds {
     };
   }
 
-  #take<T>(turn: Omit<Turn, 'begin'>, work: (draftLength: number) => Promise<T>): Promise<T> {
+  #take<T>(entry: Omit<RoundEntry, 'begin'>, work: (draftLength: number) => Promise<T>): Promise<T> {
     const { promise, resolve, reject } = Promise.withResolvers<T>();
-    this.#waiting.push({ ...turn, begin: (draftLength) => work(draftLength).then(resolve, reject) });
+    this.#waiting.push({ ...entry, begin: (draftLength) => work(draftLength).then(resolve, reject) });
     this.#startNext();
     return this.#options.evaluating.during(promise);
   }
@@ -158,30 +158,30 @@ export class Rounds {
     });
   }
 
-  async #run(turns: readonly Turn[]): Promise<void> {
+  async #run(entries: readonly RoundEntry[]): Promise<void> {
     const { host, order } = this.#options;
-    const onlyStreams = turns.every(({ rows }) => rows === 1);
-    const offers = turns.flatMap(({ offer }) => offer ?? []);
+    const onlyStreams = entries.every(({ rows }) => rows === 1);
+    const offers = entries.flatMap(({ offer }) => offer ?? []);
     const delaysOthers = this.#waiting.some(({ canWait }) => !canWait);
-    const length = offers.length === turns.length ? this.#planner.lengthFor(offers, delaysOthers) : 0;
-    order.apart = onlyStreams && length === 0 && this.#costs.isApartBetter(turns.length);
+    const length = offers.length === entries.length ? this.#planner.lengthFor(offers, delaysOthers) : 0;
+    order.apart = onlyStreams && length === 0 && this.#costs.isApartBetter(entries.length);
     const from = host.clock.now();
-    await Promise.all(turns.map(({ begin }) => begin(length)));
+    await Promise.all(entries.map(({ begin }) => begin(length)));
     const ms = host.clock.now() - from;
-    if (onlyStreams) this.#planner.took(turns.length, length, ms);
-    if (onlyStreams && length === 0) this.#costs.took(turns.length, order.apart, ms);
+    if (onlyStreams) this.#planner.took(entries.length, length, ms);
+    if (onlyStreams && length === 0) this.#costs.took(entries.length, order.apart, ms);
   }
 
-  #next(): Turn[] {
+  #next(): RoundEntry[] {
     const beginning = this.#beginning();
     this.#wasFirst = beginning.length > 0;
-    const turns = this.#wasFirst ? beginning : this.#inTurn();
-    this.#waiting = this.#waiting.filter((turn) => !turns.includes(turn));
-    return turns;
+    const entries = this.#wasFirst ? beginning : this.#inOrder();
+    this.#waiting = this.#waiting.filter((entry) => !entries.includes(entry));
+    return entries;
   }
 
   /** The first tokens that get the next round to themselves, if any. A waiting prompt is estimated as one stream. */
-  #beginning(): Turn[] {
+  #beginning(): RoundEntry[] {
     const pressing = this.#waiting.filter(({ canWait }) => !canWait);
     const first = pressing.filter(({ isFirst }) => isFirst);
     const others = pressing.length - first.length;
@@ -191,16 +191,16 @@ export class Rounds {
   }
 
   /** Alternates between work that needs its own round and the shared rounds. */
-  #inTurn(): Turn[] {
+  #inOrder(): RoundEntry[] {
     const asking = this.#asking();
-    const alone = asking.find((turn) => turn.alone);
+    const alone = asking.find((entry) => entry.alone);
     const together = this.#together(asking);
     this.#wasAlone = alone !== undefined && (!this.#wasAlone || together.length === 0);
     return alone !== undefined && this.#wasAlone ? [alone] : together;
   }
 
   /** The work that is eligible for the next round. Low-priority work is left out if it would slow the rest down. */
-  #asking(): readonly Turn[] {
+  #asking(): readonly RoundEntry[] {
     const all = this.#waiting;
     const first = all.filter(({ canWait }) => !canWait);
     if (first.length === 0 || first.length === all.length) return all;
@@ -211,9 +211,9 @@ export class Rounds {
   }
 
   /** All streams, and the prompt pieces that fit into the batch. */
-  #together(asking: readonly Turn[]): Turn[] {
+  #together(asking: readonly RoundEntry[]): RoundEntry[] {
     let left = this.#options.size;
-    const streamsFirst = asking.filter((turn) => !turn.alone).sort((a, b) => Math.min(a.rows, 2) - Math.min(b.rows, 2));
+    const streamsFirst = asking.filter((entry) => !entry.alone).sort((a, b) => Math.min(a.rows, 2) - Math.min(b.rows, 2));
     return streamsFirst.filter(({ rows }) => {
       const fits = rows <= left;
       if (fits) left -= rows;

@@ -26,7 +26,7 @@ export class SequenceCache {
   readonly #tokens: Token[] = [];
   /** Oldest first. */
   readonly #checkpoints: AddonCheckpoint[] = [];
-  readonly #ofUserTurns = new WeakSet<AddonCheckpoint>();
+  readonly #afterUserMessages = new WeakSet<AddonCheckpoint>();
   /** The length and the first cached position after the last return to a checkpoint. */
   #restored: { readonly length: number; readonly first: number } | undefined;
 
@@ -71,14 +71,14 @@ export class SequenceCache {
   }
 
   /** Saves the state after the present tokens. Room is made first, so that the limits also hold meanwhile. */
-  async checkpoint(isUserTurn: boolean): Promise<void> {
+  async checkpoint(followsUser: boolean): Promise<void> {
     const { llama, context, batches, checkpoints: limits } = this.#options;
     if (limits.count === 0 || this.#savedLength === this.#tokens.length) return;
     if (this.#checkpoints.length >= limits.count) this.#evict();
     const checkpoint = new (bindingsOf(llama).AddonContextSequenceCheckpoint)();
     await batches.between(() => checkpoint.init(context, this.#id));
     this.#checkpoints.push(checkpoint);
-    if (isUserTurn) this.#ofUserTurns.add(checkpoint);
+    if (followsUser) this.#afterUserMessages.add(checkpoint);
     // The count follows from an estimated size.
     while (this.#checkpoints.reduce((sum, { size }) => sum + size, 0) > limits.bytes) this.#evict();
   }
@@ -115,10 +115,10 @@ export class SequenceCache {
     return 0;
   }
 
-  /** Removes the checkpoint that saves the fewest tokens over the one before it. That of the user's latest turn goes last. */
+  /** Removes the checkpoint that saves the fewest tokens over the one before it. That of the user's latest message goes last. */
   #evict(): void {
     const all = this.#checkpoints;
-    const latest = all.findLast((checkpoint) => this.#ofUserTurns.has(checkpoint));
+    const latest = all.findLast((checkpoint) => this.#afterUserMessages.has(checkpoint));
     const savings = all.map((checkpoint, at) => (checkpoint === latest ? Infinity : checkpoint.maxPos - (all[at - 1]?.maxPos ?? -1)));
     all.splice(savings.indexOf(Math.min(...savings)), 1)[0]?.dispose();
   }

@@ -29,16 +29,16 @@ export interface Acquired {
 }
 
 /** The prompt that a sequence was last acquired for. */
-interface Held {
+interface LastPrompt {
   readonly tenant: string | undefined;
   readonly length: number;
   /** Where the reply to the user's latest message begins; Infinity if that is unknown. */
-  readonly turnAt: number;
+  readonly replyAt: number;
 }
 
 /**
  * The sequences of one context, as a prefix cache. A released sequence keeps its tokens, so a later prompt with the same prefix, such as
- * the next turn of a chat, computes only the rest. A prompt takes the sequence that it continues, else an empty one, else the one with the
+ * the next request of a chat, computes only the rest. A prompt takes the sequence that it continues, else an empty one, else the one with the
  * longest common prefix, else the least recently used. Cached tokens are never shared between tenants.
  *
  * llama.cpp computes the rows of streams together only if their sequence ids are consecutive, and each gap costs another pass through the
@@ -47,7 +47,7 @@ interface Held {
 export class SequencePool {
   readonly #open: () => Sequence;
   readonly #idle: Slot[] = [];
-  readonly #held = new WeakMap<Sequence, Held>();
+  readonly #held = new WeakMap<Sequence, LastPrompt>();
   /** The sequence ids, which the engine does not expose. It reuses freed ids in order, and otherwise counts up from 0. */
   readonly #ids = new Map<Sequence, number>();
   readonly #freedIds: number[] = [];
@@ -63,17 +63,17 @@ export class SequencePool {
 
   /**
    * @param fresh reuses no cached tokens, because their rounding depends on how they were batched
-   * @param turnAt where the reply begins, if the prompt ends with a message of the user
+   * @param replyAt where the reply begins, if the prompt ends with a message of the user
    */
-  async acquire(prompt: readonly Token[], tenant: string | undefined, fresh: boolean, turnAt?: number): Promise<Acquired> {
-    // The next turn of a chat may arrive before the sequence that it continues is released.
+  async acquire(prompt: readonly Token[], tenant: string | undefined, fresh: boolean, replyAt?: number): Promise<Acquired> {
+    // The next request of a chat may arrive before the sequence that it continues is released.
     for (const [sequence, released] of fresh ? [] : this.#finishing)
       if (this.#held.get(sequence)?.tenant === tenant && this.#continues(sequence, commonLength(sequence.tokens, prompt))) await released;
     const { sequence } = this.#choose(fresh ? undefined : this.#bestMatch(prompt, tenant));
     const held = this.#held.get(sequence);
     const shared = fresh || held?.tenant !== tenant ? 0 : Math.min(commonLength(sequence.tokens, prompt), prompt.length - 1);
-    const earlierTurnAt = held !== undefined && held.turnAt <= shared ? held.turnAt : Infinity;
-    this.#held.set(sequence, { tenant, length: prompt.length, turnAt: turnAt ?? earlierTurnAt });
+    const earlierReplyAt = held !== undefined && held.replyAt <= shared ? held.replyAt : Infinity;
+    this.#held.set(sequence, { tenant, length: prompt.length, replyAt: replyAt ?? earlierReplyAt });
     try {
       await sequence.truncateTo(shared);
     } catch (error) {
@@ -134,8 +134,8 @@ export class SequencePool {
    * user's latest message. Replies do not count, because clients regenerate them and templates drop their reasoning.
    */
   #continues(sequence: Sequence, common: number): boolean {
-    const { length = 0, turnAt = Infinity } = this.#held.get(sequence) ?? {};
-    return common * 8 >= Math.min(length, sequence.length) * 7 || common >= Math.max(turnAt, WORTH_TOKENS);
+    const { length = 0, replyAt = Infinity } = this.#held.get(sequence) ?? {};
+    return common * 8 >= Math.min(length, sequence.length) * 7 || common >= Math.max(replyAt, WORTH_TOKENS);
   }
 
   /** The index of the idle sequence to evict. `#idle` is ordered from least to most recently used. */

@@ -92,8 +92,8 @@ export interface Sequence {
   readonly isRecurrent: boolean;
   /** Whether the cache needs a checkpoint to return to an earlier token. */
   readonly hasCheckpoints: boolean;
-  /** Lets the sequence return to its present length, until newer checkpoints replace this one. That of a user's turn is kept longer. */
-  checkpoint(isUserTurn: boolean): Promise<void>;
+  /** Lets the sequence return to its present length, until newer checkpoints replace this one. That of a user's message is kept longer. */
+  checkpoint(followsUser: boolean): Promise<void>;
   /** Keeps exactly the first `length` tokens, and reads them again if the cache cannot return to there. @throws the reason of `cancelled` */
   truncate(length: number, cancelled?: AbortSignal): Promise<void>;
   /** Keeps at most the first `length` tokens, and computes nothing. */

@@ -9,7 +9,7 @@ import { likelihoodOf } from './likelihood.ts';
 import { type Draft, type GrammarState, type SamplerSettings, type Sequence, UNFILTERED } from './sequence.ts';
 
 /** A sampled token. `logprob` is set only if log-probabilities are requested. */
-export interface Drawn {
+export interface SampledToken {
   readonly token: Token;
   readonly logprob?: TokenLogprob;
 }
@@ -24,9 +24,9 @@ export interface TokenSource {
    *
    * @param position that of the first returned token in the completion
    */
-  next(previous: readonly Token[], position: number, draft: readonly Token[]): Promise<(Drawn | null)[]>;
+  next(previous: readonly Token[], position: number, draft: readonly Token[]): Promise<(SampledToken | null)[]>;
   /** Computes `previous`, and returns the given token as if it were the only choice. */
-  force(previous: readonly Token[], token: Token): Promise<Drawn[]>;
+  force(previous: readonly Token[], token: Token): Promise<SampledToken[]>;
   end(): Promise<void>;
 }
 
@@ -105,7 +105,7 @@ function openSource(options: SourceOptions): Omit<TokenSource, 'force'> {
   return {
     next(previous, position, tokens) {
       const sampler = { ...distributionSettings(sampling, history), seed: positionSeed(sampling.seed, position) };
-      function draw(raw: Distribution, accepted: number): Drawn {
+      function draw(raw: Distribution, accepted: number): SampledToken {
         const token = sampleToken(raw, sampling, history.counts, position + accepted) as Token;
         if (!isEnd(token)) grammar?.accept(token);
         return { token, logprob: likelihoodOf(token, raw, sampling.logprobs ?? 0, (id) => bytesOf(id as Token)) };
@@ -120,10 +120,10 @@ function openSource(options: SourceOptions): Omit<TokenSource, 'force'> {
 async function verify<Result>(
   tokens: readonly Token[],
   compute: (draft: Draft<Result>) => Promise<Result | null>,
-  draw: (result: Result, accepted: number) => Drawn,
+  draw: (result: Result, accepted: number) => SampledToken,
   { history, isEnd }: SourceOptions,
-): Promise<(Drawn | null)[]> {
-  const all: (Drawn | null)[] = [];
+): Promise<(SampledToken | null)[]> {
+  const all: (SampledToken | null)[] = [];
   function accepts(result: Result | null, index: number): boolean {
     const drawn = result === null ? null : draw(result, index);
     const next = drawn === null || isEnd(drawn.token) ? null : drawn;

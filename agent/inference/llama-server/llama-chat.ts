@@ -47,7 +47,7 @@ export async function prepareCompletion(
   if (rendered === null) {
     const form = request.thinking === undefined ? null : thoughts;
     const { tokens, place } = await llamaPrompt(http, request, signal, form);
-    const stops = { stop, includeStop, turnEnds: [] };
+    const stops = { stop, includeStop, replyEnds: [] };
     const shownText = request.thinking === undefined ? plainText(stops) : textWithReasoning(stops, form?.translate(place), place);
     return { prompt: tokens, grammar: request.grammar, marks: form?.marks ?? [], shownText, keepsSpace: request.continuesPrompt === true };
   }
@@ -70,7 +70,7 @@ export function renderChat(request: GenerationRequest, native: LlamaTraits['nati
   const { texts, place } = refusing('PROMPT', "The model's chat template refuses the messages", () => chat.prompt(request));
   const { grammar, syntax } = refusing('GRAMMAR', 'The grammar cannot be compiled', () => chat.output(request, place));
   const { stop, includeStop } = request.sampling;
-  const turnEnds = chat.endTexts;
+  const replyEnds = chat.endTexts;
   return {
     texts,
     bos: native.bos,
@@ -78,7 +78,7 @@ export function renderChat(request: GenerationRequest, native: LlamaTraits['nati
     grammar,
     marks: chat.marks,
     keepsSpace: continuesText(request),
-    shownText: textWithReasoning({ stop, includeStop, turnEnds }, new OutputReader(syntax, place), place),
+    shownText: textWithReasoning({ stop, includeStop, replyEnds }, new OutputReader(syntax, place), place),
   };
 }
 

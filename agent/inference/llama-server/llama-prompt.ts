@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 
 import { z } from 'zod';
 
-import { leadIn, type Place, thinkingParameters, type ReasoningForm } from '#agent/inference/reasoning.ts';
+import { leadIn, type ReasoningState, thinkingParameters, type ReasoningForm } from '#agent/inference/reasoning.ts';
 import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
 import { callsAsText, toolInstructions } from '#contract/inference/tool-text.ts';
 
@@ -14,7 +14,7 @@ const Templated = z.object({ prompt: z.string() });
 /** Letters and digits only, so that no template trims or escapes them. */
 const MARK = /cgx[0-9a-f]{32}x/;
 
-interface Turn {
+interface ServerMessage {
   readonly role: 'system' | 'user' | 'assistant';
   readonly content: string;
   readonly thoughts?: string | undefined;
@@ -23,26 +23,26 @@ interface Turn {
 export interface LlamaPrompt {
   readonly tokens: number[];
   /** Whether the prompt ends inside the reasoning. */
-  readonly place: Place;
+  readonly place: ReasoningState;
 }
 
 /** Tool results become user messages and calls become assistant text, as models that use this call format were trained on. */
-function turnsOf(messages: readonly ChatMessage[], toolUse: ToolUse | undefined): Turn[] {
-  const turns: Turn[] = [];
+function serverMessagesOf(messages: readonly ChatMessage[], toolUse: ToolUse | undefined): ServerMessage[] {
+  const merged: ServerMessage[] = [];
   for (const { role, content, toolCalls = [], thoughts } of messages) {
-    const before = turns.at(-1);
-    const turnText = role === 'tool' ? `<tool_response>\n${content}\n</tool_response>` : content;
+    const before = merged.at(-1);
+    const messageText = role === 'tool' ? `<tool_response>\n${content}\n</tool_response>` : content;
     const calls = callsAsText(toolCalls);
-    // Many templates require user and assistant turns to alternate.
+    // Many templates require user and assistant messages to alternate.
     if (before?.role === 'user' && (role === 'user' || role === 'tool'))
-      turns[turns.length - 1] = { role: 'user', content: `${before.content}\n${role === 'user' ? '\n' : ''}${turnText}` };
-    else if (role === 'tool') turns.push({ role: 'user', content: turnText });
-    else turns.push({ role, content: turnText === '' || calls === '' ? turnText + calls : `${turnText}\n${calls}`, thoughts });
+      merged[merged.length - 1] = { role: 'user', content: `${before.content}\n${role === 'user' ? '\n' : ''}${messageText}` };
+    else if (role === 'tool') merged.push({ role: 'user', content: messageText });
+    else merged.push({ role, content: messageText === '' || calls === '' ? messageText + calls : `${messageText}\n${calls}`, thoughts });
   }
-  if (toolUse === undefined || toolUse.choice === 'none') return turns;
+  if (toolUse === undefined || toolUse.choice === 'none') return merged;
   const instructions = toolInstructions(toolUse.tools);
-  const [first, ...rest] = turns;
-  if (first?.role !== 'system') return [{ role: 'system', content: instructions }, ...turns];
+  const [first, ...rest] = merged;
+  if (first?.role !== 'system') return [{ role: 'system', content: instructions }, ...merged];
   return [{ role: 'system', content: `${first.content}\n\n${instructions}` }, ...rest];
 }
 
@@ -68,14 +68,14 @@ export async function llamaPrompt(
   }
   // The server applies a grammar from the first token on, which rules out reasoning.
   const thinking = grammar === undefined ? (request.thinking ?? 'auto') : 'none';
-  const turns = turnsOf(messages ?? [], toolUse);
+  const merged = serverMessagesOf(messages ?? [], toolUse);
   const marks = new Map<string, string>();
-  const mark = (turnText: string): string => {
+  const mark = (messageText: string): string => {
     const name = `cgx${randomBytes(16).toString('hex')}x`;
-    marks.set(name, turnText);
+    marks.set(name, messageText);
     return name;
   };
-  const marked = turns.map(({ role, content, thoughts }) => {
+  const marked = merged.map(({ role, content, thoughts }) => {
     return { role, content: mark(content), ...(thoughts === undefined ? {} : { reasoning_content: mark(thoughts) }) };
   });
   const parameters = form === null ? {} : { chat_template_kwargs: thinkingParameters(thinking) };
@@ -83,12 +83,14 @@ export async function llamaPrompt(
     http.post('/apply-template', { messages: given, ...parameters }, Templated, signal);
   const { prompt: text } = await written(marked).catch((error: unknown) => {
     // Some templates accept a system message only at the start. For them, later ones become user messages.
-    const adjusted = marked.map((turn, index) => (turn.role === 'system' && index > 0 ? { ...turn, role: 'user' as const } : turn));
+    const adjusted = marked.map((message, index) =>
+      message.role === 'system' && index > 0 ? { ...message, role: 'user' as const } : message,
+    );
     if (adjusted.every(({ role }, index) => role === marked[index]?.role)) throw error;
     return written(adjusted);
   });
-  const continues = turns.at(-1)?.role === 'assistant';
-  const lead: { more: string; place: Place } =
+  const continues = merged.at(-1)?.role === 'assistant';
+  const lead: { more: string; place: ReasoningState } =
     form === null || continues
       ? { more: '', place: continues ? 'closed' : 'free' }
       : leadIn(form, { end: text.split(MARK).at(-1) ?? '', thinking, held: false, withoutReasoning: () => '' });

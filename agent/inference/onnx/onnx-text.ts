@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 
 import type { EncoderSettings } from '#contract/gguf/gguf-encoder.ts';
 import { releaseMemory } from '#runtime/os/release-memory.ts';
@@ -29,10 +29,10 @@ export async function openText(json: string, settings: EncoderSettings, vocabula
     if (text === '') return [];
     if ((uncollected += text.length) > MAX_UNCOLLECTED) {
       uncollected = text.length;
-      // The previous result is still referenced in this turn of the event loop, and finalizers run in a later one.
-      await nextTurn();
+      // The previous result is still referenced in this iteration of the event loop, and finalizers run in a later one.
+      await yieldToEventLoop();
       releaseMemory();
-      await nextTurn();
+      await yieldToEventLoop();
     }
     const chosen = controlTokens ? tokenizer : (plain ??= tokenizerOf(withoutControlTokens(json)));
     return (await chosen.encode(text, null, { addSpecialTokens: false })).getIds();

@@ -65,7 +65,7 @@ export function openContainers(win32: Win32): Containers {
   let queue: Promise<unknown> = Promise.resolve();
 
   /** An access list is read, changed and written back, and sandboxes share files such as Node. */
-  function inTurn<T>(work: () => Promise<T>): Promise<T> {
+  function serially<T>(work: () => Promise<T>): Promise<T> {
     const done = queue.then(work);
     queue = done.catch(() => undefined);
     return done;
@@ -136,11 +136,11 @@ export function openContainers(win32: Win32): Containers {
       await remove();
       throw error;
     }
-    return { name, capability, remove: () => inTurn(remove).catch(() => undefined) };
+    return { name, capability, remove: () => serially(remove).catch(() => undefined) };
   }
 
   return {
-    create: (grants) => inTurn(() => create(grants)),
+    create: (grants) => serially(() => create(grants)),
     shortPath(file) {
       const buffer = Buffer.alloc(2 * (file.length + 1));
       const length = win32.call('GetShortPathNameW', file, buffer, file.length + 1);

@@ -2,7 +2,7 @@ import { mkdir, mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
-import { type Ending, stopTime } from '#agent/control/ending.ts';
+import { type EndConditions, stopTime } from '#agent/control/ending.ts';
 import { allocationEnd } from '#agent/telemetry/allocation.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 import { parseSeconds } from '#sdk/client/run-flags/units.ts';
@@ -15,7 +15,7 @@ export interface EndingOptions {
 const MAX_DAYS = 366;
 
 /** Undefined for an agent that runs until it is stopped. */
-export function endingOf({ idleExit, lifetime }: EndingOptions, end: Ending['end']): Ending | undefined {
+export function endingOf({ idleExit, lifetime }: EndingOptions, end: EndConditions['end']): EndConditions | undefined {
   if (idleExit === undefined && lifetime === undefined) return undefined;
   const msOf = (text: string | undefined, flag: string): number =>
     text === undefined ? Infinity : 1_000 * parseSeconds(text, flag, MAX_DAYS);

@@ -77,7 +77,7 @@ function grammarOf(
     try {
       return written(gbnf, parameters, { tool, isStrict: strict });
     } catch (error) {
-      // Clients send the tools of their MCP servers unchecked with every turn, so one of them must not fail the request.
+      // Clients send the tools of their MCP servers unchecked with every request, so one of them must not fail the request.
       if (strict || !(error instanceof UnsupportedAnswer) || gbnf.effort.left < 0) throw error;
       onInvalidTool?.(tool);
       return anyObject();

@@ -16,8 +16,8 @@ const BUDGET_LINE = /\n{0,2}^<total_tokens>\w+ tokens left<\/total_tokens>$/gm;
 const BLOCK = 'messages[].content[]';
 const CALL_FIELDS: CallFields = { name: `${BLOCK}.name`, callId: `${BLOCK}.id`, resultId: `${BLOCK}.tool_use_id` };
 
-/** Consecutive messages of one role are one turn. */
-type Turn =
+/** Consecutive messages of one role form one group. */
+type MessageGroup =
   | { readonly role: 'system'; readonly texts: string[] }
   | { readonly role: 'user'; readonly results: DraftMessage[]; parts: Part[] }
   | { readonly role: 'assistant'; readonly texts: string[]; readonly thoughts: string[]; readonly calls: ToolCall[] };
@@ -29,22 +29,22 @@ type Turn =
  */
 export function conversationOf({ system, messages }: Pick<PromptBody, 'system' | 'messages'>, reading: Reading): ChatMessage[] {
   const { ignored } = reading;
-  const turns: Turn[] = [{ role: 'system', texts: systemTexts(blocksOf(system ?? []), ignored) }];
+  const groups: MessageGroup[] = [{ role: 'system', texts: systemTexts(blocksOf(system ?? []), ignored) }];
   for (const [index, { role, content }] of messages.entries()) {
     const path = `messages[${index}].content`;
-    const last = turns.at(-1);
-    const turn = last?.role === role ? last : emptyTurn(role);
-    if (turn !== last) turns.push(turn);
-    if (turn.role === 'user' && index === messages.length - 1)
-      turn.parts = turn.parts.map((part) => (typeof part === 'string' ? part : { ...part, isEarlier: true }));
+    const last = groups.at(-1);
+    const group = last?.role === role ? last : emptyGroup(role);
+    if (group !== last) groups.push(group);
+    if (group.role === 'user' && index === messages.length - 1)
+      group.parts = group.parts.map((part) => (typeof part === 'string' ? part : { ...part, isEarlier: true }));
     // The schema has matched the blocks to the role.
     for (const [at, block] of blocksOf<UserBlock | AssistantBlock>(content).entries()) {
-      if (turn.role === 'system') turn.texts.push(withoutBudget((block as TextBlock).text, ignored));
-      else if (turn.role === 'user') addUserBlock(turn, block as UserBlock, `${path}[${at}]`);
-      else addAssistantBlock(turn, block as AssistantBlock, ignored);
+      if (group.role === 'system') group.texts.push(withoutBudget((block as TextBlock).text, ignored));
+      else if (group.role === 'user') addUserBlock(group, block as UserBlock, `${path}[${at}]`);
+      else addAssistantBlock(group, block as AssistantBlock, ignored);
     }
   }
-  const all = withAttachments(withPairedCalls(turns.flatMap(messagesOf), CALL_FIELDS, ignored), reading);
+  const all = withAttachments(withPairedCalls(groups.flatMap(messagesOf), CALL_FIELDS, ignored), reading);
   const last = all.at(-1);
   // An empty prefill is dropped.
   if (last?.role === 'assistant' && last.content === '') all.pop();
@@ -72,41 +72,41 @@ function withoutBudget(text: string, ignored: string[]): string {
   return rest;
 }
 
-function emptyTurn(role: Turn['role']): Turn {
+function emptyGroup(role: MessageGroup['role']): MessageGroup {
   if (role === 'system') return { role, texts: [] };
   return role === 'user' ? { role, results: [], parts: [] } : { role, texts: [], thoughts: [], calls: [] };
 }
 
-function messagesOf(turn: Turn): DraftMessage[] {
-  if (turn.role === 'system') {
-    const content = turn.texts.filter((text) => text !== '').join('\n\n');
+function messagesOf(group: MessageGroup): DraftMessage[] {
+  if (group.role === 'system') {
+    const content = group.texts.filter((text) => text !== '').join('\n\n');
     return content === '' ? [] : [{ role: 'system', parts: [content] }];
   }
-  if (turn.role === 'user') {
+  if (group.role === 'user') {
     // Templates expect the results directly after the calls.
-    const { results, parts } = turn;
+    const { results, parts } = group;
     return results.length > 0 && parts.length === 0 ? results : [...results, { role: 'user', parts }];
   }
-  const thoughts = turn.thoughts.filter((text) => text !== '').join('\n\n');
-  const { texts, calls } = turn;
+  const thoughts = group.thoughts.filter((text) => text !== '').join('\n\n');
+  const { texts, calls } = group;
   return [
     { role: 'assistant', parts: [texts.join('')], ...(thoughts !== '' && { thoughts }), ...(calls.length > 0 && { toolCalls: calls }) },
   ];
 }
 
-function addUserBlock(turn: Extract<Turn, { role: 'user' }>, block: UserBlock, path: string): void {
-  if ('ignoredType' in block || block.type !== 'tool_result') return void turn.parts.push(...partsOf(block, path));
+function addUserBlock(group: Extract<MessageGroup, { role: 'user' }>, block: UserBlock, path: string): void {
+  if ('ignoredType' in block || block.type !== 'tool_result') return void group.parts.push(...partsOf(block, path));
   const parts = blocksOf(block.content ?? []).flatMap((inner, at) => partsOf(inner, `${path}.content[${at}]`));
   // Chat templates have no field for a failed call.
   const marked = block.is_error === true ? ['Error:', ...parts] : parts;
-  turn.results.push({ role: 'tool', toolCallId: block.tool_use_id, parts: marked });
+  group.results.push({ role: 'tool', toolCallId: block.tool_use_id, parts: marked });
 }
 
-function addAssistantBlock(turn: Extract<Turn, { role: 'assistant' }>, block: AssistantBlock, ignored: string[]): void {
+function addAssistantBlock(group: Extract<MessageGroup, { role: 'assistant' }>, block: AssistantBlock, ignored: string[]): void {
   if ('ignoredType' in block) ignored.push(`messages[].content[].type=${block.ignoredType}`);
-  else if (block.type === 'text') turn.texts.push(block.text);
-  else if (block.type === 'thinking') turn.thoughts.push(block.thinking || (decodeReasoning(block.signature ?? '') ?? ''));
-  else turn.calls.push({ id: block.id, name: block.name, arguments: JSON.stringify(block.input ?? {}) });
+  else if (block.type === 'text') group.texts.push(block.text);
+  else if (block.type === 'thinking') group.thoughts.push(block.thinking || (decodeReasoning(block.signature ?? '') ?? ''));
+  else group.calls.push({ id: block.id, name: block.name, arguments: JSON.stringify(block.input ?? {}) });
 }
 
 function partsOf(block: ContentBlock, path: string): Part[] {

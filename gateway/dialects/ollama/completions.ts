@@ -4,7 +4,7 @@ import type { Dialect } from '#gateway/inference/dialect.ts';
 import { ModelRefused } from '#gateway/inference/errors.ts';
 import { readyWhole, type Whole } from '#gateway/inference/http-reply.ts';
 import { ignoredHeader } from '#gateway/inference/ignored-header.ts';
-import { admitAndParse, type Call, type InferenceContext, NamedBody, requireModel } from '#gateway/inference/intake.ts';
+import { admitAndParse, type EndpointCall, type InferenceContext, NamedBody, requireModel } from '#gateway/inference/intake.ts';
 import { mayCallTools } from '#gateway/inference/request/chat-request.ts';
 import { startTask } from '#gateway/inference/task.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -28,7 +28,7 @@ export function ollamaDialect(endpoint: Endpoint, body: unknown, clock: Clock): 
     formatError: ollamaError,
     samplingField: 'options',
     parse({ body: resolved, requestId }, defaults) {
-      const { request, model, stream, ignored, schemaNotes, dropsOldTurns, ...forReply } = ENDPOINTS[endpoint].parse(resolved, defaults);
+      const { request, model, stream, ignored, schemaNotes, dropsOldMessages, ...forReply } = ENDPOINTS[endpoint].parse(resolved, defaults);
       const kinds = { thoughts: request.thinking !== undefined, calls: mayCallTools(request) };
       const shown = defaults.isFallback === true ? model : NamedBody.parse(body).model;
       const writer = new ReplyWriter({ endpoint, model: shown, requestId, ...kinds, ...forReply }, clock);
@@ -37,9 +37,9 @@ export function ollamaDialect(endpoint: Endpoint, body: unknown, clock: Clock): 
         stream,
         ignored,
         schemaNotes,
-        dropsOldTurns,
+        dropsOldMessages,
         // The numbers of a context take more room than its text.
-        ...(forReply.turns && { prompt: request }),
+        ...(forReply.history && { prompt: request }),
         id: requestId,
         requests: [request],
         n: 1,
@@ -77,7 +77,7 @@ export function isLoadRequest(endpoint: Endpoint, body: unknown): boolean {
 }
 
 /** Responds when a replica is ready. A `keep_alive` of 0 is ignored, because it would unload the model for all users. */
-export async function loadWhole(context: InferenceContext, endpoint: Endpoint, call: Call): Promise<Whole> {
+export async function loadWhole(context: InferenceContext, endpoint: Endpoint, call: EndpointCall): Promise<Whole> {
   const { requestId } = call;
   const { model, keep_alive: keepAlive } = await admitAndParse(context, call, (body) => ENDPOINTS[endpoint].parseBody(body).data);
   const writer = new ReplyWriter({ endpoint, model, requestId, thoughts: false, calls: false }, context.args.host.clock);

@@ -4,11 +4,11 @@ import { refuse } from '#gateway/inference/request/bad-request.ts';
 
 /**
  * The `context` of `/api/generate`, which clients hand back to continue a conversation. Ollama's holds token ids. This one holds the text, so it
- * also works for the model of an upstream, and the chat template renders the turns. A number has three bytes of UTF-8, and a message ends with
+ * also works for the model of an upstream, and the chat template renders the messages. A number has three bytes of UTF-8, and a message ends with
  * the number of its role: a client may therefore keep only the last numbers, as it does with tokens.
  */
 
-export type Turn = Pick<ChatMessage, 'role' | 'content'>;
+export type ContextMessage = Pick<ChatMessage, 'role' | 'content'>;
 
 const ROLES = ['system', 'user', 'assistant'] as const;
 /** Above the ids of every vocabulary, so that a context from Ollama itself is recognized. */
@@ -18,11 +18,11 @@ const BYTES = 3;
 /** No UTF-8 text has this byte. */
 const PADDING = 0xff;
 /** As many as `/api/chat` takes. */
-const MAX_TURNS = 10_000;
+const MAX_MESSAGES = 10_000;
 const FOREIGN = 'is not the context of a reply from this grid; send the conversation to /api/chat, or start it again without a context';
 
-export function contextOf(turns: readonly Turn[]): number[] {
-  return turns.flatMap(({ role, content }) => {
+export function contextOf(messages: readonly ContextMessage[]): number[] {
+  return messages.flatMap(({ role, content }) => {
     const bytes = Buffer.alloc(Math.ceil(Buffer.byteLength(content) / BYTES) * BYTES, PADDING);
     bytes.write(content);
     const text = Array.from({ length: bytes.length / BYTES }, (_, at) => FIRST_TEXT + bytes.readUIntBE(at * BYTES, BYTES));
@@ -31,11 +31,11 @@ export function contextOf(turns: readonly Turn[]): number[] {
 }
 
 /** @throws BadChatRequest */
-export function turnsOf(context: unknown): Turn[] {
+export function messagesOfContext(context: unknown): ContextMessage[] {
   if (!context || JSON.stringify(context) === '{}') return [];
   if (!Array.isArray(context)) return refuse('context', FOREIGN);
   const bytes = Buffer.alloc(context.length * BYTES);
-  const turns: Turn[] = [];
+  const messages: ContextMessage[] = [];
   let length = 0;
   for (const number of context as number[]) {
     if (!Number.isInteger(number) || number < FIRST_TEXT) refuse('context', FOREIGN);
@@ -43,10 +43,10 @@ export function turnsOf(context: unknown): Turn[] {
       length = bytes.writeUIntBE(number - FIRST_TEXT, length, BYTES);
       continue;
     }
-    if (turns.length === MAX_TURNS) refuse('context', `has more than ${MAX_TURNS} messages; send only its last numbers`);
+    if (messages.length === MAX_MESSAGES) refuse('context', `has more than ${MAX_MESSAGES} messages; send only its last numbers`);
     const content = new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes.subarray(0, length).filter((byte) => byte !== PADDING));
-    turns.push({ role: ROLES[number - FIRST_ROLE] ?? refuse('context', FOREIGN), content: content.slice(-MAX_TEXT_LENGTH) });
+    messages.push({ role: ROLES[number - FIRST_ROLE] ?? refuse('context', FOREIGN), content: content.slice(-MAX_TEXT_LENGTH) });
     length = 0;
   }
-  return length === 0 ? turns : refuse('context', FOREIGN);
+  return length === 0 ? messages : refuse('context', FOREIGN);
 }

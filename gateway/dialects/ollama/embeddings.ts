@@ -4,7 +4,7 @@ import { ModelTask } from '#contract/inference/model-task.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { HttpReply } from '#gateway/inference/dialect.ts';
 import { followedBy, readyWhole, type Whole } from '#gateway/inference/http-reply.ts';
-import { admitAndParse, type Call, type InferenceContext, requireModel } from '#gateway/inference/intake.ts';
+import { admitAndParse, type EndpointCall, type InferenceContext, requireModel } from '#gateway/inference/intake.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
 import { checkFinal, MAX_BYTES } from '#gateway/inference/request/final-check.ts';
 import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
@@ -44,7 +44,7 @@ interface Embedding {
 }
 
 /** `POST /api/embed`. @throws what `ollamaError` can show */
-export async function embedWhole(context: InferenceContext, call: Call): Promise<Whole> {
+export async function embedWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   const { data, ignored } = await admitAndParse(context, call, parseEmbed);
   const { model, input, truncate, dimensions, options } = data;
   const { num_ctx: limit, ...others } = (truncate === false ? undefined : ContextOption.safeParse(options).data) ?? {};
@@ -70,7 +70,7 @@ export async function embedWhole(context: InferenceContext, call: Call): Promise
 }
 
 /** `POST /api/embeddings`. @throws as `embedWhole` */
-export async function embeddingsWhole(context: InferenceContext, call: Call): Promise<Whole> {
+export async function embeddingsWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   const { data, ignored } = await admitAndParse(context, call, parseEmbeddings);
   const render: Embedding['render'] = ([vector = []]) => ({ embedding: [...vector] });
   return embed(context, call, { model: data.model, input: data.prompt ?? '', truncates: false, ignored, render });
@@ -78,7 +78,7 @@ export async function embeddingsWhole(context: InferenceContext, call: Call): Pr
 
 async function embed(
   context: InferenceContext,
-  call: Call,
+  call: EndpointCall,
   { model, input, truncates, maxTokens, dimensions, ignored, render }: Embedding,
 ): Promise<Whole> {
   if (input.length === 0) {

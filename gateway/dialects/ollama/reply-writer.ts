@@ -11,7 +11,7 @@ import type { OllamaRequest } from './request.ts';
 
 export type Endpoint = 'chat' | 'generate';
 
-export interface ReplyFormat extends AnswerKinds, Pick<OllamaRequest, 'ownNames' | 'turns'> {
+export interface ReplyFormat extends AnswerKinds, Pick<OllamaRequest, 'ownNames' | 'history'> {
   readonly endpoint: Endpoint;
   /** As the request names it. */
   readonly model: string;
@@ -88,12 +88,12 @@ export class ReplyWriter {
   last({ promptTokens, completionTokens }: ReplyUsage): object {
     const now = this.#clock.now();
     const { asked, started = asked, firstText = now } = this.#times;
-    const { turns } = this.#format;
+    const { history } = this.#format;
     return {
       ...this.#take(),
       done: true,
       done_reason: this.#reason,
-      ...(turns && { context: contextOf([...turns, { role: 'assistant', content: this.#reply }]) }),
+      ...(history && { context: contextOf([...history, { role: 'assistant', content: this.#reply }]) }),
       total_duration: nanoseconds(now - asked),
       load_duration: nanoseconds(started - asked),
       prompt_eval_count: promptTokens,

@@ -13,7 +13,7 @@ import {
 import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
 import { controlTokensOf, samplingOf } from '#gateway/inference/request/schema-parts.ts';
 
-import { type Turn, turnsOf } from './context.ts';
+import { type ContextMessage, messagesOfContext } from './context.ts';
 import { asksToThink, conversationOf, partsOf } from './conversation.ts';
 import { ChatBody, GenerateBody } from './schema.ts';
 import { plainToolNames } from './tool-names.ts';
@@ -37,11 +37,11 @@ export interface OllamaRequest extends Pick<Completion, 'schemaNotes'> {
   /** The fields that have no effect. */
   readonly ignored: readonly string[];
   /** As in `Completion`. */
-  readonly dropsOldTurns: boolean;
+  readonly dropsOldMessages: boolean;
   /** The client's name of each tool that has another for the model. */
   readonly ownNames?: ReadonlyMap<string, string>;
   /** The conversation that the reply's `context` continues. */
-  readonly turns?: readonly Turn[];
+  readonly history?: readonly ContextMessage[];
 }
 
 /** @throws GridError that names the first field that is invalid or not supported */
@@ -79,15 +79,15 @@ export function parseGenerateRequest(body: unknown, { newSeed, kind, images = 'a
   const isPlain = typeof data.template === 'string' && PLAIN_TEMPLATE.test(data.template);
   if (data.template && !isPlain)
     throw unsupportedParameter('template', "The grid applies the model's own chat template; send a prompt of your own with 'raw'.");
-  const earlier = turnsOf(data.context);
+  const earlier = messagesOfContext(data.context);
   if (isRaw && (system !== '' || earlier.length > 0))
     refuse(system === '' ? 'context' : 'system', "cannot be combined with 'raw'; put it into the prompt");
-  const asked: Turn = { role: 'user', content: prompt };
+  const asked: ContextMessage = { role: 'user', content: prompt };
   if (!isRaw && !isPlain && suffix === '' && kind !== 'text') {
     const user = withAttachments([{ role: 'user', parts: partsOf(prompt, attached, 'images') }], { images, ignored });
-    const before: Turn[] =
+    const before: ContextMessage[] =
       system === '' ? earlier : [{ role: 'system', content: system }, ...earlier.filter(({ role }) => role !== 'system')];
-    return { ...translate(data, { messages: [...before, ...user], ...reasoningOf(data) }, rest), turns: [...before, asked] };
+    return { ...translate(data, { messages: [...before, ...user], ...reasoningOf(data) }, rest), history: [...before, asked] };
   }
   if (attached.length > 0) refuse('images', "need the model's chat template, so they cannot be combined with 'raw' or 'suffix'");
   if (system !== '') ignored.push('system');
@@ -95,7 +95,7 @@ export function parseGenerateRequest(body: unknown, { newSeed, kind, images = 'a
   if (isRaw && suffix !== '') ignored.push('suffix');
   const text = [...earlier, asked].map(({ content }) => content).join('');
   const input = isRaw || suffix === '' ? { prompt: text, ...controlTokensOf(text) } : { prompt: text, suffix };
-  return { ...translate(data, input, rest), ...(!isRaw && { turns: [...earlier, asked] }) };
+  return { ...translate(data, input, rest), ...(!isRaw && { history: [...earlier, asked] }) };
 }
 
 function translate(
@@ -109,7 +109,7 @@ function translate(
   const output: RequestedOutput = { tools, choice: 'auto', parallel: true, format: { param: 'format', schema, isStrict: false } };
   const { schemaNotes, ...fields } = { ...input, sampling: optionsOf(body, newSeed, ignored), ...outputFieldsOf(output, ignored) };
   const request = checkedChatRequest(fields, output);
-  return { model, request, schemaNotes, stream: stream ?? true, ignored, dropsOldTurns: body.truncate !== false };
+  return { model, request, schemaNotes, stream: stream ?? true, ignored, dropsOldMessages: body.truncate !== false };
 }
 
 function optionsOf({ options, logprobs, top_logprobs: alternatives }: Body, randomSeed: () => number, ignored: string[]): SamplingOptions {

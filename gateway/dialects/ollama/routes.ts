@@ -1,7 +1,7 @@
 import type { Checked, Serve } from '#gateway/http/router.ts';
 import { serveCompletion, type StreamingContext } from '#gateway/inference/completion.ts';
 import { sendWhole } from '#gateway/inference/http-reply.ts';
-import type { Call } from '#gateway/inference/intake.ts';
+import type { EndpointCall } from '#gateway/inference/intake.ts';
 
 import { isLoadRequest, loadWhole, ollamaDialect } from './completions.ts';
 import { embeddingsWhole, embedWhole } from './embeddings.ts';
@@ -14,7 +14,7 @@ const OLLAMA_VERSION = '0.24.0';
 /** Registers Ollama's API. */
 export function ollamaRoutes(serve: Serve, context: StreamingContext): void {
   const { args } = context;
-  const callOf = ({ by, body, request }: Checked<'POST /api/chat'>): Call => ({
+  const callOf = ({ by, body, request }: Checked<'POST /api/chat'>): EndpointCall => ({
     by,
     body: withLowerCaseFields(body),
     requestId: request.id,

@@ -1,6 +1,6 @@
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { followedBy, type Whole } from '#gateway/inference/http-reply.ts';
-import type { Call, InferenceContext } from '#gateway/inference/intake.ts';
+import type { EndpointCall, InferenceContext } from '#gateway/inference/intake.ts';
 import { admitConversation, startTokenizer, type TokenizerWork } from '#gateway/inference/prompt-tokens.ts';
 
 import { openAiError } from './errors.ts';
@@ -13,7 +13,7 @@ const EMPTY_TEXT: ModelTask = { kind: 'tokenize', text: '', controlTokens: false
  * `POST /v1/apply-template`: the text of the tokens that the model would read for a chat request. As in llama-server it lacks the begin
  * token, which `/v1/completions` adds again.
  */
-export async function applyTemplateWhole(context: InferenceContext, call: Call): Promise<Whole> {
+export async function applyTemplateWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   const work = await admitConversation(context, call, chatPromptWork);
   const formatError: TokenizerWork['formatError'] = (error) => openAiError(error, call.requestId);
   const start = (task: ModelTask, render: TokenizerWork['render']): Promise<Whole> =>

@@ -4,7 +4,7 @@ import type { Checked, Serve } from '#gateway/http/router.ts';
 import { completeWhole, serveCompletion, type StreamingContext } from '#gateway/inference/completion.ts';
 import type { Dialect } from '#gateway/inference/dialect.ts';
 import { sendWhole, type Whole } from '#gateway/inference/http-reply.ts';
-import type { Call, InferenceContext } from '#gateway/inference/intake.ts';
+import type { EndpointCall, InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { applyTemplateWhole } from './apply-template.ts';
@@ -53,8 +53,9 @@ export function openaiRoutes(app: FastifyInstance, serve: Serve, context: Stream
     return { id, object: 'response', deleted: true };
   });
 
-  const compactWhole = (shared: InferenceContext, call: Call): Promise<Whole> => completeWhole(shared, compactionDialect(responses), call);
-  const countWhole = (shared: InferenceContext, call: Call): Promise<Whole> => inputTokensWhole(shared, call, responses);
+  const compactWhole = (shared: InferenceContext, call: EndpointCall): Promise<Whole> =>
+    completeWhole(shared, compactionDialect(responses), call);
+  const countWhole = (shared: InferenceContext, call: EndpointCall): Promise<Whole> => inputTokensWhole(shared, call, responses);
   for (const [path, whole] of [
     ['/v1/responses/compact', compactWhole],
     ['/v1/responses/input_tokens', countWhole],

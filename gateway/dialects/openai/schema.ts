@@ -138,12 +138,12 @@ function assistantMessageOf(message: Extract<z.infer<typeof Message>, { role: 'a
   const content = textOf(typeof message.content === 'string' ? message.content : parts);
   const places = [message, ...parts];
   const calls = places.find(({ tool_calls: made }) => made != null && made.length > 0)?.tool_calls ?? [];
-  const turn: DraftMessage = {
+  const draft: DraftMessage = {
     role: 'assistant',
     parts: [content],
     ...places.map(reasoningOf).find(({ thoughts }) => thoughts !== undefined),
   };
-  return calls.length === 0 ? turn : { ...turn, toolCalls: calls.map(callOf) };
+  return calls.length === 0 ? draft : { ...draft, toolCalls: calls.map(callOf) };
 }
 
 /**

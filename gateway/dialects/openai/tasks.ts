@@ -2,7 +2,7 @@ import { ASK } from '#actors/ask-deadlines.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { isCausalReranker, logitOf } from '#contract/inference/relevance.ts';
 import { followedBy, type Whole } from '#gateway/inference/http-reply.ts';
-import { admitAndParse, type Call, findModel, type InferenceContext, nowInSeconds } from '#gateway/inference/intake.ts';
+import { admitAndParse, type EndpointCall, findModel, type InferenceContext, nowInSeconds } from '#gateway/inference/intake.ts';
 import { withAliases } from '#gateway/inference/model-names.ts';
 import { startTask, type Task } from '#gateway/inference/task.ts';
 import { Vectors } from '#gateway/inference/vectors.ts';
@@ -20,7 +20,7 @@ function tooManyDimensions(max: number, requestId: string): OpenAiErrorReply {
 }
 
 /** @throws what `openAiError` can show */
-export async function embeddingWhole(context: InferenceContext, call: Call): Promise<Whole> {
+export async function embeddingWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   const { model, tier, task, ignored, base64, dimensions } = await admitAndParse(context, call, parseEmbeddingRequest);
   const vectors = new Vectors(dimensions);
   return startTask(context, call, {
@@ -44,7 +44,7 @@ export async function embeddingWhole(context: InferenceContext, call: Call): Pro
 }
 
 /** The model of a rerank request that names none. @throws BadChatRequest unless the key may call exactly one reranker */
-async function onlyReranker({ args }: InferenceContext, { by }: Call): Promise<string> {
+async function onlyReranker({ args }: InferenceContext, { by }: EndpointCall): Promise<string> {
   const usable = withAliases(await args.models.names(undefined, ASK), by).filter(([, { kind }]) => kind === 'rerank');
   const [name, ...others] = new Map(usable.map(([each, { model }]) => [model.name, each])).values();
   if (name !== undefined && others.length === 0) return name;
@@ -52,7 +52,7 @@ async function onlyReranker({ args }: InferenceContext, { by }: Call): Promise<s
 }
 
 /** @throws what `openAiError` can show */
-export async function rerankWhole(context: InferenceContext, call: Call): Promise<Whole> {
+export async function rerankWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   const { tier, task, ignored, field, documents, topN, returnDocuments, rawScores, ...request } = await admitAndParse(
     context,
     call,
@@ -85,7 +85,7 @@ export async function rerankWhole(context: InferenceContext, call: Call): Promis
 }
 
 /** Reports the instruction as ignored if the model has no place for one. */
-async function startRanking(context: InferenceContext, call: Call, work: Task): Promise<Whole> {
+async function startRanking(context: InferenceContext, call: EndpointCall, work: Task): Promise<Whole> {
   if (!('instruction' in work.task) || isCausalReranker((await findModel(context, call.by, work.model))?.architecture))
     return startTask(context, call, work);
   const { instruction: _instruction, ...task } = work.task;
@@ -93,7 +93,7 @@ async function startRanking(context: InferenceContext, call: Call, work: Task): 
 }
 
 /** vLLM's scores of pairs, in the order of the request. @throws what `openAiError` can show */
-export async function scoreWhole(context: InferenceContext, call: Call): Promise<Whole> {
+export async function scoreWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   const { tasks, ...request } = await admitAndParse(context, call, parseScoreRequest);
   const model = request.model ?? (await onlyReranker(context, call));
   const data: object[] = [];

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { ImageInput } from '#contract/inference/chat-image.ts';
 import { MAX_TOKENIZED, ModelTask } from '#contract/inference/model-task.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
-import type { Call, InferenceContext } from '#gateway/inference/intake.ts';
+import type { EndpointCall, InferenceContext } from '#gateway/inference/intake.ts';
 import { admitConversation, promptWork, startTokenizer, type TokenizerWork } from '#gateway/inference/prompt-tokens.ts';
 import { checkFinal } from '#gateway/inference/request/final-check.ts';
 import { ModelName, optional, Text, Token } from '#gateway/inference/request/schema-parts.ts';
@@ -42,9 +42,9 @@ const renderTokens: TokenizerWork['render'] = ({ tokens }) => tokens && { tokens
 /** The task for the prompt that `POST /v1/chat/completions` would give the model for the same body. @throws BadChatRequest */
 export function chatPromptWork(body: unknown, images?: ImageInput): ReturnType<typeof promptWork> {
   const chat = parseChatRequest(body, () => 0, images);
-  // The template always opens the assistant's turn, and clients of vLLM send that default.
-  const opensTurn = (body as { readonly add_generation_prompt?: unknown }).add_generation_prompt === true;
-  const ignored = chat.ignored.filter((name) => !(opensTurn && name === 'add_generation_prompt'));
+  // The template always opens the assistant's message, and clients of vLLM send that default.
+  const opensReply = (body as { readonly add_generation_prompt?: unknown }).add_generation_prompt === true;
+  const ignored = chat.ignored.filter((name) => !(opensReply && name === 'add_generation_prompt'));
   return promptWork({ ...chat, ignored }, 'messages[].content[].type=image_url');
 }
 
@@ -70,15 +70,15 @@ function detokenizeRequest(body: unknown): TokenizerRequest {
   return { model: data.model, task, ignored, field: 'tokens', render };
 }
 
-async function start(context: InferenceContext, call: Call, parse: typeof tokenizeRequest): Promise<Whole> {
+async function start(context: InferenceContext, call: EndpointCall, parse: typeof tokenizeRequest): Promise<Whole> {
   const { field, ...work } = await admitConversation(context, call, parse);
   return startTokenizer(context, call, { ...work, formatError: (error) => openAiError(error, call.requestId, field) });
 }
 
-export function tokenizeWhole(context: InferenceContext, call: Call): Promise<Whole> {
+export function tokenizeWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   return start(context, call, tokenizeRequest);
 }
 
-export function detokenizeWhole(context: InferenceContext, call: Call): Promise<Whole> {
+export function detokenizeWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   return start(context, call, detokenizeRequest);
 }

@@ -22,8 +22,8 @@ const TIMEOUT_MS = 60_000;
 const MAX_WAITING = 256;
 
 /** A process may need several hundred MiB, so one runs at a time. Each tenant has one place in its queue. */
-const inTurn = oneAtATime();
-const tenants = new Map<string, { waiting: number; readonly inTurn: typeof inTurn }>();
+const serially = oneAtATime();
+const tenants = new Map<string, { waiting: number; readonly serially: typeof serially }>();
 
 /**
  * Converts in a new process without the coordinator's environment, because native decoders read the users' files.
@@ -31,13 +31,13 @@ const tenants = new Map<string, { waiting: number; readonly inTurn: typeof inTur
  * @throws GridError BUSY; an Error with the process's stderr if it fails
  */
 export async function convertImages(tenant: string, orders: readonly ImageOrder[]): Promise<ImageResult[]> {
-  const own = tenants.get(tenant) ?? { waiting: 0, inTurn: oneAtATime() };
+  const own = tenants.get(tenant) ?? { waiting: 0, serially: oneAtATime() };
   if (own.waiting >= MAX_WAITING)
     throw new GridError('BUSY', 'too many images wait for their conversion', { fix: 'try again in a moment' });
   tenants.set(tenant, own);
   own.waiting += 1;
   try {
-    return await own.inTurn(() => inTurn(() => run(orders)));
+    return await own.serially(() => serially(() => run(orders)));
   } finally {
     if (--own.waiting === 0) tenants.delete(tenant);
   }

@@ -4,7 +4,7 @@ import type { ChatMessage } from '#contract/inference/generation.ts';
 import { BadImage, type Image, ImageReader, joinParts } from '../images.ts';
 
 /**
- * Reads the attachments of a conversation. Clients resend what they hold, so a refusal would repeat with every later turn. An attachment that
+ * Reads the attachments of a conversation. Clients resend what they hold, so a refusal would repeat with every later request. An attachment that
  * the model cannot read therefore becomes a note, which tells the model that something is missing.
  */
 

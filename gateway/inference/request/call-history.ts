@@ -4,7 +4,7 @@ import type { DraftMessage } from './attachments.ts';
 
 /**
  * Repairs the tool calls of a conversation. Clients keep calls that a model got wrong or that the user interrupted, and they drop old
- * messages from the front. Chat templates and upstream servers need valid names, and each call's result directly after its turn.
+ * messages from the front. Chat templates and upstream servers need valid names, and each call's result directly after the message with the call.
  */
 
 /** A dialect's names for the repaired fields, for `x-corpgrid-ignored`. */
@@ -21,11 +21,11 @@ const NO_RESULT = '[This call has no result. It may not have run.]';
 /** A call, and the result that was found for it. */
 interface Pair {
   readonly call: ToolCall;
-  readonly turn: Turn;
+  readonly group: CallGroup;
   isAnswered: boolean;
 }
 
-interface Turn {
+interface CallGroup {
   readonly message: DraftMessage;
   readonly pairs: Pair[];
   /** In the order in which the client sent them. */
@@ -38,22 +38,22 @@ interface Turn {
 export function withPairedCalls(messages: readonly DraftMessage[], fields: CallFields, ignored: string[]): readonly DraftMessage[] {
   if (messages.every(({ role, toolCalls }) => role !== 'tool' && toolCalls === undefined)) return messages;
   const repaired = new Set<keyof CallFields>();
-  const paired = turnsOf(messages, repaired).flatMap((turn) => messagesOf(turn, repaired));
+  const paired = groupsOf(messages, repaired).flatMap((group) => messagesOf(group, repaired));
   for (const field of repaired) ignored.push(fields[field]);
   return paired;
 }
 
-function turnsOf(messages: readonly DraftMessage[], repaired: Set<keyof CallFields>): Turn[] {
-  const turns: Turn[] = [];
-  /** The calls without a result by id, the next one last. Some clients use the same ids in every turn, or one id for all calls. */
+function groupsOf(messages: readonly DraftMessage[], repaired: Set<keyof CallFields>): CallGroup[] {
+  const groups: CallGroup[] = [];
+  /** The calls without a result by id, the next one last. Some clients use the same ids in every message, or one id for all calls. */
   const open = new Map<string | undefined, Pair[]>();
   for (const message of messages) {
-    const last = turns.at(-1);
+    const last = groups.at(-1);
     if (message.role !== 'tool' || last === undefined) {
-      const turn: Turn = { message, pairs: [], results: [], strays: [] };
-      for (const call of message.toolCalls ?? []) turn.pairs.push({ call, turn, isAnswered: false });
-      for (const [id, pairs] of Map.groupBy(turn.pairs, ({ call }) => call.id)) open.set(id, pairs.reverse());
-      turns.push(turn);
+      const group: CallGroup = { message, pairs: [], results: [], strays: [] };
+      for (const call of message.toolCalls ?? []) group.pairs.push({ call, group, isAnswered: false });
+      for (const [id, pairs] of Map.groupBy(group.pairs, ({ call }) => call.id)) open.set(id, pairs.reverse());
+      groups.push(group);
       continue;
     }
     const pair = open.get(message.toolCallId)?.pop();
@@ -62,13 +62,13 @@ function turnsOf(messages: readonly DraftMessage[], repaired: Set<keyof CallFiel
       continue;
     }
     pair.isAnswered = true;
-    pair.turn.results.push(message);
-    if (pair.turn !== last) repaired.add('callId');
+    pair.group.results.push(message);
+    if (pair.group !== last) repaired.add('callId');
   }
-  return turns;
+  return groups;
 }
 
-function messagesOf({ message, pairs, results, strays }: Turn, repaired: Set<keyof CallFields>): DraftMessage[] {
+function messagesOf({ message, pairs, results, strays }: CallGroup, repaired: Set<keyof CallFields>): DraftMessage[] {
   const unanswered = pairs.filter(({ isAnswered }) => !isAnswered);
   if (strays.length > 0 || message.role === 'tool') repaired.add('resultId');
   if (unanswered.length > strays.length) repaired.add('callId');

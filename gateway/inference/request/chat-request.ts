@@ -131,16 +131,16 @@ function grammarOf(
 
 /**
  * Shows the model the schema of its output, whose descriptions no grammar conveys. The text is appended to the first system or user message,
- * so that the next turn has the same prefix and the template sees no additional role.
+ * so that the next request has the same prefix and the template sees no additional role.
  *
  * @param about the schema's name and purpose
  */
 export function withSchemaInstruction(messages: readonly ChatMessage[], schema: object, about: string): ChatMessage[] {
   const wanted = `Answer with JSON that follows this schema (${about}):\n${JSON.stringify(schema)}`;
-  const firstTurn = messages.findIndex(({ role }) => role === 'system' || role === 'user');
-  if (firstTurn < 0) return [{ role: 'system', content: wanted }, ...messages];
+  const firstInput = messages.findIndex(({ role }) => role === 'system' || role === 'user');
+  if (firstInput < 0) return [{ role: 'system', content: wanted }, ...messages];
   const withIt = (content: string): string => (content === '' ? wanted : `${content}\n\n${wanted}`);
-  return messages.map((message, at) => (at === firstTurn ? { ...message, content: withIt(message.content) } : message));
+  return messages.map((message, at) => (at === firstInput ? { ...message, content: withIt(message.content) } : message));
 }
 
 /** Validates a translated request against the contract, naming the client's own fields. @throws as `checkFinal` */

@@ -3,7 +3,7 @@ import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { OuterInput } from '#contract/data/outer-inputs.ts';
 import { GridError } from '#runtime/errors.ts';
-import { nextTurn } from '#runtime/files/file-platform.ts';
+import { yieldToEventLoop } from '#runtime/files/file-platform.ts';
 import { Spool } from '#runtime/files/spool.ts';
 
 import { listed } from './amounts.ts';
@@ -136,7 +136,7 @@ export class Packing {
   async pause(): Promise<void> {
     if (!this.isPauseDue) return;
     this.options.onProgress?.(this.step);
-    await nextTurn();
+    await yieldToEventLoop();
     this.#pausedAt = performance.now();
   }
 

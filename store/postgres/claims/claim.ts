@@ -86,7 +86,7 @@ async function holdWork(tx: Tx, { epochs, draws }: Pick<ClaimRequest, 'epochs' |
   );
 }
 
-interface HeldJob extends JobWithQuota {
+interface LockedJob extends JobWithQuota {
   partition: number;
   priority: number;
   app: string | null;
@@ -95,12 +95,12 @@ interface HeldJob extends JobWithQuota {
 }
 
 /** Mirrors `takesAnyMachine`. */
-function takesAny({ app, class_by: classBy }: HeldJob): boolean {
+function takesAny({ app, class_by: classBy }: LockedJob): boolean {
   return app === null && classBy === null;
 }
 
 interface Asked {
-  readonly jobs: ReadonlyMap<string, HeldJob>;
+  readonly jobs: ReadonlyMap<string, LockedJob>;
   readonly asking: AskingDevices;
 }
 
@@ -138,8 +138,8 @@ async function readCandidates(tx: Tx, claimable: readonly ClaimableShard[], { jo
 const NOBODY: readonly string[] = [];
 
 /** Locks and returns the jobs that are still running, so that none stops before the leases are written. */
-async function holdJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlyMap<string, HeldJob>> {
-  const { rows } = await sql<HeldJob>`
+async function holdJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlyMap<string, LockedJob>> {
+  const { rows } = await sql<LockedJob>`
     select id, partition, priority, app, class_by, tenant, uses, ${HAS_QUOTA} as has_quota
     from jobs where id = any(${words(ids)}::uuid[]) and state = 'running' order by id for share
   `.execute(tx);

@@ -1,6 +1,6 @@
 import { sql, type RawBuilder } from 'kysely';
 
-import type { Admitted } from '../../rules/claim-rules.ts';
+import type { AdmittedCandidate } from '../../rules/claim-rules.ts';
 import type { ClaimRequest, Lease } from '../../claims.ts';
 import { queuedJobs } from '../../rules/usage-rules.ts';
 import { numbers, words } from '../arrays.ts';
@@ -17,7 +17,7 @@ interface Claiming extends Pick<ClaimRequest, 'epochs' | 'at'> {
 export function writeLeases(
   tx: Tx,
   claimable: readonly ClaimableShard[],
-  leases: readonly Admitted[],
+  leases: readonly AdmittedCandidate[],
   { epochs, at, fences }: Claiming,
 ): readonly Lease[] {
   const written = leases.map(({ candidate, device, machineClass }, n): Lease => {

@@ -1,6 +1,6 @@
 import { sql } from 'kysely';
 
-import type { OpenJob } from '../../open-work.ts';
+import type { UnfinishedJob } from '../../open-work.ts';
 import type { JobRow } from '../../rows.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import type { Store } from '../../store.ts';
@@ -28,7 +28,7 @@ export function jobRowMethods(db: Database): Methods {
       return new Map(rows.map(({ id, name }) => [id, name]));
     },
     async openJobs(partitions) {
-      const { rows } = await sql<OpenJob>`
+      const { rows } = await sql<UnfinishedJob>`
         select id, partition, state, priority from jobs
         where state in ('queued', 'running', 'paused', 'sealing') and partition = any(${[...partitions]}::int[])
         order by submitted_at, id

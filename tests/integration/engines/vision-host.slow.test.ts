@@ -61,8 +61,8 @@ describe.skipIf(LLAMA_SERVER === undefined)('the two engines of a vision model',
   it('alternate where memory holds one, lose no request, and stay one ready replica', async () => {
     const { vision, states, running, ask } = await scene(false);
     expect(await ask('image', true)).toBe('cancelled of 1');
-    const inTurn = async (first: 'text' | 'image', second: 'text' | 'image'): Promise<string[]> => [await ask(first), await ask(second)];
-    expect(await Promise.all([inTurn('text', 'text'), inTurn('image', 'text')])).toEqual([
+    const serially = async (first: 'text' | 'image', second: 'text' | 'image'): Promise<string[]> => [await ask(first), await ask(second)];
+    expect(await Promise.all([serially('text', 'text'), serially('image', 'text')])).toEqual([
       ['llama.cpp of 1', 'llama.cpp of 1'],
       ['llama-server of 1', 'llama.cpp of 1'],
     ]);

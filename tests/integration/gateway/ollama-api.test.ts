@@ -127,22 +127,22 @@ describe('Ollama’s API', () => {
     expect(lastAsked().sampling).toMatchObject({ topK: 2, temperature: 0.3, topP: 0.9 });
   });
 
-  it('drops the oldest turns of a conversation that exceeds the context, unless truncate is false', async () => {
-    const turns = Array.from('abcdefg', (letter, at) => ({ role: at % 2 === 0 ? 'user' : 'assistant', content: letter.repeat(80) }));
-    const long = [{ role: 'system', content: 'S' }, ...turns];
+  it('drops the oldest messages of a conversation that exceeds the context, unless truncate is false', async () => {
+    const history = Array.from('abcdefg', (letter, at) => ({ role: at % 2 === 0 ? 'user' : 'assistant', content: letter.repeat(80) }));
+    const long = [{ role: 'system', content: 'S' }, ...history];
     say('a');
     await lines('/api/chat', { messages: long });
-    expect(lastAsked().messages).toEqual([long[0], ...turns.slice(-3)]);
+    expect(lastAsked().messages).toEqual([long[0], ...history.slice(-3)]);
     await lines('/api/chat', { messages: long, truncate: false });
     expect(lastAsked().messages).toEqual(long);
   });
 
-  it('keeps the beginning of a full conversation for several turns', async () => {
-    const turns = Array.from({ length: 240 }, (_, at) => ({ role: at % 2 === 0 ? 'user' : 'assistant', content: String(1_000 + at) }));
+  it('keeps the beginning of a full conversation for several requests', async () => {
+    const history = Array.from({ length: 240 }, (_, at) => ({ role: at % 2 === 0 ? 'user' : 'assistant', content: String(1_000 + at) }));
     const kept: string[][] = [];
     say('a');
-    for (let length = 201; length < turns.length; length += 2) {
-      await lines('/api/chat', { messages: turns.slice(0, length) });
+    for (let length = 201; length < history.length; length += 2) {
+      await lines('/api/chat', { messages: history.slice(0, length) });
       kept.push(lastAsked().messages.map(({ content }) => content));
     }
     const lengths = kept.map(({ length }) => length);

@@ -20,7 +20,7 @@ const CONTEXT = 512;
 const REQUEST = { model: MODEL, messages: [{ role: 'user', content: 'Tell me about a lighthouse.' }], max_tokens: 12, temperature: 0.9 };
 
 /** A device's record for a model, as its page shows it to administrators. */
-interface Standing {
+interface ModelReputation {
   readonly app: string;
   readonly strikes: number;
   readonly quarantine: string | null;
@@ -84,8 +84,8 @@ describe('completion receipts, with every completion audited', () => {
     return receipt;
   }
 
-  async function reputationOf(device: string): Promise<Standing | undefined> {
-    const { apps } = (await grid.client.get(`/api/devices/${device}/trust`)) as { apps: readonly Standing[] };
+  async function reputationOf(device: string): Promise<ModelReputation | undefined> {
+    const { apps } = (await grid.client.get(`/api/devices/${device}/trust`)) as { apps: readonly ModelReputation[] };
     return apps.find((reputation) => reputation.app === app);
   }
 

@@ -204,7 +204,7 @@ describe('audits of completions', () => {
   });
 
   it('confirms an end token when the grammar refuses the one sampled first', async () => {
-    // Its turns end with a control token that neither the engine nor a grammar treats as an end.
+    // Its messages end with a control token that neither the engine nor a grammar treats as an end.
     const template = "{% for m in messages %}{{ m['content'] + '<|im_start|>' }}{% endfor %}";
     const { model } = await modelOnTrial({ seed: 1, template });
     await model.load();

@@ -2,15 +2,15 @@ import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import type { LeaseEntry, Provisional } from '#actors/placement/lease.ts';
 import type { PlacementState } from '#actors/placement/placement.state.ts';
 import { jobParty, personOf } from '#actors/placement/sharing/shares.ts';
-import type { Claim } from '#actors/services/scheduling/machine-ledger.ts';
+import type { ResourceClaim } from '#actors/services/scheduling/machine-ledger.ts';
 
 /** Fractions of cores do not add up exactly. */
 const TOLERANCE = 1e-6;
 /** The claims that placement chose to grant, and their leases. A session may bring attempts beyond its machine's capacity. */
-const granted = new WeakSet<Claim | LeaseEntry>();
+const granted = new WeakSet<ResourceClaim | LeaseEntry>();
 
 const sumOf = <T>(list: readonly T[], amountOf: (one: T) => number): number => list.reduce((sum, one) => sum + amountOf(one), 0);
-const claimsOf = (holders: readonly { claim: Claim | null }[]): Claim[] => holders.flatMap(({ claim }) => claim ?? []);
+const claimsOf = (holders: readonly { claim: ResourceClaim | null }[]): ResourceClaim[] => holders.flatMap(({ claim }) => claim ?? []);
 
 /** What does not add up in placement's accounts. Call it at every commit, so that it sees each provisional assignment. */
 export function ledgerViolations(placement: PlacementState | undefined): string[] {
@@ -49,7 +49,8 @@ function* ofMachine(node: FleetNode, leases: readonly LeaseEntry[], assigned: re
 
   for (const [at, { use, totalMiB }] of [...node.gpus, { use: ledger.main, totalMiB: node.memoryMiB }].entries()) {
     const name = use === ledger.main ? 'MiB of main memory' : `MiB of GPU ${at}`;
-    const partOf = (claim: Claim): number => (use === ledger.main ? claim : claim.gpus.find(({ index }) => index === at))?.memoryMiB ?? 0;
+    const partOf = (claim: ResourceClaim): number =>
+      (use === ledger.main ? claim : claim.gpus.find(({ index }) => index === at))?.memoryMiB ?? 0;
     yield* equal(`${name} for shards`, use.shardsMiB, sumOf(shards, partOf));
     yield* equal(`${name} for models`, use.modelsMiB, sumOf(ledger.models, partOf));
     yield* within(name, Math.floor(sumOf([...chosen, ...ledger.models], partOf)), totalMiB);

@@ -18,7 +18,7 @@ describe('the real host', () => {
     expect(new Set(drawn).size).toBeGreaterThan(90);
   });
 
-  it('runs microtasks before the next turn of the event loop, and yields after it', async () => {
+  it('runs microtasks before the next iteration of the event loop, and yields after it', async () => {
     const { scheduler } = realHost();
     const order: string[] = [];
     const yielded = new Promise<void>((resolve) => {

@@ -29,8 +29,8 @@ export function poll<T>(timing: Timing, { request, everyMs = DEFAULT_INTERVAL_MS
   function refresh(): void {
     if (isClosed) return;
     cancel();
-    const turn = ++latest;
-    const isCurrent = (): boolean => turn === latest && !isClosed;
+    const serial = ++latest;
+    const isCurrent = (): boolean => serial === latest && !isClosed;
     request().then(
       (value) => {
         if (!isCurrent()) return;

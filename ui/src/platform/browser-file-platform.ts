@@ -141,7 +141,7 @@ const browser: FilePlatform = {
     }
   },
   // Nothing else runs in the worker, and the page ends it to cancel.
-  nextTurn: async () => {},
+  yieldToEventLoop: async () => {},
 };
 
 export const {
@@ -164,5 +164,5 @@ export const {
   sha256Of,
   isAscii,
   isUtf8,
-  nextTurn,
+  yieldToEventLoop,
 } = browser;

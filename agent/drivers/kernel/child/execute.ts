@@ -1,6 +1,6 @@
 import { closeSync, fstatSync, openSync } from 'node:fs';
 import path from 'node:path';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 
 import { runBatches } from './batches.ts';
 import { checkBlock, checkBuffers } from './check-launch.ts';
@@ -65,7 +65,7 @@ async function runSteps<B>(launch: Launch, state: KernelState<B>, { steps, check
       emit({ progress: done });
     }
     // CUDA and Metal wait without yielding, and the agent's requests and the memory watch need the event loop.
-    await nextTurn();
+    await yieldToEventLoop();
     if (checkpoints === undefined || done === steps) continue;
     if (!execution.takeCheckpointRequest() && now() - savedAt < checkpoints.everyMs) continue;
     await writeCheckpoint(path.join(checkpoints.folder, String(done)), state, done);

@@ -3,9 +3,9 @@ import { oneLine } from '#agent/drivers/one-line.ts';
 
 import { KernelError, type KernelErrorCode, messageOf, NotInstalled } from './kernel-error.ts';
 
-export type Failure = Extract<Verdict, { ok: false }>;
+export type FailedVerdict = Extract<Verdict, { ok: false }>;
 
-export function failure(code: KernelErrorCode, message: string): Failure {
+export function failure(code: KernelErrorCode, message: string): FailedVerdict {
   return {
     ok: false,
     // Shortened, because a compiler may quote most of the source.
@@ -16,7 +16,7 @@ export function failure(code: KernelErrorCode, message: string): Failure {
 }
 
 /** A failed system call, such as a write to a full disk, is a fault of the machine. */
-export function failureOf(error: unknown): Failure {
+export function failureOf(error: unknown): FailedVerdict {
   if (error instanceof NotInstalled) return { ...failure(error.code, error.message), notInstalled: true };
   if (error instanceof KernelError) return failure(error.code, error.message);
   return failure(error instanceof Error && 'syscall' in error ? 'KERNEL_UNAVAILABLE' : 'KERNEL_FAULT', messageOf(error));

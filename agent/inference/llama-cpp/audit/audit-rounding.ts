@@ -4,7 +4,7 @@ import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 
 import type { Distribution } from '../../token-sampler.ts';
 import type { LoadedModel } from '../loaded-model.ts';
-import { ALIKE, type Turns } from '../rounds.ts';
+import { ALIKE, type GenerationRounds } from '../rounds.ts';
 import type { Prediction, Row, Sequence } from '../sequence.ts';
 
 /**
@@ -50,7 +50,7 @@ const READ = { result: 'distribution', sampler: { temperature: 1, topK: 40, topP
 
 export interface RoundingOptions {
   readonly loaded: LoadedModel;
-  readonly rounds: Turns;
+  readonly rounds: GenerationRounds;
   readonly cancelled: AbortSignal;
 }
 
@@ -84,7 +84,7 @@ export async function unexplained(
  * The rounding noise of the logits after the sequence's first `length` tokens: they are computed with the last tokens in one large batch,
  * and again in small ones. It is 0 for an engine that computes both alike. The sequence keeps its tokens.
  */
-async function noiseAfter(length: number, sequence: Sequence, rounds: Turns, cancelled: AbortSignal): Promise<number> {
+async function noiseAfter(length: number, sequence: Sequence, rounds: GenerationRounds, cancelled: AbortSignal): Promise<number> {
   const from = Math.max(0, length - TILED);
   const at = length - 1 - from;
   const rows = sequence.tokens.slice(from).map((token, n): Row => (n === at ? { token, read: READ } : { token }));

@@ -17,7 +17,7 @@ import { distanceBetween, type LastToken, lastLikelihoods } from '../last-likeli
 import { prefill, prefillCheckpoints } from '../prefill.ts';
 import type { MarkedPrompt } from '../text/prompt-marks.ts';
 import type { PromptTokens } from '../text/prompt.ts';
-import { ALIKE, type Turns } from '../rounds.ts';
+import { ALIKE, type GenerationRounds } from '../rounds.ts';
 import type { Row, Sequence } from '../sequence.ts';
 import type { SequencePool } from '../sequence-pool.ts';
 import { distributionSettings, samplerSettings } from '../token-source.ts';
@@ -28,7 +28,7 @@ export interface AuditOptions extends ReplayOptions {
   /** Tokenizes the prompt, and checks that it fits the context together with the completion. @throws Failure */
   readonly promptOf: (request: GenerationRequest) => Promise<MarkedPrompt>;
   readonly cancelled: AbortSignal;
-  readonly rounds: Turns;
+  readonly rounds: GenerationRounds;
   /** Adds to the number of input tokens. */
   readonly count: (tokens: number) => void;
   readonly values: (values: TaskValues) => void;

@@ -15,7 +15,7 @@ const RECENT = 3;
 const FORGET_AFTER = 256;
 
 /** What a stream could verify in its next batch. */
-export interface Offer {
+export interface DraftOffer {
   /** For each draft token, the probability that it and all before it are accepted. */
   readonly chances: readonly number[];
   /** The longest draft that fits into the context. */
@@ -43,7 +43,7 @@ export class DraftPlanner {
    *
    * @param delaysOthers other work waits for this round
    */
-  lengthFor(offers: readonly Offer[], delaysOthers: boolean): number {
+  lengthFor(offers: readonly DraftOffer[], delaysOthers: boolean): number {
     let best = { length: 0, gain: MIN_GAIN };
     for (const length of LENGTHS) {
       if (offers.length * (length + 1) > MAX_ROWS || offers.some(({ room }) => room < length)) break;

@@ -2,7 +2,7 @@ import type { Token } from 'node-llama-cpp';
 
 import type { ModelText } from '../loaded-model.ts';
 import type { GrammarState } from '../sequence.ts';
-import { MAX_DRAFT, type Offer, sumOf } from './draft-planner.ts';
+import { MAX_DRAFT, type DraftOffer, sumOf } from './draft-planner.ts';
 import { ForcedText } from './forced-text.ts';
 import { PromptLookup } from './prompt-lookup.ts';
 
@@ -34,7 +34,7 @@ export interface DrafterOptions {
   readonly grammar: GrammarState | undefined;
 }
 
-export interface Proposal extends Pick<Offer, 'chances'> {
+export interface Proposal extends Pick<DraftOffer, 'chances'> {
   readonly tokens: readonly Token[];
 }
 

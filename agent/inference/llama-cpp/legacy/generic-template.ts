@@ -91,7 +91,7 @@ function stopsOf(model: LlamaModel, wrapper: ChatWrapper): Pick<GenericTemplate,
 }
 
 /** The template of a model that only continues text. It refuses chat messages. */
-export function withoutTurns(why: string): GenericTemplate {
+export function withoutChat(why: string): GenericTemplate {
   return {
     prompt() {
       throw new Failure('UNSUPPORTED', `${why}; it takes a prompt and no messages`);
@@ -139,10 +139,10 @@ function thinkingTemplate(model: LlamaModel, source: string): ThinkingTemplate |
     form,
     marks: tokensOf(model, form.marks),
     prompt(messages, toolUse, options) {
-      const turns = withTools(messages, toolUse).map((message) =>
+      const conversation = withTools(messages, toolUse).map((message) =>
         message.role === 'assistant' ? { ...message, content: assistantText(message) } : message,
       );
-      const { pieces, place } = templateText(template, form, turns, options);
+      const { pieces, place } = templateText(template, form, conversation, options);
       return { parts: partsOf(model, LlamaText(pieces.map(llamaPiece))), place };
     },
   };

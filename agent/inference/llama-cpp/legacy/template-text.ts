@@ -2,7 +2,7 @@ import { Template } from '@huggingface/jinja';
 
 import type { ChatMessage, Thinking } from '#contract/inference/generation.ts';
 
-import { leadIn, type Place, thinkingParameters, type ReasoningForm } from '../../reasoning.ts';
+import { leadIn, type ReasoningState, thinkingParameters, type ReasoningForm } from '../../reasoning.ts';
 
 /**
  * Renders a chat template as its model was trained on it, reasoning included. The template is rendered with placeholders, which are
@@ -18,10 +18,10 @@ export interface PromptPiece {
 export interface TemplateText {
   readonly pieces: readonly PromptPiece[];
   /** Whether the prompt ends inside the reasoning. */
-  readonly place: Place;
+  readonly place: ReasoningState;
 }
 
-interface Turn {
+interface TemplateMessage {
   readonly role: string;
   readonly content: string;
   readonly reasoning_content?: string;
@@ -65,16 +65,16 @@ function textAsGiven(
   messages: readonly ChatMessage[],
   { thinking, held }: TemplateOptions,
 ): TemplateText {
-  const turnPieces: PromptPiece[] = [
+  const messagePieces: PromptPiece[] = [
     { type: 'begin', text: '' },
     { type: 'end', text: '' },
   ];
-  const mark = (text: string): string => markOf(turnPieces.push({ type: 'said', text }) - 1);
-  const turns = turnsOf(messages, mark);
+  const mark = (text: string): string => markOf(messagePieces.push({ type: 'said', text }) - 1);
+  const merged = templateMessagesOf(messages, mark);
   const continues = messages.at(-1)?.role === 'assistant';
   const write = (wanted: Thinking): string =>
     template.render({
-      messages: turns,
+      messages: merged,
       add_generation_prompt: !continues,
       bos_token: markOf(0),
       eos_token: markOf(1),
@@ -83,37 +83,37 @@ function textAsGiven(
 
   const text = write(thinking);
   if (continues) {
-    const last = turns.at(-1)?.content ?? '';
+    const last = merged.at(-1)?.content ?? '';
     const end = text.lastIndexOf(last) + last.length;
-    return { pieces: piecesOf(text.slice(0, end), turnPieces), place: 'closed' };
+    return { pieces: piecesOf(text.slice(0, end), messagePieces), place: 'closed' };
   }
   const endOf = (whole: string): string => whole.slice(whole.lastIndexOf(MARK_END) + MARK_END.length);
   const { more, place } = leadIn(form, { end: endOf(text), thinking, held, withoutReasoning: () => endOf(write('none')) });
-  return { pieces: piecesOf(text + more, turnPieces), place };
+  return { pieces: piecesOf(text + more, messagePieces), place };
 }
 
 /** Tool results become user messages, as models that use the call format of tool-text.ts were trained on. */
-function turnsOf(messages: readonly ChatMessage[], mark: (text: string) => string): Turn[] {
-  const turns: Turn[] = [];
+function templateMessagesOf(messages: readonly ChatMessage[], mark: (text: string) => string): TemplateMessage[] {
+  const merged: TemplateMessage[] = [];
   for (const { role, content, thoughts } of messages) {
-    const before = turns.at(-1);
+    const before = merged.at(-1);
     const text = role === 'tool' ? `<tool_response>\n${mark(content)}\n</tool_response>` : mark(content);
-    // Many templates require user and assistant turns to alternate.
+    // Many templates require user and assistant messages to alternate.
     if (before?.role === 'user' && (role === 'user' || role === 'tool'))
-      turns[turns.length - 1] = { role: 'user', content: `${before.content}\n${role === 'user' ? '\n' : ''}${text}` };
+      merged[merged.length - 1] = { role: 'user', content: `${before.content}\n${role === 'user' ? '\n' : ''}${text}` };
     else if (role === 'assistant')
-      turns.push({ role, content: text, ...(thoughts === undefined ? {} : { reasoning_content: mark(thoughts) }) });
-    else turns.push({ role: role === 'tool' ? 'user' : role, content: text });
+      merged.push({ role, content: text, ...(thoughts === undefined ? {} : { reasoning_content: mark(thoughts) }) });
+    else merged.push({ role: role === 'tool' ? 'user' : role, content: text });
   }
-  return turns;
+  return merged;
 }
 
-function piecesOf(text: string, turnPieces: readonly PromptPiece[]): PromptPiece[] {
+function piecesOf(text: string, messagePieces: readonly PromptPiece[]): PromptPiece[] {
   const pieces: PromptPiece[] = [];
   let rest = text;
   for (let found = MARK.exec(rest); found !== null; found = MARK.exec(rest)) {
     pieces.push({ type: 'template', text: rest.slice(0, found.index) });
-    const piece = turnPieces[Number(found[1])];
+    const piece = messagePieces[Number(found[1])];
     if (piece !== undefined) pieces.push(piece);
     rest = rest.slice(found.index + found[0].length);
   }

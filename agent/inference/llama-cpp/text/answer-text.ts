@@ -4,7 +4,7 @@ import type { GenerationRequest } from '#contract/inference/generation.ts';
 
 import { continuesText } from '../../chat/model-chat.ts';
 import { OutputReader } from '../../chat/output-reader.ts';
-import type { Place } from '../../reasoning.ts';
+import type { ReasoningState } from '../../reasoning.ts';
 import { plainText, type ShownText, textWithReasoning } from '../../shown-text.ts';
 import type { LoadedModel } from '../loaded-model.ts';
 import { readOverlong } from './overlong.ts';
@@ -21,7 +21,7 @@ export interface AnswerText extends Pick<ShownText, 'thinking' | 'end'> {
   readonly budget: ReasoningBudget | undefined;
   /** Whether this token ends the completion. */
   readonly isEnd: (token: number) => boolean;
-  /** The tokens with which the template ends a turn. */
+  /** The tokens with which the template ends a message. */
   readonly stopTokens: ReadonlySet<number>;
 }
 
@@ -29,7 +29,7 @@ export interface AnswerTextOptions {
   readonly loaded: Pick<LoadedModel, 'model' | 'template' | 'bytesOf'>;
   readonly request: GenerationRequest;
   /** Whether the prompt ends inside the reasoning. */
-  readonly place: Place;
+  readonly place: ReasoningState;
 }
 
 /** The grammar that the sampler follows. @throws Error for schemas that cannot be compiled */
@@ -50,7 +50,7 @@ export function createAnswerText({ loaded: { model, template, bytesOf }, request
     return readOverlong(Buffer.concat(ids.map((id) => bytesOf(id as Token)))) ?? text;
   }, preceding);
   const { stopTokens, stopTexts } = native ?? template;
-  const options = { stop: request.sampling.stop, includeStop: request.sampling.includeStop, turnEnds: stopTexts };
+  const options = { stop: request.sampling.stop, includeStop: request.sampling.includeStop, replyEnds: stopTexts };
   const thoughts = request.thinking === undefined ? null : template.thoughts;
   const marks = (native ?? thoughts)?.marks;
   const translator = native === null ? thoughts?.form.translate(place) : new OutputReader(native.chat.output(request, place).syntax, place);

@@ -40,7 +40,7 @@ export function encoderTextOf(options: InputOptions): EncoderText {
   const template = known?.['chat_template.rerank'];
   if (options.instruction !== undefined && !INSTRUCTION.test(template ?? ''))
     throw new Failure('UNSUPPORTED', "its template has no instruction; leave out 'instruction'");
-  // Encoders were trained with names such as [SEP] in their texts. For a causal model, they would let a text end its turn.
+  // Encoders were trained with names such as [SEP] in their texts. For a causal model, they would let a text end its message.
   const special = model.fileInfo.architectureMetadata.attention?.causal === false;
   let join: JoinPair | undefined;
   return {

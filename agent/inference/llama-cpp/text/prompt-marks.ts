@@ -8,10 +8,10 @@ import type { PromptRequest, PromptTokens } from './prompt.ts';
 
 /** A prompt, with the positions at which later prompts are likely to differ from it. */
 export interface MarkedPrompt extends PromptTokens {
-  /** The number of tokens that the next turn repeats. Many templates end a prompt with an opening of the reasoning, and omit it later. */
+  /** The number of tokens that the next request repeats. Many templates end a prompt with an opening of the reasoning, and omit it later. */
   readonly replyAt: number;
-  /** Whether the last message is the user's. After tool calls, the user's next turn differs from here on, if their reasoning is dropped. */
-  readonly isUserTurn: boolean;
+  /** Whether the last message is the user's. After tool calls, the user's next request differs from here on, if their reasoning is dropped. */
+  readonly followsUser: boolean;
   /** The number of tokens before the first message of the user. This tokenizes the system message and the tools again. */
   systemLength(): Promise<number>;
 }
@@ -58,7 +58,7 @@ export function withMarks(
     return {
       ...prompt,
       replyAt: Math.max(0, prompt.tokens.length - (await tailOf(request))),
-      isUserTurn: messages.at(-1)?.role !== 'tool',
+      followsUser: messages.at(-1)?.role !== 'tool',
       systemLength: async () => (messages.length === 0 ? 0 : commonLength(prompt.tokens, await sample(request, [...system, USER]))),
     };
   };

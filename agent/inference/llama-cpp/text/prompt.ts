@@ -4,8 +4,8 @@ import type { GenerationRequest } from '#contract/inference/generation.ts';
 
 import { controlNamesOf } from '../../chat/control-names.ts';
 import { ModelChat } from '../../chat/model-chat.ts';
-import type { Place } from '../../reasoning.ts';
-import { type GenericTemplate, genericTemplateOf, type ThinkingTemplate, withoutTurns } from '../legacy/generic-template.ts';
+import type { ReasoningState } from '../../reasoning.ts';
+import { type GenericTemplate, genericTemplateOf, type ThinkingTemplate, withoutChat } from '../legacy/generic-template.ts';
 import type { PromptPart } from './tokenizer.ts';
 import { tokensOf, type WrittenPrompt } from './written-prompt.ts';
 
@@ -26,7 +26,7 @@ export interface NativeTemplate extends Pick<GenericTemplate, 'stopTokens' | 'st
 
 export interface PromptTokens {
   readonly tokens: Token[];
-  readonly place: Place;
+  readonly place: ReasoningState;
 }
 
 /** What a prompt depends on. */
@@ -85,7 +85,7 @@ function nativeTemplatesOf(model: LlamaModel, source: string): Pick<ChatTemplate
 
 function nativeTemplateOf(model: LlamaModel, chat: ModelChat, pieces: readonly string[]): NativeTemplate {
   const { bos, shouldPrependBosToken } = model.tokens;
-  const ends = chat.turnEnd === undefined ? [] : [chat.turnEnd];
+  const ends = chat.replyEnd === undefined ? [] : [chat.replyEnd];
   const stopTokens = new Set(tokensOf(model, ends).keys());
   return {
     chat,
@@ -106,11 +106,11 @@ export function createChatTemplate(model: LlamaModel): ChatTemplate {
   // Without a template, the library would guess a format from the model's name. A wrong guess gives plausible but wrong completions.
   const source = model.fileInfo.metadata.tokenizer?.chat_template ?? '';
   const natives = nativeTemplatesOf(model, source);
-  if (source.trim() === '') return { ...withoutTurns('the model file has no chat template'), ...natives };
+  if (source.trim() === '') return { ...withoutChat('the model file has no chat template'), ...natives };
   try {
     return { ...genericTemplateOf(model, source), ...natives };
   } catch (error) {
     if (natives.native === null) throw error;
-    return { ...withoutTurns("the model's chat template needs a newer coordinator"), ...natives };
+    return { ...withoutChat("the model's chat template needs a newer coordinator"), ...natives };
   }
 }

@@ -1,11 +1,11 @@
 import type { LlamaModel } from 'node-llama-cpp';
 
-import type { Place } from '../../reasoning.ts';
+import type { ReasoningState } from '../../reasoning.ts';
 import type { PromptPart } from './tokenizer.ts';
 
 export interface WrittenPrompt {
   readonly parts: readonly PromptPart[];
-  readonly place: Place;
+  readonly place: ReasoningState;
 }
 
 /** The names that are one token each, by token. */

@@ -5,13 +5,13 @@ import { DraftPlanner } from '../../llama-cpp/drafts/draft-planner.ts';
 import { Evaluating } from '../../llama-cpp/evaluating.ts';
 import { Generations } from '../../llama-cpp/generations.ts';
 import type { LoadedModel, ModelText } from '../../llama-cpp/loaded-model.ts';
-import { BATCH_SIZE, promptPieces, type Turns } from '../../llama-cpp/rounds.ts';
+import { BATCH_SIZE, promptPieces, type GenerationRounds } from '../../llama-cpp/rounds.ts';
 import type { ToStage } from '../stage-protocol.ts';
 import type { RingOutlet } from './inner-stage.ts';
 import type { Libllama } from './libllama.ts';
 import type { LoadedSlice } from './loaded-slice.ts';
 import { NativeSampler } from './native-sampler.ts';
-import { Lane, Pipeline, type Turn } from './pipeline.ts';
+import { PipelineSequence, HeadPipeline, type Scheduling } from './pipeline.ts';
 import { stageSequence } from './stage-sequence.ts';
 import { openTokenEmbeddings } from './token-embeddings.ts';
 
@@ -43,7 +43,7 @@ export function createHead(head: HeadOptions): Head {
   const send = (message: FromHost): void => head.send(message);
   const evaluating = new Evaluating(host, (count, computes) => send({ type: 'tick', evaluating: count, computes }));
   const embed = hasAllLayers ? undefined : openTokenEmbeddings(lib, options.modelPath);
-  const pipeline = new Pipeline({ ...head, embed, onBatch: () => evaluating.batch() });
+  const pipeline = new HeadPipeline({ ...head, embed, onBatch: () => evaluating.batch() });
   const loaded = splitModel(head, pipeline, evaluating, () => generations.running);
   const generations: Generations = new Generations({ host, loaded, evaluating, send });
 
@@ -73,22 +73,22 @@ export function createHead(head: HeadOptions): Head {
 }
 
 /** @param running the number of generations and tasks that have a sequence */
-function splitModel(head: HeadOptions, pipeline: Pipeline, evaluating: Evaluating, running: () => number): LoadedModel {
+function splitModel(head: HeadOptions, pipeline: HeadPipeline, evaluating: Evaluating, running: () => number): LoadedModel {
   const { host, lib, slice, text, options } = head;
   const { sequences, contextSize } = options;
   const sampler = new NativeSampler(lib, slice.vocabulary);
   const planner = new DraftPlanner();
-  const freeLanes = Array.from({ length: sequences }, (_, id) => new Lane(id));
+  const freeLanes = Array.from({ length: sequences }, (_, id) => new PipelineSequence(id));
   const unsupported = (): Promise<never> => Promise.reject(new Error('a split model only generates text'));
-  /** Set while the work of a turn begins, which submits its tokens before it first waits. */
-  let current: Turn | undefined;
-  const turn = (): Turn => {
-    if (current === undefined) throw new Error('tokens were submitted outside of a turn');
+  /** Set while the work of a round begins, which submits its tokens before it first waits. */
+  let current: Scheduling | undefined;
+  const scheduling = (): Scheduling => {
+    if (current === undefined) throw new Error('tokens were submitted outside of a round');
     return current;
   };
 
-  function turnsOf({ canWait, cancelled }: Omit<Turn, 'alone'>): Turns {
-    const piecesOf: Turns['piecesOf'] = (tokens) => promptPieces(tokens, { size: Math.min(BATCH_SIZE, contextSize), sequences });
+  function roundsFor({ canWait, cancelled }: Omit<Scheduling, 'alone'>): GenerationRounds {
+    const piecesOf: GenerationRounds['piecesOf'] = (tokens) => promptPieces(tokens, { size: Math.min(BATCH_SIZE, contextSize), sequences });
     const take = <T>(_rows: number, work: () => Promise<T>, alone = false): Promise<T> => {
       current = { alone, canWait, cancelled };
       try {
@@ -98,7 +98,7 @@ function splitModel(head: HeadOptions, pipeline: Pipeline, evaluating: Evaluatin
       }
     };
     // A frame with a draft has no room for other streams, so there are none when streams have to share batches.
-    const takeDraft: Turns['takeDraft'] = async (offer, work) => {
+    const takeDraft: GenerationRounds['takeDraft'] = async (offer, work) => {
       if (running() > pipeline.stages) return take(1, () => work(0));
       const length = planner.lengthFor([offer], running() > 1);
       const from = host.clock.now();
@@ -113,7 +113,7 @@ function splitModel(head: HeadOptions, pipeline: Pipeline, evaluating: Evaluatin
     ...text,
     purpose: 'text',
     options,
-    turnsOf,
+    roundsFor,
     openSequence() {
       const lane = freeLanes.shift();
       if (lane === undefined) throw new Error('no sequence is free');
@@ -123,7 +123,7 @@ function splitModel(head: HeadOptions, pipeline: Pipeline, evaluating: Evaluatin
         sampler,
         isRecurrent: slice.cache.isRecurrent,
         hasCheckpoints: slice.cache.needsCheckpoints(contextSize),
-        turn,
+        scheduling,
         onDispose: () => freeLanes.push(lane),
       });
     },

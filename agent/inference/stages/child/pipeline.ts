@@ -44,7 +44,7 @@ export interface PipelineOptions extends RingOutlet {
 }
 
 /** How a request is scheduled. */
-export interface Turn {
+export interface Scheduling {
   /** The sequence shares its batches with no other sequence. */
   readonly alone: boolean;
   readonly canWait: boolean;
@@ -60,7 +60,7 @@ export interface Outputs {
 }
 
 /** One sequence of all stages. */
-export class Lane {
+export class PipelineSequence {
   readonly id: number;
   readonly history = new TokenHistory();
   /** The number of its tokens that the stages have, or will have after the batches in flight. */
@@ -74,8 +74,8 @@ export class Lane {
 }
 
 /** Asks for the last tokens of a lane's history, from `start` on, to be computed. A lane has at most one. */
-interface Request extends Turn {
-  readonly lane: Lane;
+interface Request extends Scheduling {
+  readonly lane: PipelineSequence;
   readonly start: number;
   readonly outputs: Outputs | undefined;
   readonly resolve: () => void;
@@ -96,9 +96,9 @@ interface Route {
   readonly ring?: { readonly writer: FrameWriter; readonly reader: FrameReader; readonly deadline: Watchdog };
 }
 
-export class Pipeline {
+export class HeadPipeline {
   readonly #options: PipelineOptions;
-  readonly #lanes = new Set<Lane>();
+  readonly #lanes = new Set<PipelineSequence>();
   #route: Route | undefined;
   /** In the order in which they get their next batch. */
   #waiting: Request[] = [];
@@ -124,25 +124,25 @@ export class Pipeline {
   }
 
   /** Appends tokens to a lane. It resolves when their logits have been read, or without `outputs` when they have been sent. */
-  submit(lane: Lane, tokens: readonly Token[], outputs: Outputs | undefined, turn: Turn): Promise<void> {
+  submit(lane: PipelineSequence, tokens: readonly Token[], outputs: Outputs | undefined, scheduling: Scheduling): Promise<void> {
     const start = lane.history.tokens.length;
     if (tokens.length === 0 || tokens.length > MAX_BATCH_ROWS || start + tokens.length > this.#options.slice.shape.contextSize)
       return Promise.reject(new RangeError(`${tokens.length} tokens cannot be computed at position ${start}`));
     const isMarked = lane.checkpointAt === start;
     lane.checkpointAt = undefined;
     // Of the work that reads several rows, only a draft is not `alone`.
-    const isMerged = !isMarked && !turn.alone && (tokens.length === 1 || outputs !== undefined);
+    const isMerged = !isMarked && !scheduling.alone && (tokens.length === 1 || outputs !== undefined);
     // A later prompt usually differs from this one in its last piece, and an audit may compute a piece twice.
     lane.history.add(tokens, { checkpoint: isMarked || (outputs !== undefined && tokens.length > 1 && !isMerged), isMerged });
     this.#lanes.add(lane);
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ ...turn, lane, start, outputs, resolve, reject });
+      this.#waiting.push({ ...scheduling, lane, start, outputs, resolve, reject });
       this.poll();
     });
   }
 
   /** Shortens a lane to `length` tokens, and returns how many of them the stages need not read again. */
-  async truncate(lane: Lane, length: number): Promise<number> {
+  async truncate(lane: PipelineSequence, length: number): Promise<number> {
     if (length < lane.sent) {
       // The head's cache tells how far the stages can go back, once it has seen the same batches.
       const mustWait = (): boolean =>
@@ -202,7 +202,7 @@ export class Pipeline {
   poll(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    // Each step has a turn of the event loop, in which the streams submit their next tokens and the agent's messages are read.
+    // Each step has an iteration of the event loop, in which the streams submit their next tokens and the agent's messages are read.
     this.#options.host.scheduler.yieldThen(() => {
       this.#isScheduled = false;
       if (this.#step()) this.poll();

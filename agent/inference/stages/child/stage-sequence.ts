@@ -11,23 +11,31 @@ import {
   type Sequence,
 } from '../../llama-cpp/sequence.ts';
 import type { Draws, NativeSampler } from './native-sampler.ts';
-import type { Lane, Outputs, Pipeline, Turn } from './pipeline.ts';
+import type { PipelineSequence, Outputs, HeadPipeline, Scheduling } from './pipeline.ts';
 
 export interface StageSequenceOptions {
-  readonly pipeline: Pipeline;
-  readonly lane: Lane;
+  readonly pipeline: HeadPipeline;
+  readonly lane: PipelineSequence;
   readonly sampler: NativeSampler;
   readonly isRecurrent: boolean;
   readonly hasCheckpoints: boolean;
-  /** The turn in which the current call is made. */
-  readonly turn: () => Turn;
+  /** How the current call is scheduled. */
+  readonly scheduling: () => Scheduling;
   readonly onDispose: () => void;
 }
 
 /** A sequence whose cache is spread over the stages. The logits are sampled on the head, right after their batch. */
-export function stageSequence({ pipeline, lane, sampler, isRecurrent, hasCheckpoints, turn, onDispose }: StageSequenceOptions): Sequence {
+export function stageSequence({
+  pipeline,
+  lane,
+  sampler,
+  isRecurrent,
+  hasCheckpoints,
+  scheduling,
+  onDispose,
+}: StageSequenceOptions): Sequence {
   const { history } = lane;
-  const submit = (tokens: readonly Token[], outputs?: Outputs): Promise<void> => pipeline.submit(lane, tokens, outputs, turn());
+  const submit = (tokens: readonly Token[], outputs?: Outputs): Promise<void> => pipeline.submit(lane, tokens, outputs, scheduling());
 
   /** A draft goes around the stages in the batch of its token. They remove its rejected part when they get the sequence's next batch. */
   async function step<T>(

@@ -1,5 +1,5 @@
 import { GridError } from '#runtime/errors.ts';
-import type { ChatRequest, ChatTurn } from '#sdk/client/stream-chat.ts';
+import type { ChatRequest, TextMessage } from '#sdk/client/stream-chat.ts';
 
 import { CHAT_SETTINGS } from './chat-settings.ts';
 
@@ -8,7 +8,7 @@ export class Conversation {
   model: string;
   system: string;
   readonly #fields: Record<string, unknown>;
-  #history: ChatTurn[] = [];
+  #history: TextMessage[] = [];
 
   /** @param fields further fields of each request */
   constructor(model: string, system = '', fields: Readonly<Record<string, unknown>> = {}) {
@@ -18,7 +18,7 @@ export class Conversation {
   }
 
   request(message: string): ChatRequest {
-    const system: ChatTurn[] = this.system === '' ? [] : [{ role: 'system', content: this.system }];
+    const system: TextMessage[] = this.system === '' ? [] : [{ role: 'system', content: this.system }];
     return { ...this.#fields, model: this.model, messages: [...system, ...this.#history, { role: 'user', content: message }] };
   }
 

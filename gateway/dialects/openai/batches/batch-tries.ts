@@ -12,7 +12,7 @@ const ABSENT_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
 const ABSENT: ReadonlySet<string | null | undefined> = new Set(['unreachable', 'rate_limit_exceeded', 'database']);
 const Refused = z.object({ error: z.object({ code: z.string().nullable() }) });
 
-export interface Answered {
+export interface LineResponse {
   readonly status: number;
   readonly body: object;
   /** The rate limit's delay before the key may retry, in milliseconds. */
@@ -29,7 +29,7 @@ export class LineTries {
    *
    * @param mayCome whether a missing model may still appear
    */
-  pauseAfter({ status, body, limitedMs }: Answered, mayCome: boolean, random: () => number): number | null {
+  pauseAfter({ status, body, limitedMs }: LineResponse, mayCome: boolean, random: () => number): number | null {
     if (status === 200) return null;
     // Jitter spreads the retries of lines that were refused together.
     if (limitedMs !== undefined) return Math.min(LONGEST_LIMIT_MS, limitedMs * (1 + random()));

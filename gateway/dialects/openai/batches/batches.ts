@@ -6,7 +6,7 @@ import { isInScope } from '#contract/api/access.ts';
 import { RateLimited } from '#gateway/inference/admission.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import { IGNORED_HEADER, SCHEMA_HEADER } from '#gateway/inference/ignored-header.ts';
-import { type Call, nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
+import { type EndpointCall, nowInSeconds, type InferenceContext } from '#gateway/inference/intake.ts';
 import { withAliases } from '#gateway/inference/model-names.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { BatchResultRow, BatchRow } from '#store/rows.ts';
@@ -16,7 +16,7 @@ import { FILE_LIMIT, findFile, openFile } from '../files.ts';
 import { saveAnswers } from './batch-answers.ts';
 import { BatchInputs } from './batch-inputs.ts';
 import { type BatchLine, BatchObject, batchText, parseBatch, readLines, WINDOW_SECONDS } from './batch-object.ts';
-import { type Answered, LineTries } from './batch-tries.ts';
+import { type LineResponse, LineTries } from './batch-tries.ts';
 import { OpenLines } from './open-lines.ts';
 import { RunningBatch } from './running-batch.ts';
 
@@ -45,7 +45,7 @@ const FLEET_BACK_MS = 60_000;
 
 const OPEN: ReadonlySet<BatchObject['status']> = new Set(['validating', 'in_progress', 'finalizing', 'cancelling']);
 
-export type Endpoints = Readonly<Record<string, (context: InferenceContext, call: Call) => Promise<Whole>>>;
+export type Endpoints = Readonly<Record<string, (context: InferenceContext, call: EndpointCall) => Promise<Whole>>>;
 
 export class Batches {
   readonly #context: InferenceContext;
@@ -281,7 +281,7 @@ export class Batches {
     }
   }
 
-  async #ask(running: RunningBatch, call: Call): Promise<Answered & { readonly headers?: object }> {
+  async #ask(running: RunningBatch, call: EndpointCall): Promise<LineResponse & { readonly headers?: object }> {
     try {
       const whole = await this.#endpoints[running.batch.endpoint]?.(this.#context, call);
       if (whole === undefined) throw new Error(`no handler for ${running.batch.endpoint}`);

@@ -1,5 +1,5 @@
 import type { Whole } from '#gateway/inference/http-reply.ts';
-import type { Call, InferenceContext } from '#gateway/inference/intake.ts';
+import type { EndpointCall, InferenceContext } from '#gateway/inference/intake.ts';
 import { admitConversation, promptWork, startTokenizer } from '#gateway/inference/prompt-tokens.ts';
 
 import { openAiError } from '../errors.ts';
@@ -7,7 +7,7 @@ import type { KeptResponses } from './kept-responses.ts';
 import { parseResponsesRequest } from './schema-responses.ts';
 
 /** `POST /v1/responses/input_tokens`: the length of the prompt that `POST /v1/responses` would give the model for the same body. */
-export async function inputTokensWhole(context: InferenceContext, call: Call, responses: KeptResponses): Promise<Whole> {
+export async function inputTokensWhole(context: InferenceContext, call: EndpointCall, responses: KeptResponses): Promise<Whole> {
   const { chat, ignored } = await admitConversation(context, call, (body, images) =>
     parseResponsesRequest(body, () => 0, responses.of(call.by.keyId), images),
   );

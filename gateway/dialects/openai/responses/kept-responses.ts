@@ -6,11 +6,11 @@ import type { ConversationItem } from './conversation-items.ts';
 /** The memory limit for all stored responses together. */
 const MAX_BYTES = 256 * 1024 ** 2;
 
-/** A turn of a conversation. It is kept as long as any later response in that conversation. */
-export interface KeptTurn {
-  /** The turn that it followed. */
-  readonly previous: KeptTurn | null;
-  /** The turn's input and output items. */
+/** An exchange of a conversation. It is kept as long as any later response in that conversation. */
+export interface KeptExchange {
+  /** The exchange that it followed. */
+  readonly previous: KeptExchange | null;
+  /** The exchange's input and output items. */
   readonly items: readonly ConversationItem[];
 }
 
@@ -19,7 +19,7 @@ export interface KeptResponse {
   readonly id: string;
   /** The key that may read it. */
   readonly keyId: string;
-  readonly turn: KeptTurn;
+  readonly exchange: KeptExchange;
   /** The response as it was returned. */
   readonly response: object;
 }
@@ -29,7 +29,7 @@ export interface Referable {
   /** Whether the request's own response can be stored. */
   readonly isKept: boolean;
   /** The conversation up to and including this response. @throws BadChatRequest */
-  upTo(id: string): { readonly previous: KeptTurn; readonly items: readonly ConversationItem[] };
+  upTo(id: string): { readonly previous: KeptExchange; readonly items: readonly ConversationItem[] };
   /** @param param where the request refers to it. @throws BadChatRequest */
   item(id: string, param: string): ConversationItem;
 }
@@ -45,8 +45,8 @@ export class KeptResponses {
   readonly #kept = new Map<string, { readonly response: KeptResponse; readonly until: number; readonly bytes: number }>();
   /** By key id and item id, because clients may choose item ids. `holders` is a reference count. */
   readonly #items = new Map<string, { readonly item: ConversationItem; readonly holders: number }>();
-  /** The turns of all stored responses. `holders` counts the responses and turns that refer directly to each. */
-  readonly #turns = new Map<KeptTurn, { readonly bytes: number; holders: number }>();
+  /** The exchanges of all stored responses. `holders` counts the responses and exchanges that refer directly to each. */
+  readonly #exchanges = new Map<KeptExchange, { readonly bytes: number; holders: number }>();
   #bytes = 0;
   /** A lookup never returns an expired entry. This timer removes entries that are never looked up, at most one period late. */
   #next: Cancellable | null = null;
@@ -59,12 +59,12 @@ export class KeptResponses {
 
   keep(response: KeptResponse): void {
     if (this.#keepMs === 0) return;
-    const { id, keyId, turn } = response;
+    const { id, keyId, exchange } = response;
     const bytes = sizeOf(response.response);
     this.#kept.set(id, { response, until: this.#host.clock.now() + this.#keepMs, bytes });
     this.#bytes += bytes;
-    this.#hold(turn);
-    for (const item of turn.items) {
+    this.#hold(exchange);
+    for (const item of exchange.items) {
       const place = placeOf(keyId, item);
       this.#items.set(place, { item, holders: (this.#items.get(place)?.holders ?? 0) + 1 });
     }
@@ -92,9 +92,10 @@ export class KeptResponses {
       upTo: (id) => {
         const previous = this.find(id, keyId);
         if (previous === null) throw noResponse(this.#keepMs, id);
-        const turns: KeptTurn[] = [];
-        for (let turn: KeptTurn | null = previous.turn; turn !== null; turn = turn.previous) turns.push(turn);
-        return { previous: previous.turn, items: turns.reverse().flatMap(({ items }) => items) };
+        const exchanges: KeptExchange[] = [];
+        for (let exchange: KeptExchange | null = previous.exchange; exchange !== null; exchange = exchange.previous)
+          exchanges.push(exchange);
+        return { previous: previous.exchange, items: exchanges.reverse().flatMap(({ items }) => items) };
       },
       item: (id, param) => {
         this.#sweep();
@@ -128,9 +129,9 @@ export class KeptResponses {
     if (kept === undefined) return;
     this.#kept.delete(id);
     this.#bytes -= kept.bytes;
-    const { keyId, turn } = kept.response;
-    this.#release(turn);
-    for (const item of turn.items) {
+    const { keyId, exchange } = kept.response;
+    this.#release(exchange);
+    for (const item of exchange.items) {
       const place = placeOf(keyId, item);
       const known = this.#items.get(place);
       if (known !== undefined && known.holders > 1) this.#items.set(place, { ...known, holders: known.holders - 1 });
@@ -138,26 +139,26 @@ export class KeptResponses {
     }
   }
 
-  #hold(last: KeptTurn): void {
-    for (let turn: KeptTurn | null = last; turn !== null; turn = turn.previous) {
-      const held = this.#turns.get(turn);
+  #hold(last: KeptExchange): void {
+    for (let exchange: KeptExchange | null = last; exchange !== null; exchange = exchange.previous) {
+      const held = this.#exchanges.get(exchange);
       if (held !== undefined) {
         held.holders += 1;
         return;
       }
-      const bytes = sizeOf(turn.items);
-      this.#turns.set(turn, { bytes, holders: 1 });
+      const bytes = sizeOf(exchange.items);
+      this.#exchanges.set(exchange, { bytes, holders: 1 });
       this.#bytes += bytes;
     }
   }
 
-  #release(last: KeptTurn): void {
-    for (let turn: KeptTurn | null = last; turn !== null; turn = turn.previous) {
-      const held = this.#turns.get(turn);
+  #release(last: KeptExchange): void {
+    for (let exchange: KeptExchange | null = last; exchange !== null; exchange = exchange.previous) {
+      const held = this.#exchanges.get(exchange);
       if (held === undefined) return;
       held.holders -= 1;
       if (held.holders > 0) return;
-      this.#turns.delete(turn);
+      this.#exchanges.delete(exchange);
       this.#bytes -= held.bytes;
     }
   }

@@ -51,7 +51,7 @@ export function responsesDialect(responses: KeptResponses): Dialect {
         const output = itemsOf(response.output);
         // An agent can return anything, such as a text that is too long for a later request.
         if (output === undefined) return response;
-        responses.keep({ id, keyId, turn: { previous: added.previous, items: [...added.items, ...output] }, response });
+        responses.keep({ id, keyId, exchange: { previous: added.previous, items: [...added.items, ...output] }, response });
         return response;
       }
 

@@ -21,7 +21,7 @@ import { RunFields, StreamFields } from '../schema-run.ts';
 import { BudgetFields, Effort } from '../schema-thinking.ts';
 import { CALL_FIELDS, type ChatRequest, parseChatRequest } from '../schema.ts';
 import { Content, type ConversationItem, Item } from './conversation-items.ts';
-import { type KeptTurn, NOTHING_KEPT, type Referable } from './kept-responses.ts';
+import { type KeptExchange, NOTHING_KEPT, type Referable } from './kept-responses.ts';
 import type { ResponseForm } from './response-objects.ts';
 import { Choice, chatChoiceOf, chatToolsOf, type PlacedTool, Tool } from './response-tools.ts';
 import { qualified } from './tool-namespaces.ts';
@@ -99,7 +99,7 @@ export interface ResponsesRequest extends ResponseForm {
   /** The fields that have no effect. */
   readonly ignored: readonly string[];
   /** What this request adds to the conversation; null if its response is not stored. */
-  readonly added: KeptTurn | null;
+  readonly added: KeptExchange | null;
 }
 
 function chatContentOf(content: z.infer<typeof Content>): string | object[] {
@@ -114,7 +114,7 @@ function chatContentOf(content: z.infer<typeof Content>): string | object[] {
   return parts.every(({ type }) => type === 'text') ? parts.map(({ text }) => text).join('\n') : parts;
 }
 
-interface Turn {
+interface AssembledMessage {
   readonly role: string;
   readonly content: string | object[] | null;
   tool_calls?: object[];
@@ -140,9 +140,9 @@ function summaryOf({ encrypted_content: encoded }: Extract<ConversationItem, { t
   return `[A summary of the conversation so far:]\n${summary}`;
 }
 
-/** Consecutive calls form one assistant turn, together with the reasoning that precedes its message or calls. */
+/** Consecutive calls form one assistant message, together with the reasoning that precedes its message or calls. */
 function messagesOf(items: readonly ConversationItem[], instructions: string | null | undefined): object[] {
-  const messages: Turn[] = [];
+  const messages: AssembledMessage[] = [];
   let thoughts: string | undefined;
   if (instructions != null) messages.push({ role: 'system', content: instructions });
   for (const item of items) {

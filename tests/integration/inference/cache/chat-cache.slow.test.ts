@@ -54,7 +54,7 @@ it.each(CACHE_KINDS)('a chat reads each token once, and replies as without the c
   expect([second, regenerated]).toMatchObject([same, same]);
 });
 
-it('the turn after many tool calls continues from the last message of the user', async () => {
+it('the message after many tool calls continues from the last message of the user', async () => {
   const { ask } = await chatWith('hybrid');
   const messages = [SYSTEM, user('Why?')];
   const first = await ask(messages);

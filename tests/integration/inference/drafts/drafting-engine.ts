@@ -39,10 +39,10 @@ export interface DraftingOptions {
 }
 
 /** Gives every step a draft of this length, whatever it promises. */
-export function draftsOf(length: number, loaded: LoadedModel): Pick<LoadedModel, 'turnsOf'> {
+export function draftsOf(length: number, loaded: LoadedModel): Pick<LoadedModel, 'roundsFor'> {
   return {
-    turnsOf(work) {
-      const rounds = loaded.turnsOf(work);
+    roundsFor(work) {
+      const rounds = loaded.roundsFor(work);
       return {
         piecesOf: (tokens) => rounds.piecesOf(tokens),
         piecesBeforeAnswer: (tokens) => rounds.piecesBeforeAnswer(tokens),

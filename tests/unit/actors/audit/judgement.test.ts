@@ -9,7 +9,7 @@ import {
   judge,
   LIKELIHOODS,
   opinionOn,
-  type Opinion,
+  type AuditorFinding,
   toleranceBetween,
   UNLIKE,
 } from '#actors/audit/judgement.ts';
@@ -17,8 +17,8 @@ import {
 const P = 'ab'.repeat(32);
 const prompts = { signed: P, computed: P };
 const CARD = { name: 'a card', backend: 'cuda', memoryBytes: 1, engine: 'cuda' } as const;
-const right = (auditor: string, trusted = false): Opinion => ({ auditor, trusted, right: true, why: 'near' });
-const wrong = (auditor: string, trusted = false): Opinion => ({ auditor, trusted, right: false, why: 'far' });
+const right = (auditor: string, trusted = false): AuditorFinding => ({ auditor, trusted, right: true, why: 'near' });
+const wrong = (auditor: string, trusted = false): AuditorFinding => ({ auditor, trusted, right: false, why: 'far' });
 
 describe('the evaluation of audit gaps', () => {
   it('tolerates a few near ties', () => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { DeploymentParts } from '#actors/deployment/deployment-parts.ts';
-import { Lane } from '#actors/deployment/lane.ts';
+import { WorkerLane } from '#actors/deployment/lane.ts';
 import { Mailboxes } from '#actors/deployment/mailboxes.ts';
 import { parseReport } from '#actors/deployment/parse-report.ts';
 import { Report } from '#contract/deployments/turns.ts';
@@ -21,7 +21,7 @@ async function isAccepted(steps: object[]): Promise<boolean> {
   const args = { id: '00000000-0000-4000-8000-000000000001' };
   const parts = { context: { clock, random: () => 0.5 }, args, changes: { row: {} }, mailboxes } as unknown as DeploymentParts;
   const spec = JobSpec.parse({ version: 1, name: 'shop', run: ['true'], worker: {}, open: {} });
-  const lane = new Lane(parts, undefined as never, { spec, kinds: KINDS } as never);
+  const lane = new WorkerLane(parts, undefined as never, { spec, kinds: KINDS } as never);
   lane.warm.set('cart/a', 'earlier');
   await lane.compose(mailboxes.ready, () => {});
   const { data } = Report.safeParse({ worker: 'w', steps });

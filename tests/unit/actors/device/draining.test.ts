@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { createDeviceService } from '#actors/device/device-service.ts';
-import { holdSession } from '#actors/device/held-session.ts';
+import { bufferSession } from '#actors/device/buffered-session.ts';
 import { MAX_GRACE_SECONDS, type AgentHello, type FromAgent, type ToAgent } from '#contract/agent/agent-link.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 import { withSystem } from '#tests/support/actors.ts';
@@ -44,7 +44,7 @@ it('a new session reports the remaining grace period of a drain', async () => {
         rest() {},
         close() {},
       };
-      refs.devices.opened({ session: holdSession(link), hello });
+      refs.devices.opened({ session: bufferSession(link), hello });
       await host.advance(10);
       return sent.find(({ type }) => type === 'drain');
     };

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { MemoryPool } from '#actors/device/models/memory-pools.ts';
 import { ModelMemory } from '#actors/device/models/model-memory.ts';
-import { addClaim, type Claim, newLedger, removeClaim } from '#actors/services/scheduling/machine-ledger.ts';
+import { addClaim, type ResourceClaim, newLedger, removeClaim } from '#actors/services/scheduling/machine-ledger.ts';
 import { MIB } from '#contract/primitives.ts';
 
 const MACHINE: MemoryPool = { totalBytes: 100, gpu: null, engine: 'processor', overheadBytes: 0 };
@@ -48,7 +48,7 @@ function ledger(...gpus: MemoryPool[]) {
   return { shared, memory, want, ready, jobs, reading, reported, taken: () => events.splice(0) };
 }
 
-function claimOf(bytes: number[]): Claim {
+function claimOf(bytes: number[]): ResourceClaim {
   const gpus = bytes.map((part, index) => ({ index, memoryMiB: part / MIB }));
   return { cores: 1, diskMiB: 0, memoryMiB: gpus.pop()?.memoryMiB ?? 0, gpus };
 }
@@ -238,7 +238,7 @@ describe('the ledger of a machine with GPUs', () => {
     memory.use('busy', 1);
     memory.want('next', { bytes: 30, claimant: 'request', waits: true });
     expect(taken()).toEqual(['load busy on 0']);
-    memory.standing('busy', { givesWayTo: [], fixed: 'kept loaded' });
+    memory.setEvictionTerms('busy', { givesWayTo: [], fixed: 'kept loaded' });
     expect(taken()).toEqual(['load next']);
   });
 

@@ -30,13 +30,13 @@ it('a completion that arrives at a device being vacated looks for another replic
   };
   begin(1);
   expect(reported).toEqual([]);
-  open.turn('leave');
+  open.setStay('leave');
   begin(2);
   expect(reported.splice(0)).toEqual(['1 leaves', '2 leaves']);
-  open.turn('back');
+  open.setStay('back');
   begin(3);
   expect(reported.splice(0)).toEqual(['1 stays', '2 stays']);
-  open.turn('makeWay');
+  open.setStay('makeWay');
   begin(4);
   expect(reported).toEqual(['1 makes way', '2 makes way', '3 makes way', '4 makes way']);
 });
@@ -64,7 +64,7 @@ it.each([
   { readMs: null, waits: 300, what: 'is read yet' },
 ])('a completion that $what waits $waits ms for a lost connection', async ({ readMs, waits }) => {
   const { host, open, reported } = await readFor(readMs);
-  open.turn('unheard');
+  open.setStay('unheard');
   await host.advance(waits - 1);
   expect(reported).toEqual([]);
   await host.advance(1);
@@ -73,10 +73,10 @@ it.each([
 
 it('the timeout restarts when a connection returns and is lost again', async () => {
   const { host, open, reported } = await readFor(100);
-  open.turn('unheard');
+  open.setStay('unheard');
   await host.advance(80);
-  open.turn('back');
-  open.turn('unheard');
+  open.setStay('back');
+  open.setStay('unheard');
   await host.advance(80);
   expect(reported).toEqual(['back']);
   await host.advance(20);

@@ -2,14 +2,14 @@ import { describe, expect, it } from 'vitest';
 
 import { OpenGenerations } from '#actors/device/models/open-generations.ts';
 import { generationActor } from '#actors/generation/generation.actor.ts';
-import type { Work } from '#actors/generation/generation-work.ts';
+import type { ModelWork } from '#actors/generation/generation-work.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
 
 import { heldDevice, REQUEST, setUp, uuid } from './scene.ts';
 
 const CAPACITY = generationActor.mailbox?.capacity ?? 0;
 const DROPPED = 10;
-const LONG: Work = { request: { ...REQUEST, sampling: { ...REQUEST.sampling, maxTokens: 2 * CAPACITY } } };
+const LONG: ModelWork = { request: { ...REQUEST, sampling: { ...REQUEST.sampling, maxTokens: 2 * CAPACITY } } };
 const generation = uuid(1);
 
 /** A completion whose device has reported more pieces at once than the generation's mailbox holds. */

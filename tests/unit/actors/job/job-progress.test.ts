@@ -1,10 +1,10 @@
 import { expect, it, vi } from 'vitest';
 
-import type { Pace } from '#actors/job/job.protocol.ts';
+import type { JobPace } from '#actors/job/job.protocol.ts';
 import { JobProgress } from '#actors/job/views/job-progress.ts';
 import { officeGrid } from '#tests/support/office-grid.ts';
 
-const PACE: Pace = { waiting: 0, suspended: 0, atLeastMs: 0, attempts: new Set([2]) };
+const PACE: JobPace = { waiting: 0, suspended: 0, atLeastMs: 0, attempts: new Set([2]) };
 
 const running = (count: number, waiting = 0) => ({ running: count, suspended: 0, waiting });
 

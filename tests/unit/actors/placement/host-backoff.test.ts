@@ -1,21 +1,21 @@
 import { describe, expect, it } from 'vitest';
 
-import type { OpenJob } from '#actors/placement/job-order.ts';
+import type { PlaceableJob } from '#actors/placement/job-order.ts';
 import { PlacementState } from '#actors/placement/placement.state.ts';
 
 import { job, node } from './scene.ts';
 
-function stateOf(...jobs: OpenJob[]): PlacementState {
+function stateOf(...jobs: PlaceableJob[]): PlacementState {
   const state = new PlacementState();
   state.addNode(node('a', { slots: 16 }));
   for (const one of jobs) state.openJob(one);
   return state;
 }
 
-const withArgs = (id: string, ...args: string[]): OpenJob => job(id, { args });
+const withArgs = (id: string, ...args: string[]): PlaceableJob => job(id, { args });
 
 /** Fails the given number of times, each as early as allowed. Returns when it may run again. */
-function failAgain(state: PlacementState, of: OpenJob, times: number, from = 0): number {
+function failAgain(state: PlacementState, of: PlaceableJob, times: number, from = 0): number {
   let at = from;
   for (let n = 0; n < times; n++) {
     state.reputations.ended('a', of, { outcome: 'failed', at });

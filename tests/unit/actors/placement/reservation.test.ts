@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
 import { PlacementState } from '#actors/placement/placement.state.ts';
-import { Review } from '#actors/placement/sharing/review.ts';
+import { SharingReview } from '#actors/placement/sharing/review.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import type { Lease } from '#store/claims.ts';
 
@@ -59,7 +59,7 @@ class BusyFleet {
     const waits = [...this.state.waits.all()];
     const found = [...this.left].flatMap(([id, shards]) => (shards > 0 ? candidate(id) : []));
     this.state.probed(waits, found, { at: this.at });
-    new Review(this.state, { at: this.at, confirmed: new Set(waits), mayTake: () => true }).run();
+    new SharingReview(this.state, { at: this.at, confirmed: new Set(waits), mayTake: () => true }).run();
     this.state.rescan();
   }
 

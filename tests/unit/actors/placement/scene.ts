@@ -1,8 +1,8 @@
 import { demandOf } from '#actors/placement/demand.ts';
 import { fleetNode, type FleetNode } from '#actors/placement/fleet-node.ts';
-import type { OpenJob } from '#actors/placement/job-order.ts';
+import type { PlaceableJob } from '#actors/placement/job-order.ts';
 import { PlacementState } from '#actors/placement/placement.state.ts';
-import { addClaim, type Claim } from '#actors/services/scheduling/machine-ledger.ts';
+import { addClaim, type ResourceClaim } from '#actors/services/scheduling/machine-ledger.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -27,13 +27,13 @@ export function node(device: string, capabilities: Partial<Capabilities> = {}, v
   return fleetNode({ device, capabilities: machine, vitals: { ...FINE, ...vitals } });
 }
 
-export function loadModel({ ledger }: FleetNode, memoryMiB: number): Claim {
+export function loadModel({ ledger }: FleetNode, memoryMiB: number): ResourceClaim {
   return addClaim(ledger, { cores: 0, diskMiB: 0, memoryMiB, gpus: [], model: { words: 'a model', givesWayToJobs: false } });
 }
 
 type SpecInput = Partial<Record<'args' | 'resources' | 'constraints' | 'limits' | 'trust', unknown>>;
 
-export function job(id: string, spec: SpecInput = {}, options: Partial<OpenJob> = {}): OpenJob {
+export function job(id: string, spec: SpecInput = {}, options: Partial<PlaceableJob> = {}): PlaceableJob {
   const parsed = JobSpec.parse({
     version: 1,
     name: id,

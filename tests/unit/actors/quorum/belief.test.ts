@@ -1,10 +1,10 @@
 import { array, assert, constantFrom, double, property, record, shuffledSubarray } from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { mostBelieved, type Opinion } from '#actors/quorum/belief.ts';
+import { mostBelieved, type WeightedVote } from '#actors/quorum/belief.ts';
 import { whyUnreachable } from '#actors/quorum/unreachable.ts';
 
-const voice = (group: string, p: number, principal: string): Opinion => ({ group, p, principal });
+const voice = (group: string, p: number, principal: string): WeightedVote => ({ group, p, principal });
 const opinion = record({
   group: constantFrom('a', 'b', 'c'),
   principal: constantFrom('ann', 'ben', 'cid', 'dan', 'eve'),
@@ -12,7 +12,7 @@ const opinion = record({
 });
 
 /** The plain formula, without the rule that a principal counts once. */
-function slowly(opinions: readonly Opinion[]): Map<string, number> {
+function slowly(opinions: readonly WeightedVote[]): Map<string, number> {
   const groups = [...new Set(opinions.map((o) => o.group))];
   const likelihood = (group: string): number => opinions.reduce((l, o) => l * (o.group === group ? o.p : 1 - o.p), 1);
   const nobody = opinions.reduce((l, o) => l * (1 - o.p), 1);

@@ -5,8 +5,8 @@ import {
   leadingByCount,
   MAX_EXECUTIONS,
   type BallotVote,
-  type Fleet,
-  type Rule,
+  type DeviceKnowledge,
+  type AcceptanceRule,
   type ShardBallot,
 } from '#actors/quorum/quorum.state.ts';
 
@@ -24,7 +24,7 @@ function ballot(planned: number, output: readonly Output[] = []): ShardBallot {
 }
 
 /** Devices by reputation, where null means quarantine. `core` devices are trusted. */
-function fleet(credit: Record<string, number | null>, core: readonly string[] = []): Fleet {
+function fleet(credit: Record<string, number | null>, core: readonly string[] = []): DeviceKnowledge {
   const may = Object.keys(credit).filter((device) => credit[device] !== null && !core.includes(device));
   return {
     credibility: (device) => credit[device] ?? null,
@@ -37,8 +37,8 @@ function fleet(credit: Record<string, number | null>, core: readonly string[] = 
 
 const NEW = 0.8;
 const many = fleet(Object.fromEntries(Array.from({ length: 20 }, (_, n) => [`d${n}`, NEW])));
-const two: Rule = { type: 'quorum', votes: 2 };
-const target: Rule = { type: 'belief', maxError: 1e-3 };
+const two: AcceptanceRule = { type: 'quorum', votes: 2 };
+const target: AcceptanceRule = { type: 'belief', maxError: 1e-3 };
 const agreeing = (count: number, reports = 'x'): Output[] => Array.from({ length: count }, (_, n): Output => [`d${n}`, reports]);
 
 describe('a fixed count of votes', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import type { BallotVote, Leading, ShardBallot, Verdict } from '#actors/quorum/quorum.state.ts';
+import type { BallotVote, Leading, ShardBallot, BallotVerdict } from '#actors/quorum/quorum.state.ts';
 import { reputationUpdatesOf, type Machines } from '#actors/quorum/reputation-updates.ts';
 
 function vote(device: string, group: string, core = false): BallotVote {
@@ -11,7 +11,7 @@ function ballot(...votes: BallotVote[]): ShardBallot {
   return { votes, planned: votes.length, learned: false };
 }
 
-function accepted(group: string, by: Verdict['by']): Verdict {
+function accepted(group: string, by: BallotVerdict['by']): BallotVerdict {
   const leading: Leading = { group, output: { sha256: group, size: 1 }, belief: 1, votes: 2 };
   return { decision: 'accept', leading, by };
 }
@@ -38,7 +38,7 @@ describe('reputation updates from peers', () => {
 
   it('are absent for a single vote, an undecided shard, or one already recorded', () => {
     expect(reputationUpdatesOf(ballot(vote('a', 'x')), accepted('x', 'belief'), machines)).toEqual([]);
-    const open: Verdict = { ...accepted('x', 'belief'), decision: 'another' };
+    const open: BallotVerdict = { ...accepted('x', 'belief'), decision: 'another' };
     expect(reputationUpdatesOf(ballot(vote('a', 'x'), vote('b', 'y')), open, machines)).toEqual([]);
     const known = { ...ballot(vote('a', 'x'), vote('b', 'x')), learned: true };
     expect(reputationUpdatesOf(known, accepted('x', 'belief'), machines)).toEqual([]);

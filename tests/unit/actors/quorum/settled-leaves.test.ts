@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { leavesOf } from '#actors/job/evidence/manifest.ts';
 import { inputDigest } from '#actors/job/attempts/attempt-spec.ts';
-import type { Verdict } from '#actors/quorum/quorum.state.ts';
+import type { BallotVerdict } from '#actors/quorum/quorum.state.ts';
 import { LEAF_WINDOW, SettledLeaves } from '#actors/quorum/settled-leaves.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { GrowingTree } from '#contract/receipts/merkle.ts';
@@ -36,7 +36,7 @@ const voteOf = (index: number, n: number): VoteRow => ({
   at: 1,
 });
 
-const verdictOf = (index: number, by: Verdict['by'] = 'quorum'): Verdict => {
+const verdictOf = (index: number, by: BallotVerdict['by'] = 'quorum'): BallotVerdict => {
   const output = object(`output ${index}`);
   return { decision: 'accept', leading: { group: output.sha256, output, belief: null, votes: 2 }, by };
 };

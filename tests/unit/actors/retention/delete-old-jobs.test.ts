@@ -34,7 +34,7 @@ async function withJobs(ages: readonly number[]): Promise<Store> {
 async function raced(seed: number): Promise<{ old: boolean; young: boolean }> {
   const random = seededRandom(seed);
   const linger = async (): Promise<void> => {
-    for (let turns = Math.floor(random() * 12); turns > 0; turns--) await Promise.resolve();
+    for (let ticks = Math.floor(random() * 12); ticks > 0; ticks--) await Promise.resolve();
   };
   const database = createMemoryDatabase();
   const [subject, submitter] = [database.connect(linger).store, database.connect(linger).store];

@@ -20,7 +20,7 @@ type Want = (places: { store: Store; objects: Objects }, ref: ObjectRef) => Prom
 async function raced(seed: number, want: Want): Promise<boolean> {
   const random = seededRandom(seed);
   const linger = async (): Promise<void> => {
-    for (let turns = Math.floor(random() * 12); turns > 0; turns--) await Promise.resolve();
+    for (let ticks = Math.floor(random() * 12); ticks > 0; ticks--) await Promise.resolve();
   };
   const stored = memoryObjects();
   const slow = <A extends unknown[], R>(work: (...args: A) => Promise<R>): ((...args: A) => Promise<R>) => {

@@ -3,7 +3,7 @@ import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { type TemplateText, templateText } from '#agent/inference/llama-cpp/legacy/template-text.ts';
-import { type Place, reasoningFormOf } from '#agent/inference/reasoning.ts';
+import { type ReasoningState, reasoningFormOf } from '#agent/inference/reasoning.ts';
 import type { ChatMessage, Thinking } from '#contract/inference/generation.ts';
 import {
   DEEPSEEK_R1, DEEPSEEK_V3_1, GLM_4_5, GPT_OSS, MAGISTRAL, QWEN_3, QWEN_3_5,
@@ -24,7 +24,7 @@ function written(source: string, thinking: Thinking, { held = false, messages = 
 const textOf = ({ pieces }: TemplateText): string => pieces.map(({ type, text }) => (type === 'begin' ? '<s>' : type === 'end' ? '</s>' : text)).join(''); // prettier-ignore
 
 /** How the prompt ends, and where that leaves the model. */
-function endOf(source: string, thinking: Thinking, held = false): [string, Place] {
+function endOf(source: string, thinking: Thinking, held = false): [string, ReasoningState] {
   const whole = written(source, thinking, { held });
   return [textOf(whole).split('Hi <|im_end|>')[1] ?? '', whole.place];
 }
@@ -105,7 +105,7 @@ describe('a prompt for a reasoning model', () => {
 describe('the output of a reasoning model', () => {
   const ANALYSIS = '<|channel|>analysis<|message|>';
   const NEXT = '<|end|><|start|>assistant<|channel|>';
-  const CASES: [string, Place, string, string][] = [
+  const CASES: [string, ReasoningState, string, string][] = [
     [QWEN_3, 'free', '<think>\na\n</think>\n\nb', '<think>\na\n</think>\n\nb'],
     [QWEN_3, 'free', 'just b', 'just b'],
     [DEEPSEEK_R1, 'open', 'a\n</think>\n\nb', '<think>a\n</think>\n\nb'],

@@ -22,7 +22,7 @@ function outlet() {
 }
 
 describe('tokens on their way to the link', () => {
-  it('go as one message when they come in one turn', async () => {
+  it('go as one message when they come in one event-loop iteration', async () => {
     const { host, sent, made } = outlet();
     made.add(0, [1, 2], 'a');
     made.add(2, [3], 'b');

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { inBackground } from '#agent/telemetry/held-reading.ts';
+import { inBackground } from '#agent/telemetry/cached-reading.ts';
 import { isMetered } from '#agent/telemetry/metered.ts';
 import type { Win32 } from '#runtime/os/windows/win32.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';

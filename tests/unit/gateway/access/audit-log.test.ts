@@ -3,14 +3,14 @@ import { expect, it } from 'vitest';
 import { TENANT_SETTINGS } from '#contract/api/tenant-policy.ts';
 import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 import { mapSettings } from '#contract/setting.ts';
-import { type Answered, auditEntry } from '#gateway/access/audit-entry.ts';
+import { type AnsweredRequest, auditEntry } from '#gateway/access/audit-entry.ts';
 import { AuditLog, MAX_FAILURES_PER_MINUTE, MAX_PENDING } from '#gateway/access/audit-log.ts';
 import { changesState, denial, takesKey } from '#gateway/access/permissions.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import type { NewAuditEvent } from '#store/access-log.ts';
 
 const BY = { keyId: 'k', tenant: 't', name: 'ann', role: 'submitter' } as const;
-const ANSWERED: Answered = { action: 'POST /api/jobs', requestId: 'r', address: '::1', by: BY, body: {}, status: 201, response: {} };
+const ANSWERED: AnsweredRequest = { action: 'POST /api/jobs', requestId: 'r', address: '::1', by: BY, body: {}, status: 201, response: {} };
 
 function start() {
   const host = virtualHost(1);

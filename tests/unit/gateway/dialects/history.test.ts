@@ -154,7 +154,7 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
     expect([request.messages, ignored]).toMatchObject([[lost, {}, { role: 'tool', toolCallId: 'c', content: '2' }], [fields.resultId]]);
   });
 
-  it('is unchanged if every turn has the same call id', () => {
+  it('is unchanged if every message has the same call id', () => {
     const parsed = api.parse([user('Go.'), api.call('0'), api.result('0', '1'), api.call('0'), api.result('0', '2')]);
     expect([messagesOf(parsed).map(({ content }) => content), parsed.ignored]).toEqual([['Go.', '', '1', '', '2'], []]);
   });

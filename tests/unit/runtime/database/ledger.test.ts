@@ -44,7 +44,7 @@ function ledgerUnderTest(options: Partial<LedgerOptions<number, number>> = {}) {
 }
 
 describe('batches', () => {
-  it('commits at once when idle, together with what arrives in the same turn', async () => {
+  it('commits at once when idle, together with what arrives in the same event-loop iteration', async () => {
     const { host, ledger, commits } = ledgerUnderTest();
     const answers = Promise.all([ledger.submit(1), ledger.submit(2), ledger.submit(3)]);
     await host.advance(COMMIT_MS);

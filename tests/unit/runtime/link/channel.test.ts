@@ -25,7 +25,7 @@ interface Bench {
   readonly downs: Down[];
   /** Makes the clock of the channel jump, as after a pause of the process. */
   readonly pauseProcess: (ms: number) => void;
-  /** Bytes waiting in the socket. They are read in the next turn of the event loop, before deferred callbacks. */
+  /** Bytes waiting in the socket. They are read in the next iteration of the event loop, before deferred callbacks. */
   readonly unread: Uint8Array[];
   /** Frames that came out of the channel. */
   readonly replies: () => Header[];
@@ -275,14 +275,17 @@ describe('urgent messages', () => {
   it.each([
     [2, 0],
     [3, 1],
-  ])('wait for the next turn of the event loop unless they are many: of %d, the frames sent before it are %d', async (count, frames) => {
-    const { host, replies, send } = setUp({ promptMessages: 3 }, 2);
-    const left: number[] = [];
-    host.scheduler.yieldThen(() => void left.push(replies().length));
-    for (let n = 0; n < count; n++) send('a', 'control');
-    await host.settle();
-    expect([left, replies().length]).toEqual([[frames], 1]);
-  });
+  ])(
+    'wait for the next iteration of the event loop unless they are many: of %d, the frames sent before it are %d',
+    async (count, frames) => {
+      const { host, replies, send } = setUp({ promptMessages: 3 }, 2);
+      const left: number[] = [];
+      host.scheduler.yieldThen(() => void left.push(replies().length));
+      for (let n = 0; n < count; n++) send('a', 'control');
+      await host.settle();
+      expect([left, replies().length]).toEqual([[frames], 1]);
+    },
+  );
 });
 
 describe('silence', () => {

@@ -44,7 +44,7 @@ describe('an open session', () => {
     expect(numbers(pair.received)).toEqual(numbers(notes(1, 500)));
   });
 
-  it('sends the messages of one turn of the event loop in one frame', async () => {
+  it('sends the messages of one iteration of the event loop in one frame', async () => {
     const pair = await openPair();
     for (const note of notes(1, 50)) pair.client.send(note);
     await pair.host.advance(100);

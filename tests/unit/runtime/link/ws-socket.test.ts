@@ -87,12 +87,12 @@ describe('a link over WebSockets', () => {
     const all = notes(1, 4_000);
     for (const [i, note] of all.entries()) {
       const large = { ...note, bytes: new Uint8Array(i % 500 === 0 ? 150_000 : 3).fill(i) };
-      while (link.send(large) === 'full') await turn();
-      while (session?.send(large) === 'full') await turn();
+      while (link.send(large) === 'full') await tick();
+      while (session?.send(large) === 'full') await tick();
       if (i === 1_000) for (const ws of http.clients) ws.terminate();
       if (i === 2_500) dialled.at(-1)?.terminate();
       if (i === 2_000) await waitUntil('the link has recovered from the first cut', () => events.includes('resumed'));
-      if (i % 100 === 0) await turn();
+      if (i % 100 === 0) await tick();
     }
     await waitUntil('all messages arrived', () => atServer.length >= all.length && atClient.length >= all.length);
     expect(numbers(atServer)).toEqual(numbers(all));
@@ -159,6 +159,6 @@ describe('a link over WebSockets', () => {
   });
 });
 
-function turn(): Promise<void> {
+function tick(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

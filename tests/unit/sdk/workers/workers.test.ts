@@ -1,6 +1,6 @@
 import { mkdirSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 
 import { describe, expect, expectTypeOf, it } from 'vitest';
 
@@ -168,12 +168,12 @@ describe('a map', () => {
     }
     const { calls, results } = scene(endless());
     const first = results.next();
-    await nextTurn();
+    await yieldToEventLoop();
     expect(calls).toHaveLength(3);
     for (const n of [1, 0]) calls[n]?.resolve(n);
     expect([(await first).value, (await results.next()).value]).toEqual([0, 1]);
     await results.return(undefined);
-    await nextTurn();
+    await yieldToEventLoop();
     expect([isReleased, calls.length <= 5, calls[2]?.isAbandoned]).toEqual([true, true, true]);
   });
 
@@ -185,7 +185,7 @@ describe('a map', () => {
     }
     const { calls, results } = scene(silent(), stop.signal);
     const first = results.next();
-    await nextTurn();
+    await yieldToEventLoop();
     calls[0]?.resolve('a');
     expect((await first).value).toBe('a');
     const second = results.next();

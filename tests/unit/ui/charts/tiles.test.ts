@@ -50,7 +50,7 @@ describe('rgbToRgba', () => {
 
 describe('createTileQueue', () => {
   const settle = async (): Promise<void> => {
-    for (let turn = 0; turn < 10; turn++) await Promise.resolve();
+    for (let tick = 0; tick < 10; tick++) await Promise.resolve();
   };
   function setUp(atOnce: number) {
     const open = new Map<number, { give: (bytes: Uint8Array) => void; fail: (error: Error) => void; signal: AbortSignal }>();

@@ -65,7 +65,7 @@ it('reports nothing while the coordinator is unreachable, reports a refusal, and
   });
   const next = async (): Promise<unknown> => {
     // The response passes through a few promises before the next request is scheduled.
-    for (let turn = 0; turn < 100 && timing.waiting === 0; turn++) await setImmediate();
+    for (let tick = 0; tick < 100 && timing.waiting === 0; tick++) await setImmediate();
     const news = reported.splice(0);
     timing.advance(3_000);
     return news;

@@ -25,7 +25,7 @@ describe('inspectShard', () => {
     return request;
   };
   const untilProof = async (phase: string): Promise<void> => {
-    for (let turn = 0; turn < 50 && inspector.view.get().proof.phase !== phase; turn++) await Promise.resolve();
+    for (let tick = 0; tick < 50 && inspector.view.get().proof.phase !== phase; tick++) await Promise.resolve();
     expect(inspector.view.get().proof.phase).toBe(phase);
   };
 

@@ -2,12 +2,12 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { encodeFrame, FRAME, frameDecoder } from '#agent/drivers/wasm/attempt-protocol.ts';
-import { allocateOutbox, createOutbox, type Outbox, STDERR_BYTES } from '#agent/drivers/wasm/outbox.ts';
+import { allocateOutbox, createOutbox, type StreamOutbox, STDERR_BYTES } from '#agent/drivers/wasm/outbox.ts';
 
 const PATTERN = Buffer.alloc(10 * STDERR_BYTES, 'abcdefghijklmnopqrstuvw');
 
 /** The outboxes of a runner's two threads, and what the agent has received from them. */
-function threads(): { main: Outbox; io: Outbox; received: (type: number) => Buffer } {
+function threads(): { main: StreamOutbox; io: StreamOutbox; received: (type: number) => Buffer } {
   const frames: { type: number; payload: Buffer }[] = [];
   const decode = frameDecoder(STDERR_BYTES, (type, payload) => frames.push({ type, payload }));
   const transmit = (bytes: Uint8Array): void => expect(decode(Buffer.from(bytes))).toBe(true);

@@ -86,13 +86,13 @@ it('a conversation that another model began is rendered by a strict template', (
   );
 });
 
-it('Gemma 4 gets a new turn after text, a call and its result', () => {
+it('Gemma 4 gets a new message after text, a call and its result', () => {
   expect(promptOf('google-gemma-4-31B-it', { messages: exchange(['a'], 'One moment.'), toolUse }).text).toMatch(
     /<turn\|>\n<\|turn>model\n$/,
   );
 });
 
-it('the end of a turn is a stop string only if it is no control token', () => {
+it('the end of a message is a stop string only if it is no control token', () => {
   const endsOf = (template: string) => ModelChat.of(templates.get(template) ?? '', VOCABULARY)?.endTexts;
   expect([endsOf('Qwen-Qwen3-0.6B'), endsOf('poolside-Laguna-XS.2')]).toEqual([[], ['</assistant>']]);
 });

@@ -194,7 +194,7 @@ describe('the output of a llama-server', () => {
   });
 });
 
-it('a llama-server accepts the results of two calls when the template wants alternating turns, as Gemma’s does', async () => {
+it('a llama-server accepts the results of two calls when the template wants alternating messages, as Gemma’s does', async () => {
   const template = new Template(
     `{% for m in messages %}{% if (m.role == 'user') != (loop.index0 % 2 == 0) %}{{ raise_exception('roles must alternate') }}{% endif %}` +
       `<{{ m.role }}>{{ m.content }}{% endfor %}`,

@@ -55,7 +55,7 @@ it('a grammar applies only to the text, however often the model reasons before i
     batcher: { add: (_token: number, more: string) => void (text += more), addText: (more: string) => void (text += more), flush() {} },
     request: { thinking: 'auto', sampling: { maxTokens: 99, temperature: 0, topP: 1, seed: 1, stop: [] } },
     prompt: PROMPT,
-    marked: { isUserTurn: false },
+    marked: { followsUser: false },
     place: 'free',
     likelihoods: false,
     credit: new Credit(99),
@@ -114,7 +114,7 @@ it('the text has no partial character when the machine is reclaimed in the middl
       },
       request: { resume, sampling: { maxTokens: 99, temperature: 0, topP: 1, seed: 1, stop: [] } },
       prompt: PROMPT,
-      marked: { isUserTurn: false },
+      marked: { followsUser: false },
       place: 'free',
       likelihoods: false,
       credit: new Credit(99),
@@ -127,7 +127,7 @@ it('the text has no partial character when the machine is reclaimed in the middl
   expect(text).toBe('a\u{1f98a}b');
 });
 
-it('a model does not stop at its end-of-reasoning marker, even if its file lists that as an end of turn', () => {
+it('a model does not stop at its end-of-reasoning marker, even if its file lists that as an end of message', () => {
   const [mark, end] = [7, 8];
   const loaded = {
     model: { detokenize: () => '', isEogToken: (token: number) => token === mark || token === end },

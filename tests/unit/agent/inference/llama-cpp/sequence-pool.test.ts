@@ -31,18 +31,18 @@ it('evicts no long prompt to close a gap, and among long prompts the least recen
   expect([await acquire(), await acquire(), await acquire(), await acquire()]).toEqual(ORDER.slice(0, 4));
 });
 
-it('only the next turn of a chat waits for a sequence that computes its likelihoods, and finds its prefix cached', async () => {
+it('only the next request of a chat waits for a sequence that computes its likelihoods, and finds its prefix cached', async () => {
   const chat = Array.from({ length: 40 }, (_, token) => token as Token);
   const opened = [chat, [], [], []].map((tokens) => ({ tokens, length: tokens.length, truncateTo: async () => {} }));
   const pool = new SequencePool(() => opened.shift() as unknown as Sequence, opened.length);
   const { sequence } = await pool.acquire(chat, 'tenant', false);
   const likelihoods = Promise.withResolvers<void>();
   void pool.releaseAfter(sequence, likelihoods.promise);
-  const nextTurn = pool.acquire([...chat, ...chat], 'tenant', false);
+  const nextPrompt = pool.acquire([...chat, ...chat], 'tenant', false);
   expect((await pool.acquire(chat.toReversed(), 'tenant', false)).cached).toBe(0);
   expect((await pool.acquire(chat, 'another tenant', false)).cached).toBe(0);
   likelihoods.resolve();
-  expect(await nextTurn).toEqual({ sequence, cached: chat.length, shared: chat.length });
+  expect(await nextPrompt).toEqual({ sequence, cached: chat.length, shared: chat.length });
 });
 
 it('a chat keeps its sequence when a long reply is dropped, and a chat that shares half of its prompt takes another', async () => {

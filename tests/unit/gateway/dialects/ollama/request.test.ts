@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
-import { contextOf, turnsOf } from '#gateway/dialects/ollama/context.ts';
+import { contextOf, messagesOfContext } from '#gateway/dialects/ollama/context.ts';
 import { withLowerCaseFields } from '#gateway/dialects/ollama/field-case.ts';
 import { parseChatRequest, parseGenerateRequest } from '#gateway/dialects/ollama/request.ts';
 import { png } from '#tests/support/png.ts';
@@ -18,7 +18,7 @@ describe('/api/chat', () => {
   it('streams with Ollama’s defaults', () => {
     expect(chat({ options: { seed: -1, num_predict: -2 } })).toMatchObject({
       stream: true,
-      dropsOldTurns: true,
+      dropsOldMessages: true,
       ignored: [],
       request: { thinking: 'auto', sampling: { temperature: 0.8, topK: 40, topP: 0.9, seed: 7, maxTokens: NO_TOKEN_LIMIT } },
     });
@@ -137,15 +137,15 @@ describe('/api/generate', () => {
     const turn = fc.record({ role: fc.constantFrom('system', 'user', 'assistant'), content: fc.string({ unit: 'binary' }) });
     fc.assert(
       fc.property(fc.array(turn), (turns) => {
-        expect(turnsOf(contextOf(turns))).toEqual(turns);
+        expect(messagesOfContext(contextOf(turns))).toEqual(turns);
       }),
     );
   });
 
   it('stops reading a context at more messages than a chat may have', () => {
     const empty = Array.from({ length: 10_001 }, () => ({ role: 'user' as const, content: '' }));
-    expect(turnsOf(contextOf(empty.slice(1)))).toHaveLength(10_000);
-    expect(() => turnsOf(contextOf(empty))).toThrow('more than 10000 messages');
+    expect(messagesOfContext(contextOf(empty.slice(1)))).toHaveLength(10_000);
+    expect(() => messagesOfContext(contextOf(empty))).toThrow('more than 10000 messages');
   });
 
   it('continues a context, also its last numbers, with the latest system prompt', () => {

@@ -3,7 +3,7 @@ import OpenAI, {
 } from 'openai'; // prettier-ignore
 import { describe, expect, it } from 'vitest';
 
-import type { Failure } from '#actors/generation/generation-work.ts';
+import type { WorkFailure } from '#actors/generation/generation-work.ts';
 import type { GenerationFailure } from '#contract/inference/generation-end.ts';
 import { sseEvent } from '#gateway/dialects/openai/chunks.ts';
 import { modelNotFound } from '#gateway/inference/errors.ts';
@@ -113,7 +113,7 @@ describe('an error', () => {
 });
 
 describe('a failed generation', () => {
-  const generationRefused = (failure: Failure, contextSize: number) => openAiError(new ModelRefused(failure, contextSize), 'r');
+  const generationRefused = (failure: WorkFailure, contextSize: number) => openAiError(new ModelRefused(failure, contextSize), 'r');
 
   it('is a client error when its prompt does not fit', async () => {
     const error = await asSeenByTheClient(generationRefused({ code: 'CONTEXT_LENGTH', promptTokens: 812, reason: 'too long' }, 512));

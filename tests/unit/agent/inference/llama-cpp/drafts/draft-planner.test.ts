@@ -1,17 +1,17 @@
 import { expect, it } from 'vitest';
 
-import { DraftPlanner, type Offer } from '#agent/inference/llama-cpp/drafts/draft-planner.ts';
+import { DraftPlanner, type DraftOffer } from '#agent/inference/llama-cpp/drafts/draft-planner.ts';
 
 /** Milliseconds by the rows of a batch. */
 type Machine = (rows: number) => number;
 const CPU: Machine = (rows) => (rows === 1 ? 14 : 17 + 5.7 * rows);
 const GPU: Machine = (rows) => 10 + 0.05 * rows;
 
-const offer = (rate: number, room = 1_000): Offer => ({ chances: Array.from({ length: 31 }, (_, n) => rate ** (n + 1)), room });
-const NOTHING: Offer = { chances: [], room: 1_000 };
+const offer = (rate: number, room = 1_000): DraftOffer => ({ chances: Array.from({ length: 31 }, (_, n) => rate ** (n + 1)), room });
+const NOTHING: DraftOffer = { chances: [], room: 1_000 };
 
 /** Runs rounds in which the chances come true, and returns the last length and the speed over that without drafts. */
-function run(machine: Machine, offers: readonly Offer[], { planner = new DraftPlanner(), rounds = 1_000, delaysOthers = false } = {}) {
+function run(machine: Machine, offers: readonly DraftOffer[], { planner = new DraftPlanner(), rounds = 1_000, delaysOthers = false } = {}) {
   planner.took(offers.length, 0, machine(offers.length));
   let [length, tokens, ms] = [0, 0, 0];
   for (let round = 0; round < rounds; round++) {

@@ -8,13 +8,18 @@ const MINUTE = 60_000;
 const host = virtualHost(1);
 const subject = (): KeptResponses => new KeptResponses(host, 10 * MINUTE);
 
-/** A turn with input of this size, whose response is the input in capitals. */
-function turn(kept: KeptResponses, id: string, text: string, previous?: string, key = 'anna'): ResponsesRequest {
+/** An exchange with input of this size, whose response is the input in capitals. */
+function exchange(kept: KeptResponses, id: string, text: string, previous?: string, key = 'anna'): ResponsesRequest {
   const body = { model: 'tiny', input: text, ...(previous !== undefined && { previous_response_id: previous }) };
   const request = parseResponsesRequest(body, () => 1, kept.of(key));
   const answer = { type: 'message' as const, id: `msg_${id}`, role: 'assistant' as const, content: text.toUpperCase() };
   if (request.added !== null)
-    kept.keep({ id, keyId: key, turn: { previous: request.added.previous, items: [...request.added.items, answer] }, response: { id } });
+    kept.keep({
+      id,
+      keyId: key,
+      exchange: { previous: request.added.previous, items: [...request.added.items, answer] },
+      response: { id },
+    });
   return request;
 }
 
@@ -22,15 +27,15 @@ const output = ({ chat }: ResponsesRequest): unknown => chat.request.messages?.m
 
 it('a conversation continues from a stored response, and can branch there', () => {
   const kept = subject();
-  turn(kept, 'r1', 'one');
-  expect(output(turn(kept, 'r2', 'two', 'r1'))).toEqual(['one', 'ONE', 'two']);
-  expect(output(turn(kept, 'r3', 'three', 'r2'))).toEqual(['one', 'ONE', 'two', 'TWO', 'three']);
-  expect(output(turn(kept, 'r4', 'four', 'r1'))).toEqual(['one', 'ONE', 'four']);
+  exchange(kept, 'r1', 'one');
+  expect(output(exchange(kept, 'r2', 'two', 'r1'))).toEqual(['one', 'ONE', 'two']);
+  expect(output(exchange(kept, 'r3', 'three', 'r2'))).toEqual(['one', 'ONE', 'two', 'TWO', 'three']);
+  expect(output(exchange(kept, 'r4', 'four', 'r1'))).toEqual(['one', 'ONE', 'four']);
 });
 
 it('a referenced item takes the position of its reference', () => {
   const kept = subject();
-  turn(kept, 'r1', 'one');
+  exchange(kept, 'r1', 'one');
   const input = [
     { role: 'user', content: 'one' },
     { type: 'item_reference', id: 'msg_r1' },
@@ -41,21 +46,21 @@ it('a referenced item takes the position of its reference', () => {
 
 it('a key cannot read the responses of another key', () => {
   const kept = subject();
-  turn(kept, 'r1', 'one');
-  expect(() => turn(kept, 'r2', 'two', 'r1', 'eve')).toThrow(/not found/);
+  exchange(kept, 'r1', 'one');
+  expect(() => exchange(kept, 'r2', 'two', 'r1', 'eve')).toThrow(/not found/);
   expect(() => kept.of('eve').item('msg_r1', 'input[0].id')).toThrow(/not found/);
   expect([kept.find('r1', 'eve'), kept.forget('r1', 'eve'), kept.find('r1', 'anna')?.id]).toEqual([null, false, 'r1']);
 });
 
 it('responses expire, can be deleted, and are not stored if the client opts out', async () => {
   const kept = subject();
-  turn(kept, 'r1', 'one');
+  exchange(kept, 'r1', 'one');
   await host.advance(9 * MINUTE);
-  turn(kept, 'r2', 'two', 'r1');
+  exchange(kept, 'r2', 'two', 'r1');
   await host.advance(2 * MINUTE);
   expect([kept.find('r1', 'anna'), kept.find('r2', 'anna')?.id]).toEqual([null, 'r2']);
   // Its input is still stored with it.
-  expect(output(turn(kept, 'r3', 'three', 'r2'))).toEqual(['one', 'ONE', 'two', 'TWO', 'three']);
+  expect(output(exchange(kept, 'r3', 'three', 'r2'))).toEqual(['one', 'ONE', 'two', 'TWO', 'three']);
   expect([kept.forget('r2', 'anna'), kept.find('r2', 'anna')]).toEqual([true, null]);
   const { added, echo } = parseResponsesRequest({ model: 'tiny', input: 'x', store: false }, () => 1, kept.of('anna'));
   expect([added, echo['store']]).toEqual([null, false]);
@@ -65,7 +70,7 @@ it('the oldest responses are evicted at the memory limit', () => {
   const kept = subject();
   const text = 'x'.repeat(1_000_000);
   for (let n = 0; n < 300; n++) {
-    kept.keep({ id: `r${n}`, keyId: 'anna', turn: { previous: null, items: [{ role: 'user', content: text }] }, response: {} });
+    kept.keep({ id: `r${n}`, keyId: 'anna', exchange: { previous: null, items: [{ role: 'user', content: text }] }, response: {} });
   }
   expect([kept.find('r0', 'anna'), kept.find('r299', 'anna')?.id]).toEqual([null, 'r299']);
 });
@@ -73,11 +78,11 @@ it('the oldest responses are evicted at the memory limit', () => {
 it('earlier responses count towards the memory limit while their conversation is stored', async () => {
   const kept = subject();
   const long = (id: string): void => {
-    kept.keep({ id, keyId: 'anna', turn: { previous: null, items: [{ role: 'user', content: 'x'.repeat(1_000_000) }] }, response: {} });
+    kept.keep({ id, keyId: 'anna', exchange: { previous: null, items: [{ role: 'user', content: 'x'.repeat(1_000_000) }] }, response: {} });
   };
   for (let n = 0; n < 200; n++) long(`long${n}`);
   await host.advance(9 * MINUTE);
-  for (let n = 0; n < 200; n++) turn(kept, `short${n}`, 'and?', `long${n}`);
+  for (let n = 0; n < 200; n++) exchange(kept, `short${n}`, 'and?', `long${n}`);
   await host.advance(2 * MINUTE);
   expect([kept.find('long0', 'anna'), kept.find('short0', 'anna')?.id]).toEqual([null, 'short0']);
   for (let n = 0; n < 200; n++) long(`more${n}`);
@@ -90,13 +95,13 @@ it('earlier responses count towards the memory limit while their conversation is
 
 it('a client that references each item of its conversation keeps the earliest ones', async () => {
   const kept = subject();
-  turn(kept, 'r1', 'one');
+  exchange(kept, 'r1', 'one');
   await host.advance(9 * MINUTE);
   const input = [{ type: 'item_reference', id: 'msg_r1' }, { role: 'user', content: 'two' }]; // prettier-ignore
   const { added } = parseResponsesRequest({ model: 'tiny', input }, () => 1, kept.of('anna'));
-  kept.keep({ id: 'r2', keyId: 'anna', turn: { previous: null, items: added?.items ?? [] }, response: {} });
+  kept.keep({ id: 'r2', keyId: 'anna', exchange: { previous: null, items: added?.items ?? [] }, response: {} });
   const again = (): unknown => kept.of('anna').item('msg_r1', 'input[0].id');
-  kept.keep({ id: 'r3', keyId: 'anna', turn: { previous: null, items: added?.items ?? [] }, response: {} });
+  kept.keep({ id: 'r3', keyId: 'anna', exchange: { previous: null, items: added?.items ?? [] }, response: {} });
   kept.forget('r3', 'anna');
   await host.advance(2 * MINUTE);
   expect(again()).toMatchObject({ content: 'ONE' });
@@ -106,9 +111,9 @@ it('a client that references each item of its conversation keeps the earliest on
 
 it('a key cannot replace an item of another key by sending its id', () => {
   const kept = subject();
-  turn(kept, 'r1', 'one');
+  exchange(kept, 'r1', 'one');
   const items = [{ type: 'message' as const, role: 'assistant' as const, content: 'mine', id: 'msg_r1' }];
-  kept.keep({ id: 'r2', keyId: 'eve', turn: { previous: null, items }, response: {} });
+  kept.keep({ id: 'r2', keyId: 'eve', exchange: { previous: null, items }, response: {} });
   expect(kept.of('anna').item('msg_r1', 'input[0].id')).toMatchObject({ content: 'ONE' });
 });
 
@@ -118,7 +123,7 @@ it('a short request that references a long item thousands of times is refused be
   kept.keep({
     id: 'r1',
     keyId: 'anna',
-    turn: { previous: null, items: [{ role: 'user', content: [part, part], id: 'msg_1' }] },
+    exchange: { previous: null, items: [{ role: 'user', content: [part, part], id: 'msg_1' }] },
     response: {},
   });
   const input = Array.from({ length: 10_000 }, () => ({ type: 'item_reference', id: 'msg_1' }));
@@ -127,7 +132,7 @@ it('a short request that references a long item thousands of times is refused be
 
 it('a response that is never requested again still expires', async () => {
   const own = virtualHost(2);
-  turn(new KeptResponses(own, 10 * MINUTE), 'r1', 'one');
+  exchange(new KeptResponses(own, 10 * MINUTE), 'r1', 'one');
   expect(own.pendingTimers).toBe(1);
   // The sweep repeats as long as anything is left to expire.
   await own.advance(11 * MINUTE);

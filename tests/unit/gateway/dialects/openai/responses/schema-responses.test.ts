@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
 import { encodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
 
-it('reasoning of earlier turns is attached to the text or call that follows it', () => {
+it('reasoning of earlier messages is attached to the text or call that follows it', () => {
   const thought = (text: string): object => ({ type: 'reasoning', id: 'rs_1', summary: [], content: [{ type: 'reasoning_text', text }], status: 'completed', encrypted_content: null }); // prettier-ignore
   const input = [
     { role: 'user', content: 'one' },

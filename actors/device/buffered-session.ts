@@ -11,14 +11,14 @@ export interface SessionListener {
 }
 
 /** A link session whose actor is still starting. Events are buffered in order meanwhile. */
-export interface HeldSession {
+export interface BufferedSession {
   readonly link: LinkSession<FromAgent, ToAgent>;
   /** Delivers the buffered events and all later ones. Call it once. */
   attach(listener: SessionListener): void;
 }
 
-/** Must be called in the same turn in which the link opened, because the link does not buffer events for later listeners. */
-export function holdSession(link: LinkSession<FromAgent, ToAgent>): HeldSession {
+/** Must be called in the same event-loop iteration in which the link opened, because the link does not buffer events for later listeners. */
+export function bufferSession(link: LinkSession<FromAgent, ToAgent>): BufferedSession {
   let waiting: ((listener: SessionListener) => void)[] = [];
   let attached: SessionListener | null = null;
 

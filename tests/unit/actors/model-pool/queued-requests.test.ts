@@ -15,7 +15,7 @@ function slowDevice({ system }: Stage): DeviceRef {
   return system.spawn({ id: 'device-slow', actor, restart: 'temporary', args: undefined });
 }
 
-describe('a request that waits for its turn', () => {
+describe('a request that waits in the queue', () => {
   it('overtakes a request of its key that cannot use the idle machine', async () => {
     await withSystem(async (stage) => {
       const device = heldDevice(stage, 'a');

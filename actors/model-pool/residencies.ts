@@ -1,20 +1,26 @@
-import { type Claimant, givesWayTo, type Hold, type Standing, turnMs } from '#actors/services/scheduling/memory-rule.ts';
+import {
+  type MemoryClaimant,
+  givesWayTo,
+  type MemoryObstacle,
+  type EvictionTerms,
+  residencyMs,
+} from '#actors/services/scheduling/memory-rule.ts';
 
-import type { Active } from './model-pool.state.ts';
+import type { SlotHolder } from './model-pool.state.ts';
 import type { PoolParts } from './pool-parts.ts';
-import { type Entry, type GiveWay, isComing } from './replica-entry.ts';
+import { type ReplicaEntry, type GiveWay, isComing } from './replica-entry.ts';
 import type { Slots } from './slots.ts';
 
-/** During its turn, a replica waits this long for the next request of the client that it has just answered. */
+/** During its residency, a replica waits this long for the next request of the client that it has just answered. */
 const LINGER_MS = 200;
 
 /** Applies memory-rule.ts to the loaded replicas of one model. */
-export class MemoryTurns {
+export class Residencies {
   readonly #parts: PoolParts;
   readonly #slots: Slots;
-  /** The standing that each replica's device knows. */
-  readonly #told = new WeakMap<Entry, string>();
-  readonly #lingering = new WeakMap<Entry, { cancel(): void }>();
+  /** The eviction terms that each replica's device knows. */
+  readonly #told = new WeakMap<ReplicaEntry, string>();
+  readonly #lingering = new WeakMap<ReplicaEntry, { cancel(): void }>();
 
   constructor(parts: PoolParts, slots: Slots) {
     this.#parts = parts;
@@ -22,24 +28,24 @@ export class MemoryTurns {
   }
 
   /** Call it before the device's report is applied to the entry. */
-  reported(entry: Entry, state: string, hold: Hold | undefined): void {
+  reported(entry: ReplicaEntry, state: string, hold: MemoryObstacle | undefined): void {
     const now = this.#parts.context.clock.now();
     // Neither the wait for memory nor a download counts as loading.
     if (entry.hold !== undefined || entry.state === 'downloading') entry.loadingAt = now;
     entry.hold = hold;
     this.#told.delete(entry);
     if (state !== 'ready') return this.mayStay(entry.device);
-    entry.turnEndsAt = now + turnMs(now - entry.loadingAt);
+    entry.residencyEndsAt = now + residencyMs(now - entry.loadingAt);
     if (entry.claimant !== 'batch') entry.requestedAt = now;
   }
 
-  /** Tells the devices which standings have changed. */
+  /** Tells the devices which eviction terms have changed. */
   publish(): void {
     const running = Map.groupBy(this.#slots.active.values(), ({ device }) => device);
     for (const entry of this.#parts.replicas.open) this.#publish(entry, running.get(entry.device) ?? []);
   }
 
-  makeRoom(device: string, to: Claimant | undefined): void {
+  makeRoom(device: string, to: MemoryClaimant | undefined): void {
     const { context, hosts, replicas } = this.#parts;
     const entry = replicas.wholeAt(device);
     // After a crash, the pool does not know the replicas that it had loaded.
@@ -49,14 +55,14 @@ export class MemoryTurns {
 
   readonly giveWay: GiveWay = (entry, to, refuse) => {
     const { context, replicas, queues } = this.#parts;
-    const lingerMs = Math.min(entry.usedAt + LINGER_MS, entry.turnEndsAt) - context.clock.now();
+    const lingerMs = Math.min(entry.usedAt + LINGER_MS, entry.residencyEndsAt) - context.clock.now();
     if (to !== undefined && entry.active === 0 && lingerMs >= 1) {
       const timer = context.after(lingerMs, () => this.giveWay(entry, to, refuse));
       return void this.#lingering.set(entry, timer);
     }
     const running = [...this.#slots.active.values()].filter((one) => one.device === entry.device);
-    const standing = this.#publish(entry, running);
-    const leaves = to === undefined ? entry.active + queues.size === 0 && !replicas.isKept(entry) : standing.givesWayTo.includes(to);
+    const terms = this.#publish(entry, running);
+    const leaves = to === undefined ? entry.active + queues.size === 0 && !replicas.isKept(entry) : terms.givesWayTo.includes(to);
     if (!leaves || isComing(entry)) return refuse();
     if (entry.active === 0) return replicas.release(entry);
     entry.isYielding = true;
@@ -70,20 +76,20 @@ export class MemoryTurns {
     this.#lingering.get(entry)?.cancel();
   }
 
-  #publish(entry: Entry, running: readonly Active[]): Standing {
-    const standing = this.#standingOf(entry, running);
-    const text = JSON.stringify([standing, entry.split?.devices]);
-    if (text === this.#told.get(entry)) return standing;
+  #publish(entry: ReplicaEntry, running: readonly SlotHolder[]): EvictionTerms {
+    const terms = this.#termsOf(entry, running);
+    const text = JSON.stringify([terms, entry.split?.devices]);
+    if (text === this.#told.get(entry)) return terms;
     this.#told.set(entry, text);
-    if (entry.split === undefined) entry.ref.modelStanding({ model: this.#parts.hosts.model.name, standing, isStage: false });
-    else entry.split.tell?.(standing);
-    return standing;
+    if (entry.split === undefined) entry.ref.modelStanding({ model: this.#parts.hosts.model.name, standing: terms, isStage: false });
+    else entry.split.tell?.(terms);
+    return terms;
   }
 
-  #standingOf(entry: Entry, running: readonly Active[]): Standing {
+  #termsOf(entry: ReplicaEntry, running: readonly SlotHolder[]): EvictionTerms {
     if (this.#parts.replicas.isKept(entry)) return { givesWayTo: [], fixed: 'kept loaded' };
     const now = this.#parts.context.clock.now();
     const serves = running.length === 0 ? null : running.every(({ canWait }) => canWait) ? 'batch' : 'request';
-    return { givesWayTo: givesWayTo({ serves, sinceRequestMs: now - entry.requestedAt, isTurnOver: now >= entry.turnEndsAt }) };
+    return { givesWayTo: givesWayTo({ serves, sinceRequestMs: now - entry.requestedAt, isResidencyOver: now >= entry.residencyEndsAt }) };
   }
 }

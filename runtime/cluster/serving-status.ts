@@ -22,7 +22,7 @@ const textOf = (reach: Reach | undefined): string =>
  *
  * Each incarnation starts on standby. There it keeps its lease and its links, and hands over its partitions.
  */
-export class Standing {
+export class ServingStatus {
   /** Why this node must not serve now; null while it may. */
   standby: string | null = null;
   /** The other nodes that this one works with. */
