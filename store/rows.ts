@@ -21,11 +21,11 @@ export interface JobRow {
   /** The id of the submitter's API key. Only for a job that calls the grid's models. */
   readonly submittedKey?: string;
   readonly spec: JobSpec;
-  /** The current priority; the spec keeps the submitted one. Absent in a row that a released coordinator has sent. */
+  /** The current priority; the spec keeps the submitted one. Absent in a row that a coordinator up to data format 3 has sent. */
   readonly priority?: number;
   readonly state: JobState;
   readonly reason: string | null;
-  /** For a failed job, unless a released coordinator stored it. */
+  /** For a failed job, unless a coordinator up to data format 3 stored it. */
   readonly failure?: JobFailure;
   readonly submittedAt: number;
   readonly finishedAt: number | null;
@@ -85,7 +85,7 @@ export interface AttemptRow extends AttemptKey, Readonly<Interruptions> {
   readonly leasedAt: number;
   readonly endedAt: number | null;
   readonly reason: string | null;
-  /** For a failed attempt, unless its agent or its coordinator was a released one. */
+  /** For a failed attempt, unless its agent or its coordinator had data format 3 or lower. */
   readonly failure?: ShardFailure | undefined;
   /** The device's class at the time of the lease. Set only if the job binds shards to a class. */
   readonly machineClass?: string;

@@ -21,13 +21,19 @@ export interface StoredModelRow {
   readonly chunks: string;
   readonly header: GgufHeader;
   readonly adapter: StoredAdapter | null;
-  /** The projector does not change the model's text completions, so it is no part of its identity. Storing a row without one keeps the old one. */
+  /**
+   * The projector does not change the model's text completions, so it is no part of its identity. Storing a row without one keeps the old
+   * one.
+   */
   readonly projector?: StoredProjector | undefined;
   /** The object with the hashes of the file's ranges, once the model has been split. Only `updateStoredModel` sets it. */
   readonly rangeTable?: string | undefined;
   /** Only `updateStoredModel` sets it, and storing the model again removes it. */
   readonly trial?: ModelTrial | undefined;
-  /** The context length, as given or chosen at the pull. Null in rows of older versions: 4,096, or the trained length if shorter. */
+  /**
+   * The context length, as given or chosen at the pull. Null in rows of the release of data format 1: 4,096, or the trained length if
+   * shorter.
+   */
   readonly contextSize: number | null;
   /** Where the model came from, for display. */
   readonly source: string;
@@ -53,7 +59,9 @@ export interface StoredModelMethods {
     change: { readonly header?: GgufHeader; readonly contextSize?: number; readonly rangeTable?: string; readonly trial?: ModelTrial },
   ): Promise<StoredModelRow | null>;
   listModelSettings(): Promise<readonly ModelSettingsRow[]>;
-  /** Stores what `change` returns for the current settings of all models. Changes are serialized; if `change` throws, nothing is written. */
+  /**
+   * Stores what `change` returns for the current settings of all models. Changes are serialized; if `change` throws, nothing is written.
+   */
   changeModelSettings(name: string, change: (all: readonly ModelSettingsRow[]) => ModelSettings): Promise<ModelSettings>;
   /** Removes the model and its settings, but not its objects. Returns the row, or null if there was none. */
   removeStoredModel(name: string): Promise<StoredModelRow | null>;

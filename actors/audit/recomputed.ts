@@ -11,7 +11,7 @@ export interface Recomputed {
   readonly gaps: readonly number[];
   /** The digest of the prompt's tokens as the auditor makes them. */
   readonly prompt: string | undefined;
-  /** Digests of the tokens' text, for the earlier attempts and for the last one. Older agents omit them. */
+  /** Digests of the tokens' text, for the earlier attempts and for the last one. Agents from before the first release omit them. */
   readonly texts: readonly [before: string, own: string] | undefined;
   /** The auditor's count of prompt and completion tokens. */
   readonly tokens: number;

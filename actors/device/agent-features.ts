@@ -95,7 +95,7 @@ export const RECALL = 'recall';
 const FIRST_VERSION = new Set(['messages', 'sampling', 'maxTokens', 'temperature', 'topP', 'seed', 'stop']);
 
 /**
- * Adapts a request to the agent: an older agent ends the session when it receives an unknown field. Null if such a field
+ * Adapts a request to the agent: every agent ends the session when it receives an unknown field. Null if such a field
  * affects the completion.
  */
 export function requestFor(request: GenerationRequest, features: ReadonlySet<string>): GenerationRequest | null {
@@ -131,7 +131,10 @@ export function tenantFor(tenant: string | undefined, features: ReadonlySet<stri
 
 type Ended = Extract<FromAgent, { type: 'generationEnded' }>;
 
-/** An end event as its tenant may see it: the tokens that an older agent had cached may come from another tenant's prompt. */
+/**
+ * An end event as its tenant may see it: the tokens that an agent from before the first release had cached may come from another tenant's
+ * prompt.
+ */
 export function endForTenant(end: Ended, features: ReadonlySet<string>): Ended {
   return end.cachedTokens === undefined || features.has(TENANT_CACHES) ? end : { ...end, cachedTokens: 0 };
 }
@@ -230,14 +233,16 @@ export function lacksTokenizer(task: ModelTask, features: ReadonlySet<string>): 
   return (task.kind === 'tokenize' || task.kind === 'detokenize') && !features.has(TOKENIZER);
 }
 
-/** Whether the task needs a feature for search that the agent lacks. Without `search-tasks` it returns an empty vector for an empty text. */
+/**
+ * Whether the task needs a feature for search that the agent lacks. Without `search-tasks` it returns an empty vector for an empty text.
+ */
 export function lacksSearchTasks(task: ModelTask, features: ReadonlySet<string>): boolean {
   if ('instruction' in task) return !features.has(CHAT_REVISION_2);
   const isNeeded = task.kind === 'score-prompt' || 'truncation' in task || (task.kind === 'embedding' && task.inputs.includes(''));
   return isNeeded && !features.has(SEARCH_TASKS);
 }
 
-/** Adapts a task to the agent: an older auditor checks only the tokens. */
+/** Adapts a task to the agent: an auditor from before the first release checks only the tokens. */
 export function taskFor(task: ModelTask, features: ReadonlySet<string>): ModelTask {
   if (task.kind !== 'audit' || features.has(TEXT_AUDITS)) return task;
   const { likelihoods, textFrom: _textFrom, ...plain } = task;

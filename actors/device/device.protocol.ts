@@ -36,7 +36,7 @@ export interface LoadOrder extends ModelNeed {
 
 export interface StopOrder {
   readonly partition: number;
-  /** The sender's epoch. Coordinators of older releases omit it. */
+  /** The sender's epoch. Coordinators from before the first release omit it. */
   readonly epoch?: number;
   readonly fence: Fence;
   readonly reason: 'cancelled' | 'superseded' | 'paused';
@@ -139,17 +139,17 @@ export const DeviceProtocol = protocol('device', {
     model: string;
     request: GenerationRequest;
     owner: GenerationRef;
-    /** The tenant of the prompt. Coordinators of older releases omit it. */
+    /** The tenant of the prompt. Coordinators from before the first release omit it. */
     tenant?: string;
     /** The device pools of the job that sent the prompt. */
     pools?: WorkScope['pools'];
-    /** The pool on the client's coordinator. Coordinators of older releases omit it. */
+    /** The pool on the client's coordinator. Coordinators from before the first release omit it. */
     home?: ModelPoolRef;
     note?: string;
     receipt: boolean;
-    /** The owner accepts `ending`. Coordinators of older releases omit it. */
+    /** The owner accepts `ending`. Coordinators up to data format 2 omit it. */
     announceEnd?: boolean;
-    /** Permits speculative decoding. Coordinators of older releases omit it. */
+    /** Permits speculative decoding. Coordinators up to data format 3 omit it. */
     drafts?: boolean;
   }>(),
   compute: tell<{

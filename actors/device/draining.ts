@@ -27,8 +27,8 @@ export class Draining {
   }
 
   /**
-   * Starts or ends the drain, and returns the order for the agent. An older agent only logs the order, and gets no new work.
-   * Without a grace period every agent does that.
+   * Starts or ends the drain, and returns the order for the agent. An agent from before the first release only logs the order, and gets no
+   * new work. Without a grace period every agent does that.
    */
   set(on: boolean, graceSeconds: number | undefined): ToAgent {
     this.#on = on;

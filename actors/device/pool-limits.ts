@@ -8,7 +8,7 @@ import type { Membership } from '#contract/pools/pool-rules.ts';
 
 /**
  * The limits of one device's pools. An agent with the feature `machine-limits` enforces them, and repeats them in its vitals. Until then,
- * and always for an older agent, the coordinator adds them to the vitals itself, and reads the hours in its own time zone.
+ * and always for an agent up to data format 2, the coordinator adds them to the vitals itself, and reads the hours in its own time zone.
  */
 export class PoolLimits {
   readonly #isEnforcedByAgent: boolean;
@@ -54,7 +54,7 @@ export class PoolLimits {
     return this.#isRepeated() ? vitals : this.vitals(now);
   }
 
-  /** An older agent knows of no ban on `owner: any`, so its commands must not exempt the attempt. */
+  /** An agent up to data format 2 knows of no ban on `owner: any`, so its commands must not exempt the attempt. */
   restrict(command: AttemptSpec): AttemptSpec {
     if (this.#isEnforcedByAgent || command.through === undefined || !forbidsOwnerAny(this.#sets)) return command;
     return { ...command, through: command.through.filter((disturbance) => disturbance !== 'owner') };

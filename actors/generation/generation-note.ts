@@ -28,9 +28,12 @@ const NoteBody = z.strictObject({
   generation: z.uuid(),
   attempt: z.uuid(),
   model: z.string(),
-  /** The SHA-256 of the model file that started the completion; the name may refer to another file by now. Older coordinators omit it. */
+  /**
+   * The SHA-256 of the model file that started the completion; the name may refer to another file by now. Coordinators from before the
+   * first release omit it.
+   */
   file: Sha256.optional(),
-  /** The coordinator that continues it while that coordinator is alive. Older versions did not set this. */
+  /** The coordinator that continues it while that coordinator is alive. Builds from before the first release did not set this. */
   coordinator: z.string().optional(),
   tenant: z.string(),
   pools: Names,

@@ -21,7 +21,7 @@ export interface GenerationResult extends Used {
 export interface GenerationSink {
   /** A replica has started an attempt. Called before the first text, and again after each move. */
   started(device: string): void;
-  /** The work was changed for an older agent. Called before the first text. */
+  /** The work was changed for an agent up to version 0.2.0. Called before the first text. */
   readonly downgraded?: (() => void) | undefined;
   /** The length of the prompt, before the first text. Not every device reports it, and it is not what the key is charged. */
   prompt?(tokens: number): void;

@@ -12,8 +12,8 @@ export interface GenerationLimits {
   /** The timeout for finding a replica, including a model load. */
   readonly loadMs: number;
   /**
-   * The timeout without a progress report before the first token, plus `readTokenMs` per prompt token, because older agents send no such
-   * reports.
+   * The timeout without a progress report before the first token, plus `readTokenMs` per prompt token, because agents from before the first
+   * release send no such reports.
    */
   readonly firstTokenMs: number;
   readonly readTokenMs: number;

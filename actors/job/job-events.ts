@@ -23,7 +23,7 @@ export interface PlacedLease {
 export interface IncomingVote {
   readonly message: VoteMessage;
   readonly device: string;
-  /** A coordinator of an earlier release omits it. */
+  /** A coordinator up to data format 3 omits it. */
   readonly deviceName?: string;
   readonly publicKey: string;
   readonly principal: string;
@@ -49,7 +49,7 @@ export interface OutputOffer {
   readonly output: ObjectRef;
   readonly device: string;
   readonly from: DeviceRef;
-  /** The agent can upload in chunks. Coordinators of older releases omit it. */
+  /** The agent can upload in chunks. Coordinators up to data format 3 omit it. */
   readonly takesChunks?: boolean;
 }
 

@@ -80,7 +80,7 @@ export interface FinishedQuery {
   readonly tenant: string | null;
   readonly delivered: Delivered;
   readonly waitMs: number;
-  /** A coordinator of an earlier release would pass `outcomes` on to its client. */
+  /** A coordinator up to data format 3 would pass `outcomes` on to its client. */
   readonly takesOutcomes?: boolean;
 }
 

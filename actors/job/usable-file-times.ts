@@ -16,7 +16,7 @@ interface Grid {
 }
 
 /**
- * A job with file times goes only to agents that apply them. This removes the times if the job may need an agent of an earlier release, so
+ * A job with file times goes only to agents that apply them. This removes the times if the job may need an agent up to data format 3, so
  * that it runs as it did there. Call it before the spec is stored, because votes sign the times.
  */
 export async function withUsableFileTimes(grid: Grid, spec: JobSpec, tenant: string): Promise<JobSpec> {

@@ -42,7 +42,9 @@ type ModelParts = Omit<StoredModelRow, 'name' | 'contextSize' | 'source' | 'crea
 export const UPLOADED = 'an uploaded file';
 const ASK = { timeoutMs: 10_000 };
 
-/** The names of the grid's stored models. It has no state of its own: it writes to the store, and notifies the models of all coordinators. */
+/**
+ * The names of the grid's stored models. It has no state of its own: it writes to the store, and notifies the models of all coordinators.
+ */
 export class ModelRegistry {
   readonly #services: RegistryServices;
   readonly #clock: Host['clock'];
@@ -189,7 +191,10 @@ export class ModelRegistry {
     return this.add({ ...wanted, file: stored }, UPLOADED);
   }
 
-  /** Released clients upload a large file in parts. This joins them, and deletes them once the whole file is stored. After a failure, the sweep deletes them. */
+  /**
+   * Clients up to data format 3 upload a large file in parts. This joins them, and deletes them once the whole file is stored. After a
+   * failure, the sweep deletes them.
+   */
   async addParts(
     { parts, tenant, ...wanted }: JoinModel & Uploader,
     signal: AbortSignal,

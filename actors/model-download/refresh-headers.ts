@@ -6,8 +6,8 @@ import { readHeader } from './check-model.ts';
 import { objectFile } from './inspect-object.ts';
 
 /**
- * Reads the header of each model that an older version stored without a layout or a summary, so that it gets the current memory estimate
- * and description.
+ * Reads the header of each model that a release up to data format 2 stored without a layout or a summary, so that it gets the current
+ * memory estimate and description.
  *
  * @returns false if one of them could not be read now
  */

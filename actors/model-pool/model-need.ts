@@ -41,7 +41,10 @@ export function minBytesOf({ needsBytes, sizing }: ModelNeed): number {
   return sizing?.sequences === null ? needsBytes - sizing.cacheBytes + sizing.sequenceBytes : needsBytes;
 }
 
-/** Estimates from the stored file's header, or else uses the offering device's estimate. Older agents report only the file size. */
+/**
+ * Estimates from the stored file's header, or else uses the offering device's estimate. Agents from before the first release report only
+ * the file size.
+ */
 export function needOf(
   { size, contextSize }: Pick<ModelRow, 'size' | 'contextSize'>,
   stored: ModelFiles | null,
@@ -73,11 +76,11 @@ export function needOf(
   };
 }
 
-/** The context of a model that an older version stored without one; a model that was trained on fewer tokens gets fewer. */
-const RELEASED_CONTEXT = 4_096;
+/** The context of a model that the release of data format 1 stored without one; a model that was trained on fewer tokens gets fewer. */
+const FORMAT_1_CONTEXT = 4_096;
 
 export function contextOf({ contextSize, header }: StoredModelRow): number {
-  return contextSize ?? Math.min(RELEASED_CONTEXT, header.contextLength ?? RELEASED_CONTEXT);
+  return contextSize ?? Math.min(FORMAT_1_CONTEXT, header.contextLength ?? FORMAT_1_CONTEXT);
 }
 
 /** The least memory with which each stored model loads, in MiB by name. */

@@ -84,7 +84,7 @@ export interface StageHost extends StageCapacity, Pick<ServingDevice, 'device' |
   readonly trusted: boolean;
 }
 
-/** The memory of a serving device. Coordinators of an older version leave out the optional fields. */
+/** The memory of a serving device. Coordinators up to data format 2 leave out some or all of the optional fields. */
 export type ServingMachine = MachineMemory &
   Pick<ServingDevice, 'runsOnnx' | 'hasModelGpu'> &
   Partial<Pick<ServingDevice, 'device' | 'name' | 'offloadBytes' | 'site' | 'trusted' | 'pools' | 'backends' | 'avoided' | 'draining'>>;
@@ -159,19 +159,19 @@ export interface PoolReport {
   /** Those of `fitsOn` whose GPUs would hold the model. */
   readonly fitsGpusOf: readonly string[];
   readonly needsBytes: number | null;
-  /** With the fewest sequences that the settings allow. This and `settings` are left out by coordinators of an older version. */
+  /** With the fewest sequences that the settings allow. This and `settings` are left out by coordinators of data format 1. */
   readonly minBytes?: number | null;
   readonly settings?: ModelSettings;
   readonly replicas: ReplicaReport[];
   readonly trial?: ModelTrial | undefined;
-  /** Acquirers in the queues, and the recent measurements. Coordinators of an older version leave both out. */
+  /** Acquirers in the queues, and the recent measurements. Coordinators of data format 1 leave both out. */
   readonly queued?: number;
   readonly speeds?: readonly DeviceSample[];
   /** The requests that lack a machine, by scope. */
   readonly unserved?: readonly Unserved[];
   /** The requests that wait for busy replicas while no connected machine adds another, by scope. */
   readonly overflow?: readonly Pick<Unserved, 'scope' | 'waiting'>[];
-  /** The capacity of a single pool. Absent in a merged report, and from coordinators of an older version. */
+  /** The capacity of a single pool. Absent in a merged report, and from coordinators from before the first release. */
   readonly room?: PoolRoom | undefined;
 }
 
@@ -191,7 +191,7 @@ export interface PoolRoom {
   readonly waiting: number;
   /** The number of slots of each device whose replica is ready and accepts requests. */
   readonly slots: ReadonlyMap<string, number>;
-  /** Devices that will or could have the model ready soon. Coordinators of an older version omit this and `avoided`. */
+  /** Devices that will or could have the model ready soon. Coordinators from before the first release omit this and `avoided`. */
   readonly soon?: readonly string[];
   /** Devices that prefer no load, whether or not they have the model. */
   readonly avoided?: readonly string[];
@@ -287,7 +287,10 @@ export interface ModelPoolRef extends Ref<typeof ModelPoolProtocol> {}
 /** A model that a device offers, and how many completions it runs at once. */
 export interface OfferedModel extends ModelRow {
   readonly sequences?: number | undefined;
-  /** The device's memory estimate and the model's layer count; omitted by older agents. */
+  /**
+   * The device's memory estimate and the model's layer count. Agents of data format 1 omit the count, and those from before the first
+   * release omit both.
+   */
   readonly needsBytes?: number | undefined;
   readonly layers?: number | undefined;
   /** The model accepts images there. */
@@ -301,7 +304,7 @@ export interface FoundModel {
   readonly model: ModelRow;
   /** Milliseconds since 1970 when the grid first saw this file under this name. */
   readonly createdAt: number;
-  /** Left out by coordinators of an older version. */
+  /** Left out by coordinators of data format 1. */
   readonly settings?: ModelSettings | undefined;
   /** Undefined if neither a stored file nor a device tells it. */
   readonly kind?: ModelKind | undefined;
@@ -309,7 +312,7 @@ export interface FoundModel {
   readonly agents?: { readonly older: readonly string[]; readonly revised: number } | undefined;
   /** The architecture of a stored file. */
   readonly architecture?: string | undefined;
-  /** Left out by coordinators of an older version. */
+  /** Left out by coordinators up to data format 2. */
   readonly images?: ImageInput | undefined;
   /** Whether it read an image in its trial. After a failure, requests still try each device. */
   readonly hasReadImages?: boolean | undefined;

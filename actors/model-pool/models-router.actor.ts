@@ -66,7 +66,7 @@ export const modelsRouterActor = defineActor({
       const { sha256 } = first.model;
       const same = found.filter((one) => one.model.sha256 === sha256);
       const address = addresses.get(keyOf(first)) ?? open(first);
-      // The best of all coordinators counts. If one of an older version does not say, the pools decide.
+      // The best of all coordinators counts. If one up to data format 2 does not say, the pools decide.
       const images = same.some((one) => one.images === undefined)
         ? undefined
         : IMAGE_INPUTS.find((input) => same.some((one) => one.images === input));

@@ -42,7 +42,7 @@ export function canServe(pool: ReportedPool, exclude: readonly string[]): boolea
   return pool.report?.room?.soon !== undefined && waitOf(pool, exclude) < NOTHING;
 }
 
-/** The pool's avoided devices. For an older coordinator, which does not report them, all devices with a replica. */
+/** The pool's avoided devices. For a coordinator from before the first release, which does not report them, all devices with a replica. */
 export function avoidedOf({ report }: ReportedPool): readonly string[] {
   return report?.room?.avoided ?? report?.replicas.map(({ device }) => device) ?? [];
 }
@@ -70,7 +70,7 @@ function waitOf({ report, sent }: ReportedPool, exclude: readonly string[]): num
   const { fitsOn, room } = report;
   const excluded = new Set(exclude);
   const replicas = report.replicas.filter(({ device }) => !excluded.has(device));
-  // Coordinators of an older version do not report the slots of their replicas.
+  // Coordinators from before the first release do not report the slots of their replicas.
   const slotsOf = ({ device }: ReplicaReport): number => (room === undefined ? ASSUMED_SLOTS : (room.slots.get(device) ?? 0));
   const ready = replicas.filter((replica) => replica.state === 'ready' && slotsOf(replica) > 0);
   if (ready.length > 0) {

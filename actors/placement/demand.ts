@@ -50,9 +50,12 @@ export interface Demand {
   readonly cachedMiB?: number;
   /** What the own input of the job's largest shard takes. */
   readonly inputMiB?: number;
-  /** An object is too large for released agents. For an open job that becomes known only with the shard that has it. */
+  /** An object is too large for agents up to data format 3. For an open job that becomes known only with the shard that has it. */
   needsChunks?: boolean;
-  /** The systems whose older agents would get the job's inputs wrong. Each becomes known with the first attempt that is leased to one. */
+  /**
+   * The systems whose agents of version 0.1.0 would get the job's inputs wrong. Each becomes known with the first attempt that is leased to
+   * one.
+   */
   needsRegularInputs?: Set<string>;
   readonly gpus: number;
   readonly gpuChoice: GpuChoice;

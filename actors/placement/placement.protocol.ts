@@ -64,7 +64,7 @@ export interface Blocks {
   readonly eligible: number;
   readonly connected: readonly string[];
   readonly overQuota: boolean;
-  /** Attempts per job, without displaced ones, on the suitable devices that are busy. A coordinator of an earlier release omits it. */
+  /** Attempts per job, without displaced ones, on the suitable devices that are busy. A coordinator of data format 1 omits it. */
   readonly holders?: ReadonlyMap<string, number>;
   /** Words for the models whose memory would let a shard start. */
   readonly models?: readonly string[];
@@ -166,7 +166,10 @@ export const PlacementProtocol = protocol('placement', {
   pauses: ask<string, readonly BackoffPause[]>(),
   /** Ends the device's pauses for this app. */
   pardoned: tell<{ device: string; app: string }>(),
-  /** The capacity and reservations of the connected devices. A device's id limits the list to it; older coordinators ignore the id. */
+  /**
+   * The capacity and reservations of the connected devices. A device's id limits the list to it; coordinators of data format 1 ignore the
+   * id.
+   */
   ledgers: ask<string | undefined, readonly DeviceLedger[]>(),
   /** The ledgers of all connected devices. Unlike `ledgers`, it fails if a coordinator does not reply. */
   completeLedgers: ask<void, readonly DeviceLedger[]>(),

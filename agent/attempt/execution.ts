@@ -65,7 +65,7 @@ interface Surroundings extends Required<Pick<PreparedAttempt, 'buildCache' | 'lo
   readonly refuse: (from: Body, reason: string) => void;
 }
 
-/** Undefined if the attempt has no use for it, or if an older coordinator does not name the tenant. */
+/** Undefined if the attempt has no use for it, or if a coordinator up to data format 2 does not name the tenant. */
 export function buildCacheOf(args: ExecutionArgs, transfer: Transfer, now: () => number): BuildCache | undefined {
   const { job, terms, process } = args.command;
   if (terms === undefined || (process?.build ?? process?.environment) === undefined) return undefined;

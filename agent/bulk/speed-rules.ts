@@ -10,7 +10,7 @@ export type SpeedRule = (vitals: Vitals, isWatched: boolean) => Speed;
 
 type Terms = Pick<AttemptSpec, 'through' | 'longSuspensions'>;
 
-/** Inputs wait while their attempt may not run. An older coordinator would not learn of a wait for an unmetered link. */
+/** Inputs wait while their attempt may not run. A coordinator of version 0.1.0 would not learn of a wait for an unmetered link. */
 export function inputRule({ through, longSuspensions }: Terms): SpeedRule {
   return (vitals) => ((through && isWantedBack(vitals, through)) || (longSuspensions && isMeteredOut(vitals)) ? 'waiting' : 'full');
 }
@@ -19,7 +19,7 @@ export function inputRule({ through, longSuspensions }: Terms): SpeedRule {
 export function outputRule({ through = [], longSuspensions }: Terms, isLeaving = (): boolean => false): SpeedRule {
   return (vitals, isWatched) => {
     const isPermitted = through.includes('owner') && !forbidsOwnerAny(vitals.limits) && vitals.paused === undefined;
-    // An older coordinator keeps giving work to a metered machine, and each slow result would time out.
+    // A coordinator of version 0.1.0 keeps giving work to a metered machine, and each slow result would time out.
     const disturbs = (longSuspensions === true && isMeteredOut(vitals)) || (vitals.owner === 'present' && !isPermitted);
     return isWatched && disturbs && !isLeaving() ? 'slow' : 'full';
   };

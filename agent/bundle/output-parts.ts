@@ -12,7 +12,7 @@ import { diskFile } from '#runtime/files/disk-file.ts';
  *   NAME          has the size of the whole output, with a hole for each part
  *   NAME+OFFSET   the bytes from that offset on
  *
- * The outputs of older agents have no parts.
+ * The outputs of agents of version 0.1.0 have no parts.
  */
 
 /** An output that is too small for a chunked upload is therefore always one file. */

@@ -22,7 +22,7 @@ export interface AgentStatus {
   readonly running: readonly (({ readonly kind: 'shard' } & RunningShard) | ({ readonly kind: 'model' } & LoadedModel))[];
   /** The models that are loaded or loading, busy or not. */
   readonly models: readonly LoadedModel[];
-  /** The agent's own downloads, uploads and work on files. Absent if it is stopped or older. */
+  /** The agent's own downloads, uploads and work on files. Absent if it is stopped or has version 0.1.0. */
   readonly transfers?: SessionActivity['transfers'];
   readonly disk: {
     /** The caches and the files of running shards. */
@@ -33,7 +33,10 @@ export interface AgentStatus {
     readonly freeBytes: number | null;
   };
   readonly limits: readonly LimitSet[];
-  /** The agent runs with `--while-in-use` or `--dedicated`, so `ownerAny` of its limits has no effect. Absent if it is stopped or older. */
+  /**
+   * The agent runs with `--while-in-use` or `--dedicated`, so `ownerAny` of its limits has no effect. Absent if it is stopped or has data
+   * format 1 or 2.
+   */
   readonly whileInUse?: boolean;
   readonly keepsAwake: boolean;
   readonly contributed: Contribution;

@@ -46,7 +46,7 @@ export class JobData {
     this.holdings = new Holdings(options.folder, options.now);
   }
 
-  /** What an older agent or a crash has left without a holding gets one whose tenant is unknown. */
+  /** What an agent up to data format 2 or a crash has left without a holding gets one whose tenant is unknown. */
   static async open(options: JobDataOptions): Promise<JobData> {
     const data = new JobData(options);
     const { holdings } = data;
@@ -70,9 +70,9 @@ export class JobData {
   }
 
   /**
-   * Call it when the attempts of these orders were told to stop. A cache entry stays only if an attempt of other work has it in use, because
-   * it is the data of that work too. An environment is slow to download, so it stays until the last job that holds it is erased or expires.
-   * It may be called again after it has rejected.
+   * Call it when the attempts of these orders were told to stop. A cache entry stays only if an attempt of other work has it in use,
+   * because it is the data of that work too. An environment is slow to download, so it stays until the last job that holds it is erased or
+   * expires. It may be called again after it has rejected.
    */
   erase(orders: readonly EraseOrder[]): Promise<void> {
     const chosen = this.#chosenBy(orders);

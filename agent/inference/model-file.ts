@@ -60,7 +60,7 @@ export async function fileIdentity(path: string): Promise<{ identity: string; si
  */
 export async function inspectModelFile(path: string, known?: ModelFile, signal?: AbortSignal): Promise<ModelFile> {
   const file = await inspect({ path, known, signal, read: () => ({ header: readGgufHeader(path) }) });
-  // Older versions stored the header without its layout.
+  // The release of data format 1 stored the header without its layout.
   return file.header.layout === undefined ? { ...file, header: readGgufHeader(path) } : file;
 }
 

@@ -54,7 +54,7 @@ export class ServedModels {
   readonly #threads: (isServer: boolean) => number;
   readonly #steps: LoadSteps;
   readonly #served = new Map<string, Served>();
-  /** Models whose last order in this session had a plan. An older coordinator refuses the fields that report one. */
+  /** Models whose last order in this session had a plan. A coordinator of data format 1 refuses the fields that report one. */
   readonly #planned = new Map<string, LoadOrder['plan']>();
 
   /** @param threads the CPU threads with which an engine starts now */

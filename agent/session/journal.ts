@@ -102,7 +102,7 @@ export async function openJournal(stateFolder: string, log: Log, options: Journa
     maxVotes: MAX_VOTES,
     maxAcknowledged: MAX_ACKNOWLEDGED,
     ...options,
-    // An update that never reaches the grid is rolled back, and the older release then needs its files.
+    // An update that never reaches the grid is rolled back, and an agent up to data format 2 then needs its files.
     async onSettled() {
       if (!hasOlder) return;
       hasOlder = false;

@@ -1,7 +1,7 @@
 import type { Timer } from '#runtime/actor/actor.ts';
 import { MAX_SUSPENSION_MS } from '#contract/agent/agent-link.ts';
 
-/** How long an attempt of an older coordinator may be suspended: in total for the machine's user, and at a time for heat. */
+/** How long an attempt of a coordinator of version 0.1.0 may be suspended: in total for the machine's user, and at a time for heat. */
 export const SHORT_SUSPENSION_MS = 120_000;
 /** The most time for a last checkpoint, with its handler and its upload. systemd and launchd kill a stopping agent after 60 s. */
 export const LAST_CHECKPOINT_MS = 50_000;
@@ -28,7 +28,7 @@ export interface PreemptionOptions {
   /** Whether the attempt makes a checkpoint when it is suspended. */
   readonly leavesCheckpoint: boolean;
   readonly checkpointNow: () => void;
-  /** Only for an older coordinator, which knows of no suspensions: its timeout for the result, in milliseconds from now. */
+  /** Only for a coordinator of version 0.1.0, which knows of no suspensions: its timeout for the result, in milliseconds from now. */
   readonly resultTimeoutMs: number | undefined;
   /** Releases the attempt, so that its shard continues elsewhere. */
   readonly release: (reason: string) => void;
@@ -42,9 +42,9 @@ export interface PreemptionOptions {
  *   running, suspended ──a pause, or its memory is needed──▶ leaving ──a last checkpoint has reached the grid──▶ released
  *   suspended ──its time is used up──▶ released
  *
- * The coordinator ends long suspensions; the agent's own bound covers a lost connection. An older coordinator leases the shard again after
- * its result timeout, so its attempts get only SHORT_SUSPENSION_MS, and make a checkpoint shortly before that timeout. Their suspensions for
- * heat do not add up, because a machine that its own work heats is suspended repeatedly and still finishes.
+ * The coordinator ends long suspensions; the agent's own bound covers a lost connection. A coordinator of version 0.1.0 leases the shard
+ * again after its result timeout, so its attempts get only SHORT_SUSPENSION_MS, and make a checkpoint shortly before that timeout. Their
+ * suspensions for heat do not add up, because a machine that its own work heats is suspended repeatedly and still finishes.
  */
 export class Preemption {
   readonly #options: PreemptionOptions;

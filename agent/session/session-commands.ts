@@ -168,7 +168,8 @@ export class SessionCommands {
     // Every session starts with the current drain state, so `on: false` is logged only after a drain.
     if (on) log.info({ graceSeconds }, 'the grid is draining this machine: it accepts no new work');
     else if (drain.on) log.info({}, 'this machine accepts work again');
-    // An older coordinator sends no grace and would not understand the replies. It only stops sending work, and waits.
+    // A coordinator from before the first release sends no grace and would not understand the replies. It only stops sending work, and
+    // waits.
     if (on && graceSeconds !== undefined) drain.begin(graceSeconds * 1_000);
     else drain.end();
     attempts.conditionChanged();

@@ -112,7 +112,7 @@ export const sessionActor = defineActor({
           attempts.seats.end();
           for (const { ref, lease } of attempts.started()) {
             ref?.offerAgain();
-            // The coordinator of the new session may be an older one, which does not know the messages of a lease.
+            // The coordinator of the new session may have data format 3 or lower, and then does not know the messages of a lease.
             lease?.close();
           }
         }

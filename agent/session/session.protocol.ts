@@ -13,7 +13,7 @@ export interface SessionReport {
   readonly unsettledVotes: number;
 }
 
-/** An attempt that has started. An older coordinator does not send the job's name, tenant and submitter. */
+/** An attempt that has started. A coordinator up to data format 2 does not send the job's name, tenant and submitter. */
 export interface RunningShard {
   readonly job: string;
   readonly name: string | null;

@@ -51,7 +51,7 @@ export class Uplink {
     this.send({ type: 'attemptFailed', fence, job, shard, reason, ...(reports && fault && { fault }), ...(codes && { cause }) });
   }
 
-  /** A new session has started. Its coordinator may be an older one, which recognises the causes of failures by their texts. */
+  /** A new session has started. Its coordinator may have data format 1 or 2, and then recognises the causes of failures by their texts. */
   restart(): void {
     this.sessions += 1;
     this.accepts = { reports: this.accepts.reports };

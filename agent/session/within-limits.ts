@@ -10,7 +10,7 @@ export const LIMITED = 'it exceeds the limits that the user or the pool of its m
 /** Fractions of cores do not add up exactly. */
 const TOLERANCE = 1e-6;
 
-/** What the attempts have reserved together. An older coordinator sends no `about`. */
+/** What the attempts have reserved together. A coordinator up to data format 2 sends no `about`. */
 export function reservedBy(commands: readonly AttemptSpec[]): Reserved {
   let cores = 0;
   let memoryMiB = 0;

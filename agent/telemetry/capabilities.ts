@@ -42,7 +42,10 @@ import { readCpuFamily } from './cpu-family.ts';
 import { usableMemoryBytes } from './group-kill.ts';
 import { allocatedBytes, allocatedCores } from './allocation.ts';
 
-/** What released coordinators expect every agent to list. Add nothing here: a new feature goes into contract/agent/protocol-level.ts. */
+/**
+ * What coordinators of version 0.1.0 expect every agent to list. Add nothing here: a new feature goes into
+ * contract/agent/protocol-level.ts.
+ */
 const FROZEN_FEATURES: readonly string[] = [
   'generation-2',
   'batches',

@@ -8,7 +8,10 @@ import { IS_SYSTEM_PACKAGE } from '#runtime/programs/locations.js';
 import { respelled } from './foreign-paths.ts';
 import { VARIABLE_NAMES } from './variable-names.ts';
 
-/** Settings that are ignored, or that may mean something else than intended. Released versions accept them, so they cause only warnings. */
+/**
+ * Settings that are ignored, or that may mean something else than intended. Releases up to data format 3 accept them, so they cause only
+ * warnings.
+ */
 
 const PREFIX = /^corp_?grid_?/i;
 /** What a shard receives. A shard may run the CLI. */

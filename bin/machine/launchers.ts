@@ -54,7 +54,7 @@ export async function writeCommand(folder: string, node: string): Promise<string
   return (await isLinked(folder)) ? linkFile() : file;
 }
 
-/** Corrects the command that a released version has written on Windows, which lost the exit code. */
+/** Corrects the command that a release up to data format 3 has written on Windows, which lost the exit code. */
 export async function repairCommand(folder: string): Promise<void> {
   const text = isWindows ? await readFile(commandFile(folder), 'utf8').catch(() => '') : '';
   if (text.endsWith('& exit /b\r\n')) await writeDurably(commandFile(folder), text.replace(' & exit /b\r\n', EXIT_WITH_CODE));

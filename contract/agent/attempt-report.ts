@@ -121,7 +121,7 @@ export const FAILURE_CODES = 'failure-codes';
 export const FailureCause = z.object({
   code: z.enum(['transfer', 'stale-epoch', 'damaged-object', 'other']).catch('other'),
   object: Sha256.optional(),
-  /** For the job's clients. Released agents send none, and released coordinators ignore it. A form of a later release is left out. */
+  /** For the job's clients. Agents up to data format 3 omit it, and such coordinators ignore it. A value in an unknown form is dropped. */
   failure: ShardFailure.optional().catch(undefined),
 });
 export type FailureCause = z.infer<typeof FailureCause>;

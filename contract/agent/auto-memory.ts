@@ -14,7 +14,7 @@ export function hasAutoMemory({ run, autoMemory, limits }: MemoryFields): boolea
   return autoMemory === true && run !== undefined && limits?.memoryMiB === DEFAULT_RUN_MIB;
 }
 
-/** Released coordinators refuse `autoMemory`, so a client leaves it out together with the limit. The coordinator restores both. */
+/** Coordinators of version 0.1.0 refuse `autoMemory`, so a client leaves it out together with the limit. The coordinator restores both. */
 export function specToSend(spec: MemoryFields): object {
   return { ...spec, autoMemory: undefined, ...(hasAutoMemory(spec) && { limits: { ...spec.limits, memoryMiB: undefined } }) };
 }

@@ -27,7 +27,7 @@ export const Vitals = z.object({
   diskFreeBytes: z.number().int().nonnegative().nullable(),
   /** The system's error for a write to the state folder. `diskFreeBytes` is then 0, so that no coordinator gives the machine jobs. */
   cannotWrite: z.string().max(200).optional(),
-  /** What the files of jobs may take there if the caches are emptied. Absent if unknown, and for released agents. */
+  /** What the files of jobs may take there if the caches are emptied. Absent if unknown, and for agents up to data format 3. */
   diskRoomBytes: z.number().int().nonnegative().optional(),
   /** The memory in use on each GPU by all programs, in the order of `capabilities.gpus`; null where unknown. */
   gpuUsedBytes: z.array(z.number().int().nonnegative().nullable()).max(64),

@@ -141,7 +141,7 @@ export type JobsBefore = z.infer<typeof JobsBefore>;
 
 /**
  * The incarnation of the job's actor that `seq` belongs to; each incarnation restarts the count. Null if the data was read from the store,
- * or comes from an older coordinator.
+ * or comes from a coordinator from before the first release.
  */
 const JobIncarnation = z.string().nullable().default(null);
 
@@ -290,7 +290,7 @@ export const DeviceSummary = z.strictObject({
   site: z.string().optional(),
   /** The pools that an admin has put it in; absent if there are none. */
   pools: z.array(z.string()).optional(),
-  /** Its results are accepted without a check, and it can receive secrets. Coordinators of older releases omit it. */
+  /** Its results are accepted without a check, and it can receive secrets. Coordinators up to data format 2 omit it. */
   trusted: z.boolean().optional(),
   /** Absent if it runs no jobs, or its agent is too old to report a grade. */
   sandbox: SandboxGrade.optional(),

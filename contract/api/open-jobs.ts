@@ -98,7 +98,7 @@ export const ResultsPage = z.strictObject({
 });
 export type ResultsPage = z.infer<typeof ResultsPage>;
 
-/** With a cursor, an append also waits briefly for results. It is in the URL, where older coordinators ignore it. */
+/** With a cursor, an append also waits briefly for results. It is in the URL, where coordinators of version 0.1.0 ignore it. */
 export const AppendQuery = z.object({ cursor: z.string().optional() });
 export const AppendAnswer = Appended.extend({ page: ResultsPage.optional() });
 

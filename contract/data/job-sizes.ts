@@ -35,7 +35,10 @@ export interface InputSpace {
 /** Agents write smaller inputs even to a nearly full disk. */
 const MIN_CHECKED_MIB = 64;
 
-/** Whether the disk has room for the inputs. A released agent does not report its caches, which may have those that shards share. */
+/**
+ * Whether the disk has room for the inputs. An agent up to data format 3 does not report its caches, which may have those that shards
+ * share.
+ */
 export function holdsInputs(vitals: Vitals, { cachedMiB = 0, inputMiB = 0 }: InputSpace, reservedMiB: number): boolean {
   const needed = inputMiB + (vitals.diskRoomBytes === undefined ? 0 : cachedMiB);
   return needed < MIN_CHECKED_MIB || (vitals.diskRoomBytes ?? vitals.diskFreeBytes ?? Infinity) / MIB - reservedMiB >= needed;

@@ -31,7 +31,7 @@ export type ObjectOffer =
       readonly state: 'missing';
       /** Stores the object in one request. Absent above `SINGLE_UPLOAD_LIMIT`. */
       readonly put?: SignedRequest;
-      /** The URL of a chunked upload. Absent up to `CHUNKED_ABOVE_BYTES`, and from a released coordinator. */
+      /** The URL of a chunked upload. Absent up to `CHUNKED_ABOVE_BYTES`, and from a coordinator up to data format 3. */
       readonly chunked?: string;
     };
 

@@ -16,16 +16,16 @@ import {
 } from './limits.ts';
 
 /**
- * The input and the result of a deployment's shard, both as JSON (decision 0063). The result comes from a machine, and is not trusted. It names
- * no entity for which it commits: its steps belong to those of the input by their position.
+ * The input and the result of a deployment's shard, both as JSON (decision 0063). The result comes from a machine, and is not trusted. It
+ * names no entity for which it commits: its steps belong to those of the input by their position.
  */
 
 export const Name = z.string().refine(isName, { error: `expected ${NAME_RULE}`, abort: true });
 
 const Storable = z.string().regex(/^[^\0\p{Cs}]*$/u);
 /**
- * An encoded payload or reply: JSON for clients, and empty for undefined. Between entities it is `~` and a structured clone in base64, which
- * a space and a preview may follow.
+ * An encoded payload or reply: JSON for clients, and empty for undefined. Between entities it is `~` and a structured clone in base64,
+ * which a space and a preview may follow.
  */
 const Value = Storable.max(MAX_VALUE_BYTES);
 const ErrorText = z.string().max(MAX_ERROR_LENGTH);
@@ -138,7 +138,7 @@ export interface Trial {
 
 export interface Batch {
   readonly steps: readonly Step[];
-  /** Only without steps. The workers of released clients ignore it. */
+  /** Only without steps. The workers of clients up to data format 3 ignore it. */
   readonly trial?: Trial;
   /** The time limit of a turn. */
   readonly turnMs: number;

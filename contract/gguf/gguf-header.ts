@@ -19,20 +19,22 @@ export interface GgufHeader {
   readonly contextLength: number | null;
   readonly vocabularySize: number;
   readonly hasChatTemplate: boolean;
-  /** Missing in headers that an older version stored. */
+  /** Missing in headers that a build from before the first release stored. */
   readonly purpose?: ModelPurpose;
   /** Present if the file has settings that only the built-in engine applies (gguf-encoder.ts). */
   readonly hasEncoderSettings?: true;
-  /** Missing in headers that an older version stored. */
+  /** Missing in headers that a release up to data format 2 stored. */
   readonly summary?: GgufSummary;
   /** What the publisher recommends. It becomes the settings of a new model. */
   readonly sampling?: SamplingDefaults | undefined;
   readonly tensorCount: number;
   /** Bytes of all tensors. */
   readonly weightBytes: number;
-  /** Null if the file does not describe its layers. Missing in headers that an older version stored. */
+  /** Null if the file does not describe its layers. Missing in headers that the release of data format 1 stored. */
   readonly layout?: ModelLayout | null;
-  /** The attention as if all layers were equal, which older versions estimate from. Null if the file does not describe it. */
+  /**
+   * The attention as if all layers were equal, which the release of data format 1 estimates from. Null if the file does not describe it.
+   */
   readonly attention: {
     readonly layers: number;
     readonly heads: number;

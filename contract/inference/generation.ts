@@ -11,7 +11,7 @@ import { Count, Prompt, Text, Token, TokenList } from './token-fields.ts';
  *
  * A generation is one completion: tokens at positions 0, 1, 2 …, each reported exactly once and in order. It may start on one device and
  * continue on another, so positions, limits and counts always refer to the whole completion. Fields that were added later are optional and
- * omitted unless used, so that an older agent can still serve other requests.
+ * omitted unless used, so that an agent without their feature can still serve other requests.
  */
 
 export const GenerationId = z.uuid();
@@ -116,8 +116,8 @@ const requestFields = {
   /** Parses the names of control tokens in `prompt` as those tokens. Only for agents with the feature `control-tokens`. */
   controlTokens: z.boolean().optional(),
   /**
-   * The text continues `prompt`, so it keeps a space at its start, which a SentencePiece vocabulary otherwise drops. Only for agents with the
-   * feature `continued-prompts`.
+   * The text continues `prompt`, so it keeps a space at its start, which a SentencePiece vocabulary otherwise drops. Only for agents with
+   * the feature `continued-prompts`.
    */
   continuesPrompt: z.literal(true).optional(),
   /** The text after the completion, which fills the gap between it and a text `prompt`. Only for agents with the feature `infill`. */
@@ -134,12 +134,14 @@ const requestFields = {
    */
   thinking: Thinking.optional(),
   /**
-   * The prompt comes from the model's own chat template, and tool calls are constrained and parsed in the model's own syntax. The agent builds
-   * that grammar from `toolUse` and `jsonSchema`, and ignores `grammar` if there are tools. The reported text keeps the common forms of
-   * tool-text.ts and reasoning-text.ts. Only for agents with the feature `native-templates`.
+   * The prompt comes from the model's own chat template, and tool calls are constrained and parsed in the model's own syntax. The agent
+   * builds that grammar from `toolUse` and `jsonSchema`, and ignores `grammar` if there are tools. The reported text keeps the common forms
+   * of tool-text.ts and reasoning-text.ts. Only for agents with the feature `native-templates`.
    */
   nativeTemplate: z.literal(true).optional(),
-  /** A model without a call format of its own gets tool results in words, without tags. Only for agents with the feature `plain-results`. */
+  /**
+   * A model without a call format of its own gets tool results in words, without tags. Only for agents with the feature `plain-results`.
+   */
   plainResults: z.literal(true).optional(),
   /** More variables for the chat template, as a JSON object. Only with `nativeTemplate`. */
   templateArguments: z.string().max(MAX_TEMPLATE_ARGUMENTS).optional(),

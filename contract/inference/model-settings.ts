@@ -67,7 +67,7 @@ export interface ModelSettings extends DeviceLimits {
   readonly drafts?: false | undefined;
   /** The number of machines over which a load has split the model. It holds until the model is unloaded. */
   readonly split?: number | undefined;
-  /** For a model with an adapter: the name of its base. Older versions did not store it. */
+  /** For a model with an adapter: the name of its base. Version 0.1.0 did not store it. */
   readonly base?: string | undefined;
 }
 

@@ -65,7 +65,7 @@ export const AddModel = z.strictObject({
 });
 export type AddModel = z.infer<typeof AddModel>;
 
-/** A file above 4 GiB, which is checked in the background. Released clients upload it in several parts. */
+/** A file above 4 GiB, which is checked in the background. Clients up to data format 3 upload it in several parts. */
 export const JoinModel = z.strictObject({
   ...AddModel.shape,
   file: z.strictObject({ sha256: Sha256, size: z.number().int().positive().max(OBJECT_LIMIT) }),
@@ -141,7 +141,7 @@ export interface ModelFacts {
   readonly contextLength: number | null;
   readonly vocabularySize: number;
   readonly hasChatTemplate: boolean;
-  /** Null if an older version stored the file. */
+  /** Null if a build from before the first release stored the file. */
   readonly purpose: ModelPurpose | null;
   readonly weightBytes: number;
 }
@@ -169,7 +169,7 @@ export interface PullReport {
   readonly resumesAt?: number | undefined;
   /** The error code of a failed pull, if it has one. */
   readonly code?: string;
-  /** An administrator has cancelled it. Its state becomes `failed`, which released clients know as an end. */
+  /** An administrator has cancelled it. Its state becomes `failed`, which clients of data format 1 know as an end. */
   readonly cancelled?: true | undefined;
 }
 

@@ -4,7 +4,7 @@ import type { Run } from './process-fields.ts';
 /**
  * Commands that cmd.exe reads: its own, and batch files. A value with special characters is never written into the line. It becomes a
  * reference to a variable, within quotes. cmd.exe expands references in one pass, and then takes every character between quotes as text,
- * except a quote and a line break. The line thus gains no quote of its own, which released agents would escape in the wrong way.
+ * except a quote and a line break. The line thus gains no quote of its own, which agents up to data format 3 would escape in the wrong way.
  */
 
 /** The feature of an agent that passes the quotes of a command on to cmd.exe. */
@@ -53,7 +53,7 @@ export function hasCmdQuotes(run: Run | undefined): boolean {
   const [first = '', ...rest] = words;
   const hasValues = words.flatMap(placeholdersIn).length > 0;
   if (rest.length > 0 && needsQuotes(first)) return hasValues || first.includes('"') || rest.some(needsQuotes);
-  // Without values, the \" of a released agent reaches the program as it always has.
+  // Without values, the \" of an agent up to data format 3 reaches the program as it always has.
   return words.some((word) => word.includes('"')) && (rest.length === 0 || hasValues);
 }
 

@@ -5,7 +5,7 @@ import type { ShardFailure } from './failure.ts';
 /** Where a worker failed: during its start-up, at a marked item, or in a shard without a mark. */
 export type FailurePlace = 'start' | number | null;
 
-/** Released clients parse these words. */
+/** Clients up to data format 3 parse these words. */
 export function workerReason(at: FailurePlace, cause: string): string {
   return `worker failed${at === 'start' ? ' to start' : at === null ? '' : ` at item ${at}`}: ${cause}`;
 }
@@ -19,7 +19,7 @@ export function headlineOf({ message, worker, item }: ShardFailure): string {
   return worker === undefined ? message : workerReason(worker === 'start' ? worker : (item ?? null), message);
 }
 
-/** The rest of a reason. Released clients parse these words. */
+/** The rest of a reason. Clients up to data format 3 parse these words. */
 export function quoteNote({ quote }: Pick<ShardFailure, 'quote'>): string {
   return quote === undefined ? '' : `; its ${quote.stream} ends: ${quote.text}`;
 }

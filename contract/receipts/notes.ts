@@ -4,7 +4,7 @@ import type { Sha256Function } from './merkle.ts';
 /**
  * What the grid says about a result besides the signed statements.
  *
- * Released verifiers refuse unknown fields, and the leaves of sealed jobs cannot change. So a note is an entry of the receipt's
+ * Verifiers of every version refuse unknown fields, and the leaves of sealed jobs cannot change. So a note is an entry of the receipt's
  * `outputs`, a map from SHA-256 to bytes whose extra entries those verifiers ignore. It is not signed: its absence proves nothing.
  */
 const PREFIX = 'corpgrid.note.v1: ';

@@ -47,7 +47,7 @@ const OWN_SANDBOX_FIXES: Readonly<Record<OwnSandboxBar, string>> = {
 function withoutKind({ slots, withoutCommands, sandbox }: Capabilities, kind: JobKind): string {
   if (slots === 0) return 'accept no jobs: start the agent without `--slots 0`';
   if (kind === 'process' && withoutCommands !== undefined) return OBSTACLES[withoutCommands];
-  // Released agents send no obstacle.
+  // Agents up to data format 3 send no obstacle.
   if (kind === 'process' && sandbox === 'weak') return `have no sandbox for commands: ${ASK_DOCTOR}`;
   return `do not run ${kind === 'process' ? 'commands' : `${kind} jobs`}: allow \`${kind}\` in the agent’s \`--jobs\`; otherwise ${ASK_DOCTOR}`;
 }

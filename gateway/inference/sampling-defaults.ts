@@ -28,7 +28,7 @@ export function withDefaults(sampling: SamplingOptions, defaults: SamplingDefaul
   return {
     ...(temperature === undefined ? sampling : { ...greedy, temperature, ...draws }),
     topP,
-    // Values without effect are left out, so that older agents can serve the request.
+    // Values without effect are left out, so that agents of data format 1 can serve the request.
     ...Object.fromEntries(Object.entries(others).filter(([, value]) => value !== 0)),
     ...(penalty === 1 ? {} : { repetition: { penalty, window: REPETITION_WINDOW } }),
   };

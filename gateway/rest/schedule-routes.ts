@@ -23,7 +23,7 @@ const SHOWN_RUNS = 20;
 function statusOfRun(listed: readonly ListedJob[]): JobStatus | null {
   const jobs = listed.map(listedSummary);
   const telling = jobs.findLast((job) => !isOver(job)) ?? jobs.findLast((job) => job.state !== 'done' && !job.skipped) ?? jobs.at(-1);
-  // Released clients do not know the status `suspended`.
+  // Clients of version 0.1.0 do not know the status `suspended`.
   return telling ? jobStatus({ ...telling, interruptions: undefined }) : null;
 }
 

@@ -151,7 +151,7 @@ export class ChunkListWriter {
 }
 
 /**
- * The list of a stored model, from the SHA-256 of each `chunkBytes` of it. Stored models and released agents have this form.
+ * The list of a stored model, from the SHA-256 of each `chunkBytes` of it. Stored models and agents up to data format 3 have this form.
  *
  * @throws ChunkError if the number of hashes does not fit the size
  */

@@ -68,7 +68,9 @@ export const NodeMessage = z.discriminatedUnion('type', [
 ]);
 export type NodeMessage = z.infer<typeof NodeMessage>;
 
-/** The features that a node announces when it dials. Nodes of the previous release send null, and end the session at an unknown field. */
+/**
+ * The features that a node announces when it dials. Nodes from before the first release send null, and end the session at an unknown field.
+ */
 export const HELLO = { readsTraces: true };
 
 /** Converts a message for the node that sent this hello, which is undefined if it has sent none yet. */

@@ -1,8 +1,8 @@
 import type { LinkFailure, NodeRow, PeerReach } from './cluster-store.ts';
 
 /**
- * Decides which nodes serve when not all can reach each other (decision 0075). Every node computes this from the same rows, and acts only on
- * its own result. A node that does not serve is on standby.
+ * Decides which nodes serve when not all can reach each other (decision 0075). Every node computes this from the same rows, and acts only
+ * on its own result. A node that does not serve is on standby.
  */
 
 export type ReachRow = Pick<NodeRow, 'id' | 'incarnation' | 'address' | 'status' | 'reach'>;
@@ -42,7 +42,7 @@ function largestGroup([first, ...rest]: readonly ReachRow[]): ReachRow[] {
 
 /**
  * Chooses the largest group of serving nodes that can reach each other. In a tie, the group with the longest-serving node wins.
- * Older versions, which record no links, and then nodes on standby join only if they can serve with every node chosen so far.
+ * Releases up to data format 3, which record no links, and then nodes on standby join only if they can serve with every node chosen so far.
  */
 function establishedSide(nodes: readonly ReachRow[]): ReachRow[] {
   const ordered = nodes.toSorted(
@@ -55,8 +55,8 @@ function establishedSide(nodes: readonly ReachRow[]): ReachRow[] {
 }
 
 /**
- * The ids of the nodes that serve: the established side, with two exceptions. Nodes that lack storage are left out if another has it. A side
- * that nobody contacts gives way if a node that cannot reach it is being contacted. Leaving nodes do not count.
+ * The ids of the nodes that serve: the established side, with two exceptions. Nodes that lack storage are left out if another has it. A
+ * side that nobody contacts gives way if a node that cannot reach it is being contacted. Leaving nodes do not count.
  */
 export function servingSide(all: readonly ReachRow[]): Set<string> {
   const nodes = all.filter((node) => node.status === 'up' || isStandby(node));

@@ -49,7 +49,7 @@ export class ServingStatus {
 
   /**
    * Records this node's links and whether it serves. Returns the rows after that, and as `candidates` the rows by which partitions are
-   * assigned. In those, a released node outside the serving side is draining, because it cannot go on standby itself.
+   * assigned. In those, a node up to data format 3 outside the serving side is draining, because it cannot go on standby itself.
    */
   async settle(me: NodeIncarnation, nodes: readonly NodeRow[]): Promise<{ rows: NodeRow[]; candidates: NodeRow[] }> {
     const { host, store } = this.#options;

@@ -11,8 +11,9 @@ import { unreachable } from './s3-errors.ts';
 import type { S3Settings } from './s3-settings.ts';
 
 /**
- * A signed upload names the SHA-256 of its body in a signed header, so that the server refuses other bytes. Servers differ in the header that
- * they honour: AWS and Ceph take the payload hash of the signature; Garage allows only an unsigned payload in a URL, and checks the checksum.
+ * A signed upload names the SHA-256 of its body in a signed header, so that the server refuses other bytes. Servers differ in the header
+ * that they honour: AWS and Ceph take the payload hash of the signature; Garage allows only an unsigned payload in a URL, and checks the
+ * checksum.
  */
 const BINDINGS: readonly Binding[] = [
   (sha256) => ({ 'x-amz-content-sha256': sha256 }),
@@ -73,7 +74,7 @@ export function createPutSigner(client: S3Client, settings: S3Settings, clock: C
         const request = await sign(bind, Key, ref, PROBE_TTL_SECONDS);
         if (!(await accepts(request, body))) continue;
         if (!(await accepts(request, randomBytes(body.length)))) return bind;
-        // Earlier versions used the first header without a test, so grids on a server that ignores it keep working.
+        // The release of data format 1 used the first header without a test, so grids on a server that ignores it keep working.
         if (bind === BINDINGS[0]) unchecked = bind;
       }
       return unchecked;

@@ -10,7 +10,7 @@ import { rename } from './rename.ts';
 
 const OwnerSchema = z.union([
   z.object({ pid: z.int(), startedAt: z.string().nullable() }),
-  // Agents of earlier versions wrote only this.
+  // Agents from before the first release wrote only this.
   z
     .int()
     .positive()

@@ -24,7 +24,7 @@ const JOB_NAME = /^[^\0]{1,120}$/u;
 
 async function searchedJobs(client: GridClient, given: string): Promise<JobSummary[]> {
   const prefix = given.slice(0, 8);
-  // A released coordinator ignores the prefix.
+  // A coordinator up to data format 3 ignores the prefix.
   const [recent, byId] = await Promise.all([client.jobs(RECENT), SHORT_ID.test(prefix) ? client.jobs(RECENT, undefined, { prefix }) : []]);
   const own = recent.length === RECENT && JOB_NAME.test(given) ? await client.jobs(RECENT, undefined, { name: given, mine: 'true' }) : [];
   return [...new Map([...recent, ...own, ...byId].map((job) => [job.id, job])).values()];
@@ -154,7 +154,9 @@ export async function findEnvironment(client: GridClient, given: string, onNote?
   return findOne(given, named, { what: 'environment', list: 'corpgrid environments' });
 }
 
-/** The lock of what `findEnvironment` finds. For a job it is that of the job's own environment, even if the request was built again since. */
+/**
+ * The lock of what `findEnvironment` finds. For a job it is that of the job's own environment, even if the request was built again since.
+ */
 export async function findLock(client: GridClient, given: string, onNote?: OnNote): Promise<EnvironmentLock> {
   if ((await idSchemas()).JobId.safeParse(given).success) return client.jobLock(given);
   const isJob = SHORT_ID.test(given) && (await searchedJobs(client, given)).some(({ id }) => id.startsWith(given));

@@ -80,8 +80,8 @@ const SEE = 'docs/reference/job-spec.md describes each field';
 
 /**
  * Reads a job file, checks its modules, packs its files, and returns what to upload and submit. Files are never held in memory, and the
- * same files give the same objects on every machine, apart from their times. The jobs are ordered so that each comes after those that it needs. `newId` makes
- * their ids.
+ * same files give the same objects on every machine, apart from their times. The jobs are ordered so that each comes after those that it
+ * needs. `newId` makes their ids.
  *
  * @throws GridError BAD_SPEC (with the field's path), BAD_BUNDLE (a module that no agent would run), TOO_LARGE, NOT_FOUND, or CONFLICT (a
  * file changed meanwhile)
@@ -125,7 +125,7 @@ export async function packJobs(
     warnings,
   );
   const common = [...(parsed.notify ?? []), ...(overrides.notify ?? [])];
-  // Every step then has the field, so a released coordinator refuses the first one.
+  // Every step then has the field, so a coordinator up to data format 3 refuses the first one.
   const notifies = common.length > 0 || Object.values(parsed.jobs).some(({ notify }) => notify !== undefined);
   for (const key of keys) {
     const work = parsed.jobs[key];

@@ -43,7 +43,7 @@ export interface SubmitListener {
   readonly onUnreachable?: () => void;
   /** Called once, after the last upload and before the first submission. */
   readonly onUploaded?: (uploaded: Uploaded) => void;
-  /** Called with a warning that a coordinator of an earlier release does not give. */
+  /** Called with a warning that a coordinator up to data format 3 does not give. */
   readonly onWarning?: (text: string) => void;
 }
 
@@ -74,7 +74,10 @@ export async function submitPacked(client: SubmitClient, jobs: readonly PackedJo
   }
 }
 
-/** Whether the job's files have equal times, and no other warning says so. The coordinator removes the times if it needs an older agent. */
+/**
+ * Whether the job's files have equal times, and no other warning says so. The coordinator removes the times if it needs an agent up to data
+ * format 3.
+ */
 async function lacksTimes(client: SubmitClient, id: string, { fileTimes, ...spec }: JobSpec): Promise<boolean> {
   if (startsBuildTool(spec)) return false;
   if (fileTimes === undefined) return !takesFileTimes(spec);
@@ -83,7 +86,10 @@ async function lacksTimes(client: SubmitClient, id: string, { fileTimes, ...spec
   return stored !== undefined && stored.fileTimes === undefined;
 }
 
-/** The grid knows only the one job, so its error does not say which step of the file it refused. A released one refuses `notify`. */
+/**
+ * The grid knows only the one job, so its error does not say which step of the file it refused. A grid up to data format 3 refuses
+ * `notify`.
+ */
 function namingStep(error: unknown, step: string | undefined): unknown {
   if (error instanceof GridError && error.message.includes('unknown field notify'))
     return new GridError(error.code, 'the coordinator is too old for notices', { path: 'notify', fix: 'upgrade it, or name no target' });

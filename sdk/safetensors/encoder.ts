@@ -19,7 +19,9 @@ import { finiteValues, widen } from './tensor-data.ts';
 import { GGML_TYPE } from './tensor-map.ts';
 import { type FloatType, readTensors } from './weight-files.ts';
 
-/** Adds what llama.cpp's converter leaves out of embedding models and cross-encoders, so that they compute what Sentence Transformers does. */
+/**
+ * Adds what llama.cpp's converter leaves out of embedding models and cross-encoders, so that they compute what Sentence Transformers does.
+ */
 
 /** Several times the header of the largest vocabulary. */
 const HEADER_BYTES = 64 * 1024 ** 2;
@@ -104,7 +106,9 @@ function shorten(draft: Draft, architecture: string, length: number): void {
   draft.tensors.set(positions.name, { ...positions, dimensions: [width, length], data });
 }
 
-/** BERT's classifier reads tanh(pooler(first token)). The engine computes that with the tensors `cls`, but the converter drops the pooler. */
+/**
+ * BERT's classifier reads tanh(pooler(first token)). The engine computes that with the tensors `cls`, but the converter drops the pooler.
+ */
 async function addPooler({ tensors }: Draft, folder: string): Promise<void> {
   const stored = await readTensors(folder, (name) => name.includes('pooler.dense.'));
   for (const part of ['weight', 'bias']) {
@@ -142,7 +146,8 @@ async function addSecondSegment(draft: Draft, { pieces, types }: GgufTokens, sep
   set(draft, 'tokenizer.ggml.tokens', [...pieces, ...pieces.map((_, token) => `[B ${token}]`)]);
   set(draft, 'tokenizer.ggml.token_type', Int32Array.from([...types, ...types.map(() => UNUSED_TOKEN)]));
   set(draft, ENCODER_KEYS.secondSegment, { u32: count });
-  // An older agent would ignore the second segment and return wrong scores. Without a separator and an end token it refuses the file.
+  // An agent up to data format 2 would ignore the second segment and return wrong scores. Without a separator and an end token it refuses
+  // the file.
   set(draft, ENCODER_KEYS.separator, { u32: separator });
   set(draft, SEPARATOR, { u32: NO_TOKEN });
   draft.metadata.delete('tokenizer.ggml.eos_token_id');

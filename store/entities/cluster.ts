@@ -38,7 +38,7 @@ export const ClusterNode = defineEntity({
     weight: p.double(),
     status: p.text(),
     leaseUntil: p.datetime(),
-    /** Which other coordinators it reaches, and whether it serves. Null for a released coordinator. */
+    /** Which other coordinators it reaches, and whether it serves. Null for a coordinator up to data format 3. */
     reach: p.json().nullable(),
   },
   checks: [{ name: 'cluster_nodes_status_check', expression: "status in ('up', 'draining', 'gone')" }],

@@ -34,7 +34,7 @@ export const ObjectOwner = defineEntity({
   properties: {
     sha256: p.text().primary(),
     tenant: p.text().primary(),
-    /** Verified, unlike the size in `objects`. Null in the rows of earlier releases. */
+    /** Verified, unlike the size in `objects`. Null in the rows of releases up to data format 3. */
     size: p.bigint('number').nullable(),
   },
 });
@@ -210,7 +210,7 @@ export const ShardAttempt = defineEntity({
     leasedAt: p.bigint('number'),
     endedAt: p.bigint('number').nullable(),
     reason: p.text().nullable(),
-    /** Null unless it has failed, and if a released agent reported that. */
+    /** Null unless it has failed, and if an agent up to data format 3 reported that. */
     failure: p.json<ShardFailure>().nullable(),
     /** The device's class at the time of the lease. Set only if the job binds shards to a class. */
     machineClass: p.text().nullable(),

@@ -12,7 +12,10 @@ export interface PlannedLoad {
   readonly planFor: (grant: Omit<MemoryGrant, 'debit'>) => LoadPlan | undefined;
 }
 
-/** What an order takes on a device. An older agent ignores the model's settings: it loads its own number of sequences with a 16-bit cache. */
+/**
+ * What an order takes on a device. An agent of data format 1 ignores the model's settings: it loads its own number of sequences with a
+ * 16-bit cache.
+ */
 export function planLoad(
   { needsBytes, layers, sizing, isOnnx }: Pick<LoadOrder, 'needsBytes' | 'layers' | 'sizing' | 'isOnnx'>,
   { features = [], level, sequences: own = DEFAULT_SEQUENCES }: Pick<Capabilities, 'features' | 'level' | 'sequences'>,

@@ -6,14 +6,15 @@ import { COMMON_LEVELS, isLevel, nearestLevels } from '#contract/inference/reaso
 import type { ModelWork } from '../generation-work.ts';
 
 /**
- * The same work for older agents, which sample differently and do not separate reasoning. A completion stays with one kind of agent: an
- * audit repeats all of its sampling, and a continuation counts the characters of its text. Null if it needs nothing that older agents lack.
+ * The same work for the next older kind of agent, from version 0.2.0 back to those from before the first release. A completion stays with
+ * one kind of agent: an audit repeats all of its sampling, and a continuation counts the characters of its text. Null if it needs nothing
+ * that older agents lack.
  */
 export function asOlderAgentsDo(work: ModelWork): ModelWork | null {
   if (!('request' in work)) return olderTask(work.task);
   if (work.request.template !== undefined) return null;
-  const released = atLevelOne(work.request) ?? atLevelZero(work.request);
-  if (released !== null) return { request: released };
+  const lowered = atLevelOne(work.request) ?? atLevelZero(work.request);
+  if (lowered !== null) return { request: lowered };
   if (work.request.toolUse?.freeArguments === true) {
     const { freeArguments: _freeArguments, ...toolUse } = work.request.toolUse;
     return { request: { ...work.request, toolUse } };
@@ -41,7 +42,7 @@ export function atLevelOne({
   return isLevel(request.thinking) ? { ...request, thinking: nearestLevels(request.thinking, COMMON_LEVELS)[0] } : request;
 }
 
-/** Such an agent signs the hashes of converted images, and puts tool results in tags. Null if neither concerns the request. */
+/** An agent of version 0.1.0 signs the hashes of converted images, and puts tool results in tags. Null if neither concerns the request. */
 function atLevelZero({ plainResults, ...request }: GenerationRequest): GenerationRequest | null {
   if (!hasConvertedImages(request)) return plainResults === true ? request : null;
   const messages = request.messages?.map(({ images, ...message }) => ({
@@ -62,14 +63,14 @@ function olderTask(task: ModelTask): ModelWork | null {
   return request && { task: { ...task, request } };
 }
 
-/** An older agent reads each input in full, and refuses one that exceeds the context. */
+/** An agent up to data format 2 reads each input in full, and refuses one that exceeds the context. */
 function withoutTruncation(task: ModelTask): ModelWork | null {
   if (!('truncation' in task)) return null;
   const { truncation: _truncation, ...whole } = task;
   return { task: whole };
 }
 
-/** Null if the request has template variables, which older agents cannot pass on. Its `grammar` enforces strict tools there. */
+/** Null if the request has template variables, which agents of data format 1 cannot pass on. Its `grammar` enforces strict tools there. */
 function withGenericTemplate({ nativeTemplate: _nativeTemplate, toolUse, ...request }: GenerationRequest): ModelWork | null {
   if (request.templateArguments !== undefined) return null;
   if (toolUse === undefined) return { request };

@@ -173,7 +173,7 @@ async function ownInput(spec: JobSpec, index: number, row: TableRow | null, addr
   return { input: await Promise.all(inputsOf(spec, index, []).map((ref) => addressedBody(ref, objects))) };
 }
 
-/** The arguments of a module. Released forms of shards keep their own rule for placeholders. */
+/** The arguments of a module. The forms of shards that data format 1 has keep their own rule for placeholders. */
 function moduleArguments(spec: JobSpec, index: number, row: TableRow | null): string[] {
   const { shards } = spec;
   const hasValues = 'array' in shards || ('table' in shards && (shards.table.columns.length > 0 || shards.table.placeFiles === true));

@@ -19,7 +19,9 @@ export function inlineBody(bytes: Uint8Array): Body {
   return { sha256: sha256Hex(bytes), size: bytes.length, bytes };
 }
 
-/** The input bytes of a table row. Agents send the headers of a signed request as they are, so older ones can fetch a part of a pack too. */
+/**
+ * The input bytes of a table row. Agents send the headers of a signed request as they are, so older ones can fetch a part of a pack too.
+ */
 export async function rowBody(spec: JobSpec, { data }: TableRow, address: Address): Promise<Body | null> {
   const pack = data && 'table' in spec.shards ? spec.shards.table.packs[data.pack] : undefined;
   if (data === undefined || pack === undefined) return null;
@@ -41,7 +43,7 @@ export async function processSpecOf(
   const { argv, env, outputs, refusal } = shardCommandOf(spec, index, row);
   // The names of files from another job or a bucket were not known at the submission.
   if (refusal !== undefined) throw new GridError('BAD_SPEC', refusal, { fix: CMD_FIX });
-  // A released Windows agent would write such a file outside the attempt's folder.
+  // A Windows agent up to data format 3 would write such a file outside the attempt's folder.
   if (row?.path?.split(/[\\/]/).includes('..') === true && systemsOf(spec)?.includes('win32') === true)
     throw new GridError('BAD_SPEC', `on Windows, ${JSON.stringify(row.path)} would leave the working directory`, { fix: 'rename it' });
   const all = spec.received?.times?.all;

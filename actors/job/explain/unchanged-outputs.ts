@@ -23,7 +23,7 @@ interface Places {
 
 /**
  * The warning for the first shard whose declared output may be stale because its files had equal times, or null. The coordinator checks
- * this, because results of earlier agents and reused results need it too.
+ * this, because results of agents up to data format 3 and reused results need it too.
  */
 export async function unchangedOutputWarning({ store, objects }: Places, job: JobRow): Promise<string | null> {
   const { spec } = job;

@@ -16,7 +16,7 @@ const MAX_WRITABLE_BYTES = 256 * MIB;
 
 export const LINKED_INPUTS = 'it ran before an upgrade, when agents gave such inputs to a command as symbolic links or read-only files';
 
-/** The number of files in a bundle. It reads the listing only until the number exceeds what an older agent mounts. */
+/** The number of files in a bundle. It reads the listing only until the number exceeds what an agent of version 0.1.0 mounts. */
 export async function countFiles(objects: Pick<Objects, 'open'>, { sha256 }: ObjectRef): Promise<number> {
   let text = '';
   let count = 0;
@@ -38,7 +38,7 @@ export function affectedSystems(counts: readonly number[], ownBytes: number): Ca
   return files > MAX_MOUNTED_FILES ? ['linux', 'darwin'] : files > 0 ? ['darwin'] : [];
 }
 
-/** Whether an older coordinator may have let such an agent compute results of this job. */
+/** Whether a coordinator of version 0.1.0 may have let such an agent compute results of this job. */
 export async function mayHaveLinkedInputs(objects: Pick<Objects, 'open'>, spec: JobSpec): Promise<boolean> {
   if (spec.kind !== 'process' || spec.regularInputs === true) return false;
   const { shards } = spec;

@@ -69,8 +69,8 @@ async function run(place: KernelPlace, language: KernelLanguage, request: Kernel
 }
 
 /**
- * Refuses a launch whose buffers exceed the reserved GPU memory. A WGSL kernel without named buffers is exempt, because earlier releases
- * let it use more than it reserved.
+ * Refuses a launch whose buffers exceed the reserved GPU memory. A WGSL kernel without named buffers is exempt, because the release of data
+ * format 1 let it use more than it reserved.
  */
 function checkReservation({ buffers, languages }: KernelLaunch, bufferBytes: number, reservedMiB: number): void {
   if (bufferBytes <= reservedMiB * MIB || (buffers === undefined && languages === undefined)) return;

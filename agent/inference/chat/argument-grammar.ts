@@ -89,7 +89,10 @@ function mayReorder(leaves: readonly Leaf[]): boolean {
 export interface ArgumentOptions {
   /** The limits of raw strings are enforced too. */
   readonly isStrict: boolean;
-  /** See `ToolUse.freeArguments`. Without it the grammar must stay exactly that of older agents, which audit the same completions. */
+  /**
+   * See `ToolUse.freeArguments`. Without it the grammar must stay exactly that of agents up to data format 2, which audit the same
+   * completions.
+   */
   readonly freeArguments: boolean;
 }
 

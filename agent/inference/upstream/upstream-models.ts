@@ -36,7 +36,7 @@ export interface ListedModel extends UpstreamTraits {
 }
 
 async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Promise<ListedModel[]> {
-  // Older releases report the context only here. A proxy may not pass this path on.
+  // Older releases of llama-server report the context only here. A proxy may not pass this path on.
   const props = await root.get('/props', Props, AbortSignal.timeout(QUERY_TIMEOUT_MS)).catch(() => null);
   const { efforts = [] } = ModelChat.of(props?.chat_template ?? '', { controlNames: [], bos: '', eos: '', isSpaced: false })?.traits ?? {};
   return cards.map(({ id, meta }) => ({

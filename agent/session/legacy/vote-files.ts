@@ -8,7 +8,9 @@ import type { Log } from '#runtime/observe/log.ts';
 
 import type { FoundVote } from '../vote-log.ts';
 
-/** Released agents keep one file for each vote: `votes/FENCE.vote` while it is pending, and `acknowledged/TIME-FENCE` afterwards. */
+/**
+ * Agents up to data format 2 keep one file for each vote: `votes/FENCE.vote` while it is pending, and `acknowledged/TIME-FENCE` afterwards.
+ */
 
 const FOLDERS = [
   { name: 'votes', files: /\.vote$/, isAcknowledged: false },

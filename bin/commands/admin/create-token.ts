@@ -27,7 +27,7 @@ export async function createToken(options: TokenOptions): Promise<void> {
   const pools = options.pool?.flatMap((names) => parseNames(names));
   checkReleaseKey(updates);
   const client = clientOf(options);
-  // An older coordinator serves no join script.
+  // A coordinator of data format 1 serves no join script.
   const scripts = await client.joinScripts().catch(nullIfNotFound);
   const made = await client.createToken({ name, uses, ttlSeconds, owner, temporary, trusted: options.trusted === true, pools });
   const { token, gridKey, shortened, expiresAt } = made;

@@ -43,7 +43,7 @@ export function eventsCommand(program: Command): void {
     .action(async (options: EventsOptions) => {
       const limit = parseWhole(options.limit, '--limit', 1, 100_000);
       const client = clientOf(options);
-      // An older coordinator lists only requests.
+      // A coordinator up to data format 2 lists only requests.
       const acts = await readActs(client, options, limit).catch(nullIfNotFound);
       const events = acts?.map(({ event }) => event) ?? (await readRequests(client, options, limit));
       if (options.json) return printJson(events);

@@ -35,7 +35,7 @@ export async function showJob(client: GridClient, id: string, asJson: boolean): 
   const job = await client.job(id);
   // The description needs the object store, and the state does not.
   const description = await client.describeJob(id).catch((error: unknown) => {
-    // A released coordinator does not have the route.
+    // A coordinator up to data format 2 does not have the route.
     if (!(error instanceof GridError && error.code === 'NOT_FOUND'))
       note(`the job's command and inputs cannot be shown: ${error instanceof Error ? error.message : String(error)}`);
     return null;

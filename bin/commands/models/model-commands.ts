@@ -65,7 +65,7 @@ async function list(options: GridOptions): Promise<void> {
 
 function printModels(models: readonly ModelReport[]): void {
   const hasSettings = models.some((m) => settingsText(m) !== '');
-  // An older coordinator reports neither a speed nor a queue.
+  // A coordinator of data format 1 reports neither a speed nor a queue.
   const hasLoad = models.some(({ speed, queued }: Partial<ModelReport>) => (speed?.samples ?? 0) + (queued ?? 0) > 0);
   printTable(
     [

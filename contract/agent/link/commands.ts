@@ -173,7 +173,7 @@ export function objectsOfAttempt({ input, framed, process }: AttemptSpec): { rea
 
 /**
  * How long the grid waits for an attempt's result before it leases the shard again, in milliseconds. It exceeds the module's time limit, to
- * allow for transfers, and for the suspensions that older agents do not report.
+ * allow for transfers, and for the suspensions that agents of version 0.1.0 do not report.
  */
 export function resultTimeoutMs({ timeoutSeconds }: Limits, worker?: WorkerSettings): number {
   return (timeoutSeconds + (worker?.startSeconds ?? 0)) * 1_000 + 300_000;

@@ -65,15 +65,15 @@ export const Capabilities = z.object({
         sha256: Sha256,
         size: z.number().int().positive(),
         contextSize: z.number().int().positive(),
-        /** The number of concurrent completions; omitted by older agents. */
+        /** The number of concurrent completions; omitted by agents from before the first release. */
         sequences: z.number().int().min(1).max(4096).optional(),
-        /** The estimated memory of the loaded model, including its context; omitted by older agents. */
+        /** The estimated memory of the loaded model, including its context; omitted by agents from before the first release. */
         needsBytes: z.number().int().nonnegative().optional(),
         /** The number of layers, which limits how finely the model can be split over GPUs. */
         layers: z.number().int().positive().optional(),
         /** The model accepts images on this machine. */
         images: z.boolean().optional(),
-        /** Omitted by older agents, and for the model of an upstream. A kind that a later version adds is read as unknown. */
+        /** Omitted by agents up to data format 2, and for the model of an upstream. A kind that a later version adds is read as unknown. */
         kind: z.enum(MODEL_KINDS).optional().catch(undefined),
       }),
     )
@@ -88,9 +88,11 @@ export const Capabilities = z.object({
   site: Label.optional(),
   /** The sandbox grade that its self-test found; absent if it was not tested. */
   sandbox: SandboxGrade.optional(),
-  /** The agent runs programs in the grade `own`. `sandbox` is then `weak`, because that list is closed for released coordinators. */
+  /**
+   * The agent runs programs in the grade `own`. `sandbox` is then `weak`, because that list is closed for coordinators of version 0.1.0.
+   */
   ownSandbox: OwnSandbox.optional(),
-  /** Absent if commands can run, and for released agents. A code that a later version adds is read as absent. */
+  /** Absent if commands can run, and for agents up to data format 3. A code that a later version adds is read as absent. */
   withoutCommands: CommandObstacle.optional().catch(undefined),
   access: AccessOffer.optional(),
   /** The agent serves only its own models. */
@@ -106,7 +108,10 @@ export function takesShards(capabilities: { readonly kinds: readonly JobKind[] }
   return capabilities === null || capabilities.kinds.includes(kind);
 }
 
-/** A released coordinator would give an agent of the grade `own` everyone's programs, so that agent leaves their kind out of its hello. */
+/**
+ * A coordinator of version 0.1.0 would give an agent of the grade `own` everyone's programs, so that agent leaves their kind out of its
+ * hello.
+ */
 function withOwnPrograms(capabilities: Capabilities): Capabilities {
   const { ownSandbox, kinds } = capabilities;
   return ownSandbox === undefined ? capabilities : { ...capabilities, kinds: [...new Set([...kinds, 'process' as const])] };

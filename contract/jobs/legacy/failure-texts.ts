@@ -2,7 +2,10 @@ import { causeInText } from '../../agent/legacy/failure-texts.ts';
 import { type FailurePlace, placeFields } from '../failure-words.ts';
 import type { JobFailure, LimitName, ShardFailure } from '../failure.ts';
 
-/** Released agents and coordinators, and the rows that they stored, have only a failure's `reason`. These functions read its fields there. */
+/**
+ * Agents and coordinators up to data format 3, and the rows that they stored, have only a failure's `reason`. These functions read its
+ * fields there.
+ */
 
 const QUOTE = /; its (std(?:err|out)) ends: /;
 const ENDED = /^the (?:program|module) ended with (?:(SIG\w+)|exit code)/;

@@ -97,5 +97,5 @@ export const EmbedBody = z.strictObject({
 /** The request of `/api/embeddings`, which preceded `/api/embed`. */
 export const EmbeddingsBody = z.strictObject({ model: ModelName, prompt: optional(Text) });
 
-/** Older clients send `name`. */
+/** Older Ollama clients send `name`. */
 export const ShowBody = z.strictObject({ model: optional(z.string().max(200)), name: optional(z.string().max(200)) });

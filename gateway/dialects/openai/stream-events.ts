@@ -17,15 +17,15 @@ const Choice = z.strictObject({ index: z.number().int().nonnegative(), of: z.num
 export const ONLY_CHOICE: z.infer<typeof Choice> = { index: 0, of: 1, n: 1 };
 
 const Common = {
-  /** Older coordinators omit it, because they resumed only replies with one choice. */
+  /** Coordinators from before the first release omit it, because they resumed only replies with one choice. */
   choice: Choice.default(ONLY_CHOICE),
   created: z.number().int(),
   keepMs: z.number().int().positive(),
-  /** Older coordinators omit it. */
+  /** Coordinators from before the first release omit it. */
   tier: z.enum(['default', 'flex', 'priority']).default('default'),
 };
 
-/** Older coordinators did not separate reasoning, and a resumed stream must repeat their events exactly. */
+/** Coordinators from before the first release did not separate reasoning, and a resumed stream must repeat their events exactly. */
 const SplitsReasoning = z.boolean().default(false);
 
 const StreamState = z.union([
@@ -56,7 +56,7 @@ const StreamState = z.union([
     customTools: z.array(z.string()).optional(),
     thoughts: SplitsReasoning,
     echo: z.record(z.string(), z.unknown()),
-    // Older coordinators omit these fields.
+    // Coordinators from before the first release omit these fields.
     namespaces: z.record(z.string(), z.string()).default({}),
     encodesThoughts: z.boolean().default(false),
     summarises: z.boolean().default(false),

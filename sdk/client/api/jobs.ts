@@ -31,7 +31,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
     /** With `device`, only the jobs of which that device got a shard. Version 0.2.0 ignores `by` and `mine`. */
     jobs: (limit = 100, device?: string, only: Query = {}) => call('GET /api/jobs', { query: { limit, device, ...only } }),
     job: (id: string) => call('GET /api/jobs/:id', { params: { id } }),
-    /** Waits for a change if the query has `seen`. A released coordinator answers NOT_FOUND. */
+    /** Waits for a change if the query has `seen`. A coordinator up to data format 2 answers NOT_FOUND. */
     jobUpdate: (id: string, query: UpdateQuery, signal?: AbortSignal) =>
       call('GET /api/jobs/:id/updates', { params: { id }, query, signal }),
     /** Newest first. */
@@ -75,7 +75,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
     /** One page of reports, starting at the shard `from`. */
     shardReports: (id: string, from: number, limit?: number) =>
       call('GET /api/jobs/:id/shards', { params: { id }, query: { from, limit } }),
-    /** A released coordinator ignores `range`, and sends the whole output. */
+    /** A coordinator up to data format 2 ignores `range`, and sends the whole output. */
     output: (id: string, index: number, signal?: AbortSignal, range?: string) =>
       open('GET /api/jobs/:id/shards/:index/output', { params: { id, index }, signal, range }),
     /** The file set of the declared outputs that a failed shard left. */

@@ -13,7 +13,7 @@ export function scheduleRoutes({ call }: RouteCalls) {
       const timeZone =
         settings.timeZone ?? (CRON_ZONE.test(settings.cron) ? undefined : new Intl.DateTimeFormat().resolvedOptions().timeZone);
       const jobs = given.map(({ id, spec, notify }) => ({ id, spec: specToSend(spec), notify }));
-      // An older coordinator sends no warnings.
+      // A coordinator of version 0.1.0 sends no warnings.
       const older = [
         'the coordinator is older than this client, so it neither fills in {date} nor sets TZ: upgrade it, and replace the schedule',
       ];

@@ -6,7 +6,7 @@ import { nullIfNotFound } from '#runtime/errors.ts';
 
 import type { GridApi } from '../grid-api.ts';
 
-/** Released coordinators have no `GET /api/jobs/ID/updates`. These functions get the same answers from their routes. */
+/** Coordinators up to data format 2 have no `GET /api/jobs/ID/updates`. These functions get the same answers from their routes. */
 
 const POLL_MS = 200;
 

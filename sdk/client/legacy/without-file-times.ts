@@ -1,6 +1,9 @@
 import { GridError } from '#runtime/errors.ts';
 
-/** A released coordinator refuses the field `fileTimes`. The request is then repeated without it, and all files get the same time. */
+/**
+ * A coordinator up to data format 3 refuses the field `fileTimes`. The request is then repeated without it, and all files get the same
+ * time.
+ */
 export async function sendWithFileTimes<Fields extends { readonly fileTimes?: unknown }, T>(
   fields: Fields,
   send: (fields: Fields) => Promise<T>,

@@ -39,7 +39,7 @@ export class ResultsCheck {
     try {
       for await (const { shard, files } of savedShardsIn(folder)) if (files !== undefined) declared.set(shard, files);
     } catch {
-      // Released clients wrote no such file. Without it, the check of each declared output fails.
+      // Clients of data format 1 wrote no such file. Without it, the check of each declared output fails.
     }
     return new ResultsCheck(folder, declared);
   }

@@ -21,7 +21,7 @@ export type KeptFile = z.infer<typeof KeptFile>;
 /** What one download wrote into a folder. */
 export interface Download {
   readonly job: string;
-  /** The SHA-256 of each output by its relative path. It is null where a released client recorded none. */
+  /** The SHA-256 of each output by its relative path. It is null where a client up to data format 2 recorded none. */
   readonly files: ReadonlyMap<string, string | null>;
 }
 
@@ -68,7 +68,7 @@ export async function downloadsIn(folder: string): Promise<Download[]> {
       for (const { savedAs, sha256 } of [...files, ...failedFiles]) filesOf(job).set(savedAs, sha256);
     }
   });
-  // Released clients wrote no shards.json, so the other two records name their outputs.
+  // Clients of data format 1 wrote no shards.json, so the other two records name their outputs.
   await read(RECORDS.receipts, async (file) => {
     for await (const element of readJsonArray(file)) {
       const receipt = Receipt.parse(element);

@@ -42,7 +42,7 @@ export function resumingOpener(
         size,
       });
     if (earlier.length === 0 || requestList === undefined) return read(0, size, signal);
-    // Without a list, as from a released coordinator, the whole output is downloaded.
+    // Without a list, as from a coordinator up to data format 3, the whole output is downloaded.
     const list = await requestList(shard)
       .then((response) => buffer(bytesOf(response, signal)))
       .catch(() => null);

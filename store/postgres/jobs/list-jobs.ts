@@ -20,7 +20,8 @@ interface Kept {
 
 /**
  * A job's row caches the outline of its spec when it is first listed, and its tally when it is listed well after its end. So listing reads
- * no spec twice, and counts only the shards of open jobs. An outline without `commandLine` is of an earlier release, and is replaced.
+ * no spec twice, and counts only the shards of open jobs. An outline without `commandLine` is of a release up to data format 3, and is
+ * replaced.
  */
 export async function listJobs(db: Database, query: JobListQuery, at: number): Promise<readonly ListedJob[]> {
   const { tenant, limit, before, device, prefix, name, by, areOpen, ids, schedule, arePrivate = false } = query;
@@ -63,7 +64,9 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
   return jobs;
 }
 
-/** Only live attempts are indexed by device, so the ended ones come from the usage: its sums, and the few entries that are not summed yet. */
+/**
+ * Only live attempts are indexed by device, so the ended ones come from the usage: its sums, and the few entries that are not summed yet.
+ */
 function jobsOfDevice(device: string): RawBuilder<unknown> {
   return sql`
     select nullif(job, '')::uuid from device_work where device = ${device}

@@ -53,7 +53,7 @@ export function isWithin(page: Page, parent: Page): boolean {
   return `${page.path}/`.startsWith(`${parent.path}/`);
 }
 
-/** The present address of a page of an earlier release, or null. */
+/** The present address of a page of a release up to data format 2, or null. */
 export function movedAddress({ pathname, search }: { readonly pathname: string; readonly search: string }): string | null {
   const path = segmentsOf(pathname).join('/');
   if (path === 'cluster/add') return '/devices/add';

@@ -40,7 +40,7 @@ export function grammarFor({ loaded: { template }, request, place }: AnswerTextO
 
 export function createAnswerText({ loaded: { model, template, bytesOf }, request, place }: AnswerTextOptions): AnswerText {
   const native = nativeFor(template, request);
-  // Without `nativeTemplate` or `continuesPrompt`, the text must stay the same as that of older agents.
+  // Without `nativeTemplate` or `continuesPrompt`, the text must stay the same as that of agents of data format 1.
   const isContinuation = request.continuesPrompt === true || (native !== null && continuesText(request));
   // An arbitrary word represents the text that is continued.
   const preceding = isContinuation ? model.tokenize('a') : [];

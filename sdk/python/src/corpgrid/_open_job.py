@@ -99,7 +99,7 @@ class OpenJob:
         except GridError as error:
             if "fileTimes" not in spec or "fileTimes" not in f"{error.path} {error.message}":
                 raise
-            # An older coordinator refuses this field. The worker then sets the times itself.
+            # A coordinator up to data format 3 refuses this field. The worker then sets the times itself.
             self.submit({name: value for name, value in spec.items() if name != "fileTimes"})
         self.state = JobState.OPEN
 

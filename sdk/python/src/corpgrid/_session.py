@@ -24,7 +24,7 @@ from ._program.changes import Changes
 from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Outcome, Settings
 
 _MOUNTED_BYTES = 256 * 2**20
-"""An older agent mounts larger `files` read-only instead of copying them for each worker."""
+"""An agent of version 0.1.0 mounts larger `files` read-only instead of copying them for each worker."""
 _CHEAP_SECONDS = 0.005
 
 

@@ -10,7 +10,7 @@ export const DEVICE_QUERY = {
   status: param.oneOf(['all', ...DEVICE_STATUSES], 'all'),
   site: param.text(),
   find: param.text(),
-  /** The list's filter in links of earlier releases. */
+  /** The list's filter in links of releases up to data format 2. */
   state: param.oneOf(DEVICE_FILTERS, 'all'),
   sort: param.oneOf(DEVICE_SORTS, 'name'),
   desc: param.flag(),

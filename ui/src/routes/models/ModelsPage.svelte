@@ -31,7 +31,7 @@
   let started = $state.raw<readonly PullReport[]>([]);
   let header: HTMLElement;
 
-  // Earlier releases linked to a model with this parameter.
+  // The release of data format 1 linked to a model with this parameter.
   $effect(() => {
     if (query.current.model !== '') router.go(modelHref(query.current.model), 'replace');
   });

@@ -49,7 +49,7 @@
     device: param.text(),
     find: param.text(),
     prices: param.flag(),
-    // The addresses of earlier releases, which showed a month by model.
+    // The addresses of releases up to data format 2, which showed a month by model.
     month: param.text(/^20\d\d-(0[1-9]|1[0-2])$/),
     model: param.text(),
   });

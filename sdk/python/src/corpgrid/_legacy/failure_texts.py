@@ -1,4 +1,4 @@
-"""Released coordinators send only the `reason` of a failed shard."""
+"""Coordinators up to data format 3 send only the `reason` of a failed shard."""
 
 from __future__ import annotations
 

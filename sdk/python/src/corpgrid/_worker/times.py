@@ -11,5 +11,5 @@ def set_times(times: Iterable[tuple[str, int]]) -> None:
         if abs(os.stat(path).st_mtime_ns - time) > 2000:
             try:
                 os.utime(path, ns=(time, time))
-            except OSError as error:  # An older agent mounts large files read-only.
+            except OSError as error:  # An agent of version 0.1.0 mounts large files read-only.
                 print(f"corpgrid: {path} does not have its modification time: {error.strerror}. Update the agent.", file=sys.stderr)
