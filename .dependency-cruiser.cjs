@@ -61,7 +61,8 @@ const rules = [
   },
   {
     name: 'contract-is-browser-safe',
-    comment: 'contract/ may import only zod and three pure files of runtime/ (docs/decisions/0001), and no Node module.',
+    // Browsers verify receipts too, and a second implementation of canonical JSON could produce different bytes.
+    comment: 'contract/ may import only zod and three pure files of runtime/, and no Node module.',
     from: { path: '^contract/' },
     to: { pathNot: '^contract/|^runtime/(identity/canonical|files/(glob|relative-path))\\.ts$|(^|/)node_modules/zod/' },
   },

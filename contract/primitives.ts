@@ -12,7 +12,10 @@ export const Count = z.number().int().nonnegative();
 export const Label = z.string().min(1).max(120);
 
 export const MIB = 1024 * 1024;
-/** Bodies up to this size are sent inside messages and stored in the vote's row. Larger ones go through the object store. */
+/**
+ * Bodies up to this size are sent inside messages and stored in the vote's row. Larger ones go through the object store, which costs two
+ * fsyncs and a round trip.
+ */
 export const INLINE_LIMIT = 4096;
 /** The maximum size of an object. */
 export const OBJECT_LIMIT = 1024 * 1024 * MIB;

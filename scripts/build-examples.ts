@@ -1,7 +1,7 @@
 /**
  * Compiles the example jobs: examples/NAME/assembly/index.ts → examples/NAME/NAME.wasm. The results are committed, so running them needs no
  * compiler. `--check` compares them byte for byte with a fresh build. Given folder names, it compiles those instead, such as a user's copy
- * of an example.
+ * of an example. The examples use AssemblyScript because the lockfile pins its compiler, unlike clang or Rust.
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';

@@ -23,7 +23,7 @@ export interface DeviceServiceArgs {
   readonly clock: Clock;
 }
 
-/** Serves requests about any enrolled device, connected or not. */
+/** Serves requests about any enrolled device, connected or not. It reads the store itself, so that the DevicesActor never waits. */
 export function createDeviceService({ store, devices, placement, clock }: DeviceServiceArgs): DeviceService {
   async function rowOf(id: string): Promise<DeviceRow> {
     const row = await store.findDevice(id);

@@ -44,7 +44,7 @@ export interface JobServiceArgs {
   readonly clock: Clock;
 }
 
-/** The JobService of one coordinator. */
+/** Serves users' requests about jobs. It reads the store itself, because a query in the JobsActor would delay every vote. */
 export function createJobService({ services, jobs, placement, feed, clock }: JobServiceArgs): JobService {
   const { store, objects } = services;
   const shardReports = new ShardReports(services);

@@ -29,7 +29,7 @@ const POLL_MS = 5_000;
  */
 export const jobsActor = defineActor({
   protocol: JobsProtocol,
-  // A job that never starts retries up to 17 times a minute. A few such jobs must not restart all the others.
+  // A JobActor that crashes at its start is restarted up to 17 times a minute. A few such jobs must not restart all the others.
   supervise: { strategy: 'one-for-one', intensity: 100, periodMs: 60_000, backoff: { minMs: 100, maxMs: 5_000, jitter: 0.2 } },
   mailbox: { capacity: 65_536 },
   async start(context, args: JobsArgs) {

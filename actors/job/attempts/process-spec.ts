@@ -20,7 +20,8 @@ export function inlineBody(bytes: Uint8Array): Body {
 }
 
 /**
- * The input bytes of a table row. Agents send the headers of a signed request as they are, so older ones can fetch a part of a pack too.
+ * The input bytes of a table row. Agents send the headers of a signed request as they are, so even those of data format 1 can fetch a part
+ * of a pack too.
  */
 export async function rowBody(spec: JobSpec, { data }: TableRow, address: Address): Promise<Body | null> {
   const pack = data && 'table' in spec.shards ? spec.shards.table.packs[data.pack] : undefined;

@@ -2,7 +2,7 @@ import { isMeteredOut, isWantedBack, type Vitals } from '#contract/agent/vitals.
 
 /**
  * How long work will take on a machine. No estimate uses the past presence of a user, which the grid does not keep. All times are in ms.
- * This folder has the whole policy for interrupted and slow shards, as pure functions (decision 0091).
+ * The rules in this folder are pure functions (decision 0091). job-pacer.ts, outlooks.ts and spare-copies.ts decide when to apply them.
  */
 
 export const MINUTE_MS = 60_000;

@@ -4,7 +4,7 @@ import { overlap } from '#contract/inference/reasoning-text.ts';
  * Finds where a raw string ends.
  *
  * @param ends texts that each contain `close`
- * @returns the position of the closing mark, or else the length of the text that belongs to the string whatever follows
+ * @returns the position of the closing mark. If the end has not arrived, the number of characters that are safe to emit.
  */
 export function findEnd(text: string, close: string, ends: readonly string[]): { readonly at: number; readonly isEnd: boolean } {
   const [first] = ends
