@@ -79,7 +79,7 @@ export interface AgentOptions {
   readonly adminLimits?: MachineLimits | undefined;
   /** The machine serves only the grid. This implies `whileInUse`, and models run at normal priority. */
   readonly dedicated?: boolean;
-  /** It is the agent of `up --with-agent`, which also works on battery, and in the grade `own` serves only admins. */
+  /** True for the agent of `up --with-agent`, which also works on battery, and in the grade `own` serves only admins. */
   readonly isLocal?: boolean | undefined;
   readonly ending?: EndConditions | undefined;
   readonly log: Log;

@@ -7,7 +7,10 @@ export function isTooDeep(value: unknown, levels = MAX_JSON_DEPTH): boolean {
   return (Array.isArray(value) ? value : Object.values(value)).some((member) => isTooDeep(member, levels - 1));
 }
 
-/** The same for JSON text. Listing the members of a very wide object takes twice as long as parsing it, and this takes almost no time. */
+/**
+ * Checks the depth of JSON text. Listing the members of a very wide object takes twice as long as parsing it, and this takes almost no
+ * time.
+ */
 export function isTextTooDeep(text: string): boolean {
   let depth = 0;
   let isInString = false;

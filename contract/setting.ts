@@ -19,7 +19,7 @@ export interface Setting {
   readonly options?: Readonly<Record<string, string>>;
   /** How lists show a value. */
   readonly words?: Readonly<Record<string, string>> | ((value: never) => string);
-  /** Its name in the audit log, if its key does not read well. */
+  /** The setting's name in the audit log, if its key does not read well. */
   readonly audit?: string;
 }
 export type Settings = Readonly<Record<string, Setting>>;

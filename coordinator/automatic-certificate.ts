@@ -32,8 +32,8 @@ export interface CertificateOptions {
 }
 
 /**
- * A self-signed certificate whose key is derived from the grid key, so that all coordinators of a grid, and a restored export, have one pin.
- * The stored certificate is reused while it fits, because browsers remember an exception per certificate.
+ * A self-signed certificate whose key is derived from the grid key, so that all coordinators of a grid, and a restored export, have one
+ * pin. The stored certificate is reused while it fits, because browsers remember an exception per certificate.
  */
 export async function automaticCertificate({
   seed,
@@ -50,7 +50,8 @@ export async function automaticCertificate({
   const until = now + RENEW_BEFORE_MS[served === undefined ? 'starting' : 'running'];
   const isUsable = (pem: string): boolean => fits(pem, privateKey, served === undefined ? names : [], now, until);
   let cert = served ?? (await read(certFile));
-  // After a wrong clock, the certificate that clients already trust returns. One from a clock that was behind may still be valid.
+  // After a wrong clock was corrected, the previous certificate is used again, because clients already trust it. A certificate from a clock
+  // that was behind may still be valid.
   const previous = await read(previousFile);
   const startOf = (pem: string): number => new X509Certificate(pem).validFromDate.getTime();
   if (!isUsable(cert) || (isUsable(previous) && startOf(previous) > startOf(cert))) {
@@ -63,7 +64,10 @@ export async function automaticCertificate({
   return { cert, key, certFile, pin: pinOf(createPublicKey(privateKey)), isSelfSigned: true };
 }
 
-/** Browsers do not accept Ed25519 certificates, so this is a P-256 key (FIPS 186-5, A.2.1). Changing the derivation changes every grid's pin. */
+/**
+ * Browsers do not accept Ed25519 certificates, so this is a P-256 key (FIPS 186-5, A.2.1). Changing the derivation changes every grid's
+ * pin.
+ */
 function deriveKey(seed: Uint8Array): KeyObject {
   const bits = Buffer.from(hkdfSync('sha256', seed, '', 'corpgrid tls p-256', 48));
   const scalar = (BigInt(`0x${bits.toString('hex')}`) % (P256_ORDER - 1n)) + 1n;

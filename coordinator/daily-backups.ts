@@ -25,7 +25,7 @@ export class DailyBackups {
   #running: Promise<void> | undefined;
   /** Monotonic. A clock that keeps jumping must not replace all backups within minutes. */
   #restUntil = -Infinity;
-  /** Of this coordinator's last try, until there is a newer backup. */
+  /** The failure of this coordinator's last try, until there is a newer backup. */
   #failure: string | null = null;
 
   constructor(options: DailyBackupsOptions) {

@@ -50,7 +50,7 @@ export interface GridRefs {
   /** The jobs and devices of this coordinator. */
   readonly jobs: JobsRef;
   readonly devices: DevicesRef;
-  /** The same across all coordinators; with a single coordinator, these are the local refs. */
+  /** Refs that cover all coordinators; with a single coordinator, these are the local refs. */
   readonly allJobs: JobRoutes;
   readonly allDevices: DevicesRef;
   readonly allModels: ModelsRef;

@@ -51,7 +51,7 @@ export interface GatewayArgs {
   readonly deviceService: DeviceService;
   readonly pools: PoolService;
   readonly demand: DemandService;
-  /** As the people of this tenant may see it; undefined for all tenants. */
+  /** The current usage as the people of this tenant may see it; undefined for all tenants. */
   readonly currentUsage: (tenant: string | undefined) => Promise<CurrentUsage>;
   readonly tenants: TenantRef;
   readonly knownKeys: KnownKeys;

@@ -36,7 +36,10 @@ export interface ConnectOptions {
   readonly url?: string | undefined;
   /** An API key. Default: `CORPGRID_KEY`, or else the key that is stored for the URL. */
   readonly key?: string | undefined;
-  /** The pin of the grid's TLS certificate, as `corpgrid up` prints it. It applies to all clients of these URLs in this process. Default: `CORPGRID_PIN`. */
+  /**
+   * The pin of the grid's TLS certificate, as `corpgrid up` prints it. It applies to all clients of these URLs in this process. Default:
+   * `CORPGRID_PIN`.
+   */
   readonly pin?: string | undefined;
   /** How jobs are submitted. Files and all other requests use HTTP. Default: `http`. */
   readonly transport?: 'http' | 'socket.io' | undefined;
@@ -59,14 +62,15 @@ export interface Client extends Fleet, Deployments {
    * @throws GridError BAD_SPEC with the field in `path`, BAD_BUNDLE, NOT_FOUND, TOO_LARGE
    */
   run(job: JobDefinition, options?: RunOptions): Promise<Job>;
-  /** The same for a command whose shards are appended while it runs. */
+  /** Submits a command whose shards are appended while it runs. */
   open(job: OpenJobDefinition, options?: Pick<RunOptions, 'cwd'>): Promise<OpenJob>;
-  /** The same for the jobs of a job file. Each job comes after those that it needs. */
+  /** Submits the jobs of a job file. Each job comes after those that it needs. */
   runFile(file: string): Promise<Job[]>;
   /** Job files that run at the times of a cron expression, for this client's key (docs/jobs/schedules.md). `tenant` is for admins. */
   readonly schedules: {
     /**
-     * Uploads the file's inputs once. Its `notify` applies, and the default `timeZone` is this machine's. `warnings` include those of packing.
+     * Uploads the file's inputs once. Its `notify` applies, and the default `timeZone` is this machine's. `warnings` include those of
+     * packing.
      *
      * @throws GridError BAD_REQUEST with the option in `path`, CONFLICT for a name that exists, and what `runFile` throws
      */
@@ -76,7 +80,9 @@ export interface Client extends Fleet, Deployments {
     get(name: string, tenant?: string): Promise<ScheduleDetail>;
     /** Changes its times or rules, and keeps its jobs, files and key. @throws GridError BAD_REQUEST with the option in `path` */
     set(name: string, change: ScheduleChange, tenant?: string): Promise<ScheduleSummary>;
-    /** Starts a run now, also while paused, and returns its jobs. @throws GridError CONFLICT if it is refused, or may not overlap the last */
+    /**
+     * Starts a run now, also while paused, and returns its jobs. @throws GridError CONFLICT if it is refused, or may not overlap the last
+     */
     run(name: string, tenant?: string): Promise<Job[]>;
     /** Due times get no run until `resume`. A run that has started continues. */
     pause(name: string, tenant?: string): Promise<ScheduleSummary>;
@@ -104,11 +110,13 @@ export interface Client extends Fleet, Deployments {
   readonly jobs: {
     /** Newest first. */
     list(options?: JobFilter): Promise<JobSummary[]>;
-    /** By id, id prefix or name. A name selects your newest job, or else a colleague's, whom `warnings` names. @throws GridError NOT_FOUND */
+    /**
+     * By id, id prefix or name. A name selects your newest job, or else a colleague's, whom `warnings` names. @throws GridError NOT_FOUND
+     */
     get(id: string): Promise<Job>;
     /** Cancels the jobs with these full ids. The outcomes are in their order, and a refusal affects no other job. */
     cancel(ids: readonly string[]): Promise<PromiseSettledResult<JobSummary>[]>;
-    /** The same for `Job.retry`. */
+    /** Calls `Job.retry` for several jobs. */
     retry(ids: readonly string[], options?: Omit<RetryOptions, 'id' | 'out'>): Promise<PromiseSettledResult<Job>[]>;
   };
   /** Orders to erase data from machines, and their confirmations. That of a job has the job's id. @throws GridError NOT_FOUND */
@@ -119,7 +127,10 @@ export interface Client extends Fleet, Deployments {
     /** Waits for the machines that are connected and can confirm. `waiting` and `unable` count the others. */
     wait(id: string, options?: { readonly signal?: AbortSignal }): Promise<ErasureDetail>;
   };
-  /** What the grid has built for the `environment` of jobs. Each method takes an id, an id prefix, or a job's id or name. @throws GridError NOT_FOUND */
+  /**
+   * What the grid has built for the `environment` of jobs. Each method takes an id, an id prefix, or a job's id or name. @throws GridError
+   * NOT_FOUND
+   */
   readonly environments: {
     /** The most recently used come first. */
     list(): Promise<EnvironmentSummary[]>;

@@ -18,7 +18,10 @@ import { isGenerator, type PartSink, withParts } from './deployments/handler-par
 
 /** The cluster's entities and timers on a single node with one partition, stored in memory. */
 
-/** The argument of an entity's `start`. Its saved state and its timers outlive passivation and crashes, and in a deployment also the process. */
+/**
+ * The argument of an entity's `start`. Its saved state and its timers outlive passivation and crashes, and in a deployment also the
+ * process.
+ */
 export interface Entity<State> {
   readonly id: string;
   /** A copy of what was last saved before this start; undefined at first. */
@@ -26,14 +29,18 @@ export interface Entity<State> {
   /** Stores a structured clone of the state. */
   save(state: State): Promise<void>;
   /**
-   * Sets or replaces the timer of this name. When it is due, the entity is started if necessary and gets the ask `timerDue`, which is retried
-   * if its handler fails. With `repeat`, it is due again `inMs` after each of its turns, also a failed one, until it is cancelled or replaced.
+   * Sets or replaces the timer of this name. When it is due, the entity is started if necessary and gets the ask `timerDue`, which is
+   * retried if its handler fails. With `repeat`, it is due again `inMs` after each of its turns, also a failed one, until it is cancelled
+   * or replaced.
    *
    * @throws {RangeError} if the protocol lacks `timerDue: ask<TimerDue>()`, or the timer would repeat within 100 ms
    */
   setTimer(name: string, inMs: number, options?: { readonly repeat?: boolean }): Promise<void>;
   cancelTimer(name: string): Promise<void>;
-  /** Removes its state and its timers; `save` and `setTimer` throw afterwards. Its next message, also a queued one, starts it without a state. */
+  /**
+   * Removes its state and its timers; `save` and `setTimer` throw afterwards. Its next message, also a queued one, starts it without a
+   * state.
+   */
   delete(): Promise<void>;
   /**
    * The entity with this protocol and id, which may be of another kind. An ask that would make entities wait for each other is refused with
@@ -141,7 +148,7 @@ function refOf<P extends Protocol>({ kinds: hosts, asks }: EntityDirectory, mess
       return entities.tell(id, kinds[message] ?? '', payload);
     },
     ask(message, payload, timeoutMs) {
-      // As in a deployment, so that local tests find it.
+      // A deployment refuses an ask after a tell, so local tests must fail in the same way.
       if (from?.told?.has(path) === true) return Promise.reject(askAfterTell(path, kinds[message] ?? ''));
       const cycle = from === null ? null : asks.add(from.name, path);
       if (cycle !== null) return Promise.reject(new Refusal('ASK_CYCLE', cycle));

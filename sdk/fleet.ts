@@ -25,18 +25,18 @@ export interface Fleet {
     add(name: string, devices: readonly string[]): Promise<void>;
     /** A device that is left in no pool gets the work of every tenant that is bound to none. */
     remove(name: string, devices: readonly string[]): Promise<void>;
-    /** Its devices and tenants keep its name, which admits nobody. */
+    /** Deletes a pool. Its devices and tenants keep its name, which admits nobody. */
     delete(name: string): Promise<void>;
   };
   readonly devices: {
     list(): Promise<DeviceSummary[]>;
-    /** Its CPU load and memory use since it connected, for at most a day. It needs an admin key. */
+    /** A device's CPU load and memory use since it connected, for at most a day. It needs an admin key. */
     resources(device: string): Promise<ResourceUse>;
     /** Renames a device, replaces its pools, or grants or withdraws its trust. A trusted device can receive the secrets of tenants. */
     set(device: string, change: DeviceChange): Promise<DeviceSummary>;
   };
   readonly tenants: {
-    /** It needs an admin key. */
+    /** Lists the tenants. Needs an admin key. */
     list(): Promise<TenantSummary[]>;
     /** Changes what `change` names, and creates the tenant if it does not exist. An empty list of `pools` ends its binding. */
     set(name: string, change: PolicyChange): Promise<TenantSummary>;

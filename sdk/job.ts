@@ -39,7 +39,7 @@ export interface ShardResult {
   readonly entered?: true;
   /** Why it has no output; null if `ok`. */
   readonly error: string | null;
-  /** The same as fields: the cause, and the signal, limit or item. Absent if no attempt has failed, or if `ok`. */
+  /** The failure as structured fields: the cause, and the signal, limit or item. Absent if no attempt has failed, or if `ok`. */
   readonly failure?: ShardFailure;
   /**
    * Its standard output, checked against the accepted SHA-256.
@@ -47,7 +47,7 @@ export interface ShardResult {
    * @throws GridError CONFLICT unless `ok`; BAD_REQUEST if the job declares `outputs`, which `Job.download` fetches; HASH_MISMATCH
    */
   bytes(): Promise<Uint8Array>;
-  /** The same as UTF-8. */
+  /** The output, decoded as UTF-8. */
   text(): Promise<string>;
 }
 
@@ -71,7 +71,8 @@ export interface Job {
   readonly warnings: readonly string[];
   /**
    * Waits for the job's end, and says what its shards looked for that exists only on this machine. A warning has probably changed a result
-   * or caused a failure. Unless it is called first, `results`, `stream`, `download` and `table` emit the warnings with `process.emitWarning`.
+   * or caused a failure. Unless it is called first, `results`, `stream`, `download` and `table` emit the warnings with
+   * `process.emitWarning`.
    */
   missed(options?: Abortable): Promise<{ readonly warnings: readonly string[]; readonly notes: readonly string[] }>;
   status(): Promise<JobSummary>;
@@ -133,7 +134,8 @@ export interface Job {
   /** The CPU and memory use over time of each running attempt of a command's shard. */
   resources(shard: number): Promise<AttemptResourceUse[]>;
   /**
-   * Runs a job that failed or was cancelled again, as a new job. Its `warnings` say if the files in `cwd` differ from those that it runs with.
+   * Runs a job that failed or was cancelled again, as a new job. Its `warnings` say if the files in `cwd` differ from those that it runs
+   * with.
    *
    * @throws GridError CONFLICT for a job in another state; BAD_REQUEST if `update` does not find the job's files in `cwd`
    */

@@ -8,7 +8,7 @@ export interface OpenJobDefinition extends Omit<JobDefinition, 'shards' | 'from'
 }
 
 export interface NewShard {
-  /** Its standard input. */
+  /** The shard's standard input. */
   readonly input?: string | Uint8Array;
   /** Files in its working directory, by relative path. A file that many shards have is sent once to each machine. */
   readonly files?: Readonly<Record<string, Uint8Array>>;

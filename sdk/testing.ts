@@ -1,6 +1,6 @@
 /**
- * Runs a module's entities in virtual time, with the code that runs them on the grid (docs/programs/durable-actors.md). It runs under Node 20
- * and newer.
+ * Runs a module's entities in virtual time, with the code that runs them on the grid (docs/programs/durable-actors.md). It runs under Node
+ * 20 and newer.
  *
  * This file has the types. The code is in bin/testing.ts, because it needs the coordinator's actors, which the SDK may not import.
  *
@@ -20,7 +20,7 @@ export interface TestVersionOptions extends Pick<DeployOptions, 'retryForSeconds
 }
 
 export interface TestDeploymentOptions extends TestVersionOptions {
-  /** Of `context.random()`. Default: 1. */
+  /** The seed of `context.random()`. Default: 1. */
   readonly seed?: number;
   /** Gets what the grid would log of crashes and trials. Default: it is printed to standard error. */
   readonly log?: (text: string) => void;

@@ -52,18 +52,19 @@ export interface AppendMethods {
    */
   appendShards(job: string, epoch: number, shards: readonly AppendedShard[]): Promise<number | null>;
   /**
-   * Appends the shard and leases it to the device, in one commit. It does not check `maxParallel`, so all earlier shards must have finished.
-   * Null if it has written nothing: at another epoch, if `appendShards` would not add the shard, if the job does not run, has shards that
-   * were never leased, or needs more than one vote of any machine, if its tenant has a quota, and between a failover and the next claim.
+   * Appends the shard and leases it to the device, in one commit. It does not check `maxParallel`, so all earlier shards must have
+   * finished. Null if it has written nothing: at another epoch, if `appendShards` would not add the shard, if the job does not run, has
+   * shards that were never leased, or needs more than one vote of any machine, if its tenant has a quota, and between a failover and the
+   * next claim.
    */
   appendLeased(append: SingleAppend, device: string, at: number): Promise<Lease | null>;
   /** Writes the number of its shards into the job's spec. Returns false if it has another number or has ended. Idempotent. */
   closeJob(job: string, epoch: number, shards: number): Promise<boolean>;
-  /** Those of these shards that exist, in index order. */
+  /** The given shards that exist, in index order. */
   appendedShards(job: string, indexes: readonly number[]): Promise<readonly AppendedShard[]>;
-  /** The same without reading their inputs. */
+  /** The input digests of the given shards, without reading their inputs. */
   appendedDigests(job: string, indexes: readonly number[]): Promise<ReadonlyMap<number, string>>;
-  /** One page of those of these shards that have finished, in index order. */
+  /** One page of the given shards that have finished, in index order. */
   shardOutcomes(job: string, indexes: readonly number[]): Promise<readonly ShardOutcome[]>;
 }
 

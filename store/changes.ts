@@ -98,7 +98,7 @@ type Operation =
       readonly failShardAt?: number;
       /** The failure is doubted, so it does not fail the shard. With this many failures, the shard is not leased before a ruling. */
       readonly deferShardAt?: number;
-      /** Its run time at its last checkpoint, if the job's owner has seen that. */
+      /** The attempt's run time at its last checkpoint, if the job's owner has seen that. */
       readonly checkpointMs?: number | undefined;
       /**
        * Revises the end of an attempt whose shard still waits for more memory: with `nextLimitMiB`, or with the state `failed`, which uses

@@ -22,7 +22,7 @@ export interface Candidate {
   readonly again?: boolean;
   /** All attempts of the shard run on one machine class; absent if any machines may check each other. */
   readonly classBy?: ClassBy;
-  /** Its lease would be a copy of this attempt. `wanted` is then 0 if the job has reached its `maxParallel`. */
+  /** The shard's lease would be a copy of this attempt. `wanted` is then 0 if the job has reached its `maxParallel`. */
   readonly copyOf?: number;
   /** The shard's own memory limit. */
   readonly memoryMiB?: number;

@@ -6,8 +6,8 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 /**
  * Deployments, and the state, messages and timers of their entities (decision 0063).
  *
- * One actor owns a deployment. Each of its commits replaces the deployment's stamp, and each of its reads and writes names the stamp that it
- * expects. So it notices another owner, and also a failover that has lost its last commits.
+ * One actor owns a deployment. Each of its commits replaces the deployment's stamp, and each of its reads and writes names the stamp that
+ * it expects. So it notices another owner, and also a failover that has lost its last commits.
  */
 
 export interface VersionRow {
@@ -68,12 +68,12 @@ export interface EntityChange extends Omit<EntityRow, 'stateBytes'> {
 
 /** A message in a mailbox, unless it has `dueAt` or `error`. */
 export interface MessageRow extends EntityName {
-  /** Unique in the deployment. A mailbox is read in the order of these. */
+  /** Unique in the deployment. A mailbox is read in the order of these numbers. */
   readonly number: number;
   readonly message: string;
   readonly payload: string;
   readonly crashes: number;
-  /** The name of the timer that sends it, and its time while it has not fired. */
+  /** The name of the timer that sends the message, and its due time while it has not fired. */
   readonly timer: string | null;
   readonly dueAt: number | null;
   /** The period of a timer that repeats. */
@@ -148,7 +148,7 @@ export const STATE_PAGE_BYTES = 4 * 1024 * 1024;
 
 /** The methods with an `Ownership` throw StaleEpoch unless the deployment has its stamp. Writes also need its epoch. */
 export interface DeploymentMethods {
-  /** It gets the default limits. Does nothing if the deployment exists. */
+  /** Creates a deployment with the default limits. Does nothing if the deployment exists. */
   createDeployment(row: Pick<DeploymentRow, 'id' | 'tenant' | 'name'>, epoch: number): Promise<void>;
   /** Gives the deployment this stamp, whatever it had. Null if it does not exist. */
   claimDeployment(owner: Ownership): Promise<DeploymentRow | null>;
@@ -166,7 +166,9 @@ export interface DeploymentMethods {
   sampleEntities(deployment: string, kinds: readonly string[], each: number): Promise<readonly EntityName[]>;
   /** The distinct names of the queued messages and the timers, in order. */
   messageNames(deployment: string): Promise<Trial['messages']>;
-  /** The timers, fired or not, of those entities that have more than `moreThan` and at least one. Those that were set aside do not count. */
+  /**
+   * The timers, fired or not, of those entities that have more than `moreThan` and at least one. Those that were set aside do not count.
+   */
   timerNames(
     owner: Ownership,
     entities: readonly (EntityName & { readonly moreThan: number })[],
@@ -179,14 +181,14 @@ export interface DeploymentMethods {
   ): Promise<{ readonly calls: readonly CallRow[]; readonly revoked: readonly string[] }>;
   /** Deletes at most `limit` calls from before this time, and returns their number. */
   pruneCalls(deployment: string, before: number, limit: number): Promise<number>;
-  /** Its owner passes an `Ownership`. */
+  /** The coordinator that owns the deployment passes an `Ownership`. */
   deploymentMessages(of: Ownership | string, query: MessageQuery): Promise<readonly MessageRow[]>;
 
   findDeployment(id: string): Promise<ListedDeployment | null>;
   /** By tenant and name. Null: of all tenants. */
   listDeployments(tenant: string | null): Promise<readonly ListedDeployment[]>;
   deploymentsIn(partitions: readonly number[]): Promise<readonly string[]>;
-  /** Those that have not fired. */
+  /** Counts the timers that have not fired. */
   countTimers(deployment: string): Promise<number>;
   /** By kind and id. */
   listEntities(deployment: string, query: EntityQuery): Promise<readonly EntityRow[]>;

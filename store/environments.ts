@@ -15,7 +15,7 @@ export interface EnvironmentMethods {
   /** Records the result, unless the row is gone or belongs to another build. The row then keeps the archive from the sweep. */
   completeEnvironment(id: string, build: string, built: BuiltEnvironment, builder: string): Promise<void>;
   findEnvironment(id: string): Promise<EnvironmentRow | null>;
-  /** Of one tenant, or with null of all. The most recently used come first. */
+  /** Lists the environments of one tenant, or of all tenants for null. The most recently used come first. */
   listEnvironments(tenant: string | null): Promise<readonly EnvironmentRow[]>;
   /** Deletes the row if it belongs to this build. */
   deleteEnvironment(id: string, build: string): Promise<void>;

@@ -10,7 +10,7 @@ export interface ErasureFilter {
   readonly id?: string | undefined;
   readonly tenant?: string | undefined;
   readonly device?: string | undefined;
-  /** Only those that a device, or the given one, has not confirmed. */
+  /** Only the erasures that a device, or the given one, has not confirmed. */
   readonly open?: boolean | undefined;
   readonly limit: number;
 }

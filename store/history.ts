@@ -26,7 +26,7 @@ export interface GrownShard {
   readonly index: number;
   readonly memoryMiB: number;
   readonly isWaiting: boolean;
-  /** Of its last attempt that was released or has failed. */
+  /** The fence of the shard's last attempt that was released or has failed. */
   readonly fence: Fence;
 }
 

@@ -72,7 +72,7 @@ export interface JobListQuery {
 export interface JobListMethods {
   /** Newest first, without the jobs of deployments. `at`: the wall clock, ms. */
   listJobs(query: JobListQuery, at: number): Promise<readonly ListedJob[]>;
-  /** The names of those of the jobs that exist, by id. A null tenant means all. */
+  /** The names of the given jobs that exist, by id. A null tenant means all. */
   jobNames(ids: readonly string[], tenant: string | null): Promise<ReadonlyMap<string, string>>;
 }
 

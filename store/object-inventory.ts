@@ -6,7 +6,7 @@ export interface ObjectInventoryMethods {
   /** A page of the recorded objects, in the order of their hashes. `after` is the last hash of the previous page, or ''. */
   recordedObjects(after: string, limit: number): Promise<readonly ObjectRef[]>;
   /**
-   * Those of the hashes that something refers to, each with its known users, such as `job ID`, `file ID` and `model NAME`. It scans all
+   * The given hashes that something refers to, each with its known users, such as `job ID`, `file ID` and `model NAME`. It scans all
    * references, so ask once for many hashes.
    */
   objectUsers(hashes: readonly string[]): Promise<ReadonlyMap<string, readonly string[]>>;

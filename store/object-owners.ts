@@ -4,6 +4,6 @@ import type { ObjectRef } from '#contract/primitives.ts';
 export interface ObjectOwnerMethods {
   /** Makes the tenant an owner of the objects and, like `recordObjects`, protects them from the sweep. Idempotent. */
   grantObjects(tenant: string, objects: readonly ObjectRef[], at: number): Promise<void>;
-  /** Those of the hashes that the tenant owns. Their bytes may still be missing. */
+  /** The given hashes that the tenant owns. Their bytes may still be missing. */
   ownedObjects(tenant: string, hashes: readonly string[]): Promise<ReadonlySet<string>>;
 }

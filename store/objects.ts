@@ -18,7 +18,7 @@ export const SINGLE_USER_TIME = 0;
 export interface Unwanted {
   /** Wall clock, ms. An object that was needed at this time or later is kept. */
   readonly before: number;
-  /** Also those of deleted jobs, however recent, unless something has needed them after their job. */
+  /** Includes the objects of deleted jobs, however recent, unless something has needed them after their job. */
   readonly withReleased?: boolean | undefined;
   readonly among: readonly string[];
 }
@@ -33,7 +33,7 @@ export interface Unwanted {
 export interface ObjectMethods {
   /** Marks the objects as needed now. They are stored already, or about to be. */
   recordObjects(objects: readonly ObjectRef[], at: number): Promise<void>;
-  /** Those of the hashes that have a row. */
+  /** The given hashes that have a row. */
   objectsWithRows(hashes: readonly string[]): Promise<ReadonlySet<string>>;
   /** Adds rows, marked as needed now, for stored objects that have none. Returns the number of rows added. */
   adoptObjects(objects: readonly ObjectRef[], at: number): Promise<number>;

@@ -5,7 +5,7 @@ export interface UnfinishedJob extends Pick<JobRow, 'id' | 'partition' | 'state'
 }
 
 export type LeasedAttempt = Pick<AttemptRow, 'fence' | 'job' | 'device'> & {
-  /** Its job is a session, and its device is absent. */
+  /** The attempt's job is a session, and its device is absent. */
   readonly awaitsDevice?: boolean;
 };
 

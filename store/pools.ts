@@ -32,7 +32,7 @@ export interface SettingsChange {
 export interface Autoscaler extends AutoscalerReport, Pick<PoolScale, 'requested' | 'machines'> {
   readonly startedAt: number;
   readonly seenAt: number;
-  /** The last device that it has started. The next is expected to be like it. */
+  /** The last device that the autoscaler has started. The next is expected to be like it. */
   readonly sample?: string | undefined;
   /** By connected device: the jobs that have waited ever since it was first seen. Null once it has worked. */
   readonly unused: Readonly<Record<string, { readonly since: number; readonly jobs: readonly string[] } | null>>;

@@ -20,7 +20,7 @@ export function settingsOf(spec: Program): ObjectRef | null {
   const known = settings.get(spec);
   if (known !== undefined) return known;
   const { build, run, env, stdin, outputs, okExitCodes, network, mounts, secrets } = spec;
-  // Its times do not affect a result.
+  // A worker's time limits do not affect a result.
   const worker = spec.worker && true;
   const bundles = spec.received === undefined ? spec.bundles : bundlesOf(spec);
   // The id covers every file of an environment, however its archive was compressed.
@@ -46,7 +46,9 @@ export function settingsOf(spec: Program): ObjectRef | null {
   return ref;
 }
 
-/** What votes and manifests name as the module of a job's map shards, and what devices earn reputation with. For `run` it is the settings. */
+/**
+ * What votes and manifests name as the module of a job's map shards, and what devices earn reputation with. For `run` it is the settings.
+ */
 export function programOf(spec: Program): ObjectRef {
   const program = spec.module ?? settingsOf(spec);
   if (program === null) throw new TypeError('the job has neither a module nor a command');

@@ -133,7 +133,7 @@ export interface DeviceRow {
 
 /** What the grid must remember of a device while it sleeps. Its session writes it, and the waker adds `tries` and `bar`. */
 export interface SleepNote extends Pick<Vitals, 'wake' | 'power' | 'metered' | 'paused' | 'limits'> {
-  /** One of its pools had `wake: on`. Other devices only send packets. */
+  /** One of the device's pools had `wake: on`. Other devices only send packets. */
   readonly maySleep: boolean;
   readonly wasInUse: boolean;
   /** The jobs of its suspended attempts. */

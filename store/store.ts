@@ -128,7 +128,7 @@ export interface Store
     createdAt: number;
     /** The principal of the devices that enrol with the token. Default: the token itself. */
     owner?: string;
-    /** Its devices are temporary, and come from this source. */
+    /** The token's devices are temporary, and come from this source. */
     temporary?: string | undefined;
     /** The devices that enrol with the token are trusted. */
     trusted?: boolean;
@@ -185,8 +185,8 @@ export interface Store
     failure?: JobFailure,
   ): Promise<boolean>;
   /**
-   * Replaces the spec of a queued job with one whose dependencies are resolved. If the stored spec has `each`, the job's shards are replaced
-   * too. Returns false if the job is not queued.
+   * Replaces the spec of a queued job with one whose dependencies are resolved. If the stored spec has `each`, the job's shards are
+   * replaced too. Returns false if the job is not queued.
    */
   resolveSpec(id: string, epoch: number, spec: JobSpec): Promise<boolean>;
   /** Lets the merge shard be claimed (blocked → pending). */

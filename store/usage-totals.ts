@@ -47,7 +47,7 @@ export interface DeviceWorkRow extends Amounts {
   readonly tenant: string;
   /** The key's name. */
   readonly key: string;
-  /** One of these is empty. */
+  /** Either this field or the next is empty. */
   readonly job: string;
   readonly model: string;
 }

@@ -12,7 +12,7 @@ export const MAX_SIGNING_MS = 120_000;
 
 /** A finished completion, and its device's signed statement. */
 export interface FinishedAnswer {
-  /** The id by which the client knows it. */
+  /** The id by which the client knows the completion. */
   readonly id: string;
   readonly tenant: string;
   /** The device pools of the job that sent the prompt. Its audits stay in them. */

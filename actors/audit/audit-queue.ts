@@ -14,7 +14,7 @@ const RESTS_MS = [2_000, 15_000, 60_000];
 /** A completion that waits for its audit. */
 interface Due {
   readonly answer: FinishedAnswer;
-  /** How many times no device could recompute it. */
+  /** How many times no device could recompute the completion. */
   readonly failedTries: number;
 }
 

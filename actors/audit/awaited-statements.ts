@@ -8,14 +8,15 @@ export interface AwaitedStatements {
   holdFor(id: string | undefined): void;
 }
 
-/** The completions that their clients have, and whose devices have not signed yet. A request for such a receipt waits for it. */
+/** Tracks the completions that have reached their clients but are not signed yet. A request for such a receipt waits for the signature. */
 export function awaitedStatements(context: Context<typeof AnswersProtocol>): AwaitedStatements {
   const awaited = new Set<string>();
   return {
     handlers: {
       signing({ id, generation }) {
         awaited.add(id);
-        // A termination overtakes the generation's statement, so it is queued behind it.
+        // A termination signal overtakes the generation's statement, so the actor sends itself a message, which arrives after the
+        // statement.
         context.watch(generation, () => void context.self.signingOver(id));
       },
       signingOver(id) {

@@ -57,7 +57,7 @@ export function toleranceBetween(engine: ModelEngine | null, auditor: ModelEngin
 /** What one auditor found. */
 export interface AuditorFinding extends Found {
   readonly auditor: string;
-  /** For a split replica: the devices of all its stages. It is trusted only if all of them are. */
+  /** For a split replica: the devices of all its stages. The replica is trusted only if all of these devices are. */
   readonly team?: readonly string[];
   readonly trusted: boolean;
 }
@@ -158,7 +158,7 @@ export function whyNotMore(opinions: readonly AuditorFinding[]): string {
   return against === undefined ? nobody : `one device reports: ${against.why}; ${nobody}`;
 }
 
-/** Given two opinions that agree, returns the one that most auditors share. */
+/** Returns the finding that most auditors share, if at least two agree. */
 function majority(opinions: readonly AuditorFinding[]): AuditorFinding | undefined {
   if (opinions.length < 2) return undefined;
   const right = opinions.filter((opinion) => opinion.right);

@@ -14,8 +14,8 @@ import {
 type Timer = EntityName & { readonly timer: string };
 
 /**
- * What the current round will commit. The actor changes its memory at once, and tells others only after the commit. If that fails, the actor
- * restarts from the store.
+ * What the current round will commit. The actor changes its memory at once, and tells others only after the commit. If that fails, the
+ * actor restarts from the store.
  */
 export class Changes {
   /** With the versions and limits of this round, and the size after the last commit. */
@@ -100,7 +100,7 @@ export class Changes {
     this.#pending.calls.push(call);
   }
 
-  /** It is stored with the next other change. */
+  /** Adds run time, which is stored with the next other change. */
   addUsage(seconds: number): void {
     this.#seconds += seconds;
   }
@@ -113,7 +113,7 @@ export class Changes {
   async commit(): Promise<void> {
     const { hasVersions, hasLimits, turns, entities, messages, removed, timers, deleted, ended, calls, callbacks } = this.#pending;
     this.#pending = nothing();
-    // Also a turn that stores nothing is committed, so that a coordinator which has lost the deployment answers no read.
+    // Even a turn that stores nothing is committed, so that a coordinator which has lost the deployment answers no read.
     const rows = entities.length + messages.size + removed.length + timers.size + deleted.length + ended.length + calls.length;
     if (hasVersions || hasLimits || rows > 0) {
       const stamp = `${this.#firstStamp}.${(this.#commits += 1)}`;

@@ -88,7 +88,7 @@ export class DeploymentService {
     return row;
   }
 
-  /** Resolves when the version is stored. It loads afterwards. */
+  /** Resolves when the version is stored. A worker loads the version afterwards. */
   async deploy(of: DeploymentName, version: NewVersion, by: Submitter, copyOf?: number): Promise<DeploymentSummary> {
     const { id, anyPool, retryForSeconds, skipTrial } = version;
     const { byAdmin: wasByAdmin, ...unmarked }: JobSpec = version.spec;
@@ -107,7 +107,7 @@ export class DeploymentService {
     await checkAccess(services, tenant, spec);
     await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(spec), this.#clock.wall());
     if (spec.builtEnvironment !== undefined) {
-      // It needs zstd, and `corpgrid/testing` loads this file under Node 20.
+      // Imported on demand: that module needs zstd, which Node 20 lacks, and `corpgrid/testing` loads this file under Node 20.
       const { checkEnvironment } = await import('#actors/services/environments/check-environment.ts');
       await checkEnvironment(spec.builtEnvironment, services.objects);
     }

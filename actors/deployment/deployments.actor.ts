@@ -14,7 +14,7 @@ export interface DeploymentsArgs extends Omit<DeploymentArgs, 'id' | 'epoch'> {
 /** Supervises one DeploymentActor for each deployment in this coordinator's partitions. */
 export const deploymentsActor = defineActor({
   protocol: DeploymentsProtocol,
-  // A failed commit restarts its deployment, and a database outage fails those of all.
+  // A failed commit restarts its deployment, and a database outage fails the commits of all deployments at once.
   supervise: { strategy: 'one-for-one', intensity: 10_000, periodMs: 10_000, backoff: { minMs: 50, maxMs: 2_000, jitter: 0.2 } },
   mailbox: { capacity: 65_536 },
   async start(context, args: DeploymentsArgs) {

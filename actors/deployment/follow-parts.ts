@@ -6,7 +6,7 @@ import type { PartsOrder, PartsPage } from './deployment.protocol.ts';
 const POLL_MS = 5_000;
 
 export interface FollowedCall extends Pick<PartsOrder, 'kind' | 'id' | 'key'> {
-  /** That of the last part which the listener has from an earlier request. */
+  /** The position of the last part that the listener received in an earlier request. */
   readonly position: string | undefined;
   /** Makes the call, with `key`. */
   readonly send: () => Promise<CallOutcomes>;
@@ -16,8 +16,8 @@ export interface FollowedCall extends Pick<PartsOrder, 'kind' | 'id' | 'key'> {
 }
 
 /**
- * Makes a call, and passes on the parts of its turn meanwhile. If it returns a reply, the parts since the last `restart` are exactly those of
- * the committed turn, or there are none.
+ * Makes a call, and passes on the parts of its turn meanwhile. If it returns a reply, the parts since the last `restart` are exactly those
+ * of the committed turn, or there are none.
  */
 export async function followParts(deployments: DeploymentService, of: DeploymentName, call: FollowedCall): Promise<CallOutcomes> {
   const { kind, id, key, position, listener, signal } = call;
@@ -40,7 +40,7 @@ export async function followParts(deployments: DeploymentService, of: Deployment
     at.from = first + values.length;
   }
 
-  // Not a race for each page: the pending call would keep every page in memory.
+  // Racing each poll against the pending call would keep every page in memory, so the polls run in a loop of their own.
   async function follow(): Promise<void> {
     for (let page; (page = await poll(POLL_MS)) !== null && !at.hasEnded && !signal.aborted;) take(page);
   }

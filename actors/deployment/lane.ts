@@ -45,7 +45,7 @@ export class WorkerLane {
   /** When the phase began. Monotonic, ms. */
   since: number;
   isRetired = false;
-  /** Its last report came from another process than the one before. */
+  /** The worker's last report came from a different process than the report before it. */
   wasReplaced = false;
   device: string | null = null;
   /** The tags of the idle entities in the worker's memory, by their names. */
@@ -194,13 +194,13 @@ export class WorkerLane {
     evictOldest(this.warm, MAX_WARM_ENTITIES);
   }
 
-  /** Nothing that the worker reports about the entity's current turns counts any more. */
+  /** Ignores all further reports of the worker about the entity's current turns. */
   abandon(entity: ActiveEntity): void {
     this.open.delete(entity);
     this.#sent = this.#sent.map((one) => (one === entity ? null : one));
   }
 
-  /** Its worker is gone, and the turns run again. `reason`: one of the turns of its batch has ended it. */
+  /** The lane's worker is gone, so its turns run again. `reason` is set if a turn of the batch ended the worker. */
   lost(reason: string | null): void {
     for (const entity of this.open.keys()) if (!this.#sent.includes(entity)) this.#parts.mailboxes.release(entity);
     if (reason !== null) this.#blame(this.#sent, reason);

@@ -227,7 +227,7 @@ export class Lanes {
     this.#parts.wake();
   }
 
-  /** Also ends the jobs of earlier owners. After a failure the next call does that, or the jobs' own idle time. */
+  /** Also ends the jobs of earlier owners. If that fails, the next call or the jobs' idle timeout ends them. */
   #tidy(after: Promise<void>): void {
     const { services, id } = this.#parts.args;
     const isUsed = (job: string): boolean => [...this.#lanes].some((lane) => lane.job.id === job);

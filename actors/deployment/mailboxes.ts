@@ -17,7 +17,7 @@ export const MAX_QUEUED = 100_000;
 export const MAX_QUEUED_BYTES = 128 * MIB;
 
 export interface Message extends Delivery {
-  /** The same for every run of its turn, also after a restart. The keys of the turn's asks are derived from it. */
+  /** Identical for every run of the message's turn, also after a restart. The keys of the turn's asks are derived from it. */
   readonly turnId: string;
   /** A tell or a timer is stored until its turn is committed. */
   row: MessageRow | null;
@@ -36,9 +36,9 @@ export interface ActiveEntity extends EntityName {
   inFlight: number;
   /** Monotonic, ms. In the future during the backoff after a crash. */
   readyAt: number;
-  /** It may have ended a worker, so its next turn runs alone. */
+  /** The entity may have crashed a worker, so its next turn runs alone. */
   isSuspect: boolean;
-  /** Its open turn was lost between two shards, so the next one gets a shard that waits for it. */
+  /** The entity's open turn was lost between two shards, so its next turn gets a shard that waits until the turn ends. */
   runsToEnd: boolean;
 }
 
@@ -62,7 +62,10 @@ export class Mailboxes {
     return this.#active.get(nameOf(entity));
   }
 
-  /** Whether these fit into a share of the deployment's limits. Calls and timers may fill half, which leaves room for the tells of their turns. */
+  /**
+   * Whether these fit into a share of the deployment's limits. Calls and timers may fill half, which leaves room for the tells of their
+   * turns.
+   */
   hasRoom(share: number, messages: number, bytes: number): boolean {
     return this.queued + messages <= share * MAX_QUEUED && this.#bytes + bytes <= share * MAX_QUEUED_BYTES;
   }

@@ -11,7 +11,7 @@ import { storableText } from '#store/rules/storable-text.ts';
  */
 
 export const BACKOFF = { minMs: 200, maxMs: 10_000 };
-/** These apply if the version names no retry time. */
+/** The following defaults apply if the version names no retry time. */
 const TELL_TRIES = 5;
 const TIMER_RETRY_SECONDS = 3_600;
 

@@ -7,10 +7,12 @@ import type { DeploymentParts } from './deployment-parts.ts';
 import type { RetryPosition } from './deployment.protocol.ts';
 import { nameOf } from './mailboxes.ts';
 
-/** Moves stored messages into the mailboxes: those that were queued before a restart, timers that are due, and those that were set aside. */
+/**
+ * Moves stored messages into the mailboxes: those that were queued before a restart, timers that are due, and those that were set aside.
+ */
 
 const PAGE = 1_000;
-/** Unlike the mailboxes, these have no limit on the size of their payloads together. */
+/** Unlike the mailboxes, messages that were set aside have no limit on their total size. */
 const SET_ASIDE_PAGE = 200;
 
 export async function loadMailboxes({ args, changes, mailboxes }: DeploymentParts): Promise<void> {

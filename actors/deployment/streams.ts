@@ -5,7 +5,7 @@ import type { Context, Timer } from '#runtime/actor/actor.ts';
 
 import type { PartsOrder, PartsPage } from './deployment.protocol.ts';
 
-/** The newest parts of one stream are kept up to this size, and those of all up to the second. */
+/** The newest parts of one stream are kept up to this size, and the parts of all streams up to `ALL_KEPT_BYTES`. */
 const KEPT_BYTES = 2 * MIB;
 const ALL_KEPT_BYTES = 64 * MIB;
 /** A stream is forgotten this long after its last listener. A client that reconnects sooner misses nothing. */

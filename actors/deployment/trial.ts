@@ -3,7 +3,7 @@ import { currentVersion } from '#store/deployments.ts';
 
 import type { DeploymentParts } from './deployment-parts.ts';
 
-/** Of each kind, this many of the oldest states and as many of the newest, as far as one page of states holds them. */
+/** The trial samples this many of each kind's oldest states and as many of its newest, as far as they fit into one page. */
 const SAMPLED_AT_EACH_END = 10;
 
 /** What the next version is tried on. Kinds that the current version has already dropped do not count. It reads beside the rounds. */

@@ -14,7 +14,7 @@ import { type ActiveEntity, type Message, nameOf } from './mailboxes.ts';
 import { afterCrash, BACKOFF } from './retries.ts';
 
 const MAX_CRASHING_ENTITIES = 10_000;
-/** Answers that a worker has are kept for another run of the turn up to this size. The store has the others. */
+/** Answers that a worker has received stay in memory up to this size, in case the turn runs again. The rest are read from the store. */
 const KEPT_ANSWER_LENGTH = 1024 * 1024;
 
 type Crash = Extract<Outcome, { type: 'crash' }>;
@@ -167,7 +167,7 @@ export class Turns {
     }
   }
 
-  /** A timer that has fired is never behind another message in a shard, so no worker has these. */
+  /** A timer that has fired is never behind another message in a shard, so no worker has received the dropped timers. */
   #dropFired(entity: ActiveEntity, isDropped: (timer: string) => boolean): void {
     const { changes, mailboxes } = this.#parts;
     for (let at = entity.queue.length - 1; at >= 0; at--) {

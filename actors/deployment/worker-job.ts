@@ -52,7 +52,7 @@ export class WorkerJob {
   shards = 0;
   /** The batches and reports that are stored with its shards. */
   bytes = 0;
-  /** The hashes of those that are in the object store. */
+  /** The hashes of the job's inputs and outputs that are in the object store. */
   readonly objects: string[] = [];
   readonly #parts: DeploymentParts;
   readonly #spec: JobSpec;

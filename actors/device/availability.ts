@@ -112,7 +112,8 @@ export class Availability {
     const { args, id, status, downlink, inference } = this.#parts;
     const on = status.mustDrain || this.update.drains;
     if (status.draining.on && !on) status.condition.becameAvailable();
-    // An order without a grace period would cancel that of an admin's drain. The agent applies the earlier of two.
+    // An order without a grace period would cancel the grace period of an admin's drain. Given two deadlines, the agent applies the
+    // earlier.
     downlink.send(status.draining.set(on, graceSeconds ?? (status.mustDrain ? MAX_GRACE_SECONDS : undefined)));
     inference.availabilityChanged();
     args.placement().hold({ ...id, why: 'draining', on });

@@ -48,7 +48,10 @@ export class Condition {
     return this.#tooHot || isWantedBack(this.#vitals);
   }
 
-  /** Only a machine that is drained, reclaimed by its user, newly limited or out of disk space may release work without a failure being counted. */
+  /**
+   * Only a machine that is drained, reclaimed by its user, newly limited or out of disk space may release work without a failure being
+   * counted.
+   */
   get mayRelease(): boolean {
     return this.#draining.on || this.wantedBack || isDiskFull(this.#vitals) || this.#now() < this.#excusedUntil;
   }
@@ -62,7 +65,7 @@ export class Condition {
     return modelBarOf(this.#vitals);
   }
 
-  /** Its user has paused the agent, and may resume it at any time. */
+  /** The machine's user has paused the agent, and may resume it at any time. */
   get isPausedByUser(): boolean {
     return this.paused && this.#vitals.outsideHours !== true && !this.#draining.on;
   }

@@ -12,7 +12,7 @@ export function scopeErasureId(device: string, scope: DataScope, at: number): st
   return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(12, 15)}-8${hex.slice(15, 18)}-${hex.slice(18, 30)}`;
 }
 
-/** Data of an unknown tenant may stay only where that of every tenant may. */
+/** Data of an unknown tenant may stay only where every tenant's data is allowed. */
 function mayKeep(membership: Membership, scope: DataScope): boolean {
   if (scope.tenant !== UNKNOWN_SCOPE.tenant) return mayHave(membership, scope);
   return membership.pools.length === 0 && membership.rules.bound.size === 0;
@@ -53,7 +53,7 @@ export class DeviceErasures {
     }
   }
 
-  /** Sends those of the device's open orders that are due. */
+  /** Sends the device's open erasure orders that are due. */
   offer(open: readonly EraseOrder[]): void {
     const now = this.#options.now();
     const orders = open.filter(({ id }) => now - (this.#sent.get(id) ?? -Infinity) >= REPEAT_MS);

@@ -30,7 +30,7 @@ export function deviceExecs({ context, args, status, downlink }: Omit<InferenceP
     downlink.send({ type: 'exec', request, order });
   }
 
-  /** A session has one tunnel, and ends with it. A second client ends it too. */
+  /** A session has one tunnel, and ends with it. The session also ends if a second client attaches. */
   function attach(session: string, client: TunnelRef): void {
     const close = (): void => ask({ session, step: { action: 'close' } }, { resolve: () => undefined });
     if (tunnels.has(session) || !status.features.has(TUNNELS)) return close();

@@ -129,7 +129,7 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     lastSeenAt: row.lastSeenAt,
     enrolledAt: row.enrolledAt,
     trusted: row.trusted,
-    // These come last, because V8 adds each field after a spread with a separate runtime call.
+    // The optional fields come last, because V8 adds each field after a spread with a separate runtime call.
     ...(session.drained ? { drained: true } : {}),
     ...(paused && (outsideHours === true ? { outsideHours: paused } : { paused })),
     ...(limits && { limits }),

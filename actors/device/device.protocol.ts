@@ -57,7 +57,7 @@ export interface VoteOutcome {
 export const DeviceProtocol = protocol('device', {
   /** From placement: these leases occupy slots or queues of the device. The job sends their commands later. */
   leased: tell<readonly GrantedLease[]>(),
-  /** From placement: takes back those of these queued attempts that have not started. */
+  /** From placement: takes back these queued attempts, unless they have started. */
   reclaim: tell<readonly Fence[]>(),
   /** From placement, for an agent with the feature `displacements`. The attempts of the same jobs that have not started are taken back. */
   displace: tell<DisplaceOrder>(),
@@ -75,7 +75,7 @@ export const DeviceProtocol = protocol('device', {
   /** From the job, before the attempt's command: it is the lease of a worker, if the agent has that feature. */
   leaseWorker: tell<Fence>(),
   callWorker: tell<Omit<CallMessage, 'type'>>(),
-  /** Those of these attempts that are leases of workers end after their current call, or after their first. */
+  /** Ends the worker leases among these attempts after their current call, or after their first if they have had none. */
   endLeases: tell<readonly Fence[]>(),
   endSession: tell<Fence>(),
   stopAttempt: tell<StopOrder>(),
@@ -125,7 +125,7 @@ export const DeviceProtocol = protocol('device', {
   routeStage: ask<StageClaim & { route: number; next: DeviceRef; stages: readonly RouteStage[] }, boolean>(),
   /** To the head: its route is broken, so its generations wait. */
   holdStage: tell<StageClaim>(),
-  /** Ends the claim. It also applies to an orphan. */
+  /** Ends a pipeline's claim on a stage. Also releases a stage that belongs to no pipeline. */
   releaseStage: tell<StageClaim & { keepsWeights: boolean }>(),
   /** The reply to the event `evict`: the pipeline of this model is busy. */
   keepStage: tell<string>(),
@@ -167,15 +167,17 @@ export const DeviceProtocol = protocol('device', {
   /** From a restarted job: leases of this device for which the store has no vote. */
   recall: tell<readonly Fence[]>(),
   drain: tell<{ on: boolean; graceSeconds: number }>(),
-  /** An admin has changed the device or the pools. The reply comes when it has been told to stop the work that it may no longer have. */
+  /**
+   * An admin has changed the device or the pools. The reply comes when the agent has been told to stop the work that it may no longer have.
+   */
   assigned: ask<PoolAssignment>(),
   /** False: another update is in progress. */
   update: ask<UpdateOrder, boolean>(),
-  /** Its agent sends a wake packet to another machine. */
+  /** Tells the device's agent to send a wake packet to another machine. */
   wake: tell<WakeOrder>(),
   revoke: tell(),
   summary: ask<void, DeviceSummary>(),
-  /** Of an attempt, or for null of the whole machine. Null if the attempt has no samples. */
+  /** The resource use of an attempt, or for null of the whole machine. Null if the attempt has no samples. */
   resources: ask<Fence | null, ResourceUse | null>(),
 });
 // An interface and not a type alias, because the refs of actors refer to each other, which only interfaces allow.

@@ -7,7 +7,7 @@ import { type DeviceSettings, FIRST_STAMP, type PoolSnapshot } from '#store/pool
 
 /** What an admin has decided for one device. */
 export interface PoolAssignment {
-  /** Undefined if they are still those with which the device enrolled. */
+  /** Undefined if the settings are still those with which the device enrolled. */
   readonly settings: DeviceSettings | undefined;
   readonly rules: PoolRules;
 }

@@ -2,13 +2,16 @@ import { type ResourceSample, SAMPLE_EVERY_MS } from '#contract/agent/attempt-re
 import type { ResourceUse } from '#contract/api/history.ts';
 
 const MAX_POINTS = 180;
-/** At this step the points cover a day. Older ones are then dropped. */
+/** At this step the points cover a day. Older points are then dropped. */
 const MAX_STEP_MS = 256 * SAMPLE_EVERY_MS;
 
-/** Samples in constant memory: a point sums up those of one step, and the step doubles whenever the series is full. */
+/** Samples in constant memory: a point summarizes the samples of one step, and the step doubles whenever the series is full. */
 export class ResourceSeries {
   #stepMs = SAMPLE_EVERY_MS / 2;
-  /** Four numbers for each point: its last time, the sum and the number of its CPU readings, and its peak memory. Objects would take three times the memory. */
+  /**
+   * Four numbers for each point: its last time, the sum and the number of its CPU readings, and its peak memory. Objects would take three
+   * times the memory.
+   */
   #points: number[] = [];
 
   add(at: number, { cores, memoryBytes }: ResourceSample): void {

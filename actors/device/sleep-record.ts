@@ -5,7 +5,7 @@ import type { DeviceParts } from './device-parts.ts';
 /** Keeps a device's stored sleep note current, because a machine falls asleep without notice, perhaps while no coordinator runs. */
 export class SleepRecord {
   readonly #parts: DeviceParts;
-  /** As JSON. Null after a failed write, which the next heartbeat repeats. */
+  /** The last written record, as JSON. Null after a failed write, which the next heartbeat repeats. */
   #stored: string | undefined | null;
   #writing: Promise<unknown> = Promise.resolve();
   #isWorking = false;
@@ -26,7 +26,10 @@ export class SleepRecord {
     this.#write({ wake, power, metered, ...own, maySleep, wasInUse: owner === 'present' && paused === undefined, jobs });
   }
 
-  /** A working machine stays awake, so it was lost. One whose agent has stopped may be switched off, and a packet would switch it on. */
+  /**
+   * A machine that was working cannot have gone to sleep. A machine whose agent has stopped may be switched off, and a wake packet would
+   * switch it on. Neither is recorded as asleep.
+   */
   closed(hasAgentStopped: boolean): void {
     if (hasAgentStopped || this.#isWorking) this.#write(undefined);
   }

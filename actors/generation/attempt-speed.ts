@@ -26,7 +26,7 @@ export class AttemptSpeed {
     this.#valuesAt = at;
   }
 
-  /** For routing. An agent that holds tokens back only moves time from one part to the other. */
+  /** The timing by which the pool routes requests. An agent that holds tokens back only moves time between reading and generating. */
   get timing(): AttemptTiming | undefined {
     if (this.#valuesAt !== null) return { readMs: this.#valuesAt - this.#startedAt, writeMs: 0, tokens: 0 };
     if (this.#first === null || this.#last === null) return undefined;

@@ -31,7 +31,7 @@ export interface GenerationArgs {
   readonly modelScopes?: readonly string[] | undefined;
   /** For a fallback: the limits of the model that the client named. */
   readonly deviceLimits?: DeviceLimits | undefined;
-  /** It ends as soon as a machine could take the work, which is neither done nor charged. */
+  /** The generation ends as soon as a machine could take the work, which is neither done nor charged. */
   readonly isProbe?: boolean;
   /** Another choice of the same reply accounts for the prompt. */
   readonly sharesPrompt?: boolean;
@@ -58,6 +58,6 @@ export interface GenerationArgs {
   readonly shown?: string;
   /** The id of this coordinator. Other coordinators do not resume the completion while this one is reachable. */
   readonly coordinator?: string;
-  /** An earlier coordinator started it, and a device still has it. */
+  /** An earlier coordinator started the generation, and a device still has it. */
   readonly revived?: { readonly device: string; readonly ref: DeviceRef; readonly pool: ModelPoolRef; readonly note: GenerationNote };
 }

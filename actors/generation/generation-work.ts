@@ -19,7 +19,7 @@ export interface GenerationLimits {
   readonly readTokenMs: number;
   /** The timeout between tokens. */
   readonly silenceMs: number;
-  /** The maximum number of attempts after lost ones, and separately after those that the generation left. */
+  /** The most new attempts after lost attempts. The same limit applies separately to attempts that the generation left voluntarily. */
   readonly moves: number;
   /** The longest pause before a retry that is accepted, for example from a Retry-After header. */
   readonly waitMs: number;
@@ -76,7 +76,7 @@ export interface Used {
   readonly promptTokens: number;
   readonly completionTokens: number;
   readonly cachedTokens: number;
-  /** Those of the last attempt. They do not change the charge. */
+  /** The draft counts of the last attempt. They do not change the charge. */
   readonly drafts?: DraftCounts | undefined;
 }
 

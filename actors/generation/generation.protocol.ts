@@ -24,7 +24,7 @@ export const GenerationProtocol = protocol('generation', {
   noReplica: tell<GridError>(),
   /** The request was forwarded to this pool. The generation watches it, because a pool keeps its queue only in memory. */
   queued: tell<ModelPoolRef>(),
-  /** That actor no longer knows the generation: it has ended or restarted. */
+  /** The given actor no longer knows the generation: it has ended or restarted. */
   gone: tell<AnyRef>(),
   tokens: tell<Message<'tokens'>>(),
   values: tell<Message<'values'>>(),

@@ -37,7 +37,7 @@ export function isDelivered({ name }: Phase): boolean {
   return name === 'signing' || name === 'ended';
 }
 
-/** A request ends when this many engines have failed while running it: it may be the cause. */
+/** A request ends when this many engines have failed while running it: the request may be the cause. */
 const MAX_ENGINES_LOST = 2;
 
 /** What a generation's attempts have cost so far, and which devices it avoids. */
@@ -70,7 +70,7 @@ export type FailureStep =
   /** Another device, or an older form of the request, may work. It does not count as a lost attempt. */
   | 'unfit'
   | 'retry'
-  /** The request is invalid. It costs nothing. */
+  /** The request is invalid, and is not charged. */
   | 'refuse'
   /** The request crashed the engine. Its tokens so far are charged. */
   | 'refuse and charge'

@@ -67,7 +67,7 @@ export class Generation {
     return this.limits.firstTokenMs + (this.estimatedPromptTokens + this.log.tokens.length) * this.limits.readTokenMs;
   }
 
-  /** A termination overtakes queued messages, so it is queued behind them. */
+  /** A termination signal overtakes queued messages, so the actor sends itself a message, which arrives after them. */
   watch(ref: AnyRef): () => void {
     return this.context.watch(ref, () => void this.context.self.gone(ref));
   }

@@ -12,7 +12,7 @@ export interface UsageJournal {
   /** All entries that were appended and not cleared, also by earlier runs. Some may be in the database already. */
   read(): Promise<UsageRow[]>;
   append(rows: readonly UsageRow[]): Promise<void>;
-  /** Removes what was read or appended: it is in the database. */
+  /** Removes the entries that were read or appended. Call it once they are in the database. */
   clear(): Promise<void>;
 }
 

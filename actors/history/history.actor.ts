@@ -17,9 +17,9 @@ import { HistoryProtocol } from './history.protocol.ts';
 export interface HistoryArgs extends Pick<Services, 'retentionTime'> {
   readonly store: GridHistoryMethods & Pick<UsageTotalsMethods, 'sumUsage'>;
   readonly log: Pick<Log, 'warn'>;
-  /** Of all coordinators. */
+  /** Reads the ledgers of all coordinators. */
   readonly placement: Pick<GridPlacement, 'completeLedgers'>;
-  /** Of this coordinator. */
+  /** Lists the devices of this coordinator only. */
   readonly devices: Pick<DevicesRef, 'live'>;
   /** From 0 to below 1. It spreads the coordinators' timers, so that usually only the first takes a sample. */
   readonly stagger: number;
@@ -80,7 +80,8 @@ export const historyActor = defineActor({
       await store.recordSample({ at, grid: gridFigures(ledgers), tenants }, STEPS);
     });
 
-    // Readers do this too. Doing it regularly keeps their share small, and attributes work to the pools that its device is in now.
+    // Readers of the totals also sum new entries. Summing regularly leaves them little to do, and attributes work to the pools that its
+    // device is in now.
     afterEach(SAMPLE_MS, () => store.sumUsage());
 
     afterEach(MINUTE_MS, async (minute) => {

@@ -29,13 +29,13 @@ export function withoutPrivateJobs(service: JobService): JobService {
       checkNew(id);
       return jobs.retry(job, id, ...rest);
     },
-    // Its first argument is a tenant's name, and the store lists no private job.
+    // The first argument of `list` is a tenant's name, and the store lists no private job.
     list: (...args) => service.list(...args),
     reload: () => service.reload(),
   };
 }
 
-/** The same for live updates. */
+/** Hides private jobs from live updates. */
 export function withoutPrivateUpdates(audience: Audience): Audience {
   return {
     ...audience,

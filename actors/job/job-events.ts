@@ -84,14 +84,14 @@ export interface AttemptEvent {
   readonly reason: string;
   /** What a current agent has reported besides the reason. */
   readonly failure?: ShardFailure | undefined;
-  /** The object whose download did not have its hash, if the attempt failed for that. */
+  /** The object whose download had the wrong hash, if that made the attempt fail. */
   readonly damagedObject?: string | undefined;
   /** How long the attempt ran, if its agent has reported that. */
   readonly seconds?: number | undefined;
   /** If its job adapts its memory: the attempt's limit, and the shard's own limit from now on. */
   readonly limitMiB?: number | undefined;
   readonly nextLimitMiB?: number | undefined;
-  /** For a silence: the session that it concerns. */
+  /** If the event reports a silent device: the epoch of the silent session. */
   readonly sessionEpoch?: number;
   /** The device, if its agent has reported the end. Coordinators up to version 0.2.0 omit it. */
   readonly device?: string;

@@ -40,7 +40,7 @@ export class JobLeases {
     quorum.leased(placed.map(({ lease }) => lease));
     job.progress.working(context.clock.now(), job.shards.finished);
     for (const { lease, device } of placed) {
-      // Leased before this incarnation started and delivered during it, so no device has to reconnect with it.
+      // The attempt was leased before this incarnation started and delivered during it, so no device has to reconnect with it.
       this.#unclaimed.delete(lease.fence.seq);
       // The recall at this incarnation's start may have been lost. This one takes the command's route, ahead of it.
       const before = this.#inherited.get(lease.index)?.filter((one) => one.device === lease.device && one.fence.seq !== lease.fence.seq);

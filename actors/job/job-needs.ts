@@ -36,13 +36,13 @@ export async function checkNeeds(store: NeedsStore, { spec, tenant }: Pick<JobRo
     else if (outlivesFailure(spec, id)) failed.push(job.spec.name);
     else return withoutNeed(job);
   }
-  // It is skipped only when the other needs have ended, because it may be the step that reports their failure.
+  // The job is skipped only when the other jobs that it needs have ended, because it may be the step that reports their failure.
   const isSkipped = lacksSkipped || (spec.when === 'failed' && failed.length === 0);
   if (waiting.length === 0) return isSkipped ? { type: 'skipped' } : { type: 'met', failed };
   return { type: 'waiting', reason: `waits for ${waiting.map((job) => `${nameOf(job)}, which is ${job.state}`).join('; ')}` };
 }
 
-/** What becomes of a job that cannot run without this one, which will never be done. */
+/** The outcome for a job that needs `job`, which will never be done. */
 function withoutNeed(job: JobRow): Needs {
   const lead = `it needs job ${nameOf(job)}, which is ${job.state}`;
   if (job.reason === null) return { type: 'broken', reason: lead };

@@ -107,7 +107,7 @@ export function createJobStart({
       if (job.row.spec.buckets !== undefined) await releaseBytes(services, job.row.tenant, job.row.id, context.clock.wall());
     }
     if (!(await replaceSpec(await withInputs(services, job.row.spec, context.clock.wall())))) return reload();
-    // A coordinator of version 0.1.0 has queued it, but it has no results yet.
+    // A coordinator of version 0.1.0 has queued the job, which has no results yet.
     const { kind, regularInputs, retryOf, reusedShards = 0 } = job.row.spec;
     const isUntouched = kind === 'process' && regularInputs === undefined && retryOf === undefined && reusedShards + job.votes === 0;
     if (isUntouched && !(await replaceSpec({ ...job.row.spec, regularInputs: true }))) return reload();

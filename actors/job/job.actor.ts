@@ -108,7 +108,7 @@ function handlersOf(
     async shardFailed(failure) {
       if (!continuesOnFailure(job.row.spec)) return lifecycle.abort(failure);
       const { index, damagedObject } = failure;
-      // Before the job ends: its submitter may upload the object again at once.
+      // The object is removed before the job ends, because the submitter may upload the object again at once.
       await commands.removeDamagedInput(index, damagedObject);
       results.failed(index);
       quorum.failed(index);

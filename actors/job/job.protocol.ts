@@ -111,7 +111,7 @@ export const JobProtocol = protocol('job', {
   decided: tell<{
     readonly counted: readonly { readonly index: number; readonly fence: Fence; readonly device: string }[];
     readonly provisional: readonly { readonly index: number; readonly output: ObjectRef }[];
-    /** For an open job: those of the results on which their vote has said everything. */
+    /** For an open job: the outcomes of the shards whose votes contain the whole result. */
     readonly outcomes?: readonly ShardOutcome[];
   }>(),
   /** From the ShardActor: too many attempts failed. In a job that continues on failure, the store already has the shard as failed. */
@@ -135,7 +135,7 @@ export const JobProtocol = protocol('job', {
   control: ask<'pause' | 'resume' | 'cancel', JobSummary>(),
   suspend: ask<void, SuspendedJob>(),
   setPriority: ask<number, JobSummary>(),
-  /** Replies with the number of attempts that it has stopped. */
+  /** Stops the shard's attempts, and replies with their number. */
   restartShard: ask<number, number>(),
   append: ask<AppendOrder, Appended>(),
   /** Null: the job has ended, or its actor stops. */

@@ -82,7 +82,7 @@ export interface OpenJobService {
   close(job: string, shards: number | undefined, tenant: string | null): Promise<void>;
   /** Stops the shard's current attempts, which count as failed. A shard without one is not affected. */
   stopShard(job: string, index: number, tenant: string | null): Promise<void>;
-  /** The same for the attempt that runs this call. */
+  /** Stops the attempt that runs this call. */
   stopCall(job: string, call: string, tenant: string | null): Promise<void>;
   /** Waits until a shard that the cursor does not cover has finished, or the job has ended. A job with `open.calls` has no results here. */
   results(job: string, query: ResultsQuery, tenant: string | null): Promise<Omit<ResultsPage, 'waiting'>>;
@@ -105,7 +105,9 @@ export interface JobService extends OpenJobService {
   control(job: string, action: 'pause' | 'resume' | 'cancel', tenant: string | null): Promise<JobSummary>;
   /** Pauses the job unless it is paused, and suspends its running attempts until it is resumed. */
   suspend(job: string, tenant: string | null): Promise<SuspendedJob>;
-  /** Applies to the shards that have not started, and raises that of a build for which the job waits. CONFLICT if the job has ended. */
+  /**
+   * Applies to the shards that have not started, and raises the priority of a build for which the job waits. CONFLICT if the job has ended.
+   */
   setPriority(job: string, priority: number, tenant: string | null): Promise<JobSummary>;
   /** Stops the shard's attempts without counting a failure, so that it is leased again. CONFLICT if it has none. */
   restartShard(job: string, index: number, tenant: string | null): Promise<void>;
@@ -126,7 +128,7 @@ export interface JobService extends OpenJobService {
   watchRecord(job: string, tenant: string | null): Promise<JobWatchRecord>;
   /** The latest events of the job's shards, newest first. */
   history(job: string, query: HistoryQuery, tenant: string | null): Promise<HistoryEntry[]>;
-  /** Why shards of the job wait, or why this one does. */
+  /** Why shards of the job wait, or why the shard with this index waits. */
   why(job: string, index: number | null, tenant: string | null): Promise<WhyPending>;
   /** Accepted output of one shard: the object, and its bytes when they are small. */
   output(job: string, index: number, tenant: string | null): Promise<{ ref: ObjectRef; bytes: Uint8Array | null }>;

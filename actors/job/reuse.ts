@@ -54,7 +54,7 @@ export async function findReusable(
     for await (const results of inheritableResults(source, earlier)) {
       const matches: [key: string, result: ProvenResult][] = [];
       for (const result of results) {
-        // A retry was found by its own files, which did not compute such a result.
+        // The earlier job matched by its own files, but as a retry it inherited this result from a run with other files.
         if (result.votes.some((vote) => earlierRunOf(earlier.spec, vote.job) !== undefined)) continue;
         const key = await keyOfEarlier(result.index);
         if (open.has(key)) matches.push([key, result]);

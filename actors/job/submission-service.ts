@@ -156,7 +156,7 @@ export function createSubmissionService(
     const sent = await counted(store, await withAuthor(services, submission.spec, tenant, isByAdmin), tenant);
     const checked = await admitSpec(services, sent, { tenant, uploader: by.tenant }, clock.wall());
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
-    // A retry has decided before it inherited results.
+    // A retry has already decided on file times, before it inherited results.
     const timed = inherited === undefined ? await withUsableFileTimes({ store, placement, at: clock.wall() }, checked, tenant) : checked;
     const spec: JobSpec = timed.kind === 'process' ? await withExactCores(store, { ...timed, regularInputs: true }, clock.wall()) : timed;
     const epoch = services.epochs.get(partitionOf(id));
@@ -180,7 +180,7 @@ export function createSubmissionService(
 
   return {
     async submit(submission, by) {
-      // Not for a retry, which keeps its pools even if some have been closed to it since.
+      // A retry skips this check, and keeps its pools even if some have been closed to it since.
       await checkPools(store, tenantOf(submission.spec, by), submission.spec.constraints?.pools);
       await checkLocalSandbox(services, submission.spec);
       const spec = await withDefaultSystem(services, submission.spec);

@@ -6,9 +6,9 @@ export const RESERVE_BYTES = 2 * 1024 ** 3;
 /** The progress of a download. */
 export interface DownloadProgress {
   readonly received: number;
-  /** Null until the server has reported it. */
+  /** Null until the server has reported the size. */
   readonly size: number | null;
-  /** What a conversion writes besides the download. Without one, that is the download's copy in the object store. */
+  /** What a conversion writes besides the download. Without a conversion, this is the download's copy in the object store. */
   readonly workBytes?: number | undefined;
 }
 

@@ -18,7 +18,7 @@ export interface ModelDownload {
   readonly kind: 'model' | 'adapter' | 'projector';
   /** Where the part with this index is downloaded to. */
   readonly partOf: (index: number) => string;
-  /** These two count the bytes of all parts. */
+  /** This callback and the next count the bytes of all parts. */
   readonly missingSpace: (received: number, size: number) => Promise<number>;
   readonly onProgress: (received: number, size: number) => void;
   readonly onChecking: () => void;

@@ -17,7 +17,10 @@ export interface Download extends HttpSession {
   readonly part: string;
   /** The expected hash, if the user gave one. */
   readonly sha256: string | undefined;
-  /** The disk space that the rest lacks, in bytes; 0 if it fits. Checked again as the file grows, because others use the disk too. */
+  /**
+   * The disk space that is missing for the rest of the file, in bytes; 0 if it fits. Checked again as the file grows, because others use
+   * the disk too.
+   */
   readonly missingSpace: (received: number, size: number) => Promise<number>;
   readonly onProgress: (received: number, size: number) => void;
   /** Checks the bytes received so far, every 8 MiB. A GridError ends the download. */
@@ -35,7 +38,7 @@ const CHECK_EVERY_BYTES = 8 * 1024 ** 2;
 const RANGE_BYTES = 1024 ** 3;
 const MAX_RESTARTS = 5;
 
-/** The server answers a request for the rest with a whole file, which may be another one. */
+/** The server answers a request for the rest with a whole file, which may be a different file. */
 class CannotResume extends GridError {}
 
 /** Asks for a file's size and identity. @throws GridError MODEL_FAILED */

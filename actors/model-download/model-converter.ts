@@ -35,7 +35,7 @@ export interface ConversionPlan {
  * BAD_MODEL for a model that cannot work, and BAD_CONFIGURATION or MODEL_FAILED when this machine cannot convert it.
  */
 export interface ModelConverter {
-  /** Of the weight files it reads only the headers, so the rest may be zeros. */
+  /** Plans the conversion. Only the headers of the weight files are read, so the rest of those files may be zeros. */
   inspect(conversion: Conversion, events: ConversionEvents): Promise<ConversionPlan>;
   /** Returns the path of the result. */
   convert(conversion: Conversion, events: ConversionEvents): Promise<string>;

@@ -33,7 +33,7 @@ export type RegistryServices = Services<
   | 'ownedObjects'
 >;
 
-/** The publisher's values, if they are not in the file. */
+/** The publisher's recommended sampling values, if they are not in the file. */
 export type Recommended = Pick<GgufHeader, 'sampling'>;
 
 type ModelParts = Omit<StoredModelRow, 'name' | 'contextSize' | 'source' | 'createdAt'>;
@@ -60,7 +60,7 @@ export class ModelRegistry {
   async remove(name: string): Promise<boolean> {
     const models = await refuseWhileUnavailable(() => this.#services.store.listStoredModels());
     const base = models.find((model) => model.name === name);
-    // Its adapters keep its weights, and therefore its limits.
+    // The base model's adapters keep its weights, so they must also keep its limits.
     for (const adapted of adaptersOf(base, models)) await this.#configure(adapted.name, (all) => withBaseLimits(adapted.name, models, all));
     const row = await refuseWhileUnavailable(() => this.#services.store.removeStoredModel(name));
     if (row === null) return false;

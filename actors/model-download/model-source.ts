@@ -4,7 +4,7 @@ import { GridError } from '#runtime/errors.ts';
 
 /** One file, or the first part of a multi-part model. */
 interface FileSource {
-  /** As the user gave it, with a scheme. */
+  /** The source as the user gave it, with a scheme. */
   readonly text: string;
   readonly url: string;
   /** The default name of the model. */

@@ -33,7 +33,7 @@ export interface ConversionPlace {
   readonly converter: ModelConverter;
   /** Where the file with this index is downloaded to. */
   readonly partOf: (index: number) => string;
-  /** On the same file system. It is emptied first, and the caller removes it. */
+  /** A scratch folder on the same file system. It is emptied first, and the caller removes it. */
   readonly workFolder: string;
   readonly onStep: (step: string) => void;
 }
@@ -47,7 +47,7 @@ export interface Inspected extends ConversionPlan {
   convert(asProjector: boolean): Promise<ByteFile>;
 }
 
-/** Both count the bytes of all weight files. */
+/** Both callbacks count the bytes of all weight files. */
 interface WeightProgress {
   readonly missingSpace: (received: number, size: number) => Promise<number>;
   readonly onProgress: (received: number, size: number) => void;

@@ -16,7 +16,7 @@ import { planSplit, siteCountOf, type SplitPlan, type StageMachine } from './spl
 import { stageMachinesOf } from './split/preview-split.ts';
 import { splitNeedOf } from './split/split-model.ts';
 
-/** The context of a stored model that was given none. It never makes a model split that one machine would hold. */
+/** The context length for a stored model that has none set. The choice never forces a split of a model that fits on one machine. */
 export function chooseContext(files: ModelFiles, settings: ModelSettings, connected: readonly ServingMachine[]): number {
   const machines = connected.filter((machine) => permits(settings, machine));
   const { contextSize } = defaultUseOf(files.header, machines, { sequences: settings.sequences ?? undefined, kvCache: settings.kvCache });

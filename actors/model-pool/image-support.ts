@@ -9,7 +9,7 @@ import type { FoundModel, ServingDevice } from './model-pool.protocol.ts';
 
 /** What decides where one model accepts images. */
 export interface ImageSupport {
-  /** The grid's own copy. Its projector, or its lack of one, holds on every device. */
+  /** The grid's own copy. Whether it has a projector decides for every device. */
   readonly stored: StoredModelRow | null;
   readonly serving: ReadonlyMap<string, ServingDevice>;
   /** Devices that offered the model with images, including those that have disconnected since. */

@@ -40,7 +40,7 @@ export class MachineWaits {
     const held = notAvoided ? [] : replicas.lackingMemory(exclude);
     const lack = held.length > 0 || isSplitHeld ? 'memory' : replicas.coolsDown(exclude, scope) ? 'heat' : 'user';
     if (lack === 'user' && ![...hosts.serving.values()].some(isWithheld)) return null;
-    // Until its model's residency ended, it was waiting for a slot.
+    // Until its model's residency ended, the request was waiting for a slot.
     return context.clock.now() - Math.max(since, ...held.map(({ usedAt }) => usedAt)) < WAITS_MS[lack] ? lack : null;
   }
 

@@ -44,11 +44,11 @@ interface Entry {
   stored: StoredModelRow | null;
   /** What devices have reported about the file, including those that have disconnected since. */
   kind?: ModelKind | undefined;
-  /** The devices that offered it with images, including those that have disconnected since. */
+  /** The devices that offered the model with images, including those that have disconnected since. */
   readonly offering: Set<string>;
   /** The last trial that its pool has run. */
   trial?: ModelTrial;
-  /** No device had it at the last check. */
+  /** No device had the model at the last check. */
   missed: boolean;
 }
 
@@ -100,7 +100,7 @@ export class ModelCatalog {
     const { device, ref } = offer;
     this.#offers.set(device, offer);
     this.#context.watch(ref, () => {
-      // A newer session of the device may have replaced it already.
+      // A newer session of the device may have replaced the offer already.
       if (this.#offers.get(device)?.ref === ref) this.#offers.delete(device);
     });
     this.#forwardOffer(offer);

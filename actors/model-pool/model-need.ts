@@ -26,7 +26,7 @@ export interface ModelNeed {
   readonly layers?: number | undefined;
   /** How `needsBytes` depends on the settings. Only for a stored model. */
   readonly sizing?: ModelSizing | undefined;
-  /** It needs ONNX Runtime, which uses no GPU. */
+  /** The model needs ONNX Runtime, which uses no GPU. */
   readonly isOnnx?: true;
 }
 

@@ -30,17 +30,17 @@ export interface ServingDevice extends Partial<Membership> {
   readonly memoryBytes: number;
   /** The memory of the GPUs that one model can be split over; 0 without any. */
   readonly gpuBytes: number;
-  /** The largest model that it can run partly on its GPUs. */
+  /** The largest model that the device can run partly on its GPUs. */
   readonly offloadBytes?: number;
   /** How many completions it runs at once with a model from the grid's store. */
   readonly capacity: number;
   /** The device's engine reads images with a model's projector. */
   readonly loadsProjectors?: boolean;
-  /** Its agent has version 0.2.0 or older. */
+  /** The device's agent has version 0.2.0 or older. */
   readonly lacksChatRevision?: boolean;
   readonly runsTrials?: boolean;
   readonly runsOnnx?: boolean;
-  /** Also true for a GPU that shares the main memory. */
+  /** The device has a GPU that runs models, even if that GPU shares the main memory. */
   readonly hasModelGpu?: boolean;
   /** The device accepts no new work. */
   readonly draining: boolean;
@@ -48,15 +48,15 @@ export interface ServingDevice extends Partial<Membership> {
   readonly avoided: boolean;
   /** The device accepts no new work because it is too hot, which passes within minutes. */
   readonly coolsDown?: boolean;
-  /** Why it loads no model now. */
+  /** Why the device loads no model now. */
   readonly bar?: ModelBar | undefined;
-  /** Its user has paused the agent. */
+  /** The machine's user has paused the agent. */
   readonly isPaused?: boolean;
   readonly site?: string | undefined;
   readonly trusted?: boolean;
   /** The device's ways to run a stage of a split model with all of its memory free. Absent if its agent runs none. */
   readonly backends?: readonly StageBackend[] | undefined;
-  /** The models of which it has had a stage recently. */
+  /** The models of which the device has had a stage recently. */
   readonly stages?: readonly string[];
   readonly limits?: readonly LimitSet[] | undefined;
 }
@@ -93,7 +93,7 @@ export type ServingMachine = MachineMemory &
 export interface SpeedSample {
   /** From the request to its first output, including the queue and a load. Null for an attempt that resumed a completion. */
   readonly firstTokenMs: number | null;
-  /** After the first output. Null if all output arrived at once. */
+  /** The rate after the first output. Null if all output arrived at once. */
   readonly tokensPerSecond: number | null;
 }
 
@@ -120,22 +120,22 @@ export interface Acquirer {
   readonly owner: GenerationRef;
   readonly key: string;
   readonly exclude: readonly string[];
-  /** Whose prompt it is. Devices that may not have it are excluded too. */
+  /** The owner of the prompt. Devices that may not have this owner's data are excluded too. */
   readonly scope: RequestScope;
   /** The prefix hashes of the prompt. A replica that has the prefix cached is preferred. */
   readonly prompt?: PromptChain | undefined;
   readonly maxTokens?: number | undefined;
   /** The estimated tokens of a task's inputs. */
   readonly taskTokens?: number | undefined;
-  /** It only asks whether a machine can serve the model. It may start a load, but takes no slot and waits for no machine. */
+  /** The request only asks whether a machine can serve the model. It may start a load, but takes no slot and waits for no machine. */
   readonly isProbe?: boolean | undefined;
-  /** Its time in the queues of other pools. */
+  /** The request's time in the queues of other pools. */
   readonly waitedMs?: number;
   /** The model's pools on other coordinators, which are asked in turn if this one has no replica available. */
   readonly elsewhere?: readonly ModelPoolRef[];
   /** The pools that have already forwarded this request. */
   readonly asked?: readonly ModelPoolRef[];
-  /** How often a pool has sent it to another one that splits the model. */
+  /** How often a pool has sent the request to another pool that splits the model. */
   readonly redirects?: number;
   /** Why a split replica has failed in one of the pools that have forwarded it. */
   readonly splitFailure?: string | undefined;
@@ -156,7 +156,7 @@ export interface PoolReport {
   readonly stored: StoredModelRow | null;
   /** The names of connected devices with enough memory. Only for stored models, whose memory is known. */
   readonly fitsOn: readonly string[];
-  /** Those of `fitsOn` whose GPUs would hold the model. */
+  /** The devices in `fitsOn` whose GPUs would hold the model. */
   readonly fitsGpusOf: readonly string[];
   readonly needsBytes: number | null;
   /** With the fewest sequences that the settings allow. This and `settings` are left out by coordinators of data format 1. */
@@ -193,7 +193,7 @@ export interface PoolRoom {
   readonly slots: ReadonlyMap<string, number>;
   /** Devices that will or could have the model ready soon. Coordinators from before the first release omit this and `avoided`. */
   readonly soon?: readonly string[];
-  /** Devices that prefer no load, whether or not they have the model. */
+  /** The devices to avoid, whether or not they have the model. */
   readonly avoided?: readonly string[];
   /** Devices on which the model does not accept images. */
   readonly textOnly?: readonly string[];
@@ -221,14 +221,17 @@ export const ModelPoolProtocol = protocol('model-pool', {
     reason?: string;
     /** The load was refused only because the memory is in use. */
     hold?: MemoryObstacle | undefined;
-    /** The bytes of the file that it has downloaded, or loaded. */
+    /** The bytes of the file that the device has downloaded, or loaded. */
     receivedBytes?: number | undefined;
     sequences?: number | undefined;
     cpuBytes?: number | undefined;
     placement?: ModelReplica['placement'];
   }>(),
   tried: tell<{ device: string; results: readonly TrialResult[]; isComplete: boolean }>(),
-  /** From a device that needs memory: unloads the replica there if it gives way `to` that work. Without any, only if it is idle. */
+  /**
+   * From a device that needs memory: unloads the replica there if it gives way `to` that work. Without `to`, only an idle replica is
+   * unloaded.
+   */
   makeRoom: tell<{ device: string; to?: MemoryClaimant | undefined }>(),
   /** The device withdraws `makeRoom`. */
   mayStay: tell<string>(),
@@ -293,7 +296,7 @@ export interface OfferedModel extends ModelRow {
    */
   readonly needsBytes?: number | undefined;
   readonly layers?: number | undefined;
-  /** The model accepts images there. */
+  /** The model accepts images on this device. */
   readonly images?: boolean | undefined;
   readonly kind?: ModelKind | undefined;
 }
@@ -306,7 +309,7 @@ export interface FoundModel {
   readonly createdAt: number;
   /** Left out by coordinators of data format 1. */
   readonly settings?: ModelSettings | undefined;
-  /** Undefined if neither a stored file nor a device tells it. */
+  /** Undefined if neither a stored file nor a device reports the model's kind. */
   readonly kind?: ModelKind | undefined;
   /** Of the devices that may hold the model: those that lack `chatRevision`, if there are any, and the number of the others. */
   readonly agents?: { readonly older: readonly string[]; readonly revised: number } | undefined;
@@ -325,7 +328,7 @@ export const ModelsProtocol = protocol('models', {
   serving: tell<ServingDevice>(),
   /** The device has the model loaded from a request that predates this coordinator. */
   found: tell<{ device: string; ref: DeviceRef; model: string }>(),
-  /** The same for the head of a split replica. */
+  /** The device has the head of a split replica, loaded for an earlier session or coordinator. */
   foundHead: tell<{ device: string; ref: DeviceRef; model: string }>(),
   /** The devices that are most suitable for the stages of a model. */
   stageHosts: ask<HostQuery, readonly StageHost[]>(),

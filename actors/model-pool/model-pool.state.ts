@@ -17,7 +17,7 @@ export interface Replica {
   readonly device: string;
   state: 'offered' | 'downloading' | 'loading' | 'ready' | 'failed';
   memoryBytes: number;
-  /** The GPU engine that runs it. Null if it runs on the CPU or is not loaded. */
+  /** The GPU engine that runs the replica. Null if it runs on the CPU or is not loaded. */
   engine: ModelEngine | null;
   active: number;
   failedAt: number;

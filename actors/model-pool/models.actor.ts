@@ -80,7 +80,7 @@ export const modelsActor = defineActor({
         }
         if (!isNewSession) return;
         context.watch(device.ref, () => {
-          // A newer session of the device may have replaced it already.
+          // A newer session of the device may have replaced the entry already.
           if (serving.get(device.device)?.ref === device.ref) serving.delete(device.device);
         });
       },

@@ -18,7 +18,7 @@ export interface PoolSituation {
   readonly hasQuarantine: boolean;
   /** Whether the model's limits permit the device. */
   readonly permits: (device: string) => boolean;
-  /** The device pools among those limits. */
+  /** The device pools to which the model is limited. */
   readonly pools: readonly string[] | undefined;
   /** The base models whose limits apply to the model's adapter. */
   readonly bases?: readonly string[] | undefined;

@@ -32,7 +32,7 @@ export function byAvailability(pools: readonly ReportedPool[], exclude: readonly
   return pools.toSorted((a, b) => (waits.get(a) ?? 0) - (waits.get(b) ?? 0));
 }
 
-/** Whether it reports a free slot that no request is waiting for. */
+/** Whether the pool reports a free slot that no request is waiting for. */
 export function hasFreeSlot(pool: ReportedPool, exclude: readonly string[]): boolean {
   return pool.report?.room !== undefined && waitOf(pool, exclude) < FULL;
 }

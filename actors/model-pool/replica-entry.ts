@@ -36,9 +36,9 @@ export type ReplicaEntry = Replica & {
   residencyEndsAt: number;
   /** The device has reported on its last load. */
   isStarted?: boolean;
-  /** The work for which it was last loaded. */
+  /** The work for which the replica was last loaded. */
   claimant?: MemoryClaimant | undefined;
-  /** Its memory is in use. The load was refused if the replica is `failed`, and waits if it is `loading`. */
+  /** What occupies the memory that the replica needs. The load was refused if the replica is `failed`, and waits if it is `loading`. */
   hold?: MemoryObstacle | undefined;
   /** The replica is drained only until its machine has cooled down. */
   coolsDown: boolean;

@@ -15,7 +15,7 @@ type Warm = Replica & { readonly warm: WarmPrompts };
 const TOKENS_PER_BLOCK = 32;
 /** Replicas within this factor of the fastest count as equally fast, so that noise does not separate a chat from its cache. */
 const NOISE = 1.25;
-/** The assumed time of an unmeasured CPU over that of a GPU. */
+/** How many times slower than a GPU an unmeasured CPU is assumed to be. */
 const CPU_SLOWDOWN = 8;
 /** A replica that takes n times as long is tried again after 10 n requests, which adds a tenth to their mean time. */
 const TRIAL_EVERY = 10;

@@ -125,7 +125,7 @@ export class Replicas {
     return awaitedOf(others, now).length > 0 || others.some((r) => r.state === 'failed' && mayLoad(r, now + WORTH_WAITING_MS));
   }
 
-  /** Devices that prefer no load, whether or not they have the model. */
+  /** The devices to avoid, whether or not they have the model. */
   get avoided(): string[] {
     const known = [...this.#hosts.serving.values(), ...this.all];
     return known.flatMap(({ device, avoided }) => (avoided ? [device] : []));
@@ -202,7 +202,9 @@ export class Replicas {
     if (entry.state === 'offered' || entry.state === 'failed') this.load(entry);
   }
 
-  /** For a waiting request: on a device that is not excluded, unless one of those is already loading and will be ready soon. */
+  /**
+   * Loads a replica for a waiting request on a device that is not excluded, unless such a device is already loading and will be ready soon.
+   */
   loadFor(exclude: readonly string[], scope: WorkScope, claimant: MemoryClaimant): 'loading' | 'later' | 'nowhere' {
     const { context, changed } = this.#args;
     const others = this.all.filter((r) => !exclude.includes(r.device));

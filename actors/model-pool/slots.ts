@@ -102,7 +102,7 @@ export class Slots {
     victim.owner.preempt();
   }
 
-  /** The generation cannot give up its slot. False if it has none. */
+  /** Protects the generation's slot from preemption. Returns false if the generation has no slot. */
   pin(owner: GenerationRef): boolean {
     const known = this.active.get(owner);
     if (known === undefined) return false;

@@ -12,7 +12,9 @@ const EVENTS = {
   'schedule.stopped': ['schedule', 'has stopped'],
   'schedule.failed': ['schedule', 'could not start a run'],
 } as const;
-/** Slack splits a text of more than 4,000 characters, and with it a code block. A reason has its cause first and the program's words last. */
+/**
+ * Slack splits a text of more than 4,000 characters, and with it a code block. A reason has its cause first and the program's words last.
+ */
 const LONG_REASON = /^(.{600}).{100,}(.{1200})$/su;
 const LONG_WARNINGS = /^(.{1400}).+$/su;
 const SLACK = /\.slack(-gov)?\.com$/;
@@ -36,7 +38,7 @@ export function wordsOf(notice: NoticeRow, gridUrl: string, quote = (text: strin
 /** One JSON object for programs (`type`, `timestamp`, `data`), Slack and Mattermost (`text`), and Teams (the card). */
 export function webhookBody(notice: NoticeRow, gridUrl: string, host: string): string {
   const { type, tenant, job, name, reason, warning, schedule, at, interruptions } = notice;
-  // Both chats act on <!channel> and <URL|text> even inside code. Only Slack decodes entities there.
+  // Both chat services act on <!channel> and <URL|text> even inside code. Only Slack decodes entities there.
   const [and, less, greater] = SLACK.test(host) ? ['&amp;', '&lt;', '&gt;'] : ['&', '‹', '›'];
   const code = (text: string): string => text.replaceAll('&', and).replaceAll('<', less).replaceAll('>', greater).replaceAll('`', 'ˋ');
   const { title, detail, link } = wordsOf(notice, gridUrl);

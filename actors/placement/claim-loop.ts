@@ -76,7 +76,7 @@ export class ClaimLoop {
   readonly #claimAfter: (ms: number) => void;
   #rescans: Timer | undefined;
   #state: LoopState = 'idle';
-  /** Until then, requests wait to be batched. Monotonic, ms. */
+  /** Until this time, requests wait to be batched. Monotonic, ms. */
   #batchUntil = Number.NEGATIVE_INFINITY;
   /** Lost attempts need replacing, or a client waits, so the next claim does not wait to be batched. */
   #isUrgent = false;

@@ -53,8 +53,8 @@ export interface Demand {
   /** An object is too large for agents up to data format 3. For an open job that becomes known only with the shard that has it. */
   needsChunks?: boolean;
   /**
-   * The systems whose agents of version 0.1.0 would get the job's inputs wrong. Each becomes known with the first attempt that is leased to
-   * one.
+   * The operating systems on which agents of version 0.1.0 would get the job's inputs wrong. A system is added at the first lease to such
+   * an agent.
    */
   needsRegularInputs?: Set<string>;
   readonly gpus: number;
@@ -82,7 +82,7 @@ export interface Demand {
   readonly isSession?: boolean;
   /** Only the worker of the last shard has the state that the next one needs. */
   readonly followsWorker?: boolean;
-  /** Its attempts may be leases of workers. */
+  /** The job's attempts may be leases of workers. */
   readonly takesCalls?: boolean;
   /** One for each platform; empty without an environment. */
   readonly environments: readonly Pick<BuiltEnvironment, 'id' | 'platform' | 'layout'>[];
@@ -90,7 +90,7 @@ export interface Demand {
   readonly systemsIfAny: readonly string[];
   /** The job builds an environment. */
   readonly isBuild: boolean;
-  /** Its builder may have another platform than the environment. */
+  /** The job builds an environment, and may do so on a different platform. */
   readonly isCrossBuild: boolean;
   readonly hasPipOverrides: boolean;
   readonly access?: AccessNeeds | undefined;
@@ -100,11 +100,14 @@ export interface Demand {
   readonly continuesOnFailure: boolean;
   /** The end of an attempt may let another one start. */
   readonly hasParallelLimit: boolean;
-  /** Attempts may wait on a device. Those with credentials, GPUs or counted resources do not, because these are granted with the lease. */
+  /** Attempts may wait in a device's queue. False with credentials, GPUs or counted resources, which are granted with the lease. */
   readonly mayQueue: boolean;
   /** A caller or another job waits for each result. */
   readonly isAwaited: boolean;
-  /** Its attempts may make room for other work. A connection may not survive that, so work with effects needs retries. */
+  /**
+   * The job's attempts may be interrupted to make room for other work. A connection may not survive that, so work with effects needs
+   * retries.
+   */
   readonly mayInterrupt: boolean;
   /** The time between its checkpoints; 0 without any. */
   readonly checkpointMs: number;

@@ -22,7 +22,7 @@ export interface QueueEntry {
   claim: ResourceClaim | null;
   /** Present if the attempts of its job differ in their memory. */
   readonly memory?: AttemptMemory | undefined;
-  /** The machines that were barred from its shard when it was queued. */
+  /** The machines that were barred from the shard when the attempt was queued. */
   readonly bars?: ShardBars | undefined;
 }
 
@@ -79,7 +79,7 @@ export class DeviceQueue {
     else this.slots += 1;
   }
 
-  /** Returns whether the entry's resources are free. If not, it had none, or they went to the next attempt. */
+  /** Returns whether the entry's resources are free. If not, the entry had none, or they went to the next attempt. */
   remove(entry: QueueEntry, hasResult: boolean): boolean {
     this.#count();
     if (hasResult) this.#measure();

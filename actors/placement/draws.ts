@@ -84,7 +84,7 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
   return { room, forSlots: withRoom.map((jobs) => ({ jobs, limit: perLane })), forQueues, queueing };
 }
 
-/** Like `Fleet.anyRoom`. Once a job has found no room, those of the same size examine only the machines that have that much free. */
+/** Like `Fleet.anyRoom`. Once a job has found no room, jobs of the same size examine only the machines that have that much free. */
 function roomCheck(fleet: Fleet, at: number): (job: PlaceableJob) => boolean {
   const missed = new Map<string | undefined, { readonly demand: Demand; fitting?: FleetNode[] }>();
   return (job) => {

@@ -41,7 +41,7 @@ interface NodeModels {
   readonly downloads: boolean;
   /** The GPUs with their own memory that compute models. */
   readonly gpus: readonly number[];
-  /** The needs of the models for which it keeps memory. */
+  /** The memory needs of the models for which the machine keeps memory. */
   hostedMiB: number[];
   /** No other connected machine runs jobs that call models. */
   isOnlyWorker: boolean;
@@ -50,13 +50,13 @@ interface NodeModels {
 /** One GPU of a machine and the use of its memory. */
 export interface NodeGpu {
   readonly backend: GpuBackend;
-  /** The kernel languages that run on it. */
+  /** The kernel languages that run on this GPU. */
   readonly languages: readonly KernelLanguage[];
   readonly traits: GpuTraits;
   /** The major version of NVIDIA's driver; undefined for other GPUs, and if it is unknown. */
   readonly driver?: number | undefined;
   readonly totalMiB: number;
-  /** Its part of the machine's ledger. */
+  /** This GPU's part of the machine's ledger. */
   readonly use: MemoryUse;
 }
 
@@ -79,7 +79,7 @@ export interface FleetNode {
   readonly hasQueues: boolean;
   readonly takesChunks: boolean;
   readonly hasRegularInputs?: boolean;
-  /** The layouts of environments that it can mount. */
+  /** The layouts of environments that the agent can mount. */
   readonly layouts: readonly EnvironmentLayout[];
   /** The machine's agent can build environments. It gets builds only if an admin has also made it a builder. */
   readonly canBuild: boolean;

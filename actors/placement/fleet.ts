@@ -43,7 +43,7 @@ export class Fleet {
   readonly now: () => number;
   /** The node on which the job last found capacity. */
   readonly #lastWithCapacity = new WeakMap<PlaceableJob, FleetNode>();
-  /** The node that `allHaveSlots` last found without one. */
+  /** The node that `allHaveSlots` last found without a free slot. */
   #lastFull: FleetNode | undefined;
 
   constructor(now: () => number = () => 0, times: WaitTimes = WAIT_MS) {

@@ -37,7 +37,7 @@ export class KnownQuotas {
     }
   }
 
-  /** Placement has resumed an attempt. New ones must not take its quota while the store still counts it as suspended. */
+  /** Placement has resumed an attempt. New attempts must not take its quota while the store still counts it as suspended. */
   resumed(job: PlaceableJob): void {
     for (const need of this.#limiting(job))
       if (need.kind === 'running' || need.kind === 'cores') this.#resuming.push({ ...need, until: this.#now() + RESUMPTION_MS });
@@ -52,8 +52,8 @@ export class KnownQuotas {
   }
 
   /**
-   * Negative if `job` gets the last units of a counted resource before `rival`; 0 if they compete for none. Their parties alternate, because
-   * their shares of machines say nothing about that resource.
+   * Negative if `job` gets the last units of a counted resource before `rival`; 0 if they compete for none. Their parties alternate,
+   * because their shares of machines say nothing about that resource.
    */
   resourceOrder(job: PlaceableJob, rival: PlaceableJob): number {
     if (job.demand.uses === undefined || rival.demand.uses === undefined) return 0;
@@ -92,7 +92,7 @@ export class KnownQuotas {
     for (const { key, limit, used } of lacking) this.#levels.set(key, { limit, used: Math.max(limit, used) });
   }
 
-  /** As far as the last claims have seen. */
+  /** Whether a quota limits the job, as far as the last claims have seen. */
   hasQuota(job: PlaceableJob): boolean {
     return this.#limiting(job).length > 0;
   }

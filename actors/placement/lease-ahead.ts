@@ -56,12 +56,15 @@ export class LeaseAhead {
     else this.#waiting.delete(job);
   }
 
-  /** The job's queues that want attempts, and how many. It counts on the free slots of their machines too. */
+  /** The job's queues that want attempts, and how many. The free slots of their machines count too. */
   wanted(job: PlaceableJob, at: number): Filling[] {
     return this.#fillings(job, at, ({ node }) => (roomBlock(node, job.demand) === null ? node.freeSlots : 0));
   }
 
-  /** The machines whose queues or leased workers must yield to the job, if a claim finds that it has a shard waiting. Empty if that is known already. */
+  /**
+   * The machines whose queues or leased workers must yield to the job, if a claim finds that it has a shard waiting. Empty if that is known
+   * already.
+   */
   yieldingTo(job: PlaceableJob, at: number): FleetNode[] {
     if (this.#waiting.has(job.job)) return [];
     const { queues, workerLeases } = this.#fleet.held;
@@ -88,7 +91,7 @@ export class LeaseAhead {
       level(fillings, ofJob);
       const last = new Map<string | null, Filling>();
       for (const request of fillings.length === 0 ? [] : ofJob) {
-        // It would inherit a slot with too little memory.
+        // A shard with its own memory limit would inherit a slot with too little memory.
         if (request.candidate.memoryMiB !== undefined) continue;
         const takes = ({ queue, room }: Filling): boolean => room > 0 && shardBlock(queue.node, request.bars) === null;
         while (request.placed < request.candidate.wanted && placed.length < limit && !this.#fleet.quotas.isOverQuota(job)) {

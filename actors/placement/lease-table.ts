@@ -20,7 +20,7 @@ import type { ShardRequest } from './shard-request.ts';
 import { NO_USAGE, type Shares, usageOf } from './sharing/shares.ts';
 import type { WaitTimes } from './sharing/waits.ts';
 
-/** After a loan, an attempt runs this many times as long before it gives another. */
+/** After an attempt has lent its room, it runs this many times the duration of the loan before it lends again. */
 const AFTER_LOAN = 4;
 
 /** The leases of the machines that are connected here, and what each is charged to its machine and its owner. lease.ts has their states. */
@@ -130,8 +130,8 @@ export class LeaseTable {
   }
 
   /**
-   * Adds an attempt of an earlier session, whose slot is already counted. Its other resources are charged now or when its job opens. Nothing
-   * is queued behind it, because a session may bring more attempts than it has slots.
+   * Adds an attempt of an earlier session, whose slot is already counted. Its other resources are charged now or when its job opens.
+   * Nothing is queued behind it, because a session may bring more attempts than it has slots.
    */
   adopt(attempt: PlacedAttempt, node: FleetNode, open: PlaceableJob | undefined): void {
     const lease = this.#hold(attempt, { node, open: null, claim: null });

@@ -11,7 +11,7 @@ export interface PlacedAttempt extends Pick<QueueEntry, 'memory'> {
   readonly fence: Fence;
   readonly job: string;
   readonly index: number;
-  /** If a session brought it along: the GPUs that it runs on, and the most that it has run, in ms. */
+  /** Only for an attempt that a new session has reported: its GPUs, and an upper bound of its run time in ms. */
   readonly gpus?: readonly number[] | undefined;
   readonly ranMs?: number | undefined;
 }
@@ -68,9 +68,9 @@ export interface Borrowing {
 
 export interface Displacement {
   readonly since: number;
-  /** It does not resume before this time. */
+  /** The attempt does not resume before this time. */
   until: number;
-  /** The memory that it reserves while it runs. */
+  /** The memory that the attempt reserves while it runs. */
   memoryMiB: number;
   /** `quota`: it gave up its place in its tenant's quota. `loan`: its owner is below their share until the loan ends. */
   readonly cause?: 'quota' | 'loan' | undefined;

@@ -2,14 +2,14 @@ import type { Demand } from './demand.ts';
 import { type FleetNode, freeMemoryMiB, freeVramMiB, without } from './fleet-node.ts';
 
 /**
- * Keeps jobs that call the grid's models from taking the memory that those models need. Models use no slots, so only memory matters. Jobs do
- * not name their models, so every model gets one host: the available machine with the most GPU memory, and then the most memory, that could
- * load it if no attempt ran there. The host takes an attempt of such a job only if the model still fits beside it.
+ * Keeps jobs that call the grid's models from taking the memory that those models need. Models use no slots, so only memory matters. Jobs
+ * do not name their models, so every model gets one host: the available machine with the most GPU memory, and then the most memory, that
+ * could load it if no attempt ran there. The host takes an attempt of such a job only if the model still fits beside it.
  */
 
 interface Room {
   readonly mainMiB: number;
-  /** Of the GPUs that compute models, together. */
+  /** The total for all GPUs that run models. */
   readonly gpuMiB: number;
 }
 

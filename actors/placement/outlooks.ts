@@ -46,12 +46,15 @@ export class Outlooks {
     for (const [key, until] of this.#returned) if (until <= this.#now()) this.#returned.delete(key);
   }
 
-  /** Until the adoption, the store would lease the same shards to the device again, and others beyond the job's limits. */
+  /**
+   * Keeps the job's new work from a reconnected device until the job has adopted its attempts. Otherwise the store would lease the same
+   * shards to the device again, and others beyond the job's limits.
+   */
   returned(job: string, device: string): void {
     this.#returned.set(`${job} ${device}`, this.#now() + ADOPTION_MS);
   }
 
-  /** Returns whether the device was waiting for that. */
+  /** The job has adopted the device's attempts. Returns whether the device was waiting for the adoption. */
   adopted(job: string, device: string): boolean {
     return this.#returned.delete(`${job} ${device}`);
   }

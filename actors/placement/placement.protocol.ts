@@ -50,9 +50,9 @@ export interface BlocksQuestion {
   readonly job: string;
   /** The index of the shard to explain, or null for any unassigned shard. */
   readonly shard: number | null;
-  /** The devices that may not run it, with reasons. */
+  /** The devices that may not run the shard, with reasons. */
   readonly barred: ReadonlyMap<string, DeviceReason>;
-  /** The only class that may run it, or null for any. */
+  /** The only machine class that may run the shard, or null for any. */
   readonly machineClass: string | null;
 }
 
@@ -90,7 +90,7 @@ export interface SharesReport {
   /** The id of one of the coordinator's devices, by which coordinators order themselves. */
   readonly rank: string | undefined;
   readonly groups: readonly MachineGroup[];
-  /** The jobs for which it is making room. */
+  /** The jobs for which the coordinator is making room. */
   readonly granted: readonly string[];
 }
 
@@ -126,7 +126,7 @@ export const PlacementProtocol = protocol('placement', {
   refused: tell<{ job: string; index: number; need: InputNeed }>(),
   /** The peak memory of attempts of a job that adapts its memory. Sent before their slots are refilled. */
   measured: tell<{ job: string; peaksMiB: readonly number[] }>(),
-  /** The memory that an attempt uses, when it has changed by a tenth, or that it has stored a checkpoint. */
+  /** Reports that an attempt's memory use has changed by a tenth, or that the attempt has stored a checkpoint. */
   progressed: tell<{ fence: Fence; usedMiB?: number; hasSaved?: true }>(),
   /** The MiB that each connected machine may give to one attempt of such a job. */
   memoryOffers: ask<Pick<JobRow, 'spec' | 'tenant'>, number[]>(),
@@ -177,7 +177,7 @@ export const PlacementProtocol = protocol('placement', {
   attemptCounts: ask<void, ReadonlyMap<string, number>>(),
   /** The number of connected devices that may run such a job now, whether or not they have room. */
   ableDevices: ask<Pick<JobRow, 'tenant' | 'spec'>, number>(),
-  /** The ids of those of them that would have room if they ran nothing else. */
+  /** The ids of the connected devices that may run such a job, and would have room if they ran nothing else. */
   suitableDevices: ask<Pick<JobRow, 'tenant' | 'spec'>, string[]>(),
   /** Null if the job is not open here. */
   blocks: ask<BlocksQuestion, Blocks | null>(),

@@ -168,7 +168,10 @@ export class PlacementState extends Fleet {
     }
   }
 
-  /** A lease is no sign of a worker: that of a spare attempt is killed when a slow machine votes after all. */
+  /**
+   * Notes where the job's worker runs. Only a vote shows that, because the worker of a spare attempt is killed if the slow machine votes
+   * first.
+   */
   #voted(job: PlaceableJob | null, node: FleetNode): void {
     if (job?.demand.followsWorker === true) this.workers.set(job, new WeakSet([node]));
   }

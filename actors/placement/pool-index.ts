@@ -3,7 +3,7 @@ import { mayHave, type Membership, type WorkScope } from '#contract/pools/pool-r
 import type { FleetNode } from './fleet-node.ts';
 
 interface Group {
-  /** That of the machine that was added last, which has the newest rules. */
+  /** The membership of the machine that was added last, which has the newest rules. */
   membership: Membership;
   readonly nodes: Set<FleetNode>;
 }

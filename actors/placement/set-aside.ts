@@ -67,8 +67,8 @@ export class SetAside {
   }
 
   /**
-   * After a claim: jobs with nothing left to place, or of which nothing fits. `unplaced` are those that the placement found no capacity
-   * for.
+   * Sets aside the jobs that have nothing left to place after a claim, or that fit nowhere. `unplaced` are the jobs with a shard that found
+   * no capacity.
    */
   settle(leases: readonly Lease[], drawn: readonly Draw[], candidates: readonly Candidate[], unplaced: ReadonlySet<string>): void {
     const wanted = new Map<string, { shards: number; attempts: number }>();

@@ -140,7 +140,9 @@ export class SlotFilling {
     return this.#fleet.reservations.keeps(node, job) ? undefined : node;
   }
 
-  /** Whether the previous machine is full and the rest of this round would not fill another. The next round starts at once, and does. */
+  /**
+   * Whether the previous machine is full and the rest of this round would not fill another. The next round starts at once, and fills one.
+   */
   #wouldCut({ candidate, job, bars }: ShardRequest, left: number): boolean {
     const place = this.#filling === null ? null : fillingOf(candidate, 0);
     const last = place === null ? undefined : this.#filling?.get(place);

@@ -28,7 +28,7 @@ export interface WantedCopy extends CopyRequest {
   readonly wish: Wish;
   /** The machines that nothing else needs. */
   readonly free: readonly Offer[];
-  /** Those that less urgent jobs or other tenants occupy, if the shard may wait for them. */
+  /** The machines that less urgent jobs or other tenants occupy, if the shard may wait for them. */
   readonly busy: readonly Offer[];
 }
 
@@ -68,12 +68,12 @@ export class SpareCopies {
     return spares.flatMap(({ node }) => (this.#couldUse(node, job, at) ? node : []));
   }
 
-  /** Recalls as many spare attempts as these shards need, which have found no capacity or no quota. */
+  /** Recalls enough spare attempts to make room for these shards, which have found no capacity or no quota. */
   giveWay(requests: readonly ShardRequest[], at: number): void {
     const { quotas, reservations } = this.#fleet;
     const spares = this.spares();
     if (spares.length === 0) return;
-    // Those that are already leaving are counted first.
+    // Spare attempts that are already leaving are counted first.
     const left = new Set(spares.toSorted((a, b) => Number(this.#isRecalled(b)) - Number(this.#isRecalled(a))));
     const byNode = Map.groupBy(left, ({ node }) => node);
     const unserved = new Set<string>();

@@ -31,8 +31,8 @@ function needsRecord({ demand }: PlaceableJob): boolean {
 }
 
 /**
- * Keeps placement's copies of the store current. The store is the source of truth for which jobs run (store/open-work.ts); messages from job
- * actors, here or on other coordinators, only reduce the delay.
+ * Keeps placement's copies of the store current. The store is the source of truth for which jobs run (store/open-work.ts); messages from
+ * job actors, here or on other coordinators, only reduce the delay.
  */
 export class StoreReads {
   /** The jobs whose `prepare` is under way. One that is closed meanwhile must not open. */
@@ -116,7 +116,7 @@ export class StoreReads {
     }
   }
 
-  /** Until they are read, devices count as new; the claim itself enforces bars. */
+  /** Reads the reputations. Until they arrive, devices count as new; the claim itself excludes barred devices. */
   #reputations(): void {
     const { jobs, reputations } = this.#placement;
     for (const app of new Set(Array.from(jobs.values(), ({ demand }) => demand.app))) {

@@ -9,7 +9,7 @@ import type { AppTrust } from './trust-registry.ts';
 const SUSPICIOUS_RESULTS = 3;
 /** A `run` job fails at this many different results, instead of trying every device of the grid. */
 const MAX_DIFFERING_RESULTS = 5;
-/** It also fails when no connected device could decide for this long, which allows for the restart of an agent. */
+/** A shard also fails when no connected device could decide for this long, which allows for the restart of an agent. */
 const ABSENCE_MS = 60_000;
 
 /** The size of the largest set of comparable votes in which no two agree; 0 if some do. */

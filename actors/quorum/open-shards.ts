@@ -42,7 +42,9 @@ export class OpenShards {
     return !this.#open.includes(1);
   }
 
-  /** Whether this holds for all open shards below `count`. It starts with the last one, which is the least likely to have run. */
+  /**
+   * Whether `holds` is true for all open shards below `count`. The check starts with the last shard, which is the least likely to have run.
+   */
   every(count: number, holds: (index: number) => boolean): boolean {
     const open = this.#open.subarray(0, count);
     for (let index = open.lastIndexOf(1); index >= 0; index--) if (open[index] === 1 && !holds(index)) return false;

@@ -128,7 +128,7 @@ export const quorumActor = defineActor({
       failed(index) {
         ballots.close(index);
         ballots.forget(index);
-        // Its window can no longer become complete.
+        // The shard's window can no longer become complete.
         leaves.takenBack(index);
       },
       inputs(inputs) {

@@ -9,7 +9,7 @@ import type { JobInputs } from './shard-claims.ts';
 /** The evidence of some of a job's provisional shards, or of all. */
 export interface ReviewRequest {
   readonly shards: readonly ShardRow[];
-  /** All votes on them. */
+  /** All votes on these shards. */
   readonly votes: readonly VoteRow[];
   /** A result that is no longer confirmed goes to a trusted device at once. */
   readonly lastWord: boolean;

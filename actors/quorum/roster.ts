@@ -30,7 +30,7 @@ export function shared(clock: Clock, ttlMs: number, read: () => Promise<void>): 
 
 /** This coordinator's cache of the devices that may vote, and of the rules of their pools. */
 export class Roster {
-  /** Reads them again if the cache is stale. */
+  /** Reads the devices again if the cache is stale. */
   readonly refresh: () => Promise<void>;
   readonly #members = new Map<string, RosterDevice>();
   readonly #processTrees = new Map<string, boolean>();
@@ -61,7 +61,7 @@ export class Roster {
     });
   }
 
-  /** Reads those of these voters that are not known, such as devices that retired long ago. */
+  /** Reads the voters that are not cached, such as devices that retired long ago. */
   async recall(devices: readonly string[]): Promise<void> {
     const unknown = devices.filter((device) => this.find(device) === undefined);
     if (unknown.length === 0) return;

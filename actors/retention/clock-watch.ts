@@ -42,7 +42,7 @@ export class ClockWatch {
   readonly #jumped: () => number;
   /** The monotonic time of the last check, and the retention time then. */
   #last: { readonly now: number; readonly time: number } | undefined;
-  /** Also at the start, because the last process may have ended between a jump and its next check. */
+  /** True at the start, because the last process may have ended between a jump and its next check. */
   #needsRewind = true;
 
   constructor({ store, log }: Readonly<{ store: ClockMethods; log: Pick<Log, 'warn'> }>, clock: Clock) {

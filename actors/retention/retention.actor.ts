@@ -22,7 +22,7 @@ type StoreMethods =
 
 export interface RetentionArgs {
   readonly services: Pick<Services<StoreMethods>, 'store' | 'objects'> & { readonly log: Pick<Log, 'info' | 'warn'> };
-  /** This actor keeps it up to date. */
+  /** This actor keeps the watch up to date. */
   readonly clockWatch: ClockWatch;
   /** This coordinator's id, for the row that records who sweeps. */
   readonly holder: string;

@@ -13,7 +13,7 @@ import type { Store } from '#store/store.ts';
 
 export interface Advancing {
   readonly store: Store;
-  /** It must have the admission checks of a client's submission. */
+  /** The service must apply the admission checks of a client's submission. */
   readonly jobs: Pick<JobService, 'submit' | 'control' | 'remove'>;
   readonly now: number;
   /** As in `Services`. Runs that a jump of the clock has started do not replace earlier ones. */

@@ -12,7 +12,7 @@ import type { Advancing } from './schedule-runs.ts';
 /** `isServing` is false on standby, when this coordinator may not reach the objects. */
 type SchedulesArgs = Omit<Advancing, 'now'> & Readonly<{ log: Pick<Log, 'warn'>; isServing: () => boolean; pollMs?: number }>;
 
-/** Polls for the schedules that are due. Every coordinator has one, and all their state is in the store. */
+/** Polls for the schedules that are due. Every coordinator runs this actor, and the state of the schedules is in the store. */
 export const schedulesActor = defineActor({
   protocol: protocol('schedules', {}),
   start(context, { store, jobs, log, isServing, retentionTime, pollMs = 5_000 }: SchedulesArgs) {

@@ -42,7 +42,7 @@ interface ShardPast {
   savedMs: number;
   /** The progress that each attempt lost, by its fence number. */
   readonly losses: Map<number, number>;
-  /** Its last loss was that of a displaced attempt. */
+  /** The shard's last lost attempt had been displaced by other work. */
   madeRoom?: boolean | undefined;
   hasFailedCopy?: true;
   hadFreeRetry?: true;
@@ -122,7 +122,7 @@ export class JobPacer {
     this.#pasts.get(index)?.losses.delete(fence.seq);
   }
 
-  /** Of more votes than a quorum, the quickest are no samples: they may be those that were outvoted. */
+  /** If a shard has more votes than its quorum, the quickest are not used as samples, because they may have been outvoted. */
   closed(index: number): void {
     const votes = this.#votes.get(index)?.sort((a, b) => b.ms - a.ms) ?? [];
     for (const { device, ms } of votes.slice(0, quorumOf(this.#args.job.spec)))

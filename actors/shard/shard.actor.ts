@@ -26,7 +26,7 @@ export const shardActor = defineActor({
       checkpointBooks: checkpoints.size,
     }));
 
-    /** Releases those of these attempts that are still live. */
+    /** Releases these attempts, unless they have already ended. */
     function release(leases: readonly Lease[], reason: string): void {
       for (const lease of leases) if (live.get(lease.fence) !== undefined) attempts.end(lease, 'released', reason);
     }

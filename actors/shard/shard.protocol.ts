@@ -12,7 +12,7 @@ export const ShardProtocol = protocol('shard', {
   attempt: tell<AttemptEvent>(),
   /** The attempt has finished, and the object store has no room for its output. */
   outputWaits: tell<Fence>(),
-  /** From a device that runs an attempt of it. */
+  /** From a device that runs an attempt of the job. */
   checkpoint: tell<CheckpointEvent>(),
   failedFiles: tell<FailedFilesEvent>(),
   /** Attempts whose votes are committed, and accepted shards, whose remaining attempts are stopped. */

@@ -29,15 +29,15 @@ export interface LiveAttempt {
   state: 'leased' | 'suspect';
   /** Unknown for an adopted attempt until the store has answered. */
   stored?: { readonly shardId: number; readonly device: string; readonly group: number } | undefined;
-  /** The progress of the checkpoint from which it resumed, in ms. */
+  /** The progress of the checkpoint from which the attempt resumed, in ms. */
   savedMs: number;
-  /** Its own run time at its last checkpoint. */
+  /** The attempt's own run time at its last checkpoint. */
   checkpointMs?: number;
   clock: AttemptClock;
   readonly wasDisplaced?: boolean;
-  /** Its suspended time until the end of its job's last pause. That is no reason to move or release it. */
+  /** The attempt's suspended time up to the end of its job's last pause. This time does not count towards moving or releasing it. */
   excusedMs?: number;
-  /** Its run time when its output last found no room in the object store. */
+  /** The attempt's run time when its output last found no room in the object store. */
   unstoredMs?: number;
   /** The hash of the declared outputs that it may upload after a failure. */
   failedFiles?: string;

@@ -171,7 +171,7 @@ export const tenantActor = defineActor({
 
 async function revokeWithIssued(store: TenantArgs['services']['store'], id: string, at: number): Promise<boolean> {
   const isRevoked = await store.revokeApiKey(id, at);
-  // Also if the key was revoked before: that attempt may have ended between the two steps.
+  // This also runs for a key that is already revoked, because the earlier revocation may have been interrupted before this step.
   for (let issuers = new Set([id]); issuers.size > 0;) {
     const issued = (await store.listApiKeys()).filter(({ issuedBy }) => issuedBy !== undefined && issuers.has(issuedBy));
     for (const key of issued) if (key.revokedAt === null) await store.revokeApiKey(key.id, at);

@@ -38,7 +38,7 @@ export const TenantProtocol = protocol('tenant', {
   /** Returns the new key once. Only its hash is stored. */
   createKey: ask<NewKey, { key: string; row: ApiKeyRow }>(),
   listKeys: ask<void, readonly ApiKeyRow[]>(),
-  /** Also revokes the keys whose `issuedBy` it is. */
+  /** Revokes a key, and the keys that were issued with it. */
   revokeKey: ask<string, boolean>(),
   /** Devices of one owner count as one voter, and trusted devices decide alone. */
   createToken: ask<

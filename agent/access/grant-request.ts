@@ -9,7 +9,7 @@ import { MODEL_VARIABLES, serveGridModels } from './grid-models.ts';
 
 /** What one attempt may reach. */
 export interface AccessGrant extends Pick<AccessOrder, 'hosts' | 'namedHosts'>, Credentials {
-  /** What the machine's owner allows. It covers `hosts`. */
+  /** The hosts that the machine's owner allows, which include all of `hosts`. */
   readonly ownerHosts: readonly string[];
   readonly gridUrl: () => string;
 }

@@ -17,7 +17,7 @@ export interface OwnerAccess {
 }
 
 export interface JobAccess {
-  /** Undefined on systems whose sandbox cannot provide it. */
+  /** Undefined on systems whose sandbox cannot provide such access. */
   readonly offer: AccessOffer | undefined;
   /** A runner that carries out the access orders of attempts. */
   applyTo(runner: JobRunner, gridUrl: () => string): JobRunner;

@@ -10,7 +10,7 @@ import type { Scheduler } from '#runtime/actor/host.ts';
 export const CHECK_SECONDS = 10;
 
 export interface SharedFolder {
-  /** Jobs find it at /data/NAME. */
+  /** Jobs find the folder at /data/NAME. */
   readonly name: string;
   readonly path: string;
   readonly tenants: readonly string[];
@@ -58,7 +58,7 @@ export function createFolderCheck(scheduler: Pick<Scheduler, 'after'>, start = s
   };
 }
 
-/** They contain devices, the sockets of services, or other processes. */
+/** These folders contain devices, the sockets of services, or other processes. */
 const SYSTEM_FOLDERS = ['/proc', '/sys', '/dev', '/run/user'];
 
 /** Whether `inner` is `outer` or lies below it. */

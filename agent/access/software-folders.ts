@@ -10,7 +10,7 @@ import { contains, createFolderCheck, FOLDER_PROBLEMS, sharingProblem } from './
 /** The folders of `agent --software`, which commands read at their own paths. */
 
 const SANDBOX_FOLDERS = ['/work', '/tmp', '/corpgrid'];
-/** The sandbox puts these together from parts, so only folders below them can be added. */
+/** The sandbox assembles these folders from parts, so only folders below them can be added. */
 const COMPOSED_FOLDERS = ['/etc', '/usr', '/var/lib', '/var/cache', SHARED_FOLDERS_PATH];
 
 function problemOf(folder: string, stateFolder: string): string | null {
@@ -20,7 +20,8 @@ function problemOf(folder: string, stateFolder: string): string | null {
 }
 
 /**
- * Returns a function that lists the mounts for a new sandbox. It leaves out a folder that has become unusable, so that other programs still run.
+ * Returns a function that lists the mounts for a new sandbox. It leaves out a folder that has become unusable, so that other programs still
+ * run.
  *
  * @throws GridError BAD_CONFIGURATION for a folder that does not exist or must not be exposed. One that hangs is only logged.
  */
@@ -28,7 +29,7 @@ export async function openSoftware(folders: readonly string[], context: AccessCo
   const refuse = (problem: string, fix: string): GridError => new GridError('BAD_CONFIGURATION', problem, { path: '--software', fix });
   if (folders.length > 0 && (context.platform ?? process.platform) !== 'linux')
     throw refuse('only Linux agents expose further software', 'leave --software out');
-  // `up` checks the folders before it creates its own.
+  // The state folder may not exist yet, because `up` runs this check first.
   const stateFolder = await realpath(context.stateFolder).catch(() => context.stateFolder);
   const check = createFolderCheck(context.scheduler);
   const logged = new Map<string, string | null>();

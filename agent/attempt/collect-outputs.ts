@@ -103,7 +103,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
       if (!mayBeUnchanged) leaveOut(name, `${isOptional ? 'is the copy of a linked file, and ' : ''}would exceed the limit of ${limit}`);
       continue;
     }
-    // Before hashing: a sparse file can claim any size.
+    // The size is checked before hashing, because a sparse file can claim any size.
     if (!mayBeUnchanged) checkSize(bytes + size);
     const entry = await readable(name, describeFile(location, name, { hashes: mayBeUnchanged }));
     if (mayBeUnchanged && original.sha256 === entry.sha256) {
@@ -119,7 +119,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     bytes += size;
     listingBytes += listed;
     for (const folder of newFolders) folders.add(folder);
-    // Through a second name, a later command could change the file after it is hashed.
+    // Through a hard or symbolic link, a later command could change the file after it is hashed.
     const moves = movable !== undefined && size >= MIN_PART_BYTES && nlink === 1 && !linkTargets.has(location);
     entries.push({ ...entry, location, moveFrom: moves ? path.join(movable, name) : undefined });
     if (isLinked) links.push(name);

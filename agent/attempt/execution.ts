@@ -139,7 +139,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
     return await runWithCheckpoints(request, { ...args, runner }, around);
   }
 
-  // A disk cleaner may have removed it.
+  // A disk cleaner may have removed the parent folder.
   mkdirSync(path.dirname(folder), { recursive: true, mode: 0o700 });
   if (!files.isPiped) await files.writeInput(command, transfer, bundles);
   const input = files.isPiped ? undefined : await FileSnapshot.take(inputPath);

@@ -17,20 +17,20 @@ export class BadOutput extends Error {}
 export interface FoundOutput {
   readonly name: string;
   readonly location: string;
-  /** What the working directory started with there. The file is no output if it is still the same, unless it `isNamed`. */
+  /** The input that was at this path at the start. An unchanged file is not an output, unless `isNamed` is set. */
   readonly original: Entry | undefined;
   /** The modification time that `original` was given. */
   readonly time: number | undefined;
-  /** A pattern without wildcards names it. */
+  /** A pattern without wildcards names the file. */
   readonly isNamed: boolean;
-  /** It is a symbolic link, or below one. */
+  /** The file is a symbolic link, or lies below one. */
   readonly isLinked: boolean;
-  /** It was found through a link and no pattern names it, so it is left out if it exceeds a limit. */
+  /** The file was found through a link and no pattern names it, so it is left out if it exceeds a limit. */
   readonly isOptional: boolean;
 }
 
 export interface Search {
-  /** As the program left it. No process writes to it any more. */
+  /** The working directory as the program left it. No process writes to it any more. */
   readonly workdir: string;
   /** As in `TreeFiles`. */
   readonly changes?: string | undefined;
@@ -64,7 +64,7 @@ function ignoreUnreadable(error: NodeJS.ErrnoException): never[] {
 interface Place {
   readonly name: string;
   readonly real: string;
-  /** A pattern matches it, or a folder above it. */
+  /** A pattern matches this path or a folder above it. */
   readonly isTaken: boolean;
 }
 

@@ -38,7 +38,7 @@ export interface ProcessPlace {
   readonly session?: (Omit<PreparedSession, 'save'> & { readonly restored: Layer | undefined }) | undefined;
 }
 
-/** Fetches the files of a process spec and calls `run` with the driver's request. What it uses stays cached until it has settled. */
+/** Fetches the files of a process spec and calls `run` with the driver's request. The files stay cached until `run` has settled. */
 export async function withPreparedProcess<T>(
   order: ProcessSpec,
   place: ProcessPlace,
@@ -87,7 +87,10 @@ function withEnvironment<T>(
   return environments.with({ ...order, archive, signal: transfer.signal, pace: transfer.pace }, use);
 }
 
-/** Keeps what a worker has mounted in the caches until it has closed. Call it while its first attempt has them in use. Never rejects. */
+/**
+ * Keeps a worker's mounted files in the caches until the worker has closed. Call it while the worker's first attempt still uses them. Never
+ * rejects.
+ */
 export async function keepWorkerFiles(order: ProcessSpec, place: ProcessPlace, until: Promise<void>): Promise<void> {
   const { bundles, environment, worker } = order;
   await Promise.allSettled([

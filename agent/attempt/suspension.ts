@@ -12,7 +12,7 @@ export interface SuspensionArgs {
   readonly isStopping?: () => boolean;
   /** The attempt will be released for other work, which can wait for its last checkpoint. */
   readonly isUnhurried?: () => boolean;
-  /** The attempt is suspended, and the grid has all checkpoints that it could make. It may be called repeatedly. */
+  /** Called when the attempt is suspended, and the grid has all checkpoints that it could make. It may be called repeatedly. */
   readonly onSaved?: (problem?: string) => void;
 }
 
@@ -64,7 +64,10 @@ export class AttemptSuspension {
     if (this.#current?.isTaken === true && this.#isUploaded()) this.#args.onSaved?.(this.#current.problem);
   }
 
-  /** Call it for each sample that is due. Two of them show that a paused process uses no CPU, and its memory changes only by paging. */
+  /**
+   * Whether a sample that is due should be taken. Two samples show that a paused process uses no CPU, and its memory changes only by
+   * paging.
+   */
   needsSample(): boolean {
     return this.#current?.isTaken !== true || this.#current.samples++ % 60 < 2;
   }

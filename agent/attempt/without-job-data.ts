@@ -7,7 +7,7 @@ export function withoutJobData(error: unknown): Error {
   const { code, syscall } = (error.cause instanceof Error && 'syscall' in error.cause ? error.cause : error) as NodeJS.ErrnoException;
   const bare = new Error([error.constructor.name, code, syscall].filter((part) => typeof part === 'string').join(' '));
   const { stack = '', message } = error;
-  // A message may have lines that look like frames. A stack without the message was made for another one.
+  // A message may have lines that look like frames. A stack without the message was made for a different message.
   const start = stack.indexOf(message);
   const lines = start < 0 ? [] : stack.slice(start + message.length).split('\n');
   bare.stack = [bare.message, ...lines.filter((line) => line.startsWith('    at '))].join('\n');

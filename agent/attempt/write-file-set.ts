@@ -46,7 +46,7 @@ async function move({ moveFrom, size }: OutputFile, part: string): Promise<boole
   try {
     await rename(moveFrom, part);
   } catch {
-    // It is an unchanged input of an overlay, or its folder is read-only or on another disk.
+    // The file is an unchanged input of an overlay, or its folder is read-only or on another disk.
     return false;
   }
   // The program has chosen the mode, and may have reserved blocks beyond the end.

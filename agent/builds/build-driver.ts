@@ -33,7 +33,7 @@ import { builderMachine, type BuilderMachine, SettingsError } from './sources/se
 
 export const BUILD_FEATURES: readonly string[] = [ENVIRONMENT_BUILDS, PIP_OVERRIDES, CROSS_BUILDS];
 
-/** The history has the time of the build, which would change the environment's hash. */
+/** conda's history file has the time of the build, which would change the environment's hash. */
 const FINISH = `${COMPILE}
 rm -rf ${SCRATCH_PATH} 2>/dev/null || { chmod -R u+rwX ${SCRATCH_PATH} && rm -rf ${SCRATCH_PATH}; } || exit
 : >conda-meta/history
@@ -45,7 +45,7 @@ export function withBuilds(
   context: DriverContext,
   machine: () => BuilderMachine = builderMachine,
 ): Required<Driver> {
-  /** No vote waits for these. What they fail to delete is deleted when the agent starts. */
+  /** The removals in progress, for which no vote waits. Anything that they fail to delete is deleted at the agent's next start. */
   let removals: Promise<unknown> = Promise.resolve();
 
   async function build(request: PreparedAttempt, { request: wanted, platform }: BuildOrder): Promise<UncheckedResult> {

@@ -34,7 +34,7 @@ export class BuildNetwork {
   readonly #proxy: ProxySettings | undefined;
   readonly #hosts: string[];
   readonly #handlers = new Map<string, Handler>();
-  /** The real origin of each made-up one. */
+  /** The real origin of each stand-in origin. */
   readonly #origins = new Map<string, string>();
   readonly #downloads: RelayOptions['downloads'];
   #folders = 0;
@@ -44,7 +44,7 @@ export class BuildNetwork {
     this.#downloads = cache && { cache, hashes: new Map() };
     const { env } = machine;
     const files = [...authorities, ...AUTHORITY_VARIABLES.map((name) => env[name])];
-    // Only the certificates: such a file may also hold a private key.
+    // Only the certificates are taken, because such a file may also hold a private key.
     const own = files.flatMap((file) => (file ? machine.read(file) : undefined)?.match(CERTIFICATE) ?? []);
     this.authorities = [...new Set([...allAuthorities(), ...own].map((pem) => pem.trim()))];
     this.#proxy = readProxySettings(

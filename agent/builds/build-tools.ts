@@ -10,7 +10,7 @@ import { findProgram, type ProgramName } from '#runtime/programs/programs.js';
 import { BuildFailure } from './build-failure.ts';
 import { canUseCondaForge, INSTALL_PYTHON } from './conda-forge-programs.ts';
 
-/** npm is not among them: it comes with the Node of the environment. */
+/** npm is not listed, because it comes with the environment's Node. */
 export type BuildTool = 'micromamba' | 'uv' | 'crane';
 
 const INSTALLER = fileURLToPath(new URL('install-tool.main.ts', import.meta.url));

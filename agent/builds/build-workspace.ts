@@ -26,7 +26,7 @@ import type { BuilderMachine } from './sources/settings.ts';
 /** The start of a mounted path, but not a part of another path or of a web address. */
 const MOUNTED = /(?<=(?:^|[^\w.-])(?:-[A-Za-z]+)?)\/corpgrid(?=\/(?:env|build|tools|sources)\b)/g;
 const FILES_PATH = '/corpgrid/build';
-/** What a build needs only while it runs. */
+/** The folder for files that a build needs only while it runs. */
 export const SCRATCH_PATH = `${ENVIRONMENT_PATH}/.corpgrid-cross`;
 /** The builder's own Python and Node in a cross build, in the versions of the environment. */
 export const HOST_PATH = `${SCRATCH_PATH}/host`;
@@ -49,7 +49,7 @@ export interface Step {
   /** The step's standard output is data, and is not logged. */
   readonly isQuery?: boolean;
   readonly inputPath?: string;
-  /** Its standard output goes into the cache under this key. */
+  /** The step's standard output goes into the cache under this key. */
   readonly keepAs?: string;
   /** The error messages that a failed command wrote to its standard output. */
   readonly errorsIn?: (stdout: string) => string;
@@ -177,7 +177,7 @@ export class BuildWorkspace {
       await rm(outputPath);
       return { stdout: this.#asMounted(stdout), stderr: this.#asMounted(printed.stderr) };
     }
-    // A limit or the machine ended it.
+    // A limit or the machine ended the tool.
     if (!hasEndedItself) throw new BuildFailure(`${tool} could not ${goal}: ${result.reason}`, result.machineFailed);
     const errors = errorsIn?.(Buffer.concat(printed.stdout).toString()) ?? '';
     if (errors !== '') request.log?.('stderr', Buffer.from(readable(`${errors}\n`)));
@@ -192,7 +192,7 @@ export class BuildWorkspace {
     );
   }
 
-  /** Makes the finished tree one for ENVIRONMENT_PATH, like that of a builder with mounts. */
+  /** Relocates the finished tree to ENVIRONMENT_PATH, so that it equals the tree of a builder with mounts. */
   async relocate(): Promise<void> {
     const { standIn } = this.#options;
     if (standIn === undefined) return;

@@ -88,7 +88,7 @@ export async function solveConda(
   const { stdout } = await workspace.run({
     tool: 'micromamba',
     goal: 'solve the packages',
-    // It would refuse a folder that has files.
+    // micromamba would refuse a folder that has files.
     argv: [micromamba, ...CREATE, `${workspace.tmp}/solved`, '--dry-run', '--json', '--platform', SUBDIRS[platform], ...channels, ...specs],
     env: {
       ...mambaOf(workspace),

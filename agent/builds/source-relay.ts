@@ -16,8 +16,8 @@ import { sharedLookup } from './shared-lookup.ts';
 import { hasCredentials, type PackageSource } from './sources/source.ts';
 
 /**
- * Serves a source under a made-up host name, and adds its credentials on the way. The credentials never enter the sandbox, where the code of
- * packages runs. That code can read what is below the source's path, and the files that its pages list. The same host and login may
+ * Serves a source under a made-up host name, and adds its credentials on the way. The credentials never enter the sandbox, where the code
+ * of packages runs. That code can read what is below the source's path, and the files that its pages list. The same host and login may
  * serve other teams' archives, which stay out of reach. A file with a known SHA-256 is downloaded once for the tenant's builds.
  */
 
@@ -35,7 +35,7 @@ export interface RelayOptions {
   readonly source: PackageSource;
   /** The origin under which the sandbox reaches the source. */
   readonly alias: string;
-  /** Whether its pages link to its files, as those of Python indexes and npm registries do. */
+  /** Whether the source's pages link to its files, as those of Python indexes and npm registries do. */
   readonly hasLinks: boolean;
   readonly proxy: ProxySettings | undefined;
   readonly authorities: readonly string[];
@@ -113,7 +113,10 @@ export function createRelay(options: RelayOptions): Handler {
   };
 }
 
-/** Follows redirects, as to a storage service, and sends the credentials only to the source's own origin. Idle connections close by themselves. */
+/**
+ * Follows redirects, as to a storage service, and sends the credentials only to the source's own origin. Idle connections close by
+ * themselves.
+ */
 async function fetchSource(
   first: URL,
   { method = 'GET', headers: given }: IncomingMessage,
@@ -122,7 +125,7 @@ async function fetchSource(
 ): Promise<Response> {
   const { Agent, fetch, ProxyAgent } = await import('undici');
   const headers = Object.fromEntries(REQUEST_HEADERS.flatMap((name) => (typeof given[name] === 'string' ? [[name, given[name]]] : [])));
-  // Never a range of a page: `readPage` removes credentials only from a whole one.
+  // Ranges are passed on only for package files, because `readPage` needs a whole page to remove its credentials.
   if (PACKAGE_FILE.test(first.pathname)) Object.assign(headers, { 'accept-encoding': 'identity' }, given.range && { range: given.range });
   for (let url = first, hops = 0; ; hops++) {
     const proxy = settings && proxyFor(url, settings);

@@ -19,7 +19,7 @@ export interface Pace {
   readonly fence?: Fence;
 }
 
-/** What `corpgrid agent status` shows of it. */
+/** What `corpgrid agent status` shows of a piece of bulk work. */
 export interface BulkActivity {
   readonly what: string;
   readonly activity: BulkChannel;

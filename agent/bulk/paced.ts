@@ -79,7 +79,7 @@ export function evictionOf(pace: Pace | undefined, files: string[]): PageEvictio
   return pace?.bulk.isWatched === true && process.platform === 'linux' ? new PageEviction(files) : undefined;
 }
 
-/** For bytes that are read from these files, or written to them. */
+/** Passes on bytes that are read from or written to these files, and keeps the files out of the page cache. */
 export async function* uncached({ pace }: Paced, source: Bytes, files: string[]): AsyncGenerator<Uint8Array> {
   await using eviction = evictionOf(pace, files);
   for await (const chunk of source) {

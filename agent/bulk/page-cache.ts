@@ -27,7 +27,10 @@ async function evict(file: string): Promise<void> {
   await calls.advise(handle.fd, 0, 0, DONT_NEED);
 }
 
-/** Removes the files of one large read or write from Linux's page cache while it goes on, so that they do not displace those of the user. */
+/**
+ * Removes the files of one large read or write from Linux's page cache while it goes on, so that they do not displace the user's cached
+ * files.
+ */
 export class PageEviction implements AsyncDisposable {
   readonly #files: string[];
   #bytes = 0;

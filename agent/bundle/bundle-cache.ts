@@ -62,12 +62,12 @@ interface Cached {
   role: Role;
   readonly size: number;
   usedAt: number;
-  /** One for each user that mounts its files, which then have these modification times. All are equal. */
+  /** One stamp for each current use that mounts the entry's files. A stamp identifies their modification times, and all are equal. */
   readonly stamps: string[];
   readonly watch: FolderWatch;
-  /** Its chunk list, once that has been read. */
+  /** The object's chunk list, once it has been read. */
   note?: Promise<Listed | null> | undefined;
-  /** Aborted when its files go, so that peers no longer get them. */
+  /** Aborted when the entry's files are removed, so that peers no longer get them. */
   removal?: AbortController | undefined;
 }
 
@@ -83,7 +83,10 @@ const MAX_BASES = 4;
 const objectOf = (name: string): string => name.replace(/\..*/, '');
 const isStored = ({ state }: Cached): boolean => state !== 'absent' && state !== 'linking';
 
-/** Extracts a file set into the new folder `target` while it downloads, and checks its SHA-256. After a failure the caller removes the folder. */
+/**
+ * Extracts a file set into the new folder `target` while it downloads, and checks its SHA-256. After a failure the caller removes the
+ * folder.
+ */
 export async function fetchTree(
   wanted: WantedObject,
   target: string,
@@ -100,7 +103,7 @@ export async function fetchTree(
     try {
       return await extractFileSet(view, target, onListing, (file) => files.push(file));
     } catch (error) {
-      // Only the hash of the whole shows whether the store has damaged the set. The download throws at its end if so.
+      // Reads on to the end, where the download checks the hash and throws if the store has damaged the file set.
       if (error instanceof FileSetError) while ((await bytes.next()).done !== true);
       throw error;
     } finally {
@@ -232,7 +235,7 @@ export class BundleCache implements SharedCache {
     return { ...keptFile(this.#placeOf(cached), cached.size), removed: (cached.removal ??= new AbortController()).signal };
   }
 
-  /** The first copy of a bundle that nobody uses with other times. */
+  /** The number of the bundle's first copy that is not in use with different modification times. */
   #copyFor(name: string, stamp: string): number {
     for (let copy = 0; ; copy++) if ((this.#cached.get(copy === 0 ? name : `${name}.${copy}`)?.stamps[0] ?? stamp) === stamp) return copy;
   }
@@ -370,7 +373,7 @@ export class BundleCache implements SharedCache {
     return best.slice(0, MAX_BASES).filter(({ overlap }) => overlap > 0);
   }
 
-  /** Empties the place of an entry. With `keeps`, what it has of a listed object becomes an entry of its own. */
+  /** Empties an entry's folder. With `keeps`, the downloaded part of an object with a chunk list becomes a separate entry. */
   async #setAside(cached: Cached, body: Body, keeps: boolean): Promise<void> {
     const place = this.#placeOf(cached);
     forget(cached);
@@ -380,7 +383,7 @@ export class BundleCache implements SharedCache {
     await rename(place, this.#placeOf(rest));
   }
 
-  /** A download has ended, so the earlier ones of its object and its bases are no longer needed. */
+  /** A download has ended, so the earlier downloads of its object and its bases are no longer needed. */
   async #supersede(done: Cached): Promise<void> {
     for (const cached of this.#cached.values()) {
       const isEarlier = cached.role !== 'tree' && objectOf(cached.name) === objectOf(done.name);

@@ -11,7 +11,7 @@ export const CACHE_FOLDERS = { bundles: 'bundles', environments: 'environments',
 export type CacheName = keyof typeof CACHE_FOLDERS;
 
 export interface CacheEntry {
-  /** The same in every run of the agent. Absent for a model, which is no job's data. */
+  /** Stable across restarts of the agent. Absent for a model, which is no job's data. */
   readonly name?: string;
   /** Wall clock, ms. */
   readonly usedAt: number;

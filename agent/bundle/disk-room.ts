@@ -63,7 +63,7 @@ export async function watchRoom(
       measuring = null;
     });
     const disk = await readDisk().catch(() => null);
-    // It is rounded, so that it does not change with every heartbeat.
+    // The figure is rounded, so that it does not change with every heartbeat.
     return disk === null
       ? {}
       : { diskRoomBytes: Math.max(0, Math.floor((disk.free + cached - reserveOf(disk)) / CHECK_BYTES)) * CHECK_BYTES };

@@ -33,11 +33,13 @@ export interface WantedObject {
   readonly copies?: readonly ChunkSource[];
   /** Reads what the caller has written of the object, for peers. */
   readonly file?: LocalFile | undefined;
-  /** Only these bytes; the caller checks the whole. Absent: all of them, and their SHA-256 is checked at the end. */
+  /**
+   * The range to fetch, in which case the caller verifies the object. If absent, the whole object is fetched and its SHA-256 is checked.
+   */
   readonly span?: { readonly start: number; readonly end: number };
 }
 
-/** No chunk is larger, so a read that ends after this many bytes has delivered one. */
+/** No chunk is larger, so a read that ends after this many bytes has delivered at least one chunk. */
 const STORE_RUN_BYTES = 8 * 1024 ** 2;
 
 export function isListed({ sha256, get }: Body, { work }: Transfer): boolean {

@@ -28,7 +28,7 @@ interface Expected {
   /** Relative to the snapshot's root, which is ''. */
   readonly path: string;
   readonly size?: number;
-  /** Without it, a change that keeps the size and the modification time goes unnoticed. */
+  /** Without the hash, a change that keeps the size and the modification time goes unnoticed. */
   readonly sha256?: string | undefined;
 }
 
@@ -50,7 +50,7 @@ let lastId = 0;
 
 /** The attributes of a verified file or tree, by which later damage is noticed without reading it (decision 0099). */
 export class FileSnapshot {
-  /** Files that were fetched again have another one. */
+  /** Files that are fetched again get a snapshot with a new id. */
   readonly id = (lastId += 1);
   /** Each is aborted when damage is found. */
   readonly users = new Set<AbortController>();

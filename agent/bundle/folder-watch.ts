@@ -3,7 +3,7 @@ import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
 /** The machine's user needs the rest of the kernel's watches. */
 const SHARE_OF_WATCHES = 1 / 4;
-/** A watch that was not asked for this long gives way to a new one, and one that failed is tried again. */
+/** A watch that was unused for this long may be replaced by a new watch. A failed watch is retried after the same time. */
 const IDLE_MS = 60_000;
 /** Node does not report an overflow of the kernel's queue of 16,384 events, so this many events count as a change of every folder. */
 const MANY_EVENTS = 8_192;
@@ -33,13 +33,13 @@ export class FolderWatch {
       if (!(await (each.#started ??= each.#start()))) return null;
       each.#usedAt = performance.now();
     }
-    // Node reads the queued events between two of these.
+    // Node reads the queued events between two yields to the event loop.
     await yieldToLoop();
     await yieldToLoop();
     return [Math.floor(eventCount / MANY_EVENTS), ...watches.map((each) => each.#lastEvent)].join();
   }
 
-  /** The next use starts it again, with the folders that exist then. */
+  /** Stops watching. The next use starts the watch again, with the folders that exist then. */
   close(): void {
     this.#release();
     this.#started = undefined;

@@ -71,7 +71,7 @@ async function filesIn(folder: string): Promise<CachedFile[]> {
   const files: CachedFile[] = [];
   for (const name of (await readdir(folder).catch(nullIfMissing)) ?? []) {
     const file = path.join(folder, name);
-    // Another attempt may remove it at the same time.
+    // Another attempt may remove the file at the same time.
     const found = await stat(file).catch(() => null);
     if (found !== null) files.push({ file, size: found.size, usedAt: found.mtimeMs });
   }
@@ -83,7 +83,7 @@ const removeUnused = (file: string): Promise<boolean> => objectIndex.remove(file
 export async function makeRoom(bytes: number, { folder, maxBytes = MAX_BYTES }: ObjectCache): Promise<void> {
   const files = await filesIn(folder);
   let taken = files.reduce((sum, { size }) => sum + size, bytes);
-  // One very large file goes first, instead of all the others.
+  // A very large file is evicted first, instead of all the others.
   const ranked = files.map((file) => (file.size > MAX_BYTES / 4 ? { ...file, usedAt: 0 } : file));
   await evictUntilFits({
     idle: () => ranked,

@@ -1,4 +1,4 @@
-/** Commands report their files several times a second, so an older report is that of one that has ended or shrunk. */
+/** Commands report their files several times a second, so an older report comes from a command that has ended or shrunk. */
 const REPORT_MS = 2_000;
 /** The time in which the files of an ended command are removed and measured again. */
 const REMOVAL_MS = 5_000;

@@ -2,9 +2,9 @@ import type { Clock } from '#runtime/actor/host.ts';
 
 /** An agent that ends by itself. */
 export interface EndConditions {
-  /** It ends after this long without work. */
+  /** The agent ends after this long without work. */
   readonly idleMs?: number | undefined;
-  /** When it stops its work, in ms since 1970. */
+  /** When the agent stops its work, in ms since 1970. */
   readonly at?: number | undefined;
   readonly end: (reason: string) => void;
 }

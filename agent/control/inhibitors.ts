@@ -22,7 +22,10 @@ const WHY = 'This machine is working for the grid';
 const logindLock = (what: string): Inhibit =>
   heldBy('systemd-inhibit', [`--what=${what}`, '--mode=block', '--who=CorpGrid', `--why=${WHY}`, 'cat']);
 
-/** By the process that suspends an idle desktop; the kernel cuts its name to 15 characters. Only the session's user can take these. */
+/**
+ * Keyed by the name of the process that suspends an idle desktop, which the kernel cuts to 15 characters. Only the session's user can take
+ * these locks.
+ */
 const SESSION_LOCKS = new Map([
   ['gsd-power', heldBy('gnome-session-inhibit', ['--app-id', 'CorpGrid', '--reason', WHY, '--inhibit', 'suspend', 'cat'])],
   // kde-inhibit does not pass its input on.

@@ -195,7 +195,7 @@ export class LocalControl {
   async #clean(session: SessionRef): Promise<Cleaned> {
     const { host } = this.#options;
     const before = await this.caches.bytes();
-    // They are noted first, because a model that is unloading counts as busy.
+    // The idle models are noted first, because a model that is unloading counts as busy.
     const idle = new Set(this.models.loaded().flatMap(({ model, busy }) => (busy ? [] : [model])));
     session.unloadIdleModels();
     const deadline = host.clock.now() + UNLOAD_MS;

@@ -135,7 +135,10 @@ export interface PreparedProcess {
   /** The cores and the number of GPUs that placement reserved for the attempt. */
   readonly cores: number;
   readonly gpus: number;
-  /** Gives the program a proxy, whose variables belong in `env`, and which also takes direct connections to `hosts`. Left out: it has no network. */
+  /**
+   * Gives the program a proxy, whose variables belong in `env`, and which also takes direct connections to `hosts`. Left out: it has no
+   * network.
+   */
   readonly network?: (Omit<ProxyOptions, 'note'> & { readonly hosts?: readonly string[] }) | undefined;
   readonly binds?: TreeOptions['binds'];
   /** Builds this environment instead of running a command. The output is its archive. */
@@ -149,8 +152,9 @@ export interface PreparedProcess {
   /**
    * Writes the result to `outputPath` from the files that the program left; stdout is then only a log. The driver calls it after a
    * successful exit, when no process of the attempt is left, with a folder that holds at least every file that the program created or
-   * changed in its working directory. What lies at the path of a read-only layer's file is to be ignored. It resolves to null, or to the reason why the attempt failed.
-   * `note` adds a line to the attempt's stderr, `tooLarge` says that the reason is the output limit, and `warn` gives a warning.
+   * changed in its working directory. What lies at the path of a read-only layer's file is to be ignored. It resolves to null, or to the
+   * reason why the attempt failed. `note` adds a line to the attempt's stderr, `tooLarge` says that the reason is the output limit, and
+   * `warn` gives a warning.
    */
   readonly collect?:
     | ((
@@ -166,13 +170,15 @@ export interface PreparedProcess {
   readonly outputs?: readonly string[] | undefined;
   /** Receives what the user should know if the attempt succeeds. Left out: the driver does not look for uncollected files. */
   readonly warn?: ((warning: ShardWarning) => void) | undefined;
-  /** Receives the masked record of an attempt that ran to its end, unless the machine cannot watch. Left out: the command is not watched. */
+  /**
+   * Receives the masked record of an attempt that ran to its end, unless the machine cannot watch. Left out: the command is not watched.
+   */
   readonly record?: ((record: WatchRecord) => void) | undefined;
   /** The result is compared with those of other machines, so even `sched_getaffinity` must report the job's cores. */
   readonly exactCores?: boolean | undefined;
   /**
-   * In a local run: gets the sandbox with its files, variables and network, and no polled limits, before the outputs of a successful program
-   * are collected, and after any failure. Never rejects.
+   * In a local run: gets the sandbox with its files, variables and network, and no polled limits, before the outputs of a successful
+   * program are collected, and after any failure. Never rejects.
    */
   readonly shell?: ((sandbox: Pick<ProcessTree, 'enter'>, hasFailed: boolean) => Promise<void>) | undefined;
 }
@@ -215,7 +221,7 @@ export interface WorkerSeat {
 }
 
 export interface KeptWorker {
-  /** It waits for another shard. */
+  /** The worker waits for another shard. */
   readonly isIdle: boolean;
   readonly memoryBytes: number;
   /** Ends its processes and removes its sandbox. Never rejects. */
@@ -234,7 +240,7 @@ export interface Layer {
   readonly snapshot?: FileSnapshot;
   /** The layer belongs to this attempt alone. Other layers are the same for all attempts of the job. */
   readonly isOwn: boolean;
-  /** It is one of the job's `inputs`. */
+  /** The layer is one of the job's `inputs`. */
   readonly isInput?: boolean | undefined;
   /** The modification time of a file or folder, as in `WorkFile.time`. Attempts with the same times get the same function. */
   readonly timeOf?: ((path: string) => number | undefined) | undefined;
@@ -263,9 +269,12 @@ export interface DriverCheckpoints {
   everyMs: number;
   /** Asks a program to write its state. Without it the program writes its state when it chooses to. */
   signal?: CheckpointSignal | undefined;
-  /** An empty folder for them; the caller owns it. */
+  /** An empty folder for the checkpoints; the caller owns it. */
   folder: string;
-  /** Written into each checkpoint, and must match those of a restored one: 64 hex digits each. */
+  /**
+   * The digests of the module and the input, 64 hex digits each. They are written into each checkpoint, and a restored checkpoint must
+   * match them.
+   */
   module: string;
   inputDigest: string;
   /** The checkpoint file to resume from. It is refused unless it belongs to this module and this input. */
@@ -294,7 +303,10 @@ type DriverOutcome =
       seconds?: number | undefined;
       /** The checkpoint was invalid, and nothing ran. */
       checkpointRefused?: boolean | undefined;
-      /** A fault of the machine, not of the job or its checkpoint: the process could not start, the disk is full, or it was killed from outside. */
+      /**
+       * A fault of the machine, not of the job or its checkpoint: the process could not start, the disk is full, or it was killed from
+       * outside.
+       */
       machineFailed?: boolean | undefined;
       /** The machine lacks a GPU library that the attempt needs. */
       notInstalled?: boolean | undefined;

@@ -42,7 +42,7 @@ export function pausing(host: DriverHost, child: ChildProcess, limitMs: number, 
         return;
       }
       guard = spawn('/bin/sh', ['-c', GUARD, 'sh', String(child.pid)], { stdio: ['pipe', 'ignore', 'ignore'], cwd: '/', detached: true });
-      // Without the guard nothing would continue it after the agent's death, so it keeps running at low priority.
+      // Without the guard nothing would resume the process after the agent's death, so it keeps running at low priority.
       guard.once('error', () => signalGroup(child, 'SIGCONT'));
       signalGroup(child, 'SIGSTOP');
     },

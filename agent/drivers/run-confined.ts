@@ -11,25 +11,28 @@ import { pausing } from './pausing.ts';
 const STDERR_BYTES = 16 * 1024;
 /** The signals with which a person, a service manager or the OOM killer ends a process. A crash has other signals. */
 const FROM_OUTSIDE: ReadonlySet<NodeJS.Signals | null> = new Set<NodeJS.Signals>(['SIGHUP', 'SIGINT', 'SIGKILL', 'SIGTERM']);
-/** For Node and its compilers. It is above the allowance that these processes enforce themselves, so the cgroup is only the backstop. */
+/**
+ * The extra memory for Node and its compilers. It is above the allowance that these processes enforce themselves, so the cgroup is only the
+ * backstop.
+ */
 export const RUNTIME_ALLOWANCE_MIB = 1024;
 
 /** How a process ended. Nothing of it is still running. */
 export interface ConfinedExit {
-  /** Why the agent or the sandbox ended it; undefined if it ended by itself. */
+  /** Why the agent or the sandbox ended the process; undefined if it ended by itself. */
   readonly because: string | undefined;
   /** The limit that `because` names. */
   readonly limit?: 'timeoutSeconds' | 'memoryMiB' | undefined;
-  /** Null if a signal ended it. */
+  /** The exit code; null if a signal ended the process. */
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
-  /** The same as text, or why it never started. */
+  /** The exit code or signal as text, or why the process never started. */
   readonly how: string;
   /** A fault of the machine, not of the job. */
   readonly machineFailed: boolean;
   /** The end of its standard error. */
   readonly stderr: string;
-  /** Wall time in which it ran. */
+  /** Wall time in which the process ran. */
   readonly seconds: number;
 }
 

@@ -24,7 +24,7 @@ const bytesOf = (engine: EngineName): number => (DISK_MIB[engine] ?? 0) * MIB;
 const POLL_MS = 500;
 /** Otherwise each load would wait for the same failure. */
 const RETRY_MS = 300_000;
-/** Each load tries these again, because it fails without them. */
+/** Each load retries the installation of these engines, because it cannot succeed without them. */
 const WITHOUT_FALLBACK: readonly EngineName[] = ['cpu', 'libstdcxx', 'onnx'];
 
 interface InstallsArgs {
@@ -52,7 +52,7 @@ export interface Waiter {
   readonly onProgress?: (text: string) => void;
 }
 
-/** The installations of a running agent. Loads share one, and it continues when they are cancelled. */
+/** The engine installations of a running agent. Concurrent loads share an installation, which continues if they are cancelled. */
 export class EngineInstalls {
   readonly #args: InstallsArgs;
   readonly #installs = new Map<EngineName, Install>();
@@ -111,7 +111,7 @@ export class EngineInstalls {
     const bytes = bytesOf(engine);
     using _operation = bulk.begin(pace, 'download');
     await bulk.untilAllowed(pace, signal);
-    // Its archives are on the disk too while they are unpacked.
+    // The engine's archives are on the disk too while they are unpacked.
     if (bytes > 0)
       await caches.admit(2 * bytes).catch((cause: unknown) => Promise.reject(new Error(`${install.what}: ${messageOf(cause)}`)));
     log.info({ engine }, 'installing an engine');

@@ -21,7 +21,7 @@ import { cacheOnGrid } from './from-grid.ts';
 import { unpack } from './unpack.ts';
 
 export interface InstallOptions extends Paced {
-  /** That of an agent whose coordinator is asked first. A joined machine has no other source. */
+  /** The state folder of an agent whose coordinator is asked first. A joined machine has no other source. */
   readonly stateFolder?: string | undefined;
   /** The folder of the release that pins the engine. Default: this release. */
   readonly release?: string;

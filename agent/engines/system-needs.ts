@@ -9,7 +9,7 @@ import { type EngineName, installCommand, isEngineInstalled } from './engines.ts
 
 /** What the prebuilt engines need from the operating system. */
 
-/** The newest symbol versions that they import on Linux. A test compares these with the binaries. */
+/** The newest symbol versions that the engines import on Linux. A test compares these with the binaries. */
 export const NEEDED_VERSIONS = { GLIBC: '2.34', GLIBCXX: '3.4.30' } as const;
 const DARWIN_OF_MACOS_14 = '23';
 

@@ -37,7 +37,7 @@ export class DiskThread {
     });
   }
 
-  /** Also closes the files that it has open. */
+  /** Ends the thread, which also closes its open files. */
   async close(): Promise<void> {
     await this.#worker.terminate();
   }

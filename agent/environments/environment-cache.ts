@@ -96,7 +96,7 @@ interface Tree {
   readonly key: string;
   readonly store: Store;
   readonly folder: string;
-  /** The disk space that it takes besides its files. */
+  /** The disk space that the tree takes besides its files. */
   ownBytes: number;
   standIn?: StandIn;
   /** Set if its attempt was stopped. Copies may overtake each attempt of a slow machine in less time than it takes to link a new tree. */
@@ -148,7 +148,9 @@ export class EnvironmentCache implements SharedCache {
     return this;
   }
 
-  /** The environments that this machine has in whole or in part, for placement. They are sorted, so the list changes only with its members. */
+  /**
+   * The environments that this machine has in whole or in part, for placement. They are sorted, so the list changes only with its members.
+   */
   vitals(): Pick<Vitals, 'environments'> {
     const keys = new Set([...this.#trees].sort((a, b) => b.usedAt - a.usedAt).map(({ key }) => key));
     return keys.size === 0 ? {} : { environments: [...keys].slice(0, MAX_REPORTED_ENVIRONMENTS).sort() };
@@ -308,7 +310,7 @@ export class EnvironmentCache implements SharedCache {
       const entries = await thread.call('finish');
       const root = this.#options.relocates === true ? await this.#relocate(tree, place.root, thread) : place.root;
       await this.#touch(tree);
-      // Their folders may be new.
+      // The tree and the store may have new folders, so their watches must start again.
       for (const { watch } of [tree, store]) watch.close();
       const watches = this.#watchesOf.bind(this, store);
       const snapshot = await FileSnapshot.take(place.root, entries, { watches, onlyContents: true, verifiedMtimeMs: FILE_TIME * 1_000 });

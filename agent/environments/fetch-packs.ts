@@ -27,7 +27,7 @@ export function remoteArchive(body: Body, transfer: Transfer, cache?: Pick<Bundl
   return {
     size: body.size,
     async read(start, end, take) {
-      // Its builder has the archive, unless that was evicted meanwhile.
+      // The machine that built the environment has its archive, unless the archive was evicted meanwhile.
       const kept = (await (own ??= built?.find(body.sha256))) ?? '';
       await using file = await open(kept).catch(() => null);
       if (file !== null) {
@@ -96,7 +96,7 @@ export async function fetchPacks(
           at += part.length;
           if ((filled += part.length) < frame.length) continue;
           const unpacked = unpack(pack, frame);
-          // Its failure is reported when it leaves the queue.
+          // A failure is reported when this promise leaves the queue.
           unpacked.catch(() => undefined);
           pack += 1;
           frame = frameOf(pack);

@@ -9,7 +9,7 @@ import { removeTree } from '#runtime/os/remove-tree.ts';
  * the other in any file, also in a binary or in bytecode.
  */
 export interface StandIn {
-  /** Its real path, which is longer if /tmp is a link, as on macOS. */
+  /** The folder's real path, which is longer if /tmp is a link, as on macOS. */
   readonly folder: string;
   readonly shortPath: string;
   remove(): Promise<void>;

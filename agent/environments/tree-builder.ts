@@ -141,7 +141,10 @@ export class TreeBuilder {
     return { description: manifest.description, ownBytes, fileBytes, streamBytes };
   }
 
-  /** Creates the folders, and links the files that the store has, which keeps them there. Returns the disk space that the others need. */
+  /**
+   * Creates the folders, and links the files that the store has, which keeps them there. Returns the disk space that the remaining files
+   * need.
+   */
   linkStored(place: TreePlace): number {
     this.#place = place;
     for (const folder of this.#folders()) {
@@ -214,7 +217,10 @@ export class TreeBuilder {
     }
   }
 
-  /** Symbolic links come last, so nothing is created through one, even where the file system ignores letter case. Returns the tree's entries. */
+  /**
+   * Symbolic links come last, so nothing is created through one, even where the file system ignores letter case. Returns the tree's
+   * entries.
+   */
   finish(): readonly Entry[] {
     if (this.#wanted.length > 0) throw new Error('a pack of the environment was left out');
     const { root } = this.#place;

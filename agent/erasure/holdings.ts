@@ -31,7 +31,7 @@ const Saved = z.object({
 type Saved = z.infer<typeof Saved>;
 
 export interface Holding extends Saved {
-  /** For the kind `job`, that of the job or of a group of jobs that share their workers. */
+  /** For the kind `job`, the id of the job or of a group of jobs that share their workers. */
   readonly id: string;
   /** One for each attempt that may still read or write its files. */
   readonly uses: Set<Promise<void>>;

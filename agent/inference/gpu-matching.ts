@@ -4,7 +4,7 @@ import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 
 export interface VulkanDevice {
   readonly name: string;
-  /** The value of GGML_VK_VISIBLE_DEVICES that selects it. */
+  /** The value of GGML_VK_VISIBLE_DEVICES that selects the device. */
   readonly index: string;
   /** Undefined: the engine does not report it. */
   readonly memoryBytes?: number | undefined;
@@ -34,7 +34,7 @@ export function matchVulkanDevices(found: readonly FoundGpu[], devices: readonly
     const isOfVendor = (each: { readonly name: string }): boolean => vendorOf(each) === vendor;
     matchByOrder(freeGpus().filter(isOfVendor), freeDevices().filter(isOfVendor), matches);
   }
-  // Such as a software driver that the operator has selected.
+  // No device has a known vendor, for example with a software driver that the operator has selected.
   if (devices.every((device) => vendorOf(device) < 0)) matchByOrder(freeGpus(), freeDevices(), matches);
   return found.map((gpu) => matches.get(gpu));
 }

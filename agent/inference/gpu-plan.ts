@@ -21,7 +21,7 @@ export interface SeenGpus {
   readonly memoryBytes?: number | undefined;
   readonly freeBytes?: number | undefined;
   readonly integrated?: boolean | undefined;
-  /** Why one of them did not compute the test kernel. */
+  /** Why one of the GPUs did not compute the test kernel. */
   readonly failure?: string | undefined;
 }
 
@@ -43,7 +43,7 @@ export interface GpuPlan {
   readonly isProvisional?: boolean;
   /** The part of main memory that Metal may use. */
   readonly workingSetBytes?: number | undefined;
-  /** The device for a model in the memory of these GPUs. For none it is the CPU, or a GPU that uses the machine's memory. */
+  /** The device for a model in the memory of these GPUs. For an empty list it is the CPU, or a GPU that uses the machine's memory. */
   deviceFor(gpus: readonly number[]): ComputeDevice;
 }
 
@@ -146,7 +146,7 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
       const wanted = given.length > 0 || inMachineMemory < 0 ? given : [inMachineMemory];
       const engine = wanted.map((at) => planned[at]?.use).find((use) => typeof use === 'string');
       if (engine === undefined) return PROCESSOR;
-      // The grid may have chosen them from a provisional plan.
+      // The grid may have chosen the GPUs from a provisional plan.
       const gpus = wanted.filter((at) => planned[at]?.use === engine);
       const selectors = gpus.map((at) => planned[at]?.selector).join(',');
       return { engine, gpus, visible: engine === 'metal' ? {} : { [engine === 'cuda' ? CUDA_VISIBLE : VULKAN_VISIBLE]: selectors } };

@@ -43,7 +43,7 @@ interface EngineRequest {
   readonly sink: GenerationSink;
   readonly start: (sink: GenerationSink) => GenerationHandle;
   readonly ended: PromiseWithResolvers<void>;
-  /** Undefined while it waits for its engine. */
+  /** Undefined while the request waits for its engine. */
   handle?: GenerationHandle;
 }
 
@@ -54,7 +54,7 @@ export class VisionHost implements InferenceHost {
   readonly #heartbeats: Heartbeats;
   readonly #requests = new Set<EngineRequest>();
   readonly #starting = new Map<InferenceHost, Promise<void>>();
-  /** Set while it is open. */
+  /** Set while the host is open. */
   #open: AbortController | undefined;
   #closing: Promise<void> | undefined;
   /** The engines start and exit one after the other. */

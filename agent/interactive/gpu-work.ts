@@ -8,7 +8,7 @@ import { readKernelFile } from '#runtime/os/processes.ts';
 const BUSY_PERCENT = 10;
 const QUERY = ['--query-gpu=uuid,utilization.gpu', '--format=csv,noheader,nounits'];
 
-/** Whether one of these GPUs is computing. Only the drivers of NVIDIA and AMD tell. Never rejects. */
+/** Whether one of these GPUs is computing. Only the drivers of NVIDIA and AMD report this. Never rejects. */
 export async function isAnyGpuBusy(
   gpus: readonly Pick<FoundGpu, 'backend' | 'uuid' | 'pci'>[],
   root = '/',

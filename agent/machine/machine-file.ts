@@ -20,7 +20,7 @@ import { GridError } from '#runtime/errors.ts';
  *   service/          exists while the service is installed
  */
 
-/** Loose, because a release that is rolled back to must keep the fields of a later one. */
+/** Unknown fields are kept, so that a rollback does not lose the fields that a later release wrote. */
 const Machine = z.looseObject({
   ...Installation.shape,
   gridKey: PublicKey,

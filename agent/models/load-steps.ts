@@ -28,7 +28,7 @@ import { hashesOf, identityOf, type OfferedModel } from './offered-model.ts';
 const SHARES = [1, 0.85, 0.6, 0.3];
 /** What a measured figure leaves for the driver's own allocations. */
 const MARGIN_BYTES = 256 * MIB;
-/** The cause of a failure, such as another program on the GPU, may pass. */
+/** How long a failure is remembered. Its cause, such as another program on the GPU, may pass. */
 const REMEMBER_MS = 6 * 3_600_000;
 /** Each start of a llama-server may interrupt the model's text. */
 const SERVER_RETRY_MS = 300_000;
@@ -53,7 +53,7 @@ export interface Load extends Waiter {
   readonly offer: OfferedModel;
   readonly use: ModelUse;
   readonly order: LoadOrder;
-  /** The operator's `--llama-server` runs it. */
+  /** The operator's `--llama-server` runs the model. */
   readonly hasGivenServer: boolean;
 }
 
@@ -193,7 +193,7 @@ export class LoadSteps {
     return failure;
   }
 
-  /** The free memory, where the grid may not know it. With CUDA it has the driver's readings. */
+  /** Measures the free memory where the grid may not know it. With CUDA, the grid has the driver's readings. */
   async #measure({ plan, tryEngine }: ReadyEngine, { engine, visible }: ComputeDevice): Promise<number> {
     if (engine === 'metal') return (plan.workingSetBytes || Infinity) - this.#args.metalBytes() - MARGIN_BYTES;
     const seen = engine === 'vulkan' ? await tryEngine?.(engine, visible) : undefined;

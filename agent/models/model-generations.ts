@@ -36,9 +36,9 @@ export class ModelGenerations {
   readonly #args: GenerationArgs;
   readonly #changed: () => void;
   readonly #running = new Map<string, Running>();
-  /** The generations whose end this session's coordinator wants announced. The next one may be too old for that. */
+  /** The generations whose end this session's coordinator wants announced. The next coordinator may not support that. */
   readonly #toAnnounce = new Set<string>();
-  /** Likewise, those whose drafts it wants counted. */
+  /** The generations whose drafts this session's coordinator wants counted. */
   readonly #toCount = new Set<string>();
 
   /** @param changed called when one has started or ended */

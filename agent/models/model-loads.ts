@@ -138,7 +138,7 @@ export class ModelLoads {
       this.#pending.delete(model);
       if (result.ok) {
         log.info({ model, bytes: file.size }, 'model fetched');
-        // Its host expects the files that were replaced.
+        // The model's inference host still expects the files that were replaced.
         if (served.all.get(model)?.inference.absent === true) served.remove(model);
         const at = this.#offered.findIndex((o) => identityOf(o) === sha256);
         this.#offered.splice(at < 0 ? this.#offered.length : at, 1, result.value);

@@ -57,7 +57,7 @@ interface StageEntry {
   readonly speed: StageSpeed;
   /** The stage's id in this session. While it is null, no message about the stage may be sent. */
   id: number | null;
-  /** A pipeline of this session owns it. */
+  /** A pipeline of this session owns the stage. */
   isClaimed: boolean;
   /** For a head: its present pipeline has given it a route. Before that, a receipt would name the stages of the previous pipeline. */
   isRouted: boolean;
@@ -276,7 +276,7 @@ export class ModelStages {
     held.id = null;
     abort.abort(UNLOADED);
     if (stage === undefined || stage.model.absent) return;
-    // Without a route they could not finish, so they move at once.
+    // Without a route the generations could not finish, so they move at once.
     this.#args.cancelAll(stage.model);
     const leaving = stage.model.unload().finally(() => {
       if (this.#leaving.get(spec.model) === leaving) this.#leaving.delete(spec.model);

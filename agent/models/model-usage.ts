@@ -6,7 +6,7 @@ export interface LoadedModel {
   readonly model: string;
   /** The memory that its engine reports, on GPUs or in main memory. */
   readonly memoryBytes: number;
-  /** It computes, loads or is being downloaded. */
+  /** The model is computing, loading or being downloaded. */
   readonly busy: boolean;
   /** The requests that it serves now, and their tenants. A stage other than the first knows neither. */
   readonly requests: number;

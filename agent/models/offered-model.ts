@@ -12,7 +12,7 @@ export interface OfferedModel {
   readonly name: string;
   readonly file: ModelFile;
   readonly adapter?: LoadedAdapter | undefined;
-  /** Only where the agent's engine can use one. It is no part of the model's identity. */
+  /** Set only if the agent's engine can use a projector. The projector is not part of the model's identity. */
   readonly projector?: CheckedFile | undefined;
   readonly contextSize: number;
   /** Absent: the agent's default number of sequences. */

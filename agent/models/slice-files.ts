@@ -26,7 +26,7 @@ const Note = z.object({ identity: z.string(), modelLayers: z.number().int().posi
 /** A verified GGUF file with a range of a model's layers. */
 export interface SliceFile {
   readonly path: string;
-  /** That of the file when it was verified. */
+  /** The identity of the file when it was verified. */
   readonly identity?: string;
   readonly layers: LayerRange;
   /** The number of layers that the whole model computes. The slice that ends there is the head's. */

@@ -14,7 +14,7 @@ const REPORT_MS = 2_000;
 /** A request ends this early, so that the next one starts before its ticket expires. */
 const REQUEST_MS = 45_000;
 
-/** Yields a range of an object from a peer. It throws unless it has yielded all of it. */
+/** Yields a range of an object from a peer. Throws if the range is incomplete. */
 export type ReadPeer = (peer: PeerSource, start: number, end: number, signal: AbortSignal) => AsyncIterable<Uint8Array>;
 
 export interface PeerDownloadsOptions {
@@ -122,7 +122,9 @@ export class PeerDownloads {
     entry.asking = undefined;
   }
 
-  /** A range for a peer. It waits for an object that the machine is about to fetch, and goes on if another file of it takes over. */
+  /**
+   * Reads a range for a peer. Waits for an object that the machine is about to fetch, and continues if the object moves to another file.
+   */
   async *read(sha256: string, start: number, end: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     for (let at = start; at < end;) {
       const entry = this.#entries.get(sha256);
@@ -145,7 +147,7 @@ export class PeerDownloads {
         yield* object.read(start, end, signal);
       } catch (error) {
         if (signal.aborted) throw error;
-        // The file has gone, as that of an evicted model has.
+        // The file was removed, for example because its model was evicted.
         drop();
       }
     }

@@ -39,7 +39,7 @@ export interface PeerServiceOptions {
   readonly gridKey: string;
   readonly key: KeyPair;
   readonly host: Pick<Host, 'scheduler' | 'clock'>;
-  /** Its pace applies to all traffic with peers. */
+  /** This transfer's pace applies to all traffic with peers. */
   readonly transfer: () => Omit<Transfer, 'signal'>;
   readonly bundles: Pick<BundleCache, 'seed' | 'maxBytes'>;
   readonly holdings: Pick<Holdings, 'seed'>;

@@ -116,7 +116,7 @@ export interface PeerServerOptions extends PeerIdentity {
 
 export interface PeerServer {
   readonly port: number;
-  /** Also ends all responses. */
+  /** Stops listening, and ends all responses. */
   close(): void;
 }
 
@@ -154,7 +154,7 @@ export async function startPeerServer(options: PeerServerOptions): Promise<PeerS
   });
   server.maxConnections = MAX_CONNECTIONS;
   let isClosed = false;
-  // A handshake that was under way ends after the others.
+  // A handshake may complete after the server has closed its other connections.
   server.on('secureConnection', (socket) => void (isClosed && socket.destroy()));
   await once(server.listen(port, host), 'listening');
   return {

@@ -27,7 +27,7 @@ export class SharedObject {
   readonly sha256: string;
   readonly size: number;
   use: ObjectUse;
-  /** Undefined once it cannot be read any more. */
+  /** Undefined once the object cannot be read any more. */
   file: LocalFile | undefined;
   position: number;
   isComplete = false;

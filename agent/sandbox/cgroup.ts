@@ -91,7 +91,10 @@ export function hasDelegationMark(folder: string, perl: string, arch: keyof type
   return spawnSync(perl, ['-e', HAS_MARK, String(GETXATTR[arch]), folder], { env: {}, stdio: 'ignore' }).status === 0;
 }
 
-/** Asks systemd whether the cgroup is that of a service with `Delegate=yes`. A user's manager of Debian 12 sets no mark, nor does any before 251. */
+/**
+ * Asks systemd whether the cgroup is that of a service with `Delegate=yes`. A user's manager of Debian 12 sets no mark, nor does any before
+ * 251.
+ */
 export function isDelegatedService(folder: string, ask = askSystemd): boolean {
   const unit = path.basename(folder);
   if (!unit.endsWith('.service')) return false;
@@ -130,7 +133,7 @@ function createCgroup(parent: string, { memoryBytes, tasks, hasNormalPriority }:
   try {
     const required = { 'memory.max': memoryBytes, 'memory.oom.group': 1, 'pids.max': tasks };
     for (const [name, value] of Object.entries(required)) writeFileSync(fileOf(name), String(value));
-    // These exist only with swap accounting and with the cpu controller.
+    // These files exist only with swap accounting and with the cpu controller.
     const optional = { 'memory.swap.max': 0, ...(hasNormalPriority !== true && { 'cpu.weight': CPU_WEIGHT }) };
     for (const [name, value] of Object.entries(optional)) if (existsSync(fileOf(name))) writeFileSync(fileOf(name), String(value));
   } catch (error) {

@@ -10,7 +10,7 @@ import { GPU_LIBRARY_PATH, type GpuAccess } from './process-tree.ts';
 
 /** Device files of the vendors' GPU drivers. */
 const DEVICES = /^(nvidia(\d+|ctl|-uvm|-uvm-tools|-modeset)|kfd|dxg)$/;
-/** Those that serve all GPUs of a vendor. `dxg` is the only one under WSL. */
+/** The device files that serve all GPUs of a vendor. `dxg` is the only one under WSL. */
 const SHARED_DEVICES = { nvidia: /^(nvidia(ctl|-uvm|-uvm-tools|-modeset)|dxg)$/, other: /^(kfd|dxg)$/ };
 const RENDER_NODE = /^renderD\d+$/;
 /** Environment variables that the operator may have set for a GPU driver's library. */
@@ -21,7 +21,7 @@ const NVIDIA_SMI = ['usr/bin/nvidia-smi', 'usr/lib/wsl/lib/nvidia-smi', 'usr/loc
 const WSL_DRIVER_STORE = 'usr/lib/wsl/drivers';
 
 interface OfferedGpu extends FoundGpu {
-  /** A job may use it only with a grant. */
+  /** A job may use the GPU only with a grant. */
   readonly isWithheld?: boolean | undefined;
 }
 
@@ -61,7 +61,7 @@ export function gpuAccess(
   };
 }
 
-/** CUDA needs these. Its library would create them on first use with this setuid program, which cannot work in a sandbox. */
+/** CUDA needs the UVM device files. Its library would create them on first use with this setuid program, which cannot work in a sandbox. */
 function createUvmDevices(): void {
   if (!existsSync('/dev/nvidiactl') || existsSync('/dev/nvidia-uvm')) return;
   spawnSync('nvidia-modprobe', ['-u', '-c=0'], { stdio: 'ignore', timeout: 10_000 });

@@ -13,7 +13,7 @@ import { Worker } from 'node:worker_threads';
 const [secret = '', port = ''] = process.argv.slice(2);
 const violations: string[] = [];
 
-/** Each of these has to fail. */
+/** Checks that the sandbox refuses `attempt`. */
 function mustFail(what: string, attempt: () => unknown): void {
   try {
     attempt();

@@ -6,7 +6,7 @@ import type { EnvironmentLayout } from '#contract/environments/built-environment
 import type { ExecChannel, ExecCommand } from '#contract/exec/exec.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
-/** The modification time of a file that a command is given without one, in seconds since 1970: 2020-01-01 UTC. */
+/** The default modification time of a command's input files, in seconds since 1970: 2020-01-01 UTC. */
 export const FILE_TIME = 1_577_836_800;
 
 /** A `WorkFile.time` as `utimes` takes it. */
@@ -95,9 +95,9 @@ export interface SettingsView {
 /** A file or folder of a layer that commands may also read at a path above their working directory. */
 export interface OuterTree {
   readonly layer: { readonly folder: string };
-  /** Its path in the layer. */
+  /** The tree's path in the layer. */
   readonly place: string;
-  /** Such as `../data`. */
+  /** The path from the working directory, such as `../data`. */
   readonly relative: string;
   /** The entry at `place`, and those below it. */
   readonly entries: readonly WorkEntry[];
@@ -107,7 +107,7 @@ export interface TreeOptions {
   readonly scheduler: Pick<Scheduler, 'after'>;
   /** The sandbox keeps its files in a new folder below this one. */
   readonly parentFolder: string;
-  /** Of all processes and /dev/shm together. */
+  /** The memory limit of all processes and /dev/shm together. */
   readonly memoryBytes: number;
   /** The number of CPUs that commands are told of on Linux. It is not enforced. Default: all. */
   readonly cores?: number | undefined;
@@ -155,7 +155,9 @@ export interface TreeOptions {
 export interface SandboxProxy {
   /** Takes a connection to `NETWORK_PORT`. */
   accept(this: void, socket: Socket): void;
-  /** Takes a connection that a program made to `host:port` itself. Resolves when all of the program's bytes are passed on, or never can be. */
+  /**
+   * Takes a connection that a program made to `host:port` itself. Resolves when all of the program's bytes are passed on, or never can be.
+   */
   acceptDirect(socket: Socket, target: string): Promise<void>;
   /** Adds a line to the command's log. */
   note(text: string): void;
@@ -173,7 +175,10 @@ export interface Observed {
 }
 
 export interface TreeCommand {
-  /** Neither the arguments nor the environment may contain NUL. On Linux, an empty command keeps the last one's files, and waits to be killed. */
+  /**
+   * Neither the arguments nor the environment may contain NUL. On Linux, an empty command keeps the last one's files, and waits to be
+   * killed.
+   */
   readonly argv: readonly string[];
   readonly env: Readonly<Record<string, string>>;
   /** A folder of the sandbox's image to start in. If there is none at this path, the command starts in the working directory. */
@@ -204,7 +209,7 @@ export interface CommandExit {
   readonly signal: string | null;
   /** Why the program could not be executed, such as `ENOENT`. */
   readonly startError: string | null;
-  /** Of the largest single process; on Windows of all together, and 0 on macOS. */
+  /** The peak memory of the largest single process; on Windows of all together, and 0 on macOS. */
   readonly maxResidentBytes: number;
   /** Processes that outlived the main process and were killed. */
   readonly leftovers: number;
@@ -230,19 +235,23 @@ export interface TreeUsage {
 
 /** A file that a process of the tree has open. */
 export interface OpenFile {
-  /** As the process sees it. */
+  /** The path as the process sees it. */
   readonly path: string;
   readonly isWritable: boolean;
   /** The disk space of a deleted file, which no listing shows. Zero for other files and for further descriptors of the same file. */
   readonly deletedBytes: number;
 }
 
-/** Connects the agent with a running command, which reads from descriptor 3 and writes to descriptor 4. Errors of the streams are ignored. */
+/**
+ * Connects the agent with a running command, which reads from descriptor 3 and writes to descriptor 4. Errors of the streams are ignored.
+ */
 export interface WorkerChannel {
   readonly requests: Writable;
-  /** It ends or is destroyed when no process of the command is left. */
+  /** The stream ends or is destroyed when no process of the command is left. */
   readonly replies: Readable;
-  /** Lets the command read these files of the agent, by name, in place of the earlier ones. Resolves to their folder as the command sees it. */
+  /**
+   * Lets the command read these files of the agent, by name, in place of the earlier ones. Resolves to their folder as the command sees it.
+   */
   readonly provide: (files: ReadonlyMap<string, string>) => Promise<string>;
   /** Resolves when `TreeCommand.output` has what the command wrote before, or the command has ended. */
   drainOutput(): Promise<void>;
@@ -252,7 +261,9 @@ export interface WorkerChannel {
 export interface TreeFiles {
   readonly workdir: string;
   readonly tmp: string;
-  /** With an overlay: the one of `ProcessTree.scratchFolders` that has an entry for each path that the command created, changed or deleted. */
+  /**
+   * With an overlay: the one of `ProcessTree.scratchFolders` that has an entry for each path that the command created, changed or deleted.
+   */
   readonly changes?: string | undefined;
   /**
    * The folder from which the files that a command wrote to `workdir` may be moved away after its exit. Only a sandbox with a PID namespace
@@ -266,7 +277,7 @@ export interface TreeFiles {
  * its entries, and an empty /tmp and /dev/shm.
  */
 export interface ProcessTree {
-  /** Those of `TreeOptions.outer` for whose paths this sandbox has no room. */
+  /** The entries of `TreeOptions.outer` for whose paths this sandbox has no room. */
   readonly unplaced?: readonly OuterTree[];
   /** The folders on the agent's disk that a command can write to. */
   readonly scratchFolders: readonly string[];
@@ -284,7 +295,9 @@ export interface ProcessTree {
   run(command: TreeCommand): Promise<CommandEnd>;
   /** The files of the running or the last command. */
   files(): TreeFiles;
-  /** Starts a command beside the running one, with the same folder, variables and confinement, and ends the reuse. Only under bubblewrap. */
+  /**
+   * Starts a command beside the running one, with the same folder, variables and confinement, and ends the reuse. Only under bubblewrap.
+   */
   enter?(command: ExecCommand): ExecChannel;
   /** Null if no command runs. Like `enter`, it ends the reuse. */
   loopback?(): SandboxLoopback | null;

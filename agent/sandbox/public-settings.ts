@@ -13,7 +13,7 @@ import { foldersAbove } from './bubblewrap/environment-view.ts';
 import { hasOwnMount, linkTimeZone } from './bubblewrap/system-view.ts';
 import type { SettingsView } from './process-tree.ts';
 
-/** It would give `corpgrid exec` another prompt and greeting on each distribution. */
+/** This file would give `corpgrid exec` a different prompt and greeting on each distribution. */
 const INTERACTIVE_SHELL = '/etc/bash.bashrc';
 const RPM_DATABASES = ['rpmdb.sqlite', 'Packages', 'Packages.db'].map((name) => `/var/lib/rpm/${name}`);
 

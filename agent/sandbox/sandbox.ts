@@ -19,13 +19,15 @@ export interface ConfinedProgram {
   readonly cwd: string;
   /** Files and folders that it may read and load native add-ons from, besides its executable and its libraries. */
   readonly reads: readonly string[];
-  /** Existing files and folders that it may write. */
+  /** Existing files and folders that the program may write. */
   readonly writes: readonly string[];
   /** The memory of the whole process, which a sandbox of the grade `strong` enforces. */
   readonly memoryMiB?: number;
   /** For a program that computes on GPUs. It also sees the system's libraries. */
   readonly gpus?: GpuAccess;
-  /** The program loads NVIDIA's CUDA driver, which does not start without shared memory, a local socket and the right to name its threads. */
+  /**
+   * The program loads NVIDIA's CUDA driver, which does not start without shared memory, a local socket and the right to name its threads.
+   */
   readonly loadsCuda?: boolean;
   /** Runs it at normal instead of low priority. An AppContainer ignores this. */
   readonly hasNormalPriority?: boolean;

@@ -24,8 +24,8 @@ import { type CommandEnd, GENERATED_ETC, type TreeCommand, type TreeOptions } fr
 import type { ConfinedProgram, Sandbox } from './sandbox.ts';
 
 /**
- * Each self-test runs a probe in the sandbox and returns the violations: what the probe could do and must not. It throws `ProbeFailed` if the
- * probe does not run to its end.
+ * Each self-test runs a probe in the sandbox and returns the violations: what the probe could do and must not. It throws `ProbeFailed` if
+ * the probe does not run to its end.
  */
 
 export type Violations = readonly string[];
@@ -38,7 +38,7 @@ export interface ProbeSettings {
   readonly privateFolder: string;
   readonly secret: string;
   readonly writable: string;
-  /** The agent listens on it. */
+  /** The agent listens on this port. */
   readonly port: number;
   readonly agent: number;
 }

@@ -24,8 +24,8 @@ import {
 import { fileProvider } from './provided-files.ts';
 
 /**
- * A process tree for systems without mounts. Its command sees the real paths of a new folder, and the sandbox grants access to them. It runs
- * one command, so nothing has to be reset.
+ * A process tree for systems without mounts. Its command sees the real paths of a new folder, and the sandbox grants access to them. It
+ * runs one command, so nothing has to be reset.
  */
 
 /** Real paths. The command may write to `work`, `tmp` and `checkpoint`, and not to `root`, which contains the first two. */
@@ -52,7 +52,7 @@ export interface RunningCommand extends Pick<
 /** What a command must be able to use, besides the system's software. */
 export interface Grants {
   readonly reads: readonly string[];
-  /** Its own folders, and those of a build. */
+  /** The sandbox's own folders, and the folders of a build. */
   readonly writes: readonly string[];
   /** The port of its proxy on 127.0.0.1. */
   readonly port?: number | undefined;

@@ -23,7 +23,7 @@ export interface CurrentWork {
   /** See `suspended` and `displaced` in the vitals. */
   suspended(): number[];
   displaced(): number[];
-  /** Called at each heartbeat with its interval. A machine that sleeps has none. */
+  /** Called at each heartbeat with its interval. A machine that sleeps has no heartbeats. */
   tick(ms: number): void;
 }
 

@@ -9,7 +9,7 @@ const GPU = { atOnce: 0.9, afterGrace: 0.5, graceMs: 120_000 };
 
 export interface KeptAttempt {
   readonly bytes: number;
-  /** The part of them that is not paged out. Default: all. */
+  /** The part of the attempt's memory that is not paged out. Default: all of it. */
   readonly residentBytes?: number | undefined;
   readonly ranMs: number;
   readonly suspendedMs: number;
@@ -25,7 +25,9 @@ interface KeepingMachine extends Pick<Capabilities, 'memoryBytes' | 'gpus'> {
   readonly earlierFreeBytes?: number | null;
 }
 
-/** The suspended attempts whose memory the machine's user needs or has forbidden, with the reasons. The least progress per byte goes first. */
+/**
+ * The suspended attempts whose memory the machine's user needs or has forbidden, with the reasons. The least progress per byte goes first.
+ */
 export function toRelease<T extends KeptAttempt>(suspended: readonly T[], machine: KeepingMachine): { attempt: T; reason: string }[] {
   const { vitals, memoryBytes, gpus, freeBytes } = machine;
   const fallingBytes = Math.max(0, (machine.earlierFreeBytes ?? 0) - (freeBytes ?? 0));

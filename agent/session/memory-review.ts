@@ -15,10 +15,10 @@ export interface MeasuredAttempt {
   readonly command: AttemptSpec;
   /** Undefined until the attempt starts, and if the coordinator does not accept released attempts. */
   preemption?: Preemption;
-  /** Its process has ended. Packing and hashing its result can take minutes beside a user, and a pause must not discard it. */
+  /** The attempt's process has ended. Packing and hashing its result can take minutes beside a user, and a pause must not discard it. */
   isFinishing?: true;
   process?: RunningProcess;
-  /** Of its last suspension. */
+  /** The paging during the attempt's last suspension. */
   paging?: Paging;
   /** From the last sample of its process. */
   memoryBytes?: number;
@@ -52,7 +52,7 @@ export function createMemoryReview({ capabilities, readLoad }: SessionArgs, hear
       return { ...preemption.kept, command, preemption, bytes, residentBytes, gpus: command.gpus?.map(({ index }) => index) ?? [] };
     });
     for (const { attempt, reason } of toRelease(kept, machine)) {
-      // One that is still ending is chosen again, so that no other is released for the same memory.
+      // An attempt that is still ending is chosen again, so that no other is released for the same memory.
       if (!attempts.has(attempt.command.fence)) continue;
       if (reason === NEEDED_MEMORY) attempts.release(attempt.command, reason);
       else attempt.preemption.leave(reason);

@@ -53,7 +53,7 @@ export class Preemption {
   #ranMs = 0;
   /** Set once the checkpoint of this suspension needs no more time. */
   #saved: { readonly problem: string | undefined } | undefined;
-  /** When it started, or when its cause last changed. */
+  /** When the attempt started, or when its cause last changed. */
   #since: number;
   #suspension: { readonly cause: Cause; timer: Timer | null; leavingFor?: string } | null = null;
 
@@ -72,7 +72,7 @@ export class Preemption {
     return this.#suspension?.leavingFor !== undefined;
   }
 
-  /** It is leaving, and the machine can wait for its last checkpoint. */
+  /** The attempt is leaving, and the machine can wait for its last checkpoint. */
   get isUnhurried(): boolean {
     return this.isLeaving && this.#suspension?.cause === 'displaced';
   }

@@ -45,7 +45,10 @@ interface SessionAttempt extends MeasuredAttempt {
   suspendedAt?: number;
   hasCheckpoint?: true;
   displacement?: keyof DisplaceOrder | undefined;
-  /** It was entered and its job verifies results, or the host may have ended it: no vote, failure or checkpoint of it may reach the grid. */
+  /**
+   * No vote, failure or checkpoint of the attempt may reach the grid: someone used `corpgrid exec` in it and its job verifies results, or
+   * the host may have ended it.
+   */
   runsAgain?: boolean;
 }
 
@@ -221,7 +224,7 @@ export class SessionAttempts {
   }
 
   add(command: AttemptSpec): void {
-    // Placement keeps to the limits, but may have leased this attempt before it learnt of new ones.
+    // Placement keeps to the limits, but may have leased this attempt before it learnt of new limits.
     if (!this.#fits(command, command.slots === undefined ? undefined : [])) return this.release(command, LIMITED);
     const held = { command, lease: this.#leaseFor(command), input: command.process?.session && new UserInput() };
     this.#held.set(fenceText(command.fence), held);
@@ -247,7 +250,7 @@ export class SessionAttempts {
     return this.#held.delete(fenceText(fence));
   }
 
-  /** Its folder is removed in the background, because a slow disk could delay the heartbeat too long. */
+  /** Stops an attempt. Its folder is removed in the background, because a slow disk could delay the heartbeat too long. */
   stop(fence: Fence): void {
     const key = fenceText(fence);
     const held = this.#held.get(key);
@@ -286,7 +289,7 @@ export class SessionAttempts {
     for (const { command } of this.#held.values()) this.release(command, reason);
   }
 
-  /** Drops those of the attempts that have not started, and returns them. */
+  /** Drops the given attempts that have not started, and returns them. */
   dropQueued(fences: readonly Fence[] = Array.from(this.#held.values(), ({ command }) => command.fence)): Fence[] {
     const queued = fences.filter((fence) => {
       const held = this.#held.get(fenceText(fence));

@@ -103,7 +103,7 @@ export class SessionCommands {
         erasures.prompted(message.model, message.tenant);
         return tellModels(message, models, logs);
       case 'exec':
-        // It may wait for the command, which must not delay other messages.
+        // The request may wait for the command, which must not delay other messages.
         return void this.#exec(message);
       case 'tunnel':
         return this.#parts.execs.tunnelFrame(message.session, message.frame);

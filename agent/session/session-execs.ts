@@ -52,7 +52,7 @@ export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, aft
       keep(session, publishPorts(loopback, ports, { send, onData: input?.received.bind(input) }));
     }
     held.runsAgain ||= start.runsAgain;
-    // An entered worker serves no further call.
+    // A worker in which someone has used `corpgrid exec` serves no further call.
     held.lease?.recall();
     return {};
   }

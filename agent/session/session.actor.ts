@@ -102,7 +102,7 @@ export const sessionActor = defineActor({
           uplink.restart();
           parts.execs.closeTunnels();
           logs.detach();
-          // No pool would adopt them.
+          // No pool would adopt the idle models.
           if (modelBarOf(heartbeat.vitals) !== undefined) models.unloadIdle();
           models.abandon();
           results.restart();

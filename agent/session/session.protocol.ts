@@ -20,13 +20,13 @@ export interface RunningShard {
   readonly shard: number;
   readonly tenant: string | null;
   readonly submittedBy: string | null;
-  /** What it has reserved. */
+  /** What the attempt has reserved. */
   readonly cores: number;
   readonly memoryMiB: number;
   /** ms since 1970. */
   readonly startedAt: number;
   readonly suspended: boolean;
-  /** While it is suspended: since when, in ms since 1970, and the memory that it keeps, or null if that was not measured. */
+  /** While the attempt is suspended: since when, in ms since 1970, and the memory that it keeps, or null if that was not measured. */
   readonly suspendedAt?: number;
   readonly keptBytes?: number | null;
   /** The grid has suspended it, for other work or because its job is paused. */

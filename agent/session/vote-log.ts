@@ -21,14 +21,14 @@ import { replaceFile } from './durable-file.ts';
  *
  *   length (u32, little-endian) │ CRC-32 of the body (u32) │ body (MessagePack)
  *
- * A body is a vote with its time, or a mark that changes the state of an earlier vote. The records that arrive in one iteration of the event loop,
- * or during a write, share the next write and its flush. Marks alone are not flushed: a lost one only makes the agent send a vote again.
- * When most of the file is obsolete, it is replaced by one with the remaining votes. An erasure replaces it at once.
+ * A body is a vote with its time, or a mark that changes the state of an earlier vote. The records that arrive in one iteration of the
+ * event loop, or during a write, share the next write and its flush. Marks alone are not flushed: a lost one only makes the agent send a
+ * vote again. When most of the file is obsolete, it is replaced by one with the remaining votes. An erasure replaces it at once.
  */
 
 export interface LoggedVote {
   readonly vote: VoteMessage;
-  /** Wall clock, ms: when it was written. */
+  /** When the vote was written. Wall clock, ms. */
   readonly at: number;
 }
 

@@ -47,7 +47,7 @@ const gpusOf = ({ gpus = [] }: AttemptSpec): number[] => gpus.map(({ index }) =>
 export class WorkerSeats {
   readonly #options: WorkerSeatsOptions;
   readonly #running = new Set<Occupant>();
-  /** The longest idle first, with the timers that end them. */
+  /** The idle workers, the longest idle first, with the timers that end them. */
   readonly #idle = new Map<Occupant, { cancel(): void }>();
   readonly #closing = new Set<Promise<void>>();
 

@@ -13,7 +13,7 @@ const CHANGE_FRAMES = 5;
 /** Speakers who overlap for less are read together, which keeps the order of their utterances. */
 const MIN_OVERLAP_FRAMES = FRAMES_PER_SECOND;
 
-/** NaN if one of them is silent. */
+/** NaN if one of the channels is silent. */
 function correlation(one: Int16Array, other: Int16Array): number {
   let both = 0;
   let first = 0;

@@ -5,7 +5,7 @@ import { MAX_RECORDING_HOURS, SAMPLE_BYTES, SAMPLE_RATE } from '#contract/speech
 
 /** Decodes a recording with ffmpeg. It runs only in the sandbox. */
 
-/** Playlists and scripts are not among these, because they name other files. */
+/** Playlists and scripts are not among these formats, because they name other files. */
 const FORMATS = 'wav,w64,mp3,mov,ogg,matroska,flac,aac,ac3,aiff,amr,asf,au,avi,caf,flv,mpeg,mpegts';
 const MAX_SECONDS = MAX_RECORDING_HOURS * 3_600;
 
@@ -30,7 +30,7 @@ export interface Track {
 }
 
 export interface Decoded {
-  /** Of each channel. */
+  /** The number of samples in each channel. */
   readonly samples: number;
   /** 1, or 2 that are interleaved. */
   readonly channels: number;
@@ -66,7 +66,10 @@ export function tracksOf(file: string): Track[] {
   return tracks.sort((a, b) => a.rank - b.rank);
 }
 
-/** Writes a track as decoded audio. Of more than two channels, the even ones become the left and the odd ones the right. @throws BadRecording */
+/**
+ * Writes a track as decoded audio. Of more than two channels, the even ones become the left and the odd ones the right. @throws
+ * BadRecording
+ */
 export function decodeAudio(from: string, to: string, track: Track): Decoded {
   const channels = track.channels > 1 ? 2 : 1;
   // ffmpeg's own mix drops the microphone that it takes for a subwoofer, and fails for unusual counts.
@@ -87,9 +90,9 @@ export function decodeAudio(from: string, to: string, track: Track): Decoded {
 }
 
 interface Container {
-  /** It begins like a supported format. */
+  /** The file begins like a supported format. */
   readonly isKnown: boolean;
-  /** The duration that it states exactly, or 0. */
+  /** The duration that the container states exactly, or 0. */
   readonly seconds: number;
 }
 

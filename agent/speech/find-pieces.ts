@@ -27,7 +27,7 @@ const PAUSE_DB = 40;
 /** A short piece takes as long as a full one, so an earlier pause must be quieter by this much for each second. */
 const DB_PER_EARLIER_SECOND = 1.5;
 
-/** The level of each frame. It takes one byte for each, whatever the size of the chunks. */
+/** The level of each frame. The result has one byte per frame, whatever the size of the chunks. */
 export function levelsOf(chunks: Iterable<Int16Array>, samples: number): Uint8Array {
   const levels = new Uint8Array(Math.ceil(samples / FRAME_SAMPLES));
   const recent = new Float64Array(SMOOTHED_FRAMES);

@@ -103,7 +103,7 @@ type OfSegment<T> = (model: Pointer, segment: number) => T;
 
 export const whisper = {
   defaults: bind<(strategy: number) => Params>('whisper_full_params whisper_full_default_params(int)'),
-  /** The engine's own threads call the filter of the logits, and wait for this one. It must therefore not be blocked. */
+  /** The engine's own threads call the filter of the logits, and wait for the JavaScript thread, which must therefore not be blocked. */
   run: promisify(library.func('int whisper_full(void *, whisper_full_params, const float *, int)').async) as Run,
   decode: bind<(model: Pointer, tokens: Int32Array, count: number, past: number, threads: number) => number>(
     'int whisper_decode(void *, const int32_t *, int, int, int)',
@@ -158,7 +158,7 @@ export async function withCallbacks(callbacks: Callbacks, use: (params: Params) 
   }
 }
 
-/** It also silences the engine, whose messages would be stored as the job's log. Call it once. */
+/** Loads the model, and silences the engine, whose messages would be stored as the job's log. Call it once. */
 export function loadModel(file: WhisperFile): Pointer {
   let said = '';
   let isAtEnd = false;

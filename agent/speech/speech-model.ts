@@ -10,7 +10,7 @@ import { wordsOf } from './words.ts';
 
 /** The engine reads the rest of a piece again only if that has this much sound. */
 const MIN_REST_FRAMES = 15;
-/** A segment needs sound within this time of its own. */
+/** A segment is kept only if there is sound within this many seconds of it. */
 const TIME_TOLERANCE_SECONDS = 0.5;
 /** A window has no speech if the model says so, and is not sure of its text either. */
 const NO_SPEECH = { minProbability: 0.7, maxLogprob: -0.5 };
@@ -25,7 +25,7 @@ const ANNOTATION = new RegExp(
   Buffer.from(String.raw`\[.*?\]|【.*?】|^ ?(?:\(.*?\)|（.*?）|\*.*?\*|.*МУЗЫКА.*|>>|-(?= ))`).toString('latin1'),
   'gs',
 );
-/** Such as `(speaking in foreign language)`. */
+/** Matches notes that stand for untranscribed speech, such as `(speaking in foreign language)`. */
 const SKIPPED_SPEECH = /speak|language|english|audible|indistinct|crosstalk/i;
 
 const TICKS_PER_SECOND = 100;
@@ -132,7 +132,7 @@ export class SpeechModel {
     });
   }
 
-  /** The model predicts it after the start token. */
+  /** The model predicts this probability after the start token. */
   #noSpeechProbability(): number {
     const model = this.#model;
     if (whisper.decode(model, Int32Array.of(whisper.startToken(model)), 1, 0, this.#threads) !== 0) return 0;

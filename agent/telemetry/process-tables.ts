@@ -11,9 +11,9 @@ import type { Ask } from './run.ts';
 export interface ProcessLoad {
   readonly parent: number;
   readonly cores: number;
-  /** It belongs to the system, or has the low priority of the grid's work. */
+  /** The process belongs to the system, or has the low priority of the grid's work. */
   isBackground(): boolean;
-  /** It works for the grid, and so do its descendants. */
+  /** The process works for the grid, and so do its descendants. */
   isGrid(): boolean;
 }
 
@@ -93,7 +93,7 @@ export function windowsTable(wall: () => number): ProcessTable {
   return async (elapsedMs) => {
     const all = listProcesses();
     const entries = all.map(({ pid, parent, name, session, priority, cpuMs, startedAt }): [number, ProcessLoad] => {
-      // Windows forgets the time of ended processes, so the rate of a young one stands for those that a build ran before it.
+      // Windows forgets the time of ended processes, so the rate of a young process stands for the processes that a build ran before it.
       const ageMs = Math.max(100, wall() - startedAt);
       const cores = ageMs < elapsedMs ? cpuMs / ageMs : (cpuMs - (last.get(pid) ?? cpuMs)) / elapsedMs;
       const isGrid = (): boolean => MODEL_SERVER.test(name) || isAgent(pid);

@@ -45,7 +45,7 @@ export function watchSessions(
           else caller.pipe.write(JSON.stringify(judge(now)));
         });
         const reading = judge(now);
-        // Not unknown, which keeps new work away but lets running work continue.
+        // The result is 0 rather than unknown, which would keep new work away but let running work continue.
         return typeof reading === 'number' ? reading : 0;
       } catch {
         return 0;

@@ -2,7 +2,7 @@ import type { Command, Option } from 'commander';
 
 /** What may follow a command on the command line. */
 export interface CommandNode {
-  /** As in `corpgrid keys create`. */
+  /** The full name of the command, such as `corpgrid keys create`. */
   readonly path: string;
   readonly subcommands: readonly { readonly name: string; readonly description: string }[];
   /** The values of its arguments, where they are a fixed set. */

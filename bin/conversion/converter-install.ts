@@ -26,7 +26,7 @@ const NEEDED = ['convert_hf_to_gguf.py', 'conversion', 'gguf-py', 'models/templa
 const PATCHES = [
   // The converter means to skip the attention masks in GPT-2's checkpoints, but passes them on and then fails on their names.
   { file: 'conversion/gpt2.py', from: /(?<=masked_bias"\)\):\n) +yield from .*\n/, to: '' },
-  // It refuses `--no-mtp` for an architecture without prediction layers, and only it knows which have them.
+  // The converter refuses `--no-mtp` for an architecture without prediction layers, and only it knows which have them.
   { file: 'convert_hf_to_gguf.py', from: 'if args.mtp or args.no_mtp:', to: 'if model_class.supports_mtp_export:' },
 ];
 

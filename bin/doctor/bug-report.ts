@@ -13,7 +13,7 @@ import type { Finding } from './finding.ts';
 
 /** The file of `corpgrid doctor --report`. */
 
-/** These decide which sandbox works. */
+/** These kernel settings decide which sandbox works. */
 const KERNEL_SETTINGS = [
   '/proc/self/attr/current',
   '/proc/sys/kernel/apparmor_restrict_unprivileged_userns',

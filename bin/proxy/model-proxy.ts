@@ -25,7 +25,7 @@ const FORWARDED_HEADER = /^(?:accept|content-type|user-agent|anthropic-(?:versio
 const MAX_KEPT_BYTES = 1024 * 1024;
 
 export interface ModelProxyOptions {
-  /** 0: a free one. */
+  /** 0 chooses a free port. */
   readonly port: number;
   readonly grid: GridUpstream;
   /** The origins of the browser applications that may use the proxy. */

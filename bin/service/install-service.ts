@@ -22,7 +22,7 @@ const BUILDER_SETTINGS =
 const NOT_SETTINGS = /^CORPGRID_(?:KEY|TOKEN|URL|PIN|COMMAND)$/i;
 /** What the proxy needs to find its login and reach the grid. */
 const PROXY_SETTINGS = /^(?:CORPGRID_(?:KEY|URL|PIN|CREDENTIALS)|XDG_CONFIG_HOME|SSL_CERT_(?:FILE|DIR)|(?:HTTPS?|NO)_PROXY)$/i;
-/** Node reads these before its `--env-file`, or would not replace them. */
+/** Node reads these variables before its `--env-file`, or would not replace them. */
 const EARLY_SETTINGS = /^(?:PATH|NODE_EXTRA_CA_CERTS|NODE_COMPILE_CACHE)$/;
 
 export function serviceManager(): ServiceManager {

@@ -40,7 +40,7 @@ export function parseOptionsOf(add: (program: Command) => void, args: readonly s
       });
     if (NOT_FOR_SERVICES.has(flag)) refuse(`${flag} cannot be used for a service or a joined machine`);
     const value: unknown = command.getOptionValue(name);
-    // It would become the current folder.
+    // An empty path would become the current folder.
     if (flag === '--software' && [value].flat().includes('')) refuse('the path of --software is empty');
     given.set(flag, { value, args: argumentsOf(option, flag, value) });
   }

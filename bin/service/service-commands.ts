@@ -33,7 +33,7 @@ export interface ServiceSetup {
   readonly save?: (options: readonly string[]) => Promise<void>;
 }
 
-/** The agent saves these at its first start. The token must not be stored. */
+/** The agent saves these options at its first start. The token must not be stored. */
 export const ENROLMENT_OPTIONS = ['--url', '--pin', '--token', '--name', '--owner-any'];
 
 interface Flags {

@@ -61,7 +61,7 @@ export function systemd(context: ServiceContext): ServiceManager {
       'KillMode=mixed',
       'TimeoutStopSec=60',
       'KeyringMode=private',
-      // Without it the agent has no cgroups, and systemd stops the whole service when the kernel kills one job for its memory.
+      // Without delegation the agent has no cgroups, and systemd stops the whole service when the kernel kills one job for its memory.
       ...(role === 'agent' || command.includes('--with-agent') ? ['Delegate=yes'] : []),
       ...(role === 'agent' ? [`Slice=${SLICE}`] : []),
       '',

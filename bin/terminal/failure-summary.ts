@@ -115,7 +115,7 @@ export async function failureSummary(
   const local = localCommand?.(first.shard);
   const advice = missingProgramAdvice(failure);
   const lines = [
-    // The reason of the job already names a single one.
+    // The reason of the job already names a single failed shard.
     count === 1 ? [] : [`${count} failed shards:`, ...named],
     count > named.length && count > 1
       ? `  and ${count - named.length} more; all: ${CLI} results ${shortId(job.id)} --partial --table -`

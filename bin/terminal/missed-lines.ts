@@ -25,7 +25,7 @@ export async function showMissed(client: GridClient, job: Parameters<typeof miss
   return lines.length === 0 ? {} : { missed };
 }
 
-/** The same for those of several jobs that have ended. */
+/** Adds the missed files to the summaries of the jobs that have ended. */
 export async function withMissed(client: GridClient, jobs: readonly JobSummary[]): Promise<(JobSummary & MissedField)[]> {
   const shown: (JobSummary & MissedField)[] = [];
   for (const job of jobs)

@@ -45,7 +45,7 @@ export async function showPipelineProgress(
 
   function draw(): void {
     for (const [n, job] of steps.entries()) {
-      // Its line depends on the end of an earlier step, which is about to be reported.
+      // The step's line depends on the end of an earlier step, which is about to be reported.
       const shownAs = isOver(job) && stepsBefore(job, steps).some((step) => !isOver(step)) ? { ...job, state: 'queued' as const } : job;
       const isLost = isUnreachable && !isOver(job);
       const status = isLost ? 'the grid does not answer, trying again ...' : stepStatus(shownAs, steps, whys[n] ?? null);

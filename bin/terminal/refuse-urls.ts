@@ -4,7 +4,7 @@ import { refuseUrl } from '#runtime/files/local-path.ts';
 
 /** An option or an argument takes a local path if its help names its value like this. */
 const PATH_NAME = /^(files?|dir|folder|path|glob|spec|receipt|module)\b/;
-/** Its path is that of a route. */
+/** The value of this option is the path of a route, not of a file. */
 const NOT_LOCAL = '--endpoint';
 const TAKES_BUCKET = /^(run|submit|results|retry) --(input|each|out)$/;
 

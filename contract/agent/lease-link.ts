@@ -38,7 +38,7 @@ export const EndLeaseMessage = z.strictObject({ type: z.literal('endLease'), fen
 
 export const LeaseOpenedMessage = z.strictObject({ type: z.literal('leaseOpened'), fence: Fence });
 
-/** It is neither signed nor kept. `seconds` is the run time of the call, and for the first one includes the worker's start-up. */
+/** A reply is neither signed nor kept. `seconds` is the run time of the call, and for the first one includes the worker's start-up. */
 export const ReplyMessage = z.strictObject({
   type: z.literal('reply'),
   fence: Fence,

@@ -117,7 +117,7 @@ export const MACHINE_SETTINGS = {
     variable: 'CORPGRID_LIMIT_HOURS',
     feature: null,
   },
-  /** It applies only on mains power. Anyone's `off` overrides an `on`. */
+  /** The setting applies only on mains power. Anyone's `off` overrides an `on`. */
   stayAwake: {
     ...ON_OFF,
     flag: '--stay-awake <choice>',

@@ -51,7 +51,7 @@ export const Vitals = z.object({
   isDone: z.literal(true).optional(),
   /** The fence numbers of the suspended attempts whose commands had `longSuspensions`, and of delayed uploads of results. */
   suspended: z.array(z.number().int().nonnegative()).max(8192).optional(),
-  /** Those of them that are suspended on the order `displace`. */
+  /** The attempts that are suspended on the order `displace`. */
   displaced: z.array(z.number().int().nonnegative()).max(8192).optional(),
   /** Reported by servers and by machines with `wake: on`, unless someone has set `off`. */
   wake: WakeInfo.optional(),

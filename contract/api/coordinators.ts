@@ -7,7 +7,7 @@ export const CoordinatorSummary = z.strictObject({
   address: z.string(),
   /** `standby`: it refuses work, because it and the serving coordinators do not reach each other, or it lacks storage. */
   state: z.enum(['serving', 'standby', 'leaving']),
-  /** Its links to the others, without those that it has not checked yet. Null: its version records none. */
+  /** The coordinator's links to the others, without the unchecked ones. Null for a coordinator up to data format 3, which records none. */
   links: z
     .array(
       z.strictObject({
@@ -18,7 +18,7 @@ export const CoordinatorSummary = z.strictObject({
       }),
     )
     .nullable(),
-  /** Its object store does not answer, or its disk is full. */
+  /** The coordinator's object store does not answer, or its disk is full. */
   lacksStorage: z.literal(true).optional(),
 });
 export type CoordinatorSummary = z.infer<typeof CoordinatorSummary>;

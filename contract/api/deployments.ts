@@ -69,7 +69,7 @@ export const DeploymentSummary = z.strictObject({
   /** The machines that the current version is limited to. */
   trusted: z.literal(true).optional(),
   pools: z.array(z.string()).optional(),
-  /** That of the current version, if it names one. */
+  /** The retry time of the current version, if it names one. */
   retryForSeconds: z.number().optional(),
   /** The number of messages that are set aside. */
   setAside: z.number().int(),
@@ -91,7 +91,7 @@ export const DeploymentDetail = DeploymentSummary.extend({
   workers: z.array(z.strictObject({ job: JobId, version: z.number().int(), device: DeviceId.nullable() })),
   /** Why messages or a new version wait, if they do. */
   waiting: z.string().optional(),
-  /** That of the newest worker's job, such as a system that lacks a package. */
+  /** The warning of the newest worker's job, such as a system that lacks a package. */
   warning: z.string().optional(),
 });
 export type DeploymentDetail = z.infer<typeof DeploymentDetail>;
@@ -161,8 +161,8 @@ export type Calls = z.input<typeof Calls>;
 const CallError = z.strictObject({ code: z.string(), message: z.string(), refusal: z.string().optional() });
 
 /**
- * The outcomes of the first calls. The others have not ended yet, or did not fit into the response: send them again with their keys. `parts`
- * is the number of parts that a handler has streamed.
+ * The outcomes of the first calls. The others have not ended yet, or did not fit into the response: send them again with their keys.
+ * `parts` is the number of parts that a handler has streamed.
  */
 export const CallOutcomes = z.strictObject({
   outcomes: z.array(z.strictObject({ reply: z.unknown().optional(), parts: z.number().int().optional(), error: CallError.optional() })),

@@ -31,7 +31,7 @@ export const ErasureMachine = z.object({
   device: z.string(),
   name: z.string(),
   state: z.enum(['confirmed', 'waiting', 'unable']),
-  /** Why it has not confirmed. Absent if it has, or is connected and about to. */
+  /** Why the machine has not confirmed the erasure. Absent if it has, or is connected and about to. */
   cause: z.enum(['offline', 'old-agent', 'revoked', 'retired']).optional(),
   /** Milliseconds since 1970. */
   confirmedAt: z.number().nullable(),
@@ -45,7 +45,7 @@ export type ErasureDetail = z.infer<typeof ErasureDetail>;
 export const ErasureQuery = z.strictObject({
   tenant: TenantName.optional(),
   device: DeviceId.optional(),
-  /** Only those that a machine, or the given one, has not confirmed. */
+  /** Only the erasures that a machine, or the given one, has not confirmed. */
   open: z.stringbool().default(false),
   limit: z.coerce.number().int().min(1).max(1_000).default(100),
 });

@@ -23,13 +23,13 @@ export const GridHistory = z.strictObject({
   from: z.number(),
   stepMs: z.number(),
   series: z.strictObject({
-    /** Of the whole grid. */
+    /** The following series cover the whole grid. */
     devices: Series,
     cores: Series,
     coresClaimed: Series,
     gpus: Series,
     gpusBusy: Series,
-    /** Of the key's tenant; of all tenants for an admin key. */
+    /** The following series cover the key's tenant, or all tenants for an admin key. */
     shardsPending: Series,
     shardsRunning: Series,
     tokensPerSecond: Series,
@@ -40,7 +40,9 @@ export const GridHistory = z.strictObject({
 });
 export type GridHistory = z.infer<typeof GridHistory>;
 
-/** The last 24 hours of a device, to the minute. A status of null means that no coordinator was running, or that it was not enrolled yet. */
+/**
+ * The last 24 hours of a device, to the minute. A status of null means that no coordinator was running, or that it was not enrolled yet.
+ */
 export const DeviceAvailability = z.strictObject({
   spans: z.array(z.strictObject({ from: z.number(), to: z.number(), status: z.enum(DEVICE_STATUSES).nullable() })),
 });

@@ -24,7 +24,7 @@ export const JobInterruptions = z.strictObject({
   /** The shards whose attempts are all suspended now, and those that wait for another attempt. `counts` has both as started. */
   suspended: z.number().int(),
   requeued: z.number().int(),
-  /** Those of the suspended shards that made room for other work, or were paused. Absent if there are none. */
+  /** The number of suspended shards that made room for other work, or were paused. Absent if there are none. */
   displaced: z.number().int().optional(),
   /** The spare copies so far, and the attempts that replaced a lost or failed one. */
   copies: z.number().int(),
@@ -89,7 +89,7 @@ export const JobSummary = z.strictObject({
   reused: z.number().int().optional(),
   /** The jobs whose output files it starts with. */
   from: z.array(JobId).optional(),
-  /** What it reads from buckets, and where it writes its results. */
+  /** What the job reads from buckets, and where it writes its results. */
   buckets: JobBuckets.optional(),
   /** Once it has read from buckets: the list of those objects, which `GET /api/jobs/ID/imported` returns. */
   imported: ObjectRef.optional(),
@@ -222,9 +222,9 @@ export const GpuSummary = z.strictObject({
   celsius: z.number().nullable(),
   /** The GPU's power draw; absent if unknown. */
   watts: z.number().optional(),
-  /** Why it runs no models; null if it does. */
+  /** Why the GPU runs no models; null if it does. */
   unused: z.string().nullable(),
-  /** Why a command with a plain `--gpus` does not get it; absent if it does. */
+  /** Why a command with a plain `--gpus` does not get the GPU; absent if it does. */
   notOffered: z.string().optional(),
 });
 export type GpuSummary = z.infer<typeof GpuSummary>;
@@ -246,9 +246,9 @@ export const DeviceSummary = z.strictObject({
   state: DeviceState,
   /** The drain is complete, so the machine may be switched off. */
   drained: z.boolean().optional(),
-  /** It retires when its agent ends. */
+  /** The device retires when its agent ends. */
   temporary: z.literal(true).optional(),
-  /** It has left for good, and lists omit it. Its results stay valid. */
+  /** The device has left for good, and lists omit it. Its results stay valid. */
   retired: z.literal(true).optional(),
   /** When its agent's lifetime ends, in ms since 1970. */
   endsAt: z.number().optional(),
@@ -264,7 +264,7 @@ export const DeviceSummary = z.strictObject({
   cannotWrite: z.string().optional(),
   /** The latest jobs of the last 24 hours in which it failed what other devices completed. Events omit it. */
   faults: z.array(DeviceFault).optional(),
-  /** It takes no new work, because its network is metered. */
+  /** The device takes no new work, because its network is metered. */
   metered: z.literal(true).optional(),
   /** For an absent device of a pool with wake-on-LAN, if it fell silent while no shard ran. */
   sleep: z.enum(['asleep', 'waking', 'does not wake']).optional(),
@@ -278,19 +278,19 @@ export const DeviceSummary = z.strictObject({
   tooHot: z.literal(true).optional(),
   /** The device's power source; absent if unknown. */
   power: z.enum(['mains', 'battery']).optional(),
-  /** It takes all work on battery too. */
+  /** The device takes all work on battery too. */
   worksOnBattery: z.literal(true).optional(),
   /** The temperature of its hottest sensor; absent if unknown. */
   celsius: z.number().optional(),
-  /** The completions that it computes now; absent if there are none. */
+  /** The completions that the device computes now; absent if there are none. */
   completions: z.number().int().optional(),
   /** First 16 hex digits of the SHA-256 of its public key. */
   fingerprint: z.string(),
   /** The machine's site; absent if none is configured. */
   site: z.string().optional(),
-  /** The pools that an admin has put it in; absent if there are none. */
+  /** The pools that an admin has put the device in; absent if there are none. */
   pools: z.array(z.string()).optional(),
-  /** Its results are accepted without a check, and it can receive secrets. Coordinators up to data format 2 omit it. */
+  /** The device's results are accepted without a check, and it can receive secrets. Coordinators up to data format 2 omit it. */
   trusted: z.boolean().optional(),
   /** Absent if it runs no jobs, or its agent is too old to report a grade. */
   sandbox: SandboxGrade.optional(),
@@ -303,10 +303,10 @@ export const DeviceSummary = z.strictObject({
   peerAddresses: z.array(z.string()).optional(),
   /** The SHA-256 of its agent package; absent unless the join line installed it. */
   release: Sha256.optional(),
-  /** The key whose signed updates it accepts; absent if it accepts none. */
+  /** The key whose signed updates the device accepts; absent if it accepts none. */
   releaseKey: z.string().optional(),
   update: UpdateProgress.optional(),
-  /** The job kinds that it accepts; null if it has never connected. */
+  /** The job kinds that the device accepts; null if it has never connected. */
   kinds: z.array(JobKind).nullable(),
   os: z.string().nullable(),
   arch: z.string().nullable(),

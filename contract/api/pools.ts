@@ -64,11 +64,14 @@ export const PoolSummary = z.strictObject({
   connected: z.number().int(),
   trusted: z.number().int(),
   builders: z.number().int(),
-  /** In the list: the waiting shards and model requests that another machine in the pool could serve. Other keys than an admin's count their tenant's. */
+  /**
+   * In the list: the waiting shards and model requests that another machine in the pool could serve. Other keys than an admin's count their
+   * tenant's.
+   */
   demand: z.number().int().optional(),
   /** In the list: what its autoscaler is doing, as text for users; absent if none runs. */
   autoscaler: z.string().optional(),
-  /** Absent if it has none. */
+  /** Absent if the pool has no limits. */
   limits: MachineLimits.optional(),
   ...storedShape(POOL_SETTINGS),
 });

@@ -35,7 +35,7 @@ export interface ShardReport extends AttemptMarks {
   readonly progress: number | null;
   /** Why the latest attempt failed, if the shard has no result. */
   readonly reason: string | null;
-  /** The same as fields. */
+  /** The reason of the failure as structured fields. */
   readonly failure?: ShardFailure | undefined;
   readonly output: ObjectRef | null;
   /** The output itself in base64, if it is small. */

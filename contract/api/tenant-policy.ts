@@ -52,7 +52,7 @@ export const TENANT_SETTINGS = {
     },
     audit: 'allowed hosts',
   },
-  /** Its work runs only in these pools. An empty list ends the binding. */
+  /** The tenant's work runs only in these pools. An empty list ends the binding. */
   pools: {
     kind: 'pools',
     schema: PoolNames,

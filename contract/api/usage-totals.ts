@@ -26,7 +26,7 @@ export const UsageTotalsQuery = z.strictObject({
   by: z.enum(USAGE_GROUPINGS).default('tenant'),
   /** Rounded down to the start of its day. */
   from: Time.default(0),
-  /** Not included, and rounded up to the start of a day. Default: the end of today. */
+  /** The exclusive end of the period, rounded up to the start of a day. Default: the end of today. */
   to: Time.optional(),
   tenant: Name.optional(),
   /** A key's name or id. */
@@ -66,7 +66,7 @@ export const UsageFigures = z.strictObject({
 export type UsageFigures = z.infer<typeof UsageFigures>;
 
 export const UsageTotalsRow = z.strictObject({
-  /** Of the tenant, key, pool or device, or a date such as `2026-12-01`. */
+  /** The name of the tenant, key, pool or device, or a date such as `2026-12-01`. */
   name: z.string(),
   /** Only for a device. */
   id: z.string().optional(),

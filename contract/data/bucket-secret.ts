@@ -22,7 +22,7 @@ export const BUCKET_SETTINGS = ['AWS_ENDPOINT_URL', 'AWS_REGION', 'AWS_ACCESS_KE
 export interface BucketCredentials {
   /** An origin. */
   readonly endpoint: string;
-  /** Its canonical `host:port`. */
+  /** The server's canonical `host:port`. */
   readonly target: string;
   readonly region: string;
   readonly keys: { readonly accessKeyId: string; readonly secretAccessKey: string; readonly sessionToken?: string };

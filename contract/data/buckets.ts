@@ -58,7 +58,7 @@ export interface ImportedObject {
 export const ExportOrder = z.strictObject({ out: PrefixUrl, prune: JobBuckets.shape.prune });
 export type ExportOrder = z.infer<typeof ExportOrder>;
 
-/** Its response. It also counts the files that an earlier try has written. */
+/** The response to an export. It also counts the files that an earlier try has written. */
 export interface ExportedResults {
   readonly out: string;
   readonly files: number;

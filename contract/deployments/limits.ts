@@ -2,7 +2,7 @@
 
 export const MAX_ID_LENGTH = 200;
 export const MAX_STATE_BYTES = 1024 * 1024;
-/** Of a payload or a reply, encoded. */
+/** The maximum encoded size of a payload or a reply. */
 export const MAX_VALUE_BYTES = 256 * 1024;
 /** The tells and timers of one turn together, and their payloads. */
 export const MAX_TURN_EFFECTS = 1_000;
@@ -16,7 +16,7 @@ export const MAX_ERROR_LENGTH = 4_000;
 export const DEFAULT_MAILBOX = 1_024;
 /** Tells between entities are admitted beyond a mailbox's capacity, up to this number. */
 export const MAX_MAILBOX = 10_000;
-/** Of one entity, including those that have fired and are in its mailbox. */
+/** The most timers of one entity, including those that have fired and are in its mailbox. */
 export const MAX_TIMERS = 1_000;
 /** Ten years. */
 export const MAX_TIMER_MS = 3_650 * 86_400_000;
@@ -31,7 +31,7 @@ export const MAX_WAIT_MS = 600_000;
 /** A worker stops reading a handler's parts while this much of them is not reported. Each counts `PART_OVERHEAD` more than its length. */
 export const MAX_UNREPORTED_PARTS = 256 * 1024;
 export const PART_OVERHEAD = 16;
-/** Of a new deployment: its stored entities, and the bytes of their states. */
+/** The limits of a new deployment: its stored entities, and the bytes of their states. */
 export const DEFAULT_LIMITS = { entities: 1_000_000, bytes: 10 * 1024 ** 3 };
 /** The idle entities that a worker keeps in memory. */
 export const MAX_WARM_ENTITIES = 2_000;

@@ -86,7 +86,7 @@ const Progress = z.strictObject({
     .base64()
     .max(Math.ceil(MAX_STATE_BYTES / 3) * 4)
     .optional(),
-  /** That state as text. */
+  /** The saved state as text. */
   preview: Storable.max(STATE_PREVIEW_LENGTH).optional(),
   /** The last of these turns has deleted the entity. */
   deleted: z.literal(true).optional(),
@@ -124,7 +124,7 @@ export interface Step {
   readonly tag?: string;
   /** Empty if a turn is open. */
   readonly messages: readonly Delivery[];
-  /** For the open turn, or for that of the first message. */
+  /** The answers to the requests of the open turn, or of the first message's turn. */
   readonly answers: readonly (readonly [key: string, outcome: Outcome])[];
 }
 

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 /** The `environment` of a job file, whose lists may name files. The client turns it into an `EnvironmentRequest`. */
 
-/** After a comma, these continue a version range or a list of versions. */
+/** After a comma, these characters continue a version range or a list of versions. */
 const CONTINUES = /^\s*([<>=!~]|\d+(\.[\w*]|\s*$))/;
 
 /** Splits `python=3.12,numpy>=1,<2,uvicorn[a,b]` into three packages. */

@@ -3,7 +3,7 @@ import { z } from 'zod';
 /** How packages and images are named. None of these can start with a dash, so a package manager never takes one for an option. */
 
 export const MAX_PACKAGES = 2000;
-/** Of the JSON text of a lock, or of an npm lockfile. */
+/** The maximum length of the JSON text of a lock, or of an npm lockfile. */
 export const MAX_LOCK_LENGTH = 2 * 1024 * 1024;
 
 const CHANNEL = /\w[\w.-]*(?:\/label\/\w[\w.-]*)?/.source;
@@ -133,7 +133,7 @@ export const ImageReference = z
   );
 
 export interface ImageName {
-  /** With its port, if it has one. */
+  /** The registry's host with its port, if it has one. */
   readonly registry: string;
   readonly repository: string;
   /** `:TAG` or `@DIGEST`. */

@@ -6,7 +6,7 @@ import { z } from 'zod';
 export const TrialResult = z.strictObject({
   check: z.enum(['load', 'answer', 'stop', 'tools', 'efforts', 'images']),
   works: z.boolean(),
-  /** How it works, or why it does not. */
+  /** How the checked feature works, or why it does not. */
   detail: z.string().max(2_000).optional(),
 });
 export type TrialResult = z.infer<typeof TrialResult>;

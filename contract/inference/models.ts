@@ -154,7 +154,7 @@ export interface PullReport {
   readonly received: number;
   /** Null until the server has reported it. */
   readonly size: number | null;
-  /** Why it failed; for a pull that is done, what it left out. */
+  /** Why the pull failed; for a pull that is done, what it left out. */
   readonly reason: string | null;
   readonly fix: string | null;
   /** The file that was chosen from a repository; the first part of a multi-part model. */
@@ -201,18 +201,18 @@ export interface ModelReport {
   readonly contextSize: number;
   /** The estimated memory with this context and the usual number of sequences; null without facts. */
   readonly needsBytes: number | null;
-  /** The same with one sequence, unless the settings fix their number. */
+  /** The estimated memory with one sequence, unless the settings fix their number. */
   readonly minBytes: number | null;
   readonly settings: ModelSettings;
   /** The names of the connected devices with enough memory. */
   readonly fitsOn: readonly string[];
-  /** Those of `fitsOn` whose GPUs would hold the model. */
+  /** The devices in `fitsOn` whose GPUs would hold the model. */
   readonly fitsGpusOf: readonly string[];
   /** For a stored model that fits no connected device, or was loaded with `split`. */
   readonly split?: SplitPreview;
   /** Requests that wait for a slot or for a load. */
   readonly queued: number;
-  /** Those of them that wait for a machine or its memory, and why. A key without the role admin sees those of its tenant. */
+  /** The queued requests that wait for a machine or its memory, and why. A key without the role admin sees only its tenant's requests. */
   readonly waiting?: { readonly requests: number; readonly reason: string };
   readonly speed: ModelSpeed;
   readonly replicas: readonly (ModelReplica & { readonly speed: ModelSpeed })[];
@@ -223,7 +223,7 @@ export interface ModelReplica {
   readonly device: string;
   readonly state: string;
   readonly memoryBytes: number;
-  /** The GPU engine that runs it. Null if it runs on the CPU or is not loaded. */
+  /** The GPU engine that runs the replica. Null if it runs on the CPU or is not loaded. */
   readonly engine: ModelEngine | null;
   readonly active: number;
   /** For a ready replica, if its agent reports them: its parallel sequences, and the main memory that it uses besides its GPUs. */

@@ -1,9 +1,11 @@
-/** Such a reranker reads a prompt with an instruction, and answers yes or no. */
+/** A causal reranker reads a prompt with an instruction, and answers yes or no. */
 export function isCausalReranker(architecture = ''): boolean {
   return architecture.startsWith('qwen3');
 }
 
-/** A reranker's score, from 0 to 1, for the output of its head in llama.cpp. That is a logit, except for Qwen3, where it is a probability. */
+/**
+ * A reranker's score, from 0 to 1, for the output of its head in llama.cpp. That is a logit, except for Qwen3, where it is a probability.
+ */
 export function relevanceOf(output: number, architecture: string): number {
   return isCausalReranker(architecture) ? output : 1 / (1 + Math.exp(-output));
 }

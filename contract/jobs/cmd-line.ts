@@ -20,7 +20,7 @@ const BATCH_FILE = /\.(bat|cmd)$/i;
 /** /c, its synonyms, and the switches that are written together with it. The command may follow without a space. */
 const RUN_SWITCH = /^((?:\/\w(?::\w+)?)*?\/[ckr])(.*)$/is;
 const PLAIN = /^[\p{L}\p{M}\p{N}#$*+\-./:?@\\_]*$/u;
-/** These may parse the expanded text again. So may a batch file, with `call`, %~1 or delayed expansion. */
+/** These commands may parse the expanded text again. So may a batch file, with `call`, %~1 or delayed expansion. */
 const SECOND_PASS = /(?<![^\s&|(@"\\])(call|for|cmd(\.exe)?|start|%comspec%)(?![^\s/"])|(?<!\|)\|(?!\|)|\.(bat|cmd)\b/i;
 /** cmd.exe reads 8,191 characters, including its own path and the quotes. */
 const MAX_LINE_LENGTH = 7900;

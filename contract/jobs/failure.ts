@@ -9,7 +9,10 @@ export type LimitName = z.infer<typeof LimitName>;
 export const MAX_FAILURE_TEXT = 2000;
 const Text = z.string().max(MAX_FAILURE_TEXT);
 
-/** It is reported by the agent, and not signed. A value that only a later release knows is left out, or becomes `other`. */
+/**
+ * The cause of a shard's failure, which the agent reports but does not sign. A value that only a later release knows is left out, or
+ * becomes `other`.
+ */
 export const ShardFailure = z.object({
   /**
    * - `exit`, `signal`: the program ended with a failing exit code, or by a signal.

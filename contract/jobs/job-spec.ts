@@ -68,7 +68,7 @@ const Fields = z.strictObject({
   /** The standard input of every shard. */
   stdin: ObjectRef.optional(),
   bundles: z.array(Bundle).min(1).max(MAX_BUNDLES).optional(),
-  /** Without it all files have the same time. The coordinator removes it if the job could then not run. */
+  /** Without this list, all files have the same time. The coordinator removes it if the job could then not run. */
   fileTimes: FileTimesRef.optional(),
   /** The job waits until the grid has built this, and the coordinator then sets `builtEnvironment`. */
   environment: EnvironmentRequest.optional(),
@@ -188,7 +188,9 @@ export type JobSpec = z.infer<typeof Fields> & {
   readonly byAdmin?: true | undefined;
   /** With `environment`, the coordinator sets this when it has found or started the build. `builder` comes with `builtEnvironment`. */
   readonly environmentBuild?: EnvironmentBuild | undefined;
-  /** The coordinator sets this if `environment` is built for several platforms. `builtEnvironment` is then the first, once all have ended. */
+  /**
+   * The coordinator sets this if `environment` is built for several platforms. `builtEnvironment` is then the first, once all have ended.
+   */
   readonly environmentForms?: readonly EnvironmentForm[] | undefined;
   /** With `from` or inputs in buckets, the coordinator sets this when the job starts. */
   readonly received?: Received | undefined;
@@ -235,7 +237,9 @@ export function isWatched({ id, spec }: { readonly id: string; readonly spec: Jo
   return spec.run !== undefined && spec.watch !== false && !isInternal;
 }
 
-/** A spec with an id that the client chose, which makes submitting idempotent. `notify` is beside the spec, which devices and receipts see. */
+/**
+ * A spec with an id that the client chose, which makes submitting idempotent. `notify` is beside the spec, which devices and receipts see.
+ */
 export const Submission = z.strictObject({ id: JobId, spec: JobSpec, notify: Notify.optional() });
 export type Submission = z.infer<typeof Submission>;
 

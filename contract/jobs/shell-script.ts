@@ -97,7 +97,7 @@ function opened(script: string, at: number, context: Context): Opened | null {
   return starts('(') ? { contexts: ['subshell'], length: 1 } : null;
 }
 
-/** The same for the other places where Bash evaluates arithmetic. The key of an associative array is text. */
+/** Recognises the other places where Bash evaluates arithmetic. The key of an associative array is text. */
 function openedInBash(script: string, at: number, context: Context, associative: ReadonlySet<string>): Opened | null {
   const startsWord = IS_COMMAND.has(context) && matchAt(WORD_START, script, at) !== null;
   if (script.startsWith('$[', at)) return { contexts: ['subscript'], length: 2 };

@@ -3,7 +3,7 @@ import type { JobSpec } from './job-spec.ts';
 
 /** An object that a request refers to. */
 export interface NamedObject {
-  /** The field that names it, such as `shards.inputs[3]`. */
+  /** The field that names the object, such as `shards.inputs[3]`. */
   readonly path: string;
   readonly ref: ObjectRef;
 }

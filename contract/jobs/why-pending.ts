@@ -136,7 +136,7 @@ export const QueuePlace = z.strictObject({
   ahead: z.string().optional(),
   /** The jobs that run on those devices. */
   holders: z.string(),
-  /** Its owner runs at least the average person's number of shards on them. */
+  /** The job's owner already runs at least as many shards on those devices as the average person. */
   isBehindOwn: z.boolean(),
   /** When its next shard starts, or on what that depends. */
   start: z.string(),
@@ -169,7 +169,10 @@ export type WhyPending = z.infer<typeof WhyPending>;
 export const JobWait = z.strictObject({
   /** `unplaceable`: no enrolled device can take it, even when connected and idle. The job starts if such a device joins. */
   status: z.enum(['waiting', 'unplaceable']),
-  /** The unmet requirement, the most common reason of the suitable devices, or what holds the job itself. `none`: it is about to start. `starting`: machines are being started for it. */
+  /**
+   * The unmet requirement, the most common reason of the suitable devices, or what holds the job itself. `none`: it is about to start.
+   * `starting`: machines are being started for it.
+   */
   reason: z.union([DeviceReason, JobHold, z.literal('starting')]),
   text: z.string(),
   /** The job of the same tenant that occupies most of the suitable devices. Jobs of other tenants are never named. */
@@ -180,5 +183,7 @@ export const JobWait = z.strictObject({
 });
 export type JobWait = z.infer<typeof JobWait>;
 
-/** Why running work makes no room for a job. `progress`: long attempts keep their memory or GPUs. `effects`: they have a network or secrets. */
+/**
+ * Why running work makes no room for a job. `progress`: long attempts keep their memory or GPUs. `effects`: they have a network or secrets.
+ */
 export type Obstacle = 'share' | 'priority' | 'progress' | 'effects' | 'session' | 'pool' | 'agentVersion';

@@ -17,7 +17,7 @@ export interface PoolRules {
   readonly bound: ReadonlyMap<string, readonly string[]>;
   /** The limits of the pools that have any; absent if none has. */
   readonly limits?: ReadonlyMap<string, MachineLimits>;
-  /** The same for their settings. */
+  /** The settings of each pool. */
   readonly settings?: ReadonlyMap<string, PoolSettings>;
 }
 

@@ -31,7 +31,7 @@ export interface CreatedToken extends Partial<GridPins> {
   readonly token: string;
   readonly gridKey: string;
   readonly expiresAt: number;
-  /** It expires earlier than requested, with the `login --sso` that created it. */
+  /** The token expires earlier than requested, with the `login --sso` that created it. */
   readonly shortened?: true;
 }
 

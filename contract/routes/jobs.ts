@@ -175,7 +175,7 @@ export const JOB_ROUTES = {
     audit: false,
     description: 'Idempotent by `first`. See docs/reference/open-jobs.md.',
   },
-  // It only reads, and is a POST because its cursor may be too long for a URL.
+  // This route only reads, and is a POST because its cursor may be too long for a URL.
   'POST /api/jobs/:id/results': {
     id: 'awaitResults',
     summary: 'Wait for the next results of an open job',

@@ -57,7 +57,7 @@ export interface ScheduleSummary
 export interface ScheduleRun {
   readonly dueAt: number;
   readonly jobs: readonly string[];
-  /** That of its first job that is open, or else of the first that is not done. It is null if no job exists. */
+  /** The status of the run's first open job, or else of its first job that is not done. Null if no job exists. */
   readonly status: JobStatus | null;
 }
 
@@ -69,7 +69,7 @@ export interface ScheduleDetail extends ScheduleSummary {
     readonly reads: readonly string[];
     readonly out: string | null;
   }[];
-  /** Its latest 20 runs, newest first, with the warnings of their jobs. */
+  /** The schedule's latest 20 runs, newest first, with the warnings of their jobs. */
   readonly runs: readonly (ScheduleRun & { readonly warnings: readonly string[] })[];
 }
 

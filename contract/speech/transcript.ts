@@ -48,7 +48,7 @@ export interface TranscriptionProgress {
   readonly fraction: number;
   /** The seconds of the recording; null until it is decoded. */
   readonly duration: number | null;
-  /** Why no machine works on it, in one sentence; null while one does. */
+  /** Why no machine works on the transcription, in one sentence; null while one does. */
   readonly waiting: string | null;
 }
 

@@ -30,7 +30,7 @@ const AFTER_USE_MS = 300_000;
 
 interface WakerArgs {
   readonly store: Store;
-  /** Of all coordinators. */
+  /** The devices of all coordinators. */
   readonly devices: DevicesRef;
   readonly waiting: () => Promise<readonly WaitingItem[]>;
   /** True for one coordinator at a time. */

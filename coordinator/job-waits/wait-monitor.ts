@@ -183,7 +183,7 @@ export class WaitMonitor {
   }
 
   async #explain({ outline, summary, demand }: LoadedJob, devices: readonly DeviceRow[]): Promise<JobWait | undefined> {
-    // Its shards are suspended.
+    // The job's shards are suspended.
     if (summary.waiting !== undefined) return summary.waiting;
     const { store, placement, host, diskFull } = this.#args;
     const counts = { ...summary.counts, leased: 0 };

@@ -12,7 +12,7 @@ export async function keyWork({ tenants, jobs, services: { store } }: GatewayArg
   const keys = await tenants.listKeys(undefined, ASK);
   const key = keys.find((one) => one.id === id);
   if (key === undefined) throw new GridError('NOT_FOUND', `there is no key ${id}`);
-  // The keys that it has issued are revoked with it.
+  // The keys that this key has issued are revoked with it.
   const ids = new Set<string | undefined>([id]);
   for (const issuer of ids) for (const one of keys) if (one.issuedBy === issuer) ids.add(one.id);
   // An admin also submits for other tenants.

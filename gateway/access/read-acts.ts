@@ -11,7 +11,7 @@ export interface ActsQuery extends AuditEventQuery {
   readonly kind?: ActKind | undefined;
   /** Words that must all occur in the act, its tenant, target or address, in any case. */
   readonly find?: string | undefined;
-  /** Also the successful requests that only prepare or complete an act. */
+  /** Whether to include the successful requests that only prepare or complete an act. */
   readonly steps: boolean;
 }
 

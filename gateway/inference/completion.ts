@@ -40,7 +40,7 @@ interface Accepted<Parsed = Completion> {
   readonly completion: Parsed;
   /** The number of choices over all prompts. */
   readonly choices: number;
-  /** They may grow until the first text. */
+  /** Headers may be added until the first text arrives. */
   readonly headers: Record<string, string>;
   readonly formatError: (error: unknown) => ReturnType<Dialect['formatError']>;
   /** Starts the generations. The key's token reservation is settled when they end. */
@@ -139,7 +139,9 @@ async function accept<Parsed extends WholeCompletion>(
     ...ignoredHeader(schemaNotes, SCHEMA_HEADER),
     ...(isFallback && { [FALLBACK_HEADER]: model }),
   };
-  /** An agent of version 0.2.0 has no budget and may drop documents, and its grammar for calls has neither long numbers nor `\u` escapes. */
+  /**
+   * An agent of version 0.2.0 has no budget and may drop documents, and its grammar for calls has neither long numbers nor `\u` escapes.
+   */
   function downgraded(): void {
     if (requests.some(({ reasoningBudget }) => reasoningBudget)) ignored.unshift('reasoning_budget');
     if (requests.some(({ needsDocuments }) => needsDocuments)) ignored.unshift('documents');

@@ -13,7 +13,7 @@ const FIELDS: Readonly<Record<keyof SamplingDefaults, readonly string[]>> = {
 };
 const KEYS = Object.keys(FIELDS) as (keyof SamplingDefaults)[];
 
-/** Those of a model's defaults whose fields the request body leaves out or sets to null. */
+/** The model's defaults whose fields the request body leaves out or sets to null. */
 export function defaultsFor(body: unknown, defaults: SamplingDefaults): SamplingDefaults {
   const isLeftOut = (key: keyof SamplingDefaults): boolean =>
     FIELDS[key].every((field) => (Reflect.get(Object(body) as object, field) ?? null) === null);

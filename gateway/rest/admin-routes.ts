@@ -50,7 +50,8 @@ export function adminRoutes(serve: Serve, args: GatewayArgs): void {
     if (id === by.keyId) throw new GridError('CONFLICT', 'a key cannot revoke itself', { path: 'id', fix: 'use another admin key' });
     const revoked = await tenants.revokeKey(id, ASK);
     const work = await keyWork(args, id);
-    // Also for a key that is revoked already: that request may have failed before this step, or was a sign-out, which keeps tokens.
+    // This also runs for a key that is already revoked: the earlier request may have failed before this step, or was a sign-out, which
+    // keeps tokens.
     for (const token of work.tokens) await tenants.revokeToken(token.id, ASK);
     if (revoked || work.tokens.length > 0) return { id, revoked: true, work };
     throw new GridError('NOT_FOUND', `key ${id} is already revoked`);

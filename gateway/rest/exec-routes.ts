@@ -43,7 +43,7 @@ const REFUSALS: Readonly<Record<ExecRefusal | 'offline' | 'displaced', readonly 
   ended: ['CONFLICT', 'the shard’s attempt has ended, and the command with it', 'see `corpgrid logs ID`'],
 };
 
-/** These may pass while the job runs. Their errors have the path `shard`. */
+/** These refusals may end while the job runs. Their errors have the path `shard`. */
 const OF_SHARD: ReadonlySet<keyof typeof REFUSALS> = new Set(['not-running', 'suspended', 'displaced'] as const);
 
 export function execRefusal(refusal: keyof typeof REFUSALS): GridError {

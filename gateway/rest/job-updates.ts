@@ -75,7 +75,7 @@ export class JobUpdates {
       }),
     ];
     left.addEventListener('abort', () => wake());
-    // Before the job is read, so that no change is missed in between.
+    // The listener is added before the job is read, so that no change is missed in between.
     const listeners = this.#listeners.get(id) ?? new Set();
     this.#listeners.set(id, listeners.add(listener));
     try {

@@ -36,7 +36,7 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
       fix: 'choose another name, or replace theirs (--replace)',
     });
   if (old !== undefined && !replace) throw new GridError('CONFLICT', `the schedule ${name} exists`, { fix: 'replace it (--replace)' });
-  // Of equal targets the last one stays, so those for every end, which includes failures, come last.
+  // Among equal targets the last wins. Targets for every end, which includes failures, are therefore sorted last.
   const named = steps.flatMap((step) => step.targets).toSorted((a, b) => Number(a.on === 'end') - Number(b.on === 'end'));
   const targets = [...new Map(named.map((each) => [each.digest, each])).values()];
   // With the same times, a time that is already due keeps its run.

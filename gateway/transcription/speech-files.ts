@@ -19,7 +19,7 @@ const PACKAGE = JSON.stringify({ type: 'module', imports: { '#contract/*': './co
 
 const nameOf = (file: string): string => path.relative(ROOT, file).replaceAll(path.sep, '/').replace(/\.ts$/, '.js');
 
-/** Both in the job's working directory. */
+/** Both paths are in the job's working directory. */
 export const PROGRAM_PATH = nameOf(PROGRAM);
 export const MODEL_PATH = 'model.gguf';
 

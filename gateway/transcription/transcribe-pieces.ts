@@ -146,7 +146,7 @@ async function findLanguage(
   return { language, replies: new Map(replies.filter(([, reply]) => reply.segments.length === 0 || reply.language === language)) };
 }
 
-/** It fails only when every copy has ended, so that the erasure knows them all. */
+/** Rejects only when every copy has ended, so that the erasure knows them all. */
 async function storeAll(pieces: readonly Piece[], store: (piece: Piece) => Promise<ObjectRef>): Promise<ObjectRef[]> {
   const settled = await mapBounded(pieces, PARALLEL_COPIES, (piece) => Promise.allSettled([store(piece)]));
   return settled.map(([result]) => {

@@ -60,7 +60,7 @@ export class UploadSession {
     );
   }
 
-  /** Its last request broke off, as it does when the uploader is killed. */
+  /** The session's last request broke off, as it does when the uploader is killed. */
   get isAbandoned(): boolean {
     return this.#hasBroken;
   }
@@ -77,7 +77,8 @@ export class UploadSession {
   }
 
   /**
-   * Takes the body of a PUT if it starts at the wanted byte, and discards it otherwise. Returns as soon as the uploader has something to do.
+   * Takes the body of a PUT if it starts at the wanted byte, and discards it otherwise. Returns as soon as the uploader has something to
+   * do.
    *
    * @throws the error of the write
    */

@@ -56,7 +56,7 @@ export function partitionPoint(length: number, isBefore: (index: number) => bool
 export class ChunkList implements Chunks {
   /** The encoded list. */
   readonly bytes: Uint8Array;
-  /** The same. It is private, because the SDK’s declarations must compile without Node’s types. */
+  /** The list's bytes as a Buffer. The field is private, because the SDK’s declarations must compile without Node’s types. */
   readonly #buffer: Buffer;
   /** The size of the object. */
   readonly size: number;

@@ -22,11 +22,11 @@ export interface ChunkSource {
    * at least one whole chunk. It detects its own stalls. `signal` aborts when the rest is not needed.
    */
   read(start: number, end: number, signal: AbortSignal): Bytes;
-  /** Where it has the chunk, or null. Absent: it has the whole object. */
+  /** The chunk's position in this source, or null. Absent if the source has the whole object. */
   readonly locate?: (chunk: Chunk) => number | null;
   /** The most that one `read` is asked for, unless a chunk is larger. It is read again before each. */
   readonly maxBytes?: number;
-  /** Its chunks are not hashed. Only for the grid's store, and only if the caller checks the hash of the whole object. */
+  /** The source's chunks are not hashed. Only for the grid's store, and only if the caller checks the hash of the whole object. */
   readonly isTrusted?: boolean;
   /** Gets a ChunkError for wrong or missing bytes, and otherwise what `read` has thrown. */
   readonly onFailure?: (error: unknown) => void;

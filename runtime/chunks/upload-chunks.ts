@@ -13,9 +13,9 @@ import type { ChunkList } from './chunk-list.ts';
  */
 
 export type UploadState =
-  /** It waits for the bytes from `start` up to, but not including, `end`. */
+  /** The server waits for the bytes from `start` up to, but not including, `end`. */
   | { readonly state: 'wants'; readonly session: string; readonly start: number; readonly end: number }
-  /** It copies or flushes, and has written `position` bytes. */
+  /** The server copies or flushes, and has written `position` bytes. */
   | { readonly state: 'working'; readonly session: string; readonly position: number }
   /** The session has ended, as it does when its coordinator restarts. A new one continues the upload. */
   | { readonly state: 'unknown' }

@@ -46,7 +46,7 @@ export interface ClusterStore {
     partitions: readonly number[],
     seen?: ReadonlyMap<number, number>,
   ): Promise<ReadonlyMap<number, number>>;
-  /** Frees those of the partitions that it still owns at these epochs. */
+  /** Frees the given partitions, if the member still owns them at these epochs. */
   release(member: NodeIncarnation, epochs: ReadonlyMap<number, number>): Promise<void>;
 }
 
@@ -90,7 +90,7 @@ export interface Reach {
   readonly peers: readonly PeerReach[];
   /** Whether clients, agents or a load balancer reach it (inbound-contact.ts). Absent between the two. */
   readonly contact?: 'recent' | 'none' | undefined;
-  /** Its object store and its disk (storage-health.ts). Absent while unknown. */
+  /** The state of the node's object store and disk (storage-health.ts). Absent while unknown. */
   readonly storage?: 'ok' | 'down' | 'recovering' | undefined;
 }
 

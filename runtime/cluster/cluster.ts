@@ -38,7 +38,7 @@ export interface Cluster {
   readonly standby: string | null;
   /** Calls back each time that this node goes on standby. */
   onStandby(callback: () => void): void;
-  /** The owner feeds these two, which help to decide whether this node serves. */
+  /** The caller updates `contact` and `storage`, which help to decide whether this node serves. */
   readonly contact: Pick<InboundContact, 'note' | 'prompts'>;
   readonly storage: Pick<StorageHealth, 'check'>;
   /** Whether that node was alive and reachable from here within the last 1.5 s. */

@@ -35,7 +35,7 @@ export interface Envelope extends EntityKey {
   readonly name: string;
   readonly content: { readonly payload: unknown } | { readonly body: Uint8Array };
   readonly ask: { readonly question: number; readonly timeoutMs: number } | undefined;
-  /** Who sent it: another node, or (undefined) this one. */
+  /** The node that sent the message; undefined for this node. */
   readonly from: string | undefined;
   /** The sender's trace context, because a waiting message is sent later during unrelated work. */
   readonly context: ReturnType<typeof currentContext>;

@@ -11,7 +11,7 @@ const RECENT_MS = { afterFirst: 1_250, afterLast: 2_500 };
 /** The time for `none`. It doubles with each `backOff`, until there has been none for `FORGET_MS`. */
 const NONE_BACKOFF = { minMs: 4_000, maxMs: 300_000 };
 const FORGET_MS = 900_000;
-/** A node that has just started displaces none. */
+/** A node that has just started displaces no other node. */
 const STARTING_MS = 30_000;
 
 /** Whether clients, agents or a load balancer reach this node. */

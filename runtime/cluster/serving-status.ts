@@ -36,7 +36,7 @@ export class ServingStatus {
   readonly #messaging: Messaging;
   readonly #tracker = new ReachTracker();
   #hasServed = false;
-  /** It went on standby while nobody contacted it. */
+  /** The node went on standby while nobody contacted it. */
   #hasYielded = false;
 
   constructor(options: ClusterOptions, membership: Membership, messaging: Messaging) {

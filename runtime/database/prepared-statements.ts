@@ -1,7 +1,7 @@
 import { sql } from 'kysely';
 
 const MARK = '/* prepared */';
-/** Of one connection. Further texts run unprepared. */
+/** The most prepared statements of one connection. Further texts run unprepared. */
 const MAX_STATEMENTS = 200;
 /** PostgreSQL keeps a plan until the table is analyzed, and one that was made for a small table scans it however much it has grown. */
 const RUNS_PER_PLAN = 200;

@@ -23,7 +23,7 @@ export type Addition = Leaf | { readonly type: 'folder' } | { readonly type: 'ha
 interface Folder {
   readonly type: 'folder';
   readonly children: Map<string, Node>;
-  /** The last layer that wrote to it or below it. */
+  /** The last layer that wrote to this folder or below it. */
   layer: number;
   /** The last layer that removed all that lower layers had in it. */
   clearedBy?: number;

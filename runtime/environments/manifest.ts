@@ -13,7 +13,7 @@ import { sha256Hex } from '../identity/digest.ts';
  */
 
 export const MAX_ENTRIES = 500_000;
-/** Of all files together, where equal files count each time. */
+/** The maximum size of all files together, where equal files count each time. */
 export const MAX_TREE_BYTES = 1024 ** 4;
 export const MAX_MANIFEST_BYTES = 128 * 1024 ** 2;
 export const MAX_LINE_BYTES = 256 * 1024;
@@ -113,7 +113,7 @@ function checkPortable(entries: readonly Entry[], isWindows: boolean): void {
 
 function checkRoot(topLevel: readonly Entry[]): void {
   if (topLevel.length > MAX_TOP_LEVEL_ENTRIES) throw new EnvironmentError(`its root has more than ${MAX_TOP_LEVEL_ENTRIES} entries`);
-  // The sandbox mounts files there.
+  // The sandbox mounts files in /etc.
   if (topLevel.some(({ path, type }) => path === 'etc' && type !== 'folder')) throw entryError('etc', 'it must be a folder');
 }
 

@@ -14,7 +14,7 @@ const PARALLEL_PACKS = 4;
 
 export interface PackedEnvironment {
   readonly id: string;
-  /** Of the archive. */
+  /** The size of the archive. */
   readonly size: number;
   /** The number of regular files, and their total size. */
   readonly files: number;

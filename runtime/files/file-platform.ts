@@ -8,13 +8,14 @@ import { withoutWarnings } from '../os/without-warnings.ts';
 
 /**
  * Everything that packing a job and reading a file set need from Node. The web UI's build replaces this module with one over the files that
- * a user dropped on the page (ui/vite.config.ts), so both produce the same objects from the same code. Errors have Node's `code` and `syscall`.
+ * a user dropped on the page (ui/vite.config.ts), so both produce the same objects from the same code. Errors have Node's `code` and
+ * `syscall`.
  */
 
 export interface FileStats {
   readonly size: number;
   readonly mtimeMs: number;
-  /** A browser knows none of these. */
+  /** A browser knows none of the following fields. */
   readonly uid?: number;
   readonly ino?: number;
   readonly nlink?: number;

@@ -28,7 +28,7 @@ export function encrypt(key: Uint8Array, text: string, context: string): Buffer 
   return Buffer.concat([nonce, cipher.update(text, 'utf8'), cipher.final(), cipher.getAuthTag()]);
 }
 
-/** Null if the key or the context is another one, or the bytes were changed. */
+/** Null if the key or the context is wrong, or the bytes were changed. */
 export function decrypt(key: Uint8Array, bytes: Uint8Array, context: string): string | null {
   try {
     const decipher = createDecipheriv(CIPHER, key, bytes.subarray(0, NONCE_BYTES), { authTagLength: TAG_BYTES });

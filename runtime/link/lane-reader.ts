@@ -12,7 +12,7 @@ import { LinkViolation } from './violation.ts';
 export interface Arrived {
   readonly first: number;
   readonly messages: readonly unknown[];
-  /** Their encoded size. */
+  /** The encoded size of the messages. */
   readonly bytes: number;
 }
 

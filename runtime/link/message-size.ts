@@ -45,7 +45,7 @@ function sizeOfOther(value: unknown, budget: number, depth: number, key: string)
   // With `for...in` V8 knows each value's offset; with `Object.keys` it would look each one up.
   for (const name in value) {
     if (++keys > MAX_KEYS) throw unsupported(`an object of ${Object.keys(value).length} keys`, key);
-    // The codec's record tables cannot hold these.
+    // The codec's record tables cannot hold these keys.
     if (name === '__proto__' || name === '__keys__') throw unsupported(`the reserved key ${name}`, key);
     size += textSize(name) + sizeOf(value[name], budget - size, depth + 1, name);
     if (size > budget) break;

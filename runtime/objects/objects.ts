@@ -72,7 +72,7 @@ export interface ResumedUpload {
 export interface UploadPart {
   /** The source does not reuse them. */
   readonly bytes: Uint8Array;
-  /** They came from the uploader, and the store has no other copy. */
+  /** The bytes came from the uploader, and the store has no other copy. */
   readonly isUploaded: boolean;
 }
 

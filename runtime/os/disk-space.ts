@@ -58,7 +58,7 @@ export function diskFullError(folder: string, free: number | undefined, detail: 
 
 /** The error to report for a failed start in `folder`: "disk full" when that explains it, otherwise `failure` itself. */
 export async function startFailure(failure: unknown, folder: string): Promise<unknown> {
-  // PostgreSQL's programs report it as text, and remove what they had written.
+  // PostgreSQL's programs report a full disk as text, and remove what they had written.
   if (isOutOfSpace(failure) || (failure instanceof Error && /no space left on device/i.test(failure.message))) {
     return diskFullError(folder, undefined, { cause: failure });
   }

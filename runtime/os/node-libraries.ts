@@ -6,7 +6,7 @@ interface Report {
   readonly sharedObjects: readonly string[];
 }
 
-/** The loader searches these without its cache and without any variable. */
+/** The loader searches these folders without its cache and without any variable. */
 const DEFAULT_FOLDER = /^(?:\/usr)?\/lib(?:64|\/\w+-linux-gnu)?$/;
 
 function reportOfNode(): Report {
@@ -19,7 +19,10 @@ function reportOfNode(): Report {
   return content;
 }
 
-/** The shared libraries of this process, at the paths where the loader found them. Deleted ones are left out, because a sandbox cannot mount them. */
+/**
+ * The shared libraries of this process, at the paths where the loader found them. Deleted ones are left out, because a sandbox cannot mount
+ * them.
+ */
 export function librariesOfNode(): readonly string[] {
   // Only the kernel's vDSO has a name without a folder. A relative entry of LD_LIBRARY_PATH gives relative paths.
   const files = reportOfNode().sharedObjects.filter((file) => file.includes(path.sep) && existsSync(file));
@@ -32,7 +35,10 @@ export function glibcVersion(): string | undefined {
 
 let unusualFolders: readonly string[] | undefined;
 
-/** Lets a Node with this environment find the libraries that this one has found through LD_LIBRARY_PATH or ld.so.conf, as after `module load gcc`. */
+/**
+ * Lets a Node with this environment find the libraries that this one has found through LD_LIBRARY_PATH or ld.so.conf, as after `module load
+ * gcc`.
+ */
 export function withNodeLibraries(environment: Readonly<Record<string, string>> = {}): Record<string, string> {
   if (process.platform !== 'linux') return { ...environment };
   unusualFolders ??= librariesOfNode()

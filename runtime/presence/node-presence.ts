@@ -44,7 +44,7 @@ return redis.call('ZRANGE', KEYS[1], 0, -1, 'WITHSCORES')
 
 interface Seen {
   readonly heartbeat: string;
-  /** The number of our heartbeats since that one. */
+  /** The number of our heartbeats since the node's last heartbeat. */
   readonly missed: number;
 }
 

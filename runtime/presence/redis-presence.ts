@@ -102,7 +102,7 @@ async function startPolling(options: RedisPresenceOptions, own: OwnEntries, redi
       const fields = due.flatMap(({ id, token }) => [id, token]);
       await redis.run('done', fields);
     }
-    // These were due early because the server's clock was set forward. Restore them with their remaining time.
+    // These entries were due early because the server's clock was set forward. Restore them with their remaining time.
     await redis.restore(coordinator, early, (id) => {
       const entry = own.live.get(id);
       return entry && { token: entry.token, ttlMs: entry.deadline - clock.now() };

@@ -14,7 +14,7 @@ export interface LockedPackage {
   readonly folder: string;
   readonly name: string;
   readonly version: string;
-  /** Of its tarball, in hex. */
+  /** The hash of the package's tarball, in hex. */
   readonly sha512: string;
 }
 

@@ -20,13 +20,15 @@ export const PACKAGE_MAGIC = 'corpgrid.agent.v1\n';
 
 export interface Manifest {
   readonly version: string;
-  /** When it was signed, in ms since 1970. A machine refuses an update that is older than its last one. 0 in a coordinator's own package. */
+  /**
+   * When it was signed, in ms since 1970. A machine refuses an update that is older than its last one. 0 in a coordinator's own package.
+   */
   readonly createdAt: number;
   /** The oldest Node that runs it. */
   readonly nodeMajor: number;
   /** The path of the machine's CLI in the package. */
   readonly entry: string;
-  /** Of the compressed file set. */
+  /** The hash of the compressed file set. */
   readonly sha256: string;
 }
 

@@ -50,7 +50,7 @@ export class TimerQueue {
     return timer;
   }
 
-  /** When the first one is due; undefined when there is none. */
+  /** When the first timer is due; undefined when there is none. */
   nextDue(): number | undefined {
     while (this.#timers[0]?.cancelled === true) this.#dropFirst();
     return this.#dues[0];

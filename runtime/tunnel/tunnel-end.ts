@@ -41,7 +41,7 @@ export class TunnelEnd {
   readonly #peer: End;
   readonly #transit = new Transit();
   readonly #connections = new Map<number, Connection>();
-  /** Those that may have bytes to send, in the order in which they are served. */
+  /** The connections that may have bytes to send, in the order in which they are served. */
   readonly #ready = new Set<Connection>();
   /** Frames without data that wait for room. */
   readonly #queue: Frame[] = [];
@@ -202,7 +202,9 @@ export class TunnelEnd {
   }
 }
 
-/** A stream that was cut off must not look complete to its reader, so it gets a TCP reset. One that has arrived whole is still delivered. */
+/**
+ * A stream that was cut off must not look complete to its reader, so it gets a TCP reset. One that has arrived whole is still delivered.
+ */
 export function abort(socket: Socket): void {
   if (socket.destroyed) return;
   if (socket.writableEnded) socket.unref().destroySoon();

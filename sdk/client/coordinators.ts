@@ -12,7 +12,7 @@ type Health = 'ready' | 'not ready' | 'silent';
 
 /** Chooses among the coordinators of a grid by their `/readyz`. With one address it sends nothing. */
 export class Coordinators {
-  /** The one that gets the next request. */
+  /** The coordinator that gets the next request. */
   current: string;
   readonly urls: readonly string[];
   readonly #scheduler: Pick<Host['scheduler'], 'after'>;

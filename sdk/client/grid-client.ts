@@ -54,7 +54,7 @@ export interface UploadListener {
 export interface GridClient extends GridApi {
   /** The URL of the coordinator that is currently used. */
   readonly url: string;
-  /** These need no key. */
+  /** These routes need no key. */
   readonly signIn: ReturnType<typeof signInRoutes>;
   /** Uploads what the grid lacks of an object, and returns the number of bytes sent. It continues after a restart of the coordinator. */
   upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal, listener?: UploadListener): Promise<number>;

@@ -60,7 +60,7 @@ export async function currentUpdate(client: GridApi, id: string): Promise<JobUpd
  */
 export async function* jobUpdates(client: GridApi, id: string, options: UpdateOptions = {}): AsyncGenerator<JobUpdate> {
   const { logs, signal, onUnreachable } = options;
-  // Not an import: short commands that follow no job would take twice as long.
+  // Loaded on demand, because with a static import short commands that follow no job would take twice as long.
   const reported = process.getBuiltinModule('node:crypto').createHash('sha256');
   let query: UpdateQuery = { from: options.reports === true ? 0 : undefined };
   let hasRoute = true;

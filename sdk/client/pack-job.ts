@@ -52,7 +52,7 @@ export interface PackedJob {
   readonly id: string;
   readonly spec: JobSpec;
   readonly notify?: NoticeTarget[] | undefined;
-  /** Its key, if it is a step of a pipeline. */
+  /** The job's key, if it is a step of a pipeline. */
   readonly step?: string | undefined;
   /** All objects that the spec names, each once. They are readable until `close`. */
   readonly objects: readonly PackedObject[];
@@ -69,7 +69,7 @@ export interface PackedJob {
   readonly warnings: readonly string[];
   /** A part of the command or its scripts that appears to depend on the times of files. */
   readonly timeReader?: string | undefined;
-  /** Of a job with a command. */
+  /** Set only for a job with a command. */
   readonly origin?: JobOrigin | undefined;
   /** Frees the temporary storage. The operating system does so too when the process ends. */
   close(): void;
@@ -166,7 +166,7 @@ export function packJob(job: JobFile, folder: string, id: string, options: PackO
   return packWork(job, { folder, id, idOf: jobIdAt, overrides: {}, options, warnings: [] });
 }
 
-/** The same for a program's job, which is not validated yet and may leave out `version` and `name`. */
+/** Packs a job that a program has defined, which is not validated yet and may leave out `version` and `name`. */
 export async function packDefinition(job: unknown, folder: string, id: string, options: PackOptions = {}): Promise<PackedJob> {
   if (!JobId.safeParse(id).success) throw new GridError('BAD_REQUEST', 'expected a UUID', { path: 'id', fix: 'use crypto.randomUUID()' });
   if (typeof job !== 'object' || job === null) {
@@ -295,7 +295,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
   }
 }
 
-/** The coordinator reads and writes these. */
+/** The job's inputs and outputs in buckets, which the coordinator reads and writes. */
 function bucketsOf({ inputs = [], shards, out, prune }: JobFile, overrides: PackOverrides): { buckets?: JobBuckets } {
   const shared = inputs.filter(isBucketUrl);
   const each = 'each' in shards ? shards.each.filter(isBucketUrl) : [];

@@ -30,7 +30,7 @@ export class RemoteOpenJob extends OpenJobClient {
     this.output = (result, ends) => buffer(outputBytes(result, async (shard) => bytesOf(await client.output(id, shard, ends), ends)));
   }
 
-  /** Until the timer is cleared. A failure shows in the next call of `next`. */
+  /** Keeps the job open until the timer is cleared. A failure shows in the next call of `next`. */
   keepAlive(everyMs: number): NodeJS.Timeout {
     return setInterval(() => void this.peek().catch(() => undefined), everyMs).unref();
   }

@@ -13,7 +13,7 @@ const WAIT_MS = 5_000;
 const BACKOFF = { minMs: 25, maxMs: 500, jitter: 0.2 };
 
 export interface QueuedCall extends Call {
-  /** Of its payload as JSON. */
+  /** The length of the call's payload as JSON. */
   readonly length: number;
   readonly timeoutMs: number;
   /** Makes a request for this call alone. */

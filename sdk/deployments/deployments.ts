@@ -90,7 +90,7 @@ export interface EntityListOptions {
 export interface EntityCalls {
   /** The entity with this id. It gets the calls of this handle in their order. Payloads and replies are JSON. This call starts nothing. */
   get<P extends Protocol>(protocol: P, id: string): RemoteRef<P>;
-  /** The same without the protocol. */
+  /** Calls an entity by the names of its kind and message, without a typed protocol. */
   call(kind: string, id: string, message: string, payload?: unknown, options?: EntityCallOptions): Promise<unknown>;
   /** Like `call`, with the parts that the handler yields. */
   stream(kind: string, id: string, message: string, payload?: unknown, options?: EntityStreamOptions): EntityStream;
@@ -122,7 +122,8 @@ export interface Deployment extends EntityCalls {
 
 export interface Deployments {
   /**
-   * Deploys a module as a new version, and waits until a machine has loaded and tried it. Each named export that is an actor becomes a kind of entity.
+   * Deploys a module as a new version, and waits until a machine has loaded and tried it. Each named export that is an actor becomes a kind
+   * of entity.
    *
    * @example
    * const support = await grid.deploy({ module: './tickets.js', name: 'support' });
@@ -132,7 +133,7 @@ export interface Deployments {
   deploy(options: DeployOptions): Promise<Deployment & PreviousOwner>;
   readonly deployments: {
     list(): Promise<DeploymentSummary[]>;
-    /** It sends no request. An admin may name another tenant. */
+    /** Returns a handle without sending a request. An admin may name another tenant. */
     get(name: string, options?: { readonly tenant?: string }): Deployment;
   };
 }

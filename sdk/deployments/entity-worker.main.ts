@@ -24,7 +24,7 @@ function provideActors(): void {
     });
     return;
   }
-  // Before Node 22.15.
+  // The fallback for Node before 22.15.
   const hook = `export const resolve = (name, context, next) => next(name === 'corpgrid/actors' ? ${JSON.stringify(ACTORS)} : name, context)`;
   (nodeModule as { register(url: string): void }).register(`data:text/javascript,${encodeURIComponent(hook)}`);
 }

@@ -41,7 +41,7 @@ const OWN_FRAME = /\n +at .*(?:\/\.corpgrid-worker\/|node:async_hooks|node:inter
 
 const cut = (text: unknown): string => String(text).slice(0, MAX_ERROR_LENGTH);
 
-/** It does not depend on the entity's id or state. */
+/** This error does not depend on the entity's id or state. */
 export class MissingHandler extends TypeError {}
 
 export function crashOf(error: unknown): Outcome & { readonly type: 'crash' } {
@@ -98,7 +98,10 @@ export class HostedEntity {
     void this.#handleAll(answers, turnMs, until);
   }
 
-  /** The messages that it has not begun are dropped, and the coordinator sends them again. With `isDeferred`, its turns wait for a later report. */
+  /**
+   * The messages that it has not begun are dropped, and the coordinator sends them again. With `isDeferred`, its turns wait for a later
+   * report.
+   */
   report(isDeferred: boolean): Omit<Progress, 'tag'> {
     this.#queue = [];
     if (isDeferred) return { turns: [], open: { requests: [], waits: false } };
@@ -129,7 +132,7 @@ export class HostedEntity {
     return failure;
   }
 
-  /** Its actor has crashed. Between turns nothing is lost, because the next message starts it from what it has saved. */
+  /** The entity's actor has crashed. Between turns nothing is lost, because the next message starts it from what it has saved. */
   crashed(error: unknown): void {
     if (this.#turn === null) this.#worker.log(`${this.name} crashed between turns: ${crashOf(error).stack || inspect(error)}`);
     this.#turn?.fail(error);

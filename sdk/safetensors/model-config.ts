@@ -106,7 +106,7 @@ export async function readModelConfig(folder: string): Promise<ModelConfig> {
   return translated;
 }
 
-/** Its configuration is that of a chat model. llama.cpp's converter recognises it by the same title. */
+/** This reranker's configuration is that of a chat model. llama.cpp's converter recognises it by the same title. */
 async function isQwenReranker(folder: string): Promise<boolean> {
   return /# qwen3-reranker/i.test((await readText(folder, 'README.md').catch(() => null)) ?? '');
 }

@@ -86,7 +86,7 @@ function llama3Factors(scaling: Scaling, base: number, headSize: number): Float3
 }
 
 function yarnEntries(scaling: Scaling, factor: number, original: number): Record<string, MetadataValue> {
-  // The engine does not read these from the file.
+  // The engine does not read these settings from the file.
   if ((scaling.beta_fast ?? 32) !== 32 || (scaling.beta_slow ?? 1) !== 1 || scaling.truncate === false || factor < 1)
     throw unsupported(FILE, 'YaRN is supported only with a factor of at least 1 and the default beta_fast, beta_slow and truncate');
   const magnitude = (scale: number): number => 0.1 * scale * Math.log(factor) + 1;

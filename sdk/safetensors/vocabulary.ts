@@ -10,7 +10,7 @@ import { SPACE, Steps, tokenizerKindOf } from './tokenizer-kind.ts';
 
 const FILE = 'tokenizer.json';
 const TOKEN_TYPE = { normal: 1, unknown: 2, control: 3, userDefined: 4, unused: 5, byte: 6 } as const;
-/** The engine ends a completion at these without being told. */
+/** The engine ends a completion at these tokens without being told. */
 const KNOWN_END_TOKENS = new Set(['</s>', '<|endoftext|>', '<|end_of_text|>', '<|im_end|>', '<|eot_id|>', '<|eom_id|>']);
 
 const isObject = (value: unknown): boolean => typeof value === 'object' && value !== null && !Array.isArray(value);
@@ -26,7 +26,7 @@ const Tokenizer = z.object({
   pre_tokenizer: Steps,
   post_processor: Steps,
   model: z.object({
-    // These two are large, so they are checked without being copied.
+    // This field and the next are large, so they are checked without being copied.
     vocab: z.custom<Record<string, unknown>>(isObject, 'must map tokens to ids'),
     merges: z.custom<(string | [string, string])[]>((list) => Array.isArray(list) && list.every(isMerge), 'must list pairs of tokens'),
     unk_token: z.string().nullish(),

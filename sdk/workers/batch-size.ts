@@ -9,7 +9,7 @@ export class BatchSize {
   #ms = 0;
   #resultBytes = 0;
 
-  /** It grows with the number of measured calls, because the first ones may be unusually quick. */
+  /** The batch size grows with the number of measured calls, because the first ones may be unusually quick. */
   get calls(): number {
     return Math.max(1, Math.floor(Math.min(MAX_CALLS, this.#calls / 4, TARGET_MS / this.#ms, TARGET_RESULT_BYTES / this.#resultBytes)));
   }

@@ -48,7 +48,7 @@ export interface Call {
   readonly argument: Uint8Array;
   resolve(value: unknown): void;
   reject(error: unknown): void;
-  /** Nobody waits for it any more, so it is not sent. */
+  /** Nobody waits for the call any more, so it is not sent. */
   isAbandoned?: boolean;
   /** How often it was sent again after a failure that may have been its own. It then runs alone. */
   repeats?: number;

@@ -1,7 +1,7 @@
 import type { Call } from './call-pool.ts';
 
 const MAX_READ_AHEAD = 50_000;
-/** Of the arguments that were taken ahead. */
+/** The maximum size of the arguments that are read ahead. */
 const MAX_READ_AHEAD_BYTES = 256 * 1024 * 1024;
 
 export interface StartedCall {

@@ -7,7 +7,7 @@ import type { GridClient } from '../client/grid-client.ts';
 import { RemoteOpenJob } from '../client/remote-open-job.ts';
 import { waitingText } from '../client/waiting-text.ts';
 
-/** Their large inputs are uploaded together. */
+/** The large inputs of one append are uploaded together. */
 const SHARDS_PER_APPEND = 64;
 const KEEP_ALIVE_MS = 60_000;
 /** As in the Python client. */
@@ -44,7 +44,7 @@ export abstract class JobStream {
     this.client = client;
     this.listener = listener;
     this.job = new RemoteOpenJob(client, id, (request) => this.retrying(request), this.signal);
-    // Also while it receives, because the downloads of one page may take long.
+    // The job is kept alive even while results arrive, because the downloads of one page may take long.
     this.#keepAlive = this.job.keepAlive(KEEP_ALIVE_MS);
   }
 

@@ -48,7 +48,7 @@ export function backUpGrid(options: BackupOptions): Promise<BackupReport | null>
     await openBackupFolder(folder, key.publicKey);
     const copies = await openCopies(folder);
     async function tidy(): Promise<void> {
-      // It fails if the lock was lost with its connection.
+      // This query fails if the lock was lost with its connection.
       await sql`select`.execute(lock);
       await expire(folder, copies, signal);
     }

@@ -11,7 +11,7 @@ export const AppendedShardInput = defineEntity({
     sha256: p.text(),
     size: p.bigint('number'),
     bytes: p.blob().nullable(),
-    /** Null if it has none. */
+    /** Null if the shard has no bundles. */
     bundles: p.json().columnType('json').nullable(),
     /** The input digest that its votes sign. */
     digest: p.text(),

@@ -50,7 +50,7 @@ export const Device = defineEntity({
     checksFilesSince: p.bigint('number').nullable(),
     /** The names of its pools, which may have been deleted; null for none. */
     pools: p.json<string[]>().nullable(),
-    /** What is needed to wake it, or others through it. */
+    /** What is needed to wake the device, or other devices through it. */
     sleep: p.json<object>().columnType('json').nullable(),
   },
 });

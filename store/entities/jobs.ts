@@ -64,7 +64,7 @@ export const Sweep = defineEntity({
     dueAt: p.bigint('number'),
     holder: p.text().nullable(),
     heldUntil: p.bigint('number'),
-    /** These two are the `ClockRecord`. */
+    /** This column and the next are the `ClockRecord`. */
     checkedAt: p.bigint('number').defaultRaw('0'),
     jumps: p.json().default('[]'),
   },
@@ -220,7 +220,7 @@ export const ShardAttempt = defineEntity({
     sha256: p.text().nullable(),
     size: p.bigint('number').nullable(),
     bytes: p.blob().nullable(),
-    /** It was leased into its device's queue. */
+    /** The attempt was leased into its device's queue. */
     queued: p.boolean().default(false),
     /** The time that was counted as used and as lost when it stopped without a vote. */
     usedMs: p.double().nullable(),

@@ -20,7 +20,7 @@ export interface QuotaNeed {
 
 export interface QuotaLevel {
   readonly limit: number;
-  /** It exceeds the limit after attempts have resumed or the limit was lowered. */
+  /** The use can exceed the limit after attempts have resumed or the limit was lowered. */
   readonly used: number;
 }
 

@@ -51,12 +51,12 @@ export interface AttemptUnderChange extends CountedAttempt, GroupedAttempt {
   readonly shardId: number;
   endedAt: number | null;
   reason: string | null;
-  /** Set by these changes. A stored one is not read, and stays. */
+  /** Set by these changes. A stored failure is not read, and stays. */
   failure?: ShardFailure | undefined;
   /** What these changes did to it that counts as usage. A result takes precedence. */
   result?: Result;
   stop?: Stop | undefined;
-  /** It was adopted, so what it was counted for before these changes is reversed. */
+  /** The attempt was adopted, so the usage that was counted for it before these changes is reversed. */
   reversed?: CountedAttempt['counted'];
 }
 

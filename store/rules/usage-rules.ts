@@ -27,11 +27,11 @@ export interface TimeEntry {
 export interface Stop {
   /** When it last ran. */
   readonly at: number;
-  /** Its suspensions before that. */
+  /** The attempt's suspended time before it stopped. */
   readonly suspendedMs?: number | undefined;
-  /** Its run time at its last checkpoint. */
+  /** The attempt's run time at its last checkpoint. */
   readonly checkpointMs?: number | undefined;
-  /** Its machine or another attempt's result interrupted it. A failure and a cancellation are no interruptions. */
+  /** The attempt was interrupted by its machine or by another attempt's result. Failures and cancellations are not interruptions. */
   readonly isInterruption: boolean;
   /** The run time that its agent measured. */
   readonly seconds?: number | undefined;
@@ -46,9 +46,9 @@ export interface Result extends Pick<Stop, 'at' | 'seconds'> {
 export interface CountedAttempt {
   readonly device: string;
   readonly leasedAt: number;
-  /** It was leased into a device's queue, so the lease does not tell whether or when it started. */
+  /** The attempt was leased into a device's queue, so the lease does not tell whether or when it started. */
   readonly queued?: boolean | undefined;
-  /** What it was counted for when it stopped. */
+  /** The usage that was counted for the attempt when it stopped. */
   counted?: Pick<TimeEntry, 'usedMs' | 'lostMs'> | undefined;
 }
 

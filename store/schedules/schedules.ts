@@ -13,9 +13,9 @@ export interface ScheduleRow extends Omit<ScheduleSummary, 'notify' | 'lastRun' 
   readonly state: Exclude<ScheduleSummary['state'], 'paused'>;
   /** Apart from `state`, because a paused schedule can be run on request. */
   readonly isPaused?: boolean;
-  /** Its runs get `{date}` and `TZ`. Absent in schedules from before those, whose jobs run as they were stored. */
+  /** The schedule's runs get `{date}` and `TZ`. Absent in schedules of version 0.1.0, whose jobs run as they were stored. */
   readonly isDated?: boolean;
-  /** It may have more runs than `keep` once the last one has ended. */
+  /** The schedule may have more runs than `keep` once the last one has ended. */
   readonly needsTrim?: boolean;
   /** How often the clock has gone back behind its runs, and its `nextAt` before the last time. */
   readonly rewound?: Readonly<{ times: number; from: number }> | undefined;

@@ -11,7 +11,7 @@ export interface GrantedLease extends Pick<AttemptSpec, 'fence' | 'job' | 'gpus'
 
 /** What the session has learnt about an attempt before its command. */
 interface Marks {
-  /** It is the lease of a worker. */
+  /** The attempt is the lease of a worker. */
   readonly isLease?: true;
   /** Placement has already asked for the end of that lease. */
   readonly isRecalled?: true;

@@ -20,7 +20,7 @@ export interface CommandBatcherOptions {
 export interface CommandBatcher {
   /** The command waits for `sendRuns`. */
   run(command: AttemptSpec): void;
-  /** These votes are durable. */
+  /** Tells the agent that these votes are committed. */
   accept(fences: readonly Fence[]): void;
   sendRuns(): void;
   sendAccepted(): void;

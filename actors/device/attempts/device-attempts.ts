@@ -60,7 +60,7 @@ export class DeviceAttempts {
   readonly #awaited = new AwaitedCommands();
   /** The fences of each `reclaim` that the agent has not answered. */
   readonly #reclaims: ReadonlySet<string>[] = [];
-  /** The jobs of which the agent may keep a persistent worker. It ends those of earlier sessions itself. */
+  /** The jobs of which the agent may keep a persistent worker. The agent ends the workers of earlier sessions itself. */
   readonly #workerJobs = new Map<string, JobScope>();
   readonly #epochs: SeenEpochs;
   readonly #batcher: CommandBatcher;
@@ -434,7 +434,9 @@ function inputSpaceOf(command: AttemptSpec): InputSpace {
   return { cachedMiB: mibOf(shared), inputMiB: Math.floor(mibOf(own)) };
 }
 
-/** Callers wait for a lease, so it is never suspended. One that was recalled before it began still serves one call, so that it progresses. */
+/**
+ * Callers wait for a lease, so it is never suspended. One that was recalled before it began still serves one call, so that it progresses.
+ */
 function asLease(command: AttemptSpec, isRecalled: boolean): AttemptSpec {
   const { process } = command;
   if (process?.worker === undefined) return command;

@@ -18,13 +18,13 @@ export interface HeldAttempt {
   readonly gpus?: readonly number[] | undefined;
   /** Unknown for an attempt from an earlier session. */
   readonly scope?: JobScope;
-  /** It is the lease of a worker, and was started in this session. */
+  /** The attempt is the lease of a worker, and was started in this session. */
   readonly isLease?: true;
   /** The attempt has its result. It uses no resources any more, and is kept until its vote is answered. */
   voted?: true;
-  /** It was already held at the last periodic report. */
+  /** The attempt was already held at the last periodic report. */
   isLong?: true;
-  /** The size of the output that it uploads outside its slot. */
+  /** The size of the output that the attempt uploads outside its slot. */
   uploadBytes?: number;
   /** The run time in its last report. */
   seconds?: number;
@@ -33,9 +33,9 @@ export interface HeldAttempt {
   peakMiB?: number;
   /** The memory use that placement last learnt. */
   usedMiB?: number;
-  /** Its run time before this session, or an upper bound. */
+  /** The attempt's run time before this session, or an upper bound. */
   readonly ranMs?: number;
-  /** It has been displaced, so the agent may release it. A release can cross the order to resume. */
+  /** The attempt has been displaced, so the agent may release it. A release can cross the order to resume. */
   wasDisplaced?: boolean;
   resources?: ResourceSeries;
 }
@@ -91,7 +91,7 @@ export class HeldAttempts {
     this.#held.set(fenceText(attempt.fence), attempt);
   }
 
-  /** Removes and returns those of the attempts that are held. */
+  /** Removes and returns the attempts with these fences. Unknown fences are skipped. */
   remove(fences: readonly Fence[]): HeldAttempt[] {
     return fences.flatMap((fence) => {
       const key = fenceText(fence);
@@ -145,7 +145,9 @@ export class HeldAttempts {
     return new Set(this.all().flatMap((attempt) => (attempt.job === job ? (this.#unanswered.get(fenceText(attempt.fence)) ?? []) : [])));
   }
 
-  /** Whether the attempt may give up its slot before it uploads this many bytes. That is limited, because the outputs fill the agent's disk. */
+  /**
+   * Whether the attempt may give up its slot before it uploads this many bytes. That is limited, because the outputs fill the agent's disk.
+   */
   admitUpload(attempt: HeldAttempt, bytes: number, maxUploads: number): boolean {
     const total = [...this.#uploading].reduce((sum, { uploadBytes = 0 }) => sum + uploadBytes, bytes);
     if (this.#uploading.size >= maxUploads || total > MAX_UPLOAD_BYTES) return false;

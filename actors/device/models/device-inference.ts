@@ -53,7 +53,7 @@ export class DeviceInference {
         if (by < 0 && status.draining.on) status.changed();
         publishAfter(COMPLETIONS_MS);
       },
-      // A termination overtakes queued messages, so it is queued behind them.
+      // A termination signal overtakes queued messages, so the actor sends itself a message, which arrives after them.
       watch: (ref, generation) => context.watch(ref, () => void context.self.orphaned(generation)),
       routeOf: (model, isRevived) => this.stages.routeOf(model, isRevived),
       after: (ms, run) => context.after(ms, run),

@@ -59,7 +59,7 @@ interface Stage {
   lastRoute: number;
   /** When the claim was last renewed, or the stage became an orphan. */
   since: number;
-  /** When its last frame passed; null while it is idle. */
+  /** When the stage's last frame passed; null while it is idle. */
   busyAt: number | null;
 }
 
@@ -89,7 +89,7 @@ export interface DeviceStagesArgs {
   /** Removes a command that has not been sent yet. Returns whether there was one. */
   readonly withdraw: (wanted: (message: ToAgent) => boolean) => boolean;
   readonly condition: () => StageCondition;
-  /** The device pools that it is in now. */
+  /** The device pools that the device is in now. */
   readonly devicePools: () => readonly string[];
   /** The head of this model has a new route. */
   readonly rerouted: (model: string, stages: readonly RouteStage[]) => void;
@@ -141,7 +141,7 @@ export class DeviceStages {
     }
   }
 
-  /** The models of which it has a stage. */
+  /** The stages that the device has, one for each model. */
   get held(): StageSpec[] {
     return Array.from(this.#stages.values(), ({ spec }) => spec);
   }

@@ -31,7 +31,7 @@ export type LoadChoice = (free: readonly number[]) => MemoryGrant | null;
 
 /** With less of a model on the GPUs, the CPU determines the speed and the GPUs are better left to other models. */
 export const MIN_GPU_SHARE = 1 / 3;
-/** Idle models are evicted if that raises the share to the next of these. */
+/** Idle models are evicted if that raises the model's share on the GPUs to the next of these steps. */
 const GPU_SHARES = [0.9, 0.7, 0.5, MIN_GPU_SHARE];
 
 /** @param mayHaveMore as for `placeModel` */
@@ -88,7 +88,7 @@ function offload(
   const layerBytes = Math.ceil(bytes / (layers + 1));
   const gpus = group.filter((at) => (free[at] ?? 0) >= 2 * layerBytes);
   const gpuBytes = Math.floor(gpus.reduce((sum, at) => sum + (free[at] ?? 0), 0));
-  // The agent moves whole layers, so each GPU may stay short of its share by one. The CPU needs a compute buffer of its own.
+  // The agent moves whole layers, so each GPU may stay short of its share by one layer. The CPU needs a compute buffer of its own.
   const mainBytes = Math.max(0, bytes - gpuBytes) + (gpus.length + 1) * layerBytes + ENGINE_BYTES;
   if (gpuBytes < share * bytes || mainBytes > (free[main] ?? 0)) return null;
   return { debit: free.map((room, at) => (at === main ? mainBytes : gpus.includes(at) ? room : 0)), gpuBytes };

@@ -116,7 +116,7 @@ export class ModelMemory {
     return this.#room([]);
   }
 
-  /** As `free`, after the eviction of all idle models and of those in `own`. */
+  /** Like `free`, after the eviction of all idle models and of those in `own`. */
   reclaimable(own: readonly string[], claimant?: MemoryClaimant): number[] {
     if (claimant === 'batch' && this.#wanted.size > 0) return this.#pools.map(() => 0);
     // A model without eviction terms has just been loaded, probably for a request.
@@ -206,7 +206,7 @@ export class ModelMemory {
     return (this.#held.get(model)?.busy ?? 0) > 0;
   }
 
-  /** The model's pool refused to unload it, because it is busy. */
+  /** The model's pool refused to unload the model, which is busy. */
   keeps(model: string): void {
     const held = this.#held.get(model);
     if (held?.state !== 'yielding') return;
@@ -371,7 +371,7 @@ export class ModelMemory {
     // A later load must not take the memory that is being freed for an earlier one.
     let next: string | undefined;
     for (const [model, need] of [...this.#wanted].sort((a, b) => isBatch(a) - isBatch(b))) {
-      // An event has settled it meanwhile, or it is still leaving.
+      // An event has ended this wait meanwhile, or the model is still unloading.
       if (this.#wanted.get(model) !== need || this.#held.has(model)) continue;
       const room = next === undefined ? this.#roomFor(need) : null;
       if (room === 'is being made' && need.waits !== true) return;

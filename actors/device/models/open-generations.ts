@@ -53,7 +53,7 @@ interface Open extends Owned {
   reports: number;
   /** On the head of a split model: the stages of each route that the generation has had. The first is empty if it is unknown. */
   readonly routes: (readonly RouteStage[])[] | undefined;
-  /** It was started through another coordinator, or in an earlier session. */
+  /** The generation was started through another coordinator, or in an earlier session. */
   readonly isRevived: boolean;
   /** The number of new routes since its last output. */
   brokenRoutes: number;

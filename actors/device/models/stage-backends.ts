@@ -11,7 +11,7 @@ const ASSUMED_SPEEDS: Readonly<Record<ModelEngine | 'cpu', number>> = { cpu: 20e
 /** A stage on several GPUs is divided by whole layers, which leaves a part of each unused. */
 const SHARE_OF_SEVERAL = 0.9;
 
-/** The engine of a stage on these GPUs. Without any, the agent uses a GPU that shares main memory, if it has one. */
+/** The engine of a stage on these GPUs. If `used` is empty, the agent prefers a GPU that shares main memory. */
 export function engineOn(gpus: Capabilities['gpus'], used: readonly number[]): ModelEngine | null {
   const [first = gpus.findIndex(({ engine, unified }) => engine !== undefined && unified === true)] = used;
   return gpus[first]?.engine ?? null;

@@ -18,19 +18,19 @@ export interface StageBackend {
   /** Null for the CPU. */
   readonly engine: ModelEngine | null;
   readonly freeBytes: number;
-  /** The rate at which it reads weights while it generates. */
+  /** The rate at which the back end reads weights while it generates. */
   readonly bytesPerSecond: number;
 }
 
 /** What a device can give to a model now. Its free memory includes what idle models would release. */
 export interface StageCapacity {
   readonly backends: readonly StageBackend[];
-  /** The same after the residencies of the loaded models, and if the grid ran nothing else there. */
+  /** `backends` as they would be after the residencies of the loaded models (`turn`), and if the grid ran nothing else there (`other`). */
   readonly later: Readonly<Record<MemoryObstacle, readonly StageBackend[]>>;
-  /** The same after those residencies, and without shards. A coordinator of version 0.2.0 or older omits it. */
+  /** `backends` as they would be after those residencies, and without shards. A coordinator of version 0.2.0 or older omits it. */
   readonly withoutShards?: readonly StageBackend[];
   readonly holders: Holders;
-  /** The largest whole replica that it could load. */
+  /** The largest whole replica that the device could load. */
   readonly wholeBytes: number;
   /** The device's stage of this model belongs to a pipeline. */
   readonly isTaken: boolean;

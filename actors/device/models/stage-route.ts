@@ -9,15 +9,15 @@ const MAX_HEAD_BYTES = 1.5 * MAX_BYTES_IN_FLIGHT + MAX_FRAME_BYTES;
 export const MAX_HEAD_FRAMES = 256;
 
 /**
- * A stage's place in the current route. A stage answers each frame with one of the same size, so the coordinator can enforce the head's flow
- * control: the head may be ahead of its input by a fixed amount, and no other stage may be ahead at all. That bounds all buffers of the ring.
- * Frames are counted as well as bytes, because the queues of the next device are limited by their number of messages.
+ * A stage's place in the current route. A stage answers each frame with one of the same size, so the coordinator can enforce the head's
+ * flow control: the head may be ahead of its input by a fixed amount, and no other stage may be ahead at all. That bounds all buffers of
+ * the ring. Frames are counted as well as bytes, because the queues of the next device are limited by their number of messages.
  */
 export class StageRoute {
   readonly number: number;
   readonly next: DeviceRef;
   readonly #isHead: boolean;
-  /** What was sent to the stage, minus what it has sent. */
+  /** The bytes sent to the stage, minus the bytes received from it. */
   #bytes = 0;
   #frames = 0;
 

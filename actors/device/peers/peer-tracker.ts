@@ -19,7 +19,7 @@ export interface Participant {
   readonly key: string;
   readonly site: string | undefined;
   gate(): DeviceGate;
-  /** Empty unless it serves now. */
+  /** Empty unless the device currently serves its peers. */
   addresses(): readonly string[];
   roomBytes(): number;
   seed(object: string, access: ObjectAccess): void;
@@ -28,7 +28,7 @@ export interface Participant {
 interface Tracked {
   readonly name: string;
   readonly swarm: Swarm;
-  /** As of the last report. */
+  /** Which devices may have the object, as of the last report. */
   access: ObjectAccess;
   readonly seededAt: Map<string, number>;
 }

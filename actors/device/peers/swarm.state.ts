@@ -14,7 +14,7 @@ const WINDOW_MS = 10_000;
 const MIN_RATE = 1_000;
 /** For this long a slow member gets no receivers. It is also the time after which a member that gets nothing from the store is slow. */
 const SLOW_MS = 60_000;
-/** For this long a device does not get a source again that has failed it. With this many of them, it reads from the store. */
+/** A device avoids a source that has failed for `ms`. With `most` failed sources, the device reads from the object store. */
 const AVOID = { ms: 300_000, most: 3 };
 /** A source may be this far behind a new receiver, because their reports are not simultaneous. */
 const SLACK_BYTES = 64 * 1024 ** 2;
@@ -35,7 +35,7 @@ interface Member {
   /** Null: the store. */
   source: Member | null;
   readonly receivers: Set<Member>;
-  /** Until when it avoids each device. A device can lie, so its report of a failure affects only itself. */
+  /** Until when this member avoids each device. A device can lie, so its report of a failure affects only itself. */
   readonly avoided: Map<string, number>;
   slowUntil: number;
   /** In its last window, in bytes per millisecond. */

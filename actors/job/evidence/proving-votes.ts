@@ -8,7 +8,7 @@ export type VoteSource = Pick<Store, 'votesOf' | 'reusedVotes' | 'shardsOf' | 'f
 export async function provingVotes(store: VoteSource, job: Pick<JobRow, 'id' | 'spec'>, range: ShardRange): Promise<readonly VoteRow[]> {
   const { retryOf } = job.spec;
   if (retryOf === undefined) return storedVotes(store, job, range);
-  // Shards first: one that this job accepts between the two reads must not look inherited.
+  // The shards are read before the votes: a shard that this job accepts between the two reads must not look inherited.
   const shards = await store.shardsOf(job.id, range);
   const own = await storedVotes(store, job, range);
   const inherited = new Set(shards.flatMap(({ index, output }) => (output === null ? [] : index)));

@@ -47,7 +47,7 @@ export async function* readEvidence({ store, objects }: EvidenceSource, job: Job
     next.catch(() => {});
     const unknown = votes.flatMap(({ device }) => (publicKeys.has(device) ? [] : device));
     for (const { id, publicKey } of await store.listDevices(unknown)) publicKeys.set(id, publicKey);
-    // They are read second, so that a key that is rotated meanwhile is in one of the two.
+    // The former keys are read after the current keys, so that a key that is rotated meanwhile appears in one of the two reads.
     if (formerKeys === undefined || unknown.length > 0) formerKeys = await readFormerKeys(store);
     // Only the merge shard needs the outputs of the other shards, as its input.
     for (const { index, output } of job.spec.merge ? shards : [])

@@ -66,7 +66,9 @@ export class SealedLog {
     return { from, log, proof: (await this.#consistency(from, grown)).map(toHex) };
   }
 
-  /** The proof against the log as it was right after the job's seal, so it never changes. Null if the job is not in the log. */
+  /**
+   * The job's inclusion proof against the log as it was right after the job's seal, so it never changes. Null if the job is not in the log.
+   */
   async entry({ job, sealedAt }: Pick<ManifestRow, 'job' | 'sealedAt'>): Promise<LogProof | null> {
     const position = await this.#source.store.logPosition(job);
     if (position === null) return null;

@@ -50,7 +50,7 @@ export async function unchangedOutputWarning({ store, objects }: Places, job: Jo
     return object === undefined ? [{ path: row.path, sha256 }] : listingOf(object, { first: offset, last: offset + size - 1 });
   }
 
-  // With file times, only the outputs of other jobs have equal ones.
+  // With file times, only the outputs of other jobs have equal times.
   const shared: (readonly Entry[])[] = [];
   for (const { object } of fileTimes === undefined ? bundlesOf(spec) : (received?.bundles ?? [])) shared.push(await listingOf(object));
   const checkOf = staleOutputCheck(spec, shared.flat());

@@ -26,7 +26,7 @@ import { overruledWarnings, UNCHECKED, waitingWarning } from './fault-warnings.t
 const REVIEW_MS = 2_000;
 /** After a restart, every enrolled machine counts as a witness for this long, because agents reconnect one by one. */
 const RECONNECT_MS = 20_000;
-/** A job that has waited this long for a witness says so. */
+/** A job that has waited this long for a witness gets a warning. */
 const WARN_MS = 4_000;
 
 interface Surroundings {

@@ -11,7 +11,7 @@ export const UNCHECKED =
 export interface OverruledFailures {
   readonly name: string;
   readonly shards: ReadonlySet<number>;
-  /** Of the first failure. */
+  /** The reason of the first failure. */
   readonly reason: string;
   readonly wasPaused: boolean;
 }

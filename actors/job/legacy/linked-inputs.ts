@@ -38,7 +38,7 @@ export function affectedSystems(counts: readonly number[], ownBytes: number): Ca
   return files > MAX_MOUNTED_FILES ? ['linux', 'darwin'] : files > 0 ? ['darwin'] : [];
 }
 
-/** Whether a coordinator of version 0.1.0 may have let such an agent compute results of this job. */
+/** Whether a coordinator of version 0.1.0 may have let an agent that links its inputs compute results of this job. */
 export async function mayHaveLinkedInputs(objects: Pick<Objects, 'open'>, spec: JobSpec): Promise<boolean> {
   if (spec.kind !== 'process' || spec.regularInputs === true) return false;
   const { shards } = spec;

@@ -22,7 +22,7 @@ interface Call extends Pick<CallOrder, 'id' | 'shard'> {
   request: Reply<CallState | null> | null;
   /** Ends the request, or without one forgets the call. */
   timer?: Timer;
-  /** It runs no more, and has its `end` or is about to get it. */
+  /** The call no longer runs, and has its `end` or is about to get it. */
   isDecided?: true;
   end?: CallEnd;
 }
@@ -31,12 +31,12 @@ interface Attempt {
   readonly fence: Fence;
   readonly device: DeviceRef;
   isOpen: boolean;
-  /** It is being stopped, so a further call would get that failure. */
+  /** The attempt is being stopped, so a further call would get that failure. */
   isStopped?: true;
   /** The call that it has not answered, and the number of its latest call. */
   call: Call | null;
   number: number;
-  /** The run time of the calls that it has answered. */
+  /** The run time of the calls that the attempt has answered. */
   repliedSeconds: number;
 }
 
@@ -70,7 +70,7 @@ export class WorkerCalls {
   readonly #calls = new Map<string, Call>();
   /** Oldest first. */
   #waiting: Call[] = [];
-  /** Both by the index of their shards. */
+  /** This map and the next are keyed by the index of their shards. */
   readonly #leases = new Map<number, Lease>();
   readonly #ownShards = new Map<number, Call>();
   /** Monotonic, ms. */
@@ -128,7 +128,8 @@ export class WorkerCalls {
     for (const { lease: granted, device } of placed) {
       const lease = this.#leases.get(granted.index);
       if (lease === undefined) continue;
-      // Other leases have served its call. As an ordinary shard it finishes at once, instead of holding a slot until it is idle.
+      // Other leases have served the call that requested this lease. As an ordinary shard it finishes at once, instead of holding a slot
+      // until its idle timeout.
       if (lease.attempts.size === 0 && this.#waiting.length === 0) {
         this.#leases.delete(granted.index);
         continue;

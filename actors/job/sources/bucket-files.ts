@@ -46,7 +46,7 @@ interface BucketFiles {
   /** Each list is in path order. */
   readonly inputs: readonly PlacedFile[];
   readonly each: readonly PlacedFile[];
-  /** The list of all of them, as `ImportedObject`s. */
+  /** The list of all imported objects, as `ImportedObject`s. */
   readonly imported: ObjectRef;
 }
 

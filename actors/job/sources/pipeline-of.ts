@@ -4,7 +4,7 @@ import { nullIfNotFound } from '#runtime/errors.ts';
 
 import type { JobService } from '../jobs.protocol.ts';
 
-/** A job names only those before it, so the later ones are searched in two pages of the tenant's list. */
+/** A job names only its predecessors, so its successors are searched for in two pages of the tenant's job list. */
 const PAGE = 500;
 /** The jobs of one file are submitted within this time of each other. */
 const SAME_FILE_MS = 60_000;
@@ -14,7 +14,10 @@ function before({ from = [], needs = [] }: JobSummary): string[] {
   return [...from, ...needs];
 }
 
-/** The job and those that `from` and `needs` connect it with, oldest first. Of more than a file can hold, the nearest are returned. */
+/**
+ * The job and those that `from` and `needs` connect it with, oldest first. If there are more than a job file can hold, the nearest are
+ * returned.
+ */
 export async function pipelineOf(jobs: Pick<JobService, 'summary' | 'list'>, job: JobSummary): Promise<JobSummary[]> {
   const { tenant, submittedAt } = job;
   const pages = await Promise.all([

@@ -15,7 +15,9 @@ interface Observation {
   slots?: { readonly at: number; readonly running: number; readonly recent: number; readonly totalMs: number };
 }
 
-/** The share of a job's work that is done, including what running shards report, and the time that the rest will take on its present slots. */
+/**
+ * The share of a job's work that is done, including what running shards report, and the time that the rest will take on its present slots.
+ */
 export class JobProgress {
   /** By shard and attempt. */
   readonly #running = new Map<number, Map<number, number>>();
@@ -35,7 +37,7 @@ export class JobProgress {
     this.#running.set(index, (this.#running.get(index) ?? new Map<number, number>()).set(attempt, fraction));
   }
 
-  /** The attempt has ended. Without one, the shard has finished or starts again. */
+  /** The attempt has ended. Without `attempt`, the shard has finished or starts again. */
   forget(index: number, attempt?: number): void {
     if (attempt === undefined) this.#running.delete(index);
     else this.#running.get(index)?.delete(attempt);

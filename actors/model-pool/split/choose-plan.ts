@@ -25,7 +25,7 @@ export function bySamePools<M extends { readonly pools?: readonly string[] }>(ma
 }
 
 export function planNew(need: SplitNeed, machines: readonly StockedMachine[]): SplitPlan | null {
-  // The head decides, because it has the most to lose: its generations go on if it stays.
+  // The head is chosen first, because running generations continue only if the head stays.
   const byEnd = machines.flatMap(({ loaded }) => loaded ?? []).sort((a, b) => b.to - a.to);
   const sequences = byEnd.find((loaded) => need.sequences.includes(loaded.sequences))?.sequences;
   if (sequences !== undefined) {

@@ -7,7 +7,7 @@ import { tokenMsOf } from './plan-split.ts';
 import type { PoolAccess } from './pool-access.ts';
 
 interface PipelineView {
-  /** The stages of the route if it is ready, and otherwise those of the target. */
+  /** The stages of the route if the pipeline is ready, and otherwise those of the target. */
   readonly chain: readonly PipelineStage[];
   readonly isReady: boolean;
   readonly sequences: number;

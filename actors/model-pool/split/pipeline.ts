@@ -15,7 +15,7 @@ import type { FailureKind } from './stage-failures.ts';
 /** How a pipeline has ended. Neither field is set if it was unloaded. */
 export interface PipelineEnd {
   readonly failure?: ReplicaReport & { readonly reason: string };
-  /** The pool of another coordinator goes on with its stages, because the new head is connected there. */
+  /** The pool of another coordinator that takes over the stages, because the new head is connected there. */
   readonly successor?: ModelPoolRef;
 }
 
@@ -48,7 +48,7 @@ export class Pipeline {
   readonly #onEnd: (end: PipelineEnd) => void;
   readonly #entry: PipelineEntry;
   readonly #timers: readonly Timer[];
-  /** The stages that it has claimed, by device: those of the target and of the route. */
+  /** The stages that the pipeline has claimed, by device: those of the target and of the route. */
   readonly #members = new Map<string, PipelineStage>();
   #target: readonly PipelineStage[] = [];
   #routed: readonly PipelineStage[] = [];
@@ -78,7 +78,7 @@ export class Pipeline {
     this.#timers = [context.every(TICK_MS, () => this.#step()), context.every(RENEW_MS, () => this.#renew())];
   }
 
-  /** Whether it is not live, or is replacing a stage. */
+  /** Whether the pipeline is not live, or is replacing a stage. */
   get isChanging(): boolean {
     return this.#traffic !== 'live' || this.#isPlanning || this.#target !== this.#routed;
   }
@@ -87,7 +87,7 @@ export class Pipeline {
     return this.#members.has(device);
   }
 
-  /** Whether it has a stage on the device, or is still the pool's replica there because it has found no other head yet. */
+  /** Whether the pipeline has a stage on the device, or is still the pool's replica there because it has found no other head yet. */
   occupies(device: string): boolean {
     return this.#members.has(device) || this.#entry.device === device;
   }

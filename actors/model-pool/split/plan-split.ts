@@ -20,7 +20,7 @@ export interface SplitModel {
   readonly excludedLengths: readonly number[];
   /** The memory of a stage with the layers from `from` up to `to`. */
   readonly bytesOf: (from: number, to: number, sequences: number) => number;
-  /** The weights that those layers read for one token. */
+  /** The bytes of weights that these layers read for one token. */
   readonly readBytesOf: (from: number, to: number) => number;
 }
 

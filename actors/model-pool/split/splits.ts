@@ -36,10 +36,10 @@ type Outcome = 'loading' | 'held' | 'nowhere' | ModelPoolRef;
 interface Attempt {
   /** Devices that get no stage. */
   readonly exclude: readonly string[];
-  /** The work for which it is started. Without it, any device pools will do. */
+  /** The work for which the pipeline is started. If absent, any device pools may be used. */
   readonly scope?: WorkScope | undefined;
   readonly claimant?: MemoryClaimant | undefined;
-  /** It starts a pipeline only if no coordinator has one. */
+  /** The attempt starts a pipeline only if no coordinator has one. */
   readonly isFirst?: boolean;
 }
 
@@ -152,11 +152,12 @@ export class Splits {
     else this.#attempt({ exclude: [] });
   }
 
-  /** A device has a head from an earlier session. A pipeline that has lost it finds it by itself. */
+  /** A device has a head from an earlier session. An existing pipeline that has lost this head finds it without this call. */
   foundHead(head: Pick<StageHost, 'device' | 'ref'>): void {
     const pool = this.#pool();
     if (pool !== null && !this.#isOccupied(head.device)) this.#open(pool, this.#args.hosts.poolsOf(head.device)).recover(head);
-    // Its generations would otherwise wait for a route that may never come. The device ignores this if a pipeline has claimed the head.
+    // The head's generations would otherwise wait for a route that may never come. The device ignores this if a pipeline has claimed the
+    // head.
     else head.ref.releaseStage({ model: this.#args.hosts.model.name, pipeline: '', keepsWeights: true });
   }
 

@@ -12,7 +12,7 @@ export interface LayerSpan {
   readonly excludedLengths: readonly number[];
   /** The memory of a stage with the layers from `from` up to `to`. It grows with the range. */
   readonly bytesOf: (from: number, to: number) => number;
-  /** The weights that those layers read for one token. */
+  /** The bytes of weights that these layers read for one token. */
   readonly readBytesOf: (from: number, to: number) => number;
 }
 

@@ -166,7 +166,10 @@ export class RoomFinder {
     return by !== 'recall' && mayTake(shares, job, holder, lost);
   }
 
-  /** A job gets one loan, and none while an earlier one of its person has ended in a suspension. Calls cannot wait for that. */
+  /**
+   * A job gets at most one loan, and none while an earlier loan to the same person has ended in a suspension. Calls are exempt, because
+   * they cannot wait.
+   */
   #isLoanDue(job: PlaceableJob, { lendsAt = -Infinity }: ChargedLease): boolean {
     const { waits, held, now } = this.#fleet;
     if (job.demand.takesCalls === true) return true;

@@ -22,17 +22,18 @@ interface ReservationsArgs {
 }
 
 export interface Reservation extends Lender {
-  /** Present if it is for one shard with its own memory limit. */
+  /** Present if the reservation is for one shard with its own memory limit. */
   readonly index?: number | undefined;
-  /** Its job would still have fewer GPUs than some holder. */
+  /** The reserving job would still have fewer GPUs than some holder. */
   readonly isBelowShare?: boolean;
-  /** When it is examined again. Monotonic, ms. */
+  /** When the reservation is examined again. Monotonic, ms. */
   until: number;
 }
 
 /**
- * The free resources that machines keep for waiting work. Without that, small shards would refill every slot, and a large job or a displaced
- * attempt would starve. Other work gets what is free beyond that, and may borrow the rest while something else blocks the waiting work.
+ * The free resources that machines keep for waiting work. Without that, small shards would refill every slot, and a large job or a
+ * displaced attempt would starve. Other work gets what is free beyond that, and may borrow the rest while something else blocks the waiting
+ * work.
  */
 export class Reservations {
   /** The large job for which each machine collects resources. Work that comes before that job may take them. */

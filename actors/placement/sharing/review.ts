@@ -29,13 +29,15 @@ export interface ReviewOptions {
 interface WaitingJob {
   readonly job: PlaceableJob;
   readonly wait: Wait;
-  /** Its shards that have found room in this review. */
+  /** The number of the job's shards that have found room in this review. */
   served: number;
   /** The machines that may run its further shards. */
   able?: readonly FleetNode[];
 }
 
-/** One pass over the work that has no room (docs/internals/placement.md). It suspends, releases, resumes and reserves, but leases nothing. */
+/**
+ * One pass over the work that has no room (docs/internals/placement.md). It suspends, releases, resumes and reserves, but leases nothing.
+ */
 export class SharingReview {
   /** The machines whose displaced or released attempts have changed. */
   readonly changed = new Set<FleetNode>();

@@ -13,7 +13,9 @@ import type { Wait } from './waits.ts';
 const MAX_PROBED = 32;
 /** A review is followed by a rest of at least this many times its duration. */
 const REST = 20;
-/** Coordinators make room one after another, each in the first half of a period of this many reviews. The others then learn the new shares. */
+/**
+ * Coordinators make room one after another, each in the first half of a period of this many reviews. The others then learn the new shares.
+ */
 const REVIEWS_PER_PERIOD = 4;
 /** A coordinator that has not reported for this long counts as having no machines. */
 const REPORT_MS = 10_000;
@@ -85,7 +87,7 @@ export class Reviewer {
     if (nextAt < Infinity) this.#schedule(nextAt);
   }
 
-  /** Displaces the attempts of a paused job. They resume once it is open again. */
+  /** Displaces the attempts of a paused job. They resume once the job is open again. */
   suspendJob(job: string): { suspended: number; continuing: number } {
     const { held } = this.#placement;
     const all = held.ofJob(job);

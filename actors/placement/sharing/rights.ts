@@ -47,7 +47,7 @@ export function mayTakeOnLoan(shares: Shares, job: PlaceableJob, holder: Placeab
 /** Work that waits for one machine: a job that has reserved it, or an attempt that was displaced there. */
 export interface Lender {
   readonly job: PlaceableJob;
-  /** What must be free for it. */
+  /** The resources that the waiting work needs. */
   readonly demand: Demand;
   /** Monotonic, ms. */
   readonly since: number;

@@ -39,7 +39,7 @@ const SIZES = ['cores', 'memoryMiB', 'gpus'] as const;
 export interface MachineGroup extends Pick<FleetNode, 'os' | 'arch' | 'site' | 'trusted'> {
   readonly pools: readonly string[];
   readonly backends: readonly string[];
-  /** The most that one of them has had. */
+  /** The largest capacity that one machine of the group has had. */
   readonly largest: ShareUsage;
   readonly total: ShareUsage;
   /** By party, which is a tenant, a person or a job. */

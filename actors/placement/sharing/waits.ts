@@ -8,13 +8,13 @@ const PAUSE_MS = 600_000;
 
 /** The times of sharing, in ms. */
 export const WAIT_MS = {
-  /** From a change to the review that follows it. */
+  /** The delay from a change to the review that follows it. */
   review: 1_000,
-  /** Until a probe asks the store whether a job still waits. A large job then reserves a machine. */
+  /** The wait until a probe asks the store whether a job still waits. A large job then reserves a machine. */
   probe: 2_000,
-  /** Until running work makes room. */
+  /** The wait until running work must make room. */
   room: 20_000,
-  /** Until it is suspended for work that a caller waits for. */
+  /** The wait until running work is suspended for work that a caller waits for. */
   awaited: 5_000,
   /** The shortest displacement. The store must first learn of it, and lease the room. */
   displaced: 3_000,
@@ -39,7 +39,7 @@ export interface Wait {
   /** The probes since the job last changed. Their intervals grow. */
   probes: number;
   hasLeased: boolean;
-  /** Its person had submitted nothing for a while, so it is probably no part of a series. */
+  /** The job's submitter had submitted nothing for a while, so the job is probably not part of a series. */
   readonly followsPause: boolean;
   /** How often room was made in vain since its last lease. */
   unused: number;

@@ -16,7 +16,7 @@ import { type BucketAccess, connectToS3 } from './s3-connection.ts';
 
 export interface BucketOptions {
   readonly signal: AbortSignal;
-  /** Of each request, while the server is unreachable. The default lasts three minutes. */
+  /** The number of tries of each request while the server is unreachable. The default lasts three minutes. */
   readonly tries?: number | undefined;
   readonly network?: Network;
 }
@@ -25,7 +25,7 @@ export interface BucketObject {
   readonly key: string;
   readonly size: number;
   readonly etag: string;
-  /** Its LastModified, in ms since 1970. */
+  /** The object's LastModified, in ms since 1970. */
   readonly modifiedAt?: number | undefined;
 }
 
@@ -200,7 +200,7 @@ export class Bucket {
 
 type Send<T> = (bucket: string, http: { readonly abortSignal: AbortSignal }) => Promise<T>;
 
-/** A bucket with Object Lock refuses a write without a checksum. This is the one that every server knows. */
+/** A bucket with Object Lock refuses a write without a checksum. MD5 is the checksum that every server knows. */
 function withChecksum(Body: Uint8Array): { Body: Uint8Array; ContentMD5: string } {
   return { Body, ContentMD5: createHash('md5').update(Body).digest('base64') };
 }

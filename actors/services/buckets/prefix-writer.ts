@@ -11,8 +11,8 @@ import type { Bucket } from './bucket.ts';
 import { BucketError } from './bucket-error.ts';
 
 /**
- * Writes files below a prefix, and replaces or deletes only what it wrote there for the same tenant. A write is recorded before it starts, and its
- * ETag afterwards. In between, the object is known by the id of the write in its metadata, and by its hash.
+ * Writes files below a prefix, and replaces or deletes only what it wrote there for the same tenant. A write is recorded before it starts,
+ * and its ETag afterwards. In between, the object is known by the id of the write in its metadata, and by its hash.
  */
 
 const CONCURRENT_REQUESTS = 16;
@@ -77,7 +77,7 @@ export class PrefixWriter {
     return rows.filter((row) => !foldersOf(row).some((folder) => others.has(folder)));
   }
 
-  /** Those of the writes whose objects still exist unchanged. With `remove`, it deletes these objects. */
+  /** Returns the writes whose objects still exist unchanged. With `remove`, also deletes these objects. */
   async unchanged(rows: readonly BucketWrite[], { remove = false } = {}): Promise<BucketWrite[]> {
     const found = await mapBounded(rows, CONCURRENT_REQUESTS, async (row) => {
       const own = await this.#inspect(row.key);

@@ -62,7 +62,7 @@ export function connectToS3(access: BucketAccess, network: Network, signal: Abor
     useFipsEndpoint: false,
     useDualstackEndpoint: false,
     useArnRegion: false,
-    // Not every server answers it, and the SDK may send such a request with an agent of its own.
+    // Not every server answers `Expect: 100-continue`, and the SDK may send such a request with an agent of its own.
     expectContinueHeader: false,
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',

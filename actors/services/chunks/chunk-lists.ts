@@ -11,8 +11,8 @@ import type { ChunkListRow } from '#store/chunk-lists.ts';
 import type { Store } from '#store/store.ts';
 
 /**
- * The chunk lists of stored objects. An owner is a tenant, or the devices of a scope (`listOwnerOf`), and sees only its own lists. An object
- * without a list is transferred whole.
+ * The chunk lists of stored objects. An owner is a tenant, or the devices of a scope (`listOwnerOf`), and sees only its own lists. An
+ * object without a list is transferred whole.
  */
 
 interface Places<Methods extends keyof Store> {
@@ -23,7 +23,7 @@ interface Places<Methods extends keyof Store> {
 /** An object that shares a fifth of these chunks with a new one is found with a probability of 97%. */
 const STORED_SAMPLES = 16;
 
-/** The object with the list of each of these objects that has one, by the hash of the listed object. */
+/** Finds the stored chunk lists of these objects, keyed by the hash of the object that each list describes. */
 export async function listsOf(
   { store }: Pick<Places<'chunkListsOf'>, 'store'>,
   owner: string,

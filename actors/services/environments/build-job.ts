@@ -23,7 +23,10 @@ const BUILD_LIMITS = { memoryMiB: 2048, timeoutSeconds: 2 * 3600, outputMiB: 102
 /** For the builder's system and its agent. */
 const BUILDER_RESERVE_MIB = 1024;
 
-/** The order of packages does not matter. That of channels does. A job that is limited to pools shares only the builds of those pools. */
+/**
+ * The order of packages does not affect the id, but the order of channels does. A job that is limited to pools shares only the builds of
+ * those pools.
+ */
 export function environmentId({ tenant, pools }: WorkScope, { request, platform }: BuildOrder): string {
   const sorted = (names?: readonly string[]): string[] | undefined => names && [...new Set(names)].sort();
   const { conda, pip, pipConstraints } = request;
@@ -65,7 +68,9 @@ const buildsAcross = ({ capabilities }: DeviceRow): boolean => capabilities?.fea
 const memoryMiBOf = ({ capabilities }: DeviceRow): number => Math.floor((capabilities?.memoryBytes ?? 0) / MIB);
 const isLinux = ({ capabilities }: DeviceRow): boolean => capabilities?.os === 'linux';
 
-/** On Linux a builder of the platform is preferred, because it can compile packages. A Mac builds only in a grid without a Linux builder. */
+/**
+ * On Linux a builder of the platform is preferred, because it can compile packages. A Mac builds only in a grid without a Linux builder.
+ */
 function needsCrossBuild(platform: EnvironmentPlatform, devices: readonly DeviceRow[]): boolean {
   const builders = buildersOf(devices);
   const hasNative = builders.some((device) => isOf(device, platform));

@@ -65,7 +65,7 @@ interface Found {
   readonly builder: string | null;
 }
 
-/** One stale row is normal; more need other jobs that keep leaving one. The next poll tries again. */
+/** One stale row is normal. Further stale rows appear only if other jobs keep leaving them, and then the next poll tries again. */
 const MAX_CLAIMS = 3;
 
 export function lacksEnvironment({ environment, builtEnvironment }: JobSpec): boolean {
@@ -128,7 +128,7 @@ async function devicesOf({ services: { store } }: Resolver, job: Asker): Promise
   return all.filter((device) => deviceMayHave(rules, device, scopeOfJob(job)));
 }
 
-/** Without `platform`, a new build is for the job's first one. */
+/** Without `platform`, a new build is for the job's first platform. */
 async function resolveForm(
   resolver: Resolver,
   job: Asker,
@@ -160,8 +160,8 @@ async function resolveForm(
 }
 
 /**
- * The spec records the builder, because a retry may come after the build job and the cached environment were deleted. For a job with GPUs it
- * records the CUDA version of the packages, which placement compares with the machines' drivers.
+ * The spec records the builder, because a retry may come after the build job and the cached environment were deleted. For a job with GPUs
+ * it records the CUDA version of the packages, which placement compares with the machines' drivers.
  */
 async function ready(
   { services }: Resolver,

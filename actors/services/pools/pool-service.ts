@@ -74,7 +74,7 @@ export class PoolService {
     return this.#find(name);
   }
 
-  /** Also takes devices out of a deleted pool, for which it returns null. A device that is not in the pool stays as it is. */
+  /** Removes devices from a pool, and skips devices that are not in it. Also works for a deleted pool, and then returns null. */
   async remove(name: string, ids: readonly string[]): Promise<PoolSummary | null> {
     const rows = await this.#rowsOf(ids);
     if (!rows.some(({ pools }) => pools?.includes(name))) await this.#find(name);

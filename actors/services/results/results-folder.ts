@@ -25,7 +25,10 @@ interface Places {
   /** Must verify what it reads (`withVerifiedReads`). */
   readonly objects: Pick<Objects, 'open'>;
   reports(range: { readonly from: number; readonly to: number }): Promise<readonly ShardReport[]>;
-  /** Takes one file at a time, and reads its contents to the end. They throw there if they are not the accepted bytes. */
+  /**
+   * Takes one file at a time, and reads its contents to the end. The generator throws at its end if the contents are not the accepted
+   * bytes.
+   */
   add(file: File, contents: AsyncGenerator<Uint8Array>): Promise<void>;
 }
 

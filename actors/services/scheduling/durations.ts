@@ -11,7 +11,7 @@ export type Samples = ReadonlyMap<string, readonly number[]>;
 export interface Durations {
   /** The time of a shard on the median device. Null if it is not known yet. */
   readonly typicalMs: number | null;
-  /** Each measured device's time, divided by that. */
+  /** Each measured device's time, divided by the typical time. */
   readonly slowness: ReadonlyMap<string, number>;
 }
 

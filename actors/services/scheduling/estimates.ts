@@ -15,11 +15,11 @@ export const YOUNG_MS = 5 * MINUTE_MS;
 const PRESENCE = 0.3;
 
 export interface MachineEstimate {
-  /** Its time for a shard of the job, divided by the typical machine's. */
+  /** The machine's time for a shard of the job, divided by the typical machine's. */
   readonly slowness: number;
   readonly hasUser: boolean;
   readonly isTrusted?: boolean;
-  /** The time until it has room. */
+  /** The time until the machine has room. */
   readonly busyMs?: number;
   /** The next period outside its hours. */
   readonly closing?: { readonly inMs: number; readonly forMs: number } | undefined;
@@ -53,7 +53,7 @@ export function speedScore(machine: MachineEstimate, workMs: number): number {
 
 /** A suspension, as its device's session reports it. */
 export interface ReportedSuspension {
-  /** It does not wait for a user: the machine is cooling down, or the attempt is displaced. */
+  /** The attempt does not wait for a user: the machine is cooling down, or the attempt is displaced. */
   readonly isBrief?: boolean | undefined;
   readonly isDisplaced?: boolean | undefined;
   /** The time until the machine's hours begin. */

@@ -28,7 +28,7 @@ export interface MachineRecord {
   /** The number of failures in a row that are not doubted. */
   readonly tolerated: number;
   readonly failures: number;
-  /** Of its first and its last failure. Wall clock, ms. */
+  /** The times of the machine's first and last failure. Wall clock, ms. */
   readonly failedAt?: { readonly first: number; readonly last: number };
   readonly lacksProgram?: boolean;
   readonly wasOverruled?: boolean;
@@ -63,7 +63,10 @@ export function isAtFault(machine: MachineRecord): boolean {
   return keepsFailing(machine) && machine.wasOverruled === true;
 }
 
-/** Until when the machine gets no shards of the job; 0 if it does. Pauses end, because it may be repaired, and double if it is not. */
+/**
+ * The time until which the machine gets no shards of the job; 0 if it is not paused. A pause ends because the machine may have been
+ * repaired, and doubles if the machine fails again.
+ */
 export function pausedUntil(machine: MachineRecord, hasDoubts: boolean): number {
   if (machine.failedAt === undefined || !(isAtFault(machine) || (hasDoubts && keepsFailing(machine)))) return 0;
   const { first, last } = machine.failedAt;
@@ -79,7 +82,7 @@ export interface DoubtedFailure {
 
 export interface DoubtedShard<Failure extends DoubtedFailure = DoubtedFailure> {
   readonly index: number;
-  /** `deferred`: it cannot be leased. `offered`: it waits for a witness. */
+  /** `deferred`: the shard cannot be leased. `offered`: it waits for a witness. */
   readonly state: 'deferred' | 'offered' | 'running' | 'accepted' | 'failed';
   readonly failures: readonly Failure[];
 }

@@ -30,8 +30,8 @@ export interface AwaitedLoad {
 }
 
 /**
- * The claims on one machine, and their sums. A session's DeviceActor and the PlacementActor of its process share this object (decision 0097).
- * Placement writes the claims of shards, and the DeviceActor everything else.
+ * The claims on one machine, and their sums. A session's DeviceActor and the PlacementActor of its process share this object (decision
+ * 0097). Placement writes the claims of shards, and the DeviceActor everything else.
  */
 export interface MachineLedger {
   readonly shards: Set<ResourceClaim>;
@@ -41,7 +41,7 @@ export interface MachineLedger {
   inputMiB: number;
   readonly main: MemoryUse;
   readonly gpus: readonly MemoryUse[];
-  /** While it is set, no further shard starts. */
+  /** A model load that waits for memory. While it is set, no further shard starts. */
   awaited: AwaitedLoad | undefined;
 }
 

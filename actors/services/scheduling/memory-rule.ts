@@ -15,7 +15,9 @@ export interface Urgency {
   readonly waits?: boolean | undefined;
 }
 
-/** What keeps a load from fitting: models whose residency will end (`turn` in the coordinators' messages), or anything else, such as jobs. */
+/**
+ * What keeps a load from fitting: models whose residency will end (`turn` in the coordinators' messages), or anything else, such as jobs.
+ */
 export type MemoryObstacle = 'turn' | 'other';
 
 /** For which work a device may unload a model. The model's pool decides this. */
@@ -26,7 +28,7 @@ export interface EvictionTerms {
 }
 
 export interface ModelActivity {
-  /** The most urgent work that it is computing. */
+  /** The most urgent work that the model is computing. */
   readonly serves: 'request' | 'batch' | null;
   readonly sinceRequestMs: number;
   readonly isResidencyOver: boolean;

@@ -17,22 +17,22 @@ import { allowsRepetition } from './job-rules.ts';
 export const HEADROOM = 0.05;
 export const RECENT_PEAKS = 32;
 const STEP_MIB = 64;
-/** A reservation is this many times the peak, and a repetition is worth its time from this many times the exceeded limit. */
+/** A reservation is this many times the peak. A shard is repeated only with at least this many times the limit that it exceeded. */
 const MARGIN = 1.25;
 const MAX_LIMIT_MIB = 1_048_576;
 
-/** A smaller reservation and a larger limit can both repeat a shard. */
+/** Whether the job's memory is adapted automatically. Both a smaller reservation and a larger limit can make a shard run again. */
 export function adaptsMemory(spec: JobSpec): boolean {
   return hasAutoMemory(spec) && allowsRepetition(spec);
 }
 
-/** It shrinks gradually, because the smallest shards tend to finish first. No reported peak raises it above the default. */
+/** The reservation shrinks gradually, because the smallest shards tend to finish first. No reported peak raises it above the default. */
 export function reservationFor(peaks: readonly number[]): number {
   const wanted = Math.max(MARGIN * Math.max(...peaks), DEFAULT_RUN_MIB / (peaks.length + 1));
   return Math.min(DEFAULT_RUN_MIB, Math.ceil(wanted / STEP_MIB) * STEP_MIB);
 }
 
-/** What enough machines offer. In a verified job, one machine cannot attract a shard by its size. */
+/** The most memory that enough machines offer. In a verified job, one machine cannot attract a shard by its size. */
 function bestOffer(spec: JobSpec, offers: readonly number[]): number {
   const machines = Math.min(offers.length, Math.max(quorumOf(spec), isVerified(spec) ? 2 : 1));
   return offers.toSorted((a, b) => b - a)[machines - 1] ?? 0;
@@ -44,7 +44,7 @@ export function grownLimit(spec: JobSpec, exceeded: number, offers: readonly num
   return limit >= MARGIN * exceeded ? limit : null;
 }
 
-/** The limit of a shard that waits with a grown one. It is lowered to what machines offer now; null if that is too little. */
+/** The memory limit for a waiting shard whose limit was raised, lowered to what machines offer now. Null if that is too little. */
 export function revisedLimit(spec: JobSpec, grown: number, offers: readonly number[]): number | null {
   const offer = bestOffer(spec, offers);
   return offer >= (1 - HEADROOM) * grown ? Math.min(grown, offer) : grownLimit(spec, limitBefore(grown), offers);

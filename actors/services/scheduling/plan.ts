@@ -27,7 +27,7 @@ export interface PlannedAttempt {
   readonly group: number;
   readonly device: string;
   readonly hasUser: boolean;
-  /** Its run time, including that before the checkpoint from which it resumed. */
+  /** The attempt's run time, including the time before the checkpoint from which it resumed. */
   readonly progressMs: number;
   readonly suspension?: (ReportedSuspension & { readonly waitedMs: number }) | undefined;
 }
@@ -63,7 +63,7 @@ export interface Plan extends Durations {
 
 interface Member extends PlannedAttempt {
   readonly isOverdue: boolean;
-  /** The run time that it still needs. */
+  /** The run time that the attempt still needs. */
   readonly leftMs: number;
   /** The time until its result, if its suspension is as long as is possible. */
   readonly finishMs: number;
@@ -142,7 +142,10 @@ function surplusOf({ leader, members }: Group, view: JobView, hasRoom: boolean):
   return hopeless.length === 0 && needsPlace ? members.slice(-1) : hopeless;
 }
 
-/** Several members of a group run once their users have left. Those that trail give their machines to shards that have found none. */
+/**
+ * Several attempts of a group run at once after their machines' users have left. The trailing attempts give their machines to shards that
+ * have found none.
+ */
 function duplicatesOf(groups: readonly Group[], { isVerified, mayCopy }: JobView): readonly Member[] {
   const hasWaited = ({ suspension }: Member): boolean => (suspension?.waitedMs ?? 0) >= MOVE_AFTER_MS;
   const stalled = groups.filter(({ leader, members }) => members.every(hasWaited) && mayCopy(leader.index));
@@ -188,7 +191,9 @@ function wishOf({ members, workMs }: Group, view: JobView, hasRoom: boolean): Wi
   return { ...wish, move };
 }
 
-/** The devices that would still be working when the others have finished their shards and all waiting ones. One long shard proves nothing. */
+/**
+ * The devices that would still be working when the others have finished their shards and all waiting ones. One long shard proves nothing.
+ */
 function tooSlowFor({ waiting, samples }: JobView, groups: readonly Group[], { slowness }: Durations): string[] {
   const onTime = groups.filter(({ leader }) => !leader.isOverdue && !isSuspended(leader) && (slowness.get(leader.device) ?? 1) < OVERDUE);
   if (onTime.length === 0) return [];

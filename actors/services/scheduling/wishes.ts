@@ -2,7 +2,7 @@ import type { Fence } from '#contract/primitives.ts';
 
 import { expectedMs, WORKING_DAY_MS, HOUR_MS, type MachineEstimate } from './estimates.ts';
 
-/** A group of attempts that another machine may overtake. Only placement knows whether there is one. */
+/** A group of attempts that another machine may overtake. Only placement knows whether such a machine exists. */
 export interface Wish {
   readonly shardId: number;
   readonly index: number;
@@ -66,7 +66,9 @@ export function isWorthMove({ move }: Wish, machine: MachineEstimate): boolean {
   return move !== undefined && expectedMs(withoutAdvantage(machine), move.workMs) + (machine.hasUser ? move.lossMs : 0) < move.beforeMs;
 }
 
-/** A random one of the machines that would finish a copy first. In a verified job all are equal, so that none can choose whom it votes with. */
+/**
+ * A random one of the machines that would finish a copy first. In a verified job all are equal, so that none can choose whom it votes with.
+ */
 export function chooseForCopy<T extends MachineEstimate>(wish: Wish, machines: readonly T[], random: number): T | undefined {
   const timeOf = (machine: MachineEstimate): number =>
     wish.isVerified ? 0 : expectedMs(withoutAdvantage(machine), Math.max(wish.copyMs ?? 0, HOUR_MS));

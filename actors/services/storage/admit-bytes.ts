@@ -14,7 +14,7 @@ type Levels = ReadonlyMap<string, StorageLevel>;
 
 /** What one coordinator remembers. */
 interface Meter {
-  /** By tenant: the end of its last measurement, and the one that waits for that. */
+  /** By tenant: the end of its last measurement, and the measurement that is queued behind it. */
   readonly tenants: Map<string, { ended: Promise<unknown>; next?: Promise<TenantStorage> | undefined }>;
   levels?: { readonly at: number; readonly value: Levels };
 }

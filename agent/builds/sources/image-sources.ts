@@ -10,10 +10,10 @@ const DockerConfig = z.object({ auths: z.record(z.string(), Login).default({}) }
 /** What the builder's configuration says about one registry. */
 export interface Registry {
   readonly isAllowed: boolean;
-  /** The configuration names it, so it may have an address in the company's network or on the builder itself. */
+  /** The configuration names the registry, so it may have an address in the company's network or on the builder itself. */
   readonly isNamed: boolean;
   readonly isPlainHttp: boolean;
-  /** The agent itself connects to it, whatever its address. Only a named registry can be both this and allowed. */
+  /** The agent itself connects to the registry, whatever its address. A relayed registry is allowed only if it is named. */
   readonly isRelayed: boolean;
   readonly login: z.infer<typeof Login> | undefined;
 }

@@ -31,7 +31,7 @@ export function configFolder({ env, home }: BuilderMachine): string {
   return env['XDG_CONFIG_HOME'] || path.join(home, '.config');
 }
 
-/** Parses those of the files that exist, in their order. */
+/** Parses the files that exist, in their order. */
 export function parseFiles<T>(machine: BuilderMachine, files: readonly (string | undefined)[], parse: (text: string) => T): T[] {
   return [...new Set(files)].flatMap((file) => {
     const text = file ? machine.read(file) : undefined;

@@ -50,7 +50,7 @@ export interface KernelProcess extends Pick<PreparedAttempt, 'limits' | 'signal'
   readonly gpus: GpuAccess;
   /** Left out: the process lists the back end's devices. */
   readonly task?: KernelTask;
-  /** Of all buffers together. Many GPUs keep them in main memory. */
+  /** The total size of all buffers. Many GPUs keep them in main memory. */
   readonly bufferBytes?: number;
   readonly onEvent: (event: KernelEvent) => void;
   /** Receives a function that asks for a checkpoint. */

@@ -65,7 +65,7 @@ function startOf(location: string): string {
 /** How shells and `env` show a carriage return in a word. Progress bars write bare ones too, but not before these texts. */
 const CARRIAGE_RETURN =
   /(\r|\\r['’]?|\^M): (command not found|not found|No such file|bad interpreter|invalid option)|(Illegal option|invalid option[^\n]{0,3}) -\r|unexpected token `[^\n]{0,20}(\r|\\r)'|: -\r: invalid/;
-/** As dash and Bash report a command that they could not start. */
+/** The words with which dash and Bash report a command that they could not start. */
 const NOT_STARTED =
   /: ([^\s:]+): (?:command not found|not found|No such file or directory|Permission denied|cannot execute[^\n]*|[^\s:]+: bad interpreter[^\n]*)\s*$/;
 const NO_LOOKUP =
@@ -78,7 +78,9 @@ const PRIVATE_PATH = new RegExp(`['" ](${USER_FOLDERS})/`);
 /** Only the last lines count, because a program may have recovered from an earlier error. */
 const LAST_LINES = 12;
 
-/** What fails only in the grade `own`: the error, the path on the same line, and the cause. A job's own folders may be below these paths. */
+/**
+ * What fails only in the grade `own`: the error, the path on the same line, and the cause. A job's own folders may be below these paths.
+ */
 const OWN_LIMITS = [
   [
     /Permission denied|EACCES/i,

@@ -29,7 +29,7 @@ const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
     'its files exceed the disk limit that the user or the pool of this machine has set: reserve the space with resources.diskMiB in a job file',
 };
 
-/** The limit of the job that raises each of these, and the field of `ProgramLimits` with its value if that is another one. */
+/** For each cause: the job's limit to raise, and the field of `ProgramLimits` that holds its value, if that field has another name. */
 const LIMITS: Partial<Record<Cause, readonly [LimitName, 'logMiB'?]>> = {
   time: ['timeoutSeconds'],
   memory: ['memoryMiB'],

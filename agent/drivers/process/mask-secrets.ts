@@ -6,10 +6,12 @@ const MASK = Buffer.from('***');
 /** Shorter parts of a value, such as the lines with the braces of a JSON file, are too common to mask. */
 const MIN_PART_LENGTH = 8;
 const NOTHING = Buffer.alloc(0);
-/** `openssl base64` and `base64` break their lines there. */
+/** `openssl base64` and `base64` break their lines after 64 and 76 characters. */
 const BASE64_LINES = [/.{64}(?=.)/g, /.{76}(?=.)/g];
 
-/** The base64 digits that depend on the value alone, when `offset` other bytes precede it and more follow, such as the line break of `echo`. */
+/**
+ * The base64 digits that depend on the value alone, when `offset` other bytes precede it and more follow, such as the line break of `echo`.
+ */
 function base64Of(value: string, offset: number): string {
   const bytes = Buffer.concat([Buffer.alloc(offset), Buffer.from(value)]);
   return bytes.toString('base64').slice(Math.ceil((offset * 4) / 3), Math.floor((bytes.length * 4) / 3));
@@ -81,7 +83,7 @@ function matchesIn(text: Buffer, forms: readonly Buffer[]): (readonly [start: nu
   return matches.sort(([a], [b]) => a - b);
 }
 
-/** Where the longest end of `text` starts that is only the beginning of `form`; the length of `text` if there is none. */
+/** The start of the longest suffix of `text` that is a proper prefix of `form`; the length of `text` if there is none. */
 function unfinishedAt(text: Buffer, form: Buffer): number {
   const first = form.subarray(0, 1);
   for (let at = text.indexOf(first, Math.max(0, text.length - form.length + 1)); at >= 0; at = text.indexOf(first, at + 1)) {

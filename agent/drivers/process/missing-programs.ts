@@ -6,9 +6,9 @@ import { oneLine } from '../one-line.ts';
 
 /** Finds the program or library that a command lacks, and names the options that supply it. */
 
-/** As dash, Bash and `env` name it. */
+/** How dash, Bash and `env` report an unknown command. */
 const UNKNOWN_COMMAND = /(?:^|: )['‘]?([^\s:'‘’][^:\n'‘’]{0,199})['’]?: (?:command not found|not found|No such file or directory)\s*$/;
-/** As the dynamic loader names a program and the library that is missing, or too old. */
+/** How the dynamic loader names a program and the library that is missing, or too old. */
 const NO_LIBRARY = [
   /^([^:\n]{1,200}): error while loading shared libraries: ([^:\n]{1,200}): cannot open shared object file/m,
   /^([^:\n]{1,200}): [^:\n]{1,200}: version `([\w.]{1,40})' not found \(required by /m,

@@ -47,7 +47,7 @@ export async function runInWorker(host: DriverHost, pool: SandboxPool, needs: Sa
   const { process } = request;
   if (process?.worker === undefined) throw new TypeError('the attempt has no worker');
   const { seat, keepFiles } = process.worker;
-  // These may change while a job runs: a secret is replaced, or a link to a shared folder.
+  // These settings may change while a job runs: a secret is replaced, or a link to a shared folder.
   const key = JSON.stringify([
     process.env,
     process.sharedFolders,
@@ -179,7 +179,7 @@ class PersistentWorker implements KeptWorker {
     return shard.reply.promise;
   }
 
-  /** Resolves to the reply that ends the lease: an empty result, unless its last call has failed or has a large one. */
+  /** Resolves to the reply that ends the lease: an empty result, unless its last call has failed or has a large result. */
   async #serveCalls(shard: WorkerShard, header: object, calls: LeasedCalls): Promise<WorkerReply> {
     let served = 0;
     let repliedSeconds = 0;
@@ -196,7 +196,8 @@ class PersistentWorker implements KeptWorker {
       served = served + 1;
       repliedSeconds = shard.seconds;
     }
-    // A worker that ends between two calls fails neither. One that ends before the first must fail it, or it would be started for ever.
+    // A worker that exits between two calls fails neither call. If it exits before its first call, that call must fail, or the worker would
+    // be restarted for ever.
     return this.isIdle || (served > 0 && !shard.request.signal.aborted) ? { type: 'result' } : null;
   }
 

@@ -37,7 +37,7 @@ export interface ProgramOutput {
   /** The last bytes of a stream, with secrets masked. */
   tail(stream: LogStream): string;
   forgetTail(stream: LogStream): void;
-  /** The result, if it has no file. */
+  /** The result's bytes, unless they were written to a file. */
   bytes(): Uint8Array | undefined;
   /** @throws the error of a failed write to the result */
   close(): Promise<void>;

@@ -14,7 +14,10 @@ interface Left {
   readonly stats: Stats;
 }
 
-/** It follows no link. `mkstemp` and `mkdtemp` create private files and folders, so these are temporary. */
+/**
+ * Lists the files without following links. Private files and folders count as temporary, because `mkstemp` and `mkdtemp` create such
+ * entries.
+ */
 function filesIn(tmp: string): Left[] {
   const files: Left[] = [];
   const folders = [''];
@@ -36,7 +39,7 @@ interface Command {
   readonly argv: readonly string[];
   /** The ends of its stdout and stderr. */
   readonly printed: string;
-  /** Whether the user gets any text or file from it. */
+  /** Whether the user gets any text or file from the command. */
   readonly hasResult: boolean;
   /** The files that a watched command last opened only for writing. */
   readonly unread: readonly string[];

@@ -50,7 +50,7 @@ interface Ran {
   readonly stderr: string;
   readonly stdout: string;
   readonly observed: readonly Observed[];
-  /** The result, if it has no file. */
+  /** The result's bytes, unless they were written to a file. */
   readonly bytes?: Uint8Array | undefined;
 }
 
@@ -260,7 +260,7 @@ function warn({ process }: PreparedAttempt, code: ShardWarning['code'], text: st
 function noteOf(request: PreparedAttempt): (text: string) => void {
   return (text) => {
     request.log?.('stderr', Buffer.from(`corpgrid: ${oneLine(maskText(text, request.process?.secrets ?? []))}\n`));
-    // Nobody reads the logs of many shards.
+    // The line also becomes a warning, because users do not read the logs of many shards.
     warn(request, 'logged', text.replace(/^warning: /, ''));
   };
 }

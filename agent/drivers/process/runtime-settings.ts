@@ -31,7 +31,7 @@ const OPEN_MPI = {
 /** What a virtual machine needs besides its heap, for code, stacks and the collector's tables. */
 const NON_HEAP_MIB = 192;
 
-/** These hold lists of options, of which the last wins. */
+/** These variables hold lists of options, of which the last wins. */
 const OPTION_LISTS = ['JAVA_TOOL_OPTIONS', 'NODE_OPTIONS'];
 
 export function runtimeSettings(cores: number, memoryMiB: number): Record<string, string> {
@@ -40,7 +40,7 @@ export function runtimeSettings(cores: number, memoryMiB: number): Record<string
   return {
     ...Object.fromEntries(CORE_VARIABLES.map((name) => [name, count])),
     ...OPEN_MPI,
-    // Unlike -Xmx, these only change the default, so they cannot conflict with a program's own -Xms.
+    // Unlike -Xmx, these options only change the default, so they cannot conflict with a program's own -Xms.
     JAVA_TOOL_OPTIONS: `-XX:ActiveProcessorCount=${count} -XX:MaxRAMPercentage=75.0 -XX:ErgoHeapSizeLimit=${heapMiB}m`,
     NODE_OPTIONS: `--max-old-space-size=${heapMiB}`,
     // A soft limit for all of the runtime's memory: near it, Go collects more often.

@@ -52,7 +52,7 @@ export function takeCheckpoints(
   let isRequested = false;
   /** The fingerprint at the last save. */
   let saved = '';
-  /** Of the last checkpoint. */
+  /** What went wrong with the last checkpoint. */
   let problem: string | undefined;
 
   function noteOnce(text: string): void {

@@ -49,7 +49,7 @@ function tmpWarnings(
   return left.length === 0 ? [] : [{ code: 'temporary', text }];
 }
 
-/** It follows no link, because a warning would then tell the job which files exist outside its sandbox. */
+/** The search follows no link, because a warning would then tell the job which files exist outside its sandbox. */
 async function workdirWarnings(lease: BorrowedSandbox, process: PreparedProcess): Promise<ShardWarning[]> {
   const { tree, shared, own } = lease;
   const { outputs = [], env } = process;

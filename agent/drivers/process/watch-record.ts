@@ -20,7 +20,7 @@ import type { BorrowedSandbox } from './sandbox-pool.ts';
 /** Turns what a sandbox has observed into the record of an attempt. */
 
 const BOUND: Observation = ['incomplete', 'bound', ''];
-/** Every sandbox can read these, so a digest tells a job nothing new. */
+/** Every sandbox can read these folders, so a digest tells a job nothing new. */
 const PUBLIC_PROGRAMS = /^\/(usr\/(local\/)?)?(s?bin|lib\w*|share)\//;
 const MAX_DIGESTS = 256;
 const digests = new Map<string, string>();

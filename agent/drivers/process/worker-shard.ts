@@ -28,7 +28,7 @@ export class WorkerShard {
   readonly output: ProgramOutput;
   readonly result: OutputWriter;
   readonly suspension: SuspendableProcess;
-  /** Of the current request. */
+  /** The reply to the current request. */
   reply = Promise.withResolvers<WorkerReply>();
   /** Where a failure would be now. */
   at: FailurePlace = 'start';
@@ -36,7 +36,7 @@ export class WorkerShard {
   /** The result of the current call, unless it is too large for a reply and is therefore the attempt's result. */
   callResult: Uint8Array[] | null = null;
   readonly #requestLimit: () => TimeLimit;
-  /** That of the start-up, or of the current request. */
+  /** The time limit of the start-up, or of the current request. */
   #limit: TimeLimit | null;
   #earlierSeconds = 0;
   #isTimed = false;

@@ -4,14 +4,14 @@ import { isRecord } from '#contract/json-value.ts';
 import { anyOf } from './call-patterns.ts';
 
 /**
- * Keeps users' text from becoming control tokens. Before the template is rendered, each name of a control token in the request is replaced by
- * a placeholder. Only the stretches of the prompt that contain a placeholder are tokenized as plain text, so an ordinary prompt is tokenized
- * in one piece, as the model was trained.
+ * Keeps users' text from becoming control tokens. Before the template is rendered, each name of a control token in the request is replaced
+ * by a placeholder. Only the stretches of the prompt that contain a placeholder are tokenized as plain text, so an ordinary prompt is
+ * tokenized in one piece, as the model was trained.
  */
 
 export interface PromptText {
   readonly text: string;
-  /** Whether names of control tokens in it become those tokens. */
+  /** Whether names of control tokens in this text become those tokens. */
   readonly special: boolean;
 }
 

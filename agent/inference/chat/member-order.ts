@@ -21,7 +21,7 @@ function looseRules(gbnf: Gbnf, { optional, other }: MemberRules, separator: str
   return { any, many, more: gbnf.rule('more', `(${separator} ${any})${many}`) };
 }
 
-/** Required members come in their order, and optional ones anywhere. */
+/** Required members keep their order, and optional members may appear anywhere. */
 export function requiredInOrder(gbnf: Gbnf, members: MemberRules, separator: string): string {
   const { required } = members;
   const loose = looseRules(gbnf, members, separator);

@@ -235,7 +235,7 @@ function stringsIn(value: unknown): string[] {
   return typeof value === 'object' && value !== null ? Object.values(value).flatMap(stringsIn) : [];
 }
 
-/** Templates that have no `strftime_now` read the date from these. It is in UTC, so that every device renders the same prompt. */
+/** Templates that have no `strftime_now` read the date from these variables. It is in UTC, so that every device renders the same prompt. */
 function dates(): { date_string: string; datetime: string } {
   const [, day, month, year] = new Date().toUTCString().split(' ');
   return { date_string: `${day} ${month} ${year}`, datetime: `${month} ${day} ${year}` };

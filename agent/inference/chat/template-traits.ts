@@ -25,9 +25,9 @@ export interface TemplateTraits {
   readonly efforts: readonly EffortLevel[];
   /** How the template wants an assistant's message. */
   readonly shape: MessageShape;
-  /** What it writes after an assistant's answer. */
+  /** What the template writes after an assistant's answer. */
   readonly replyEnd: string;
-  /** What it writes to start an assistant's message. */
+  /** What the template writes to start an assistant's message. */
   readonly replyStart: string;
 }
 

@@ -17,7 +17,7 @@ export interface EncoderText {
   readonly end: Tokens;
   /** Stands for an input without tokens, because an engine needs one. */
   readonly blank: number;
-  /** With `side`, the tokens beyond the context are removed there. Without it, they may cause a `Failure` that uses `name`. */
+  /** With `side`, an input that exceeds the context is truncated on that side. Otherwise it may cause a `Failure` that mentions `name`. */
   read(text: string, name: string, side: Truncation['side'] | undefined): Promise<Tokens>;
   join(query: Segment, document: Segment): Tokens | Promise<Tokens>;
 }

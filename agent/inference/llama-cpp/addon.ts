@@ -5,7 +5,10 @@ import type { Llama, LlamaContext, LlamaGrammarEvaluationState, LlamaModel, Toke
  * pinned, and tests/integration/inference/addon-sequence.test.ts compares the results with those of its public API.
  */
 
-/** It has no lock, and its asynchronous calls run on libuv's pool. Only the sampling of several rows of one batch may overlap. */
+/**
+ * The native context has no lock, and its asynchronous calls run on libuv's pool. Only the sampling of several rows of one batch may
+ * overlap.
+ */
 export interface AddonContext {
   setThreads(threads: number): void;
   initBatch(rows: number): void;
@@ -26,7 +29,7 @@ export interface AddonContext {
   disposeSequence(sequence: number): void;
 }
 
-/** It holds 12 bytes per token of the vocabulary until it is garbage collected. */
+/** A native sampler holds 12 bytes per token of the vocabulary until it is garbage collected. */
 export interface AddonSampler {
   /** An absent key turns its sampler off. The random numbers restart only if `seed` differs from the last one. */
   applyConfig(config: object): void;

@@ -5,7 +5,10 @@ import { findGpuPackages, missingLibrary } from './gpu-packages.ts';
 import { openLlama } from './open-llama.ts';
 import { runTestKernel } from './test-kernel.ts';
 
-/** Loads the native library as the agent does, prints its backend and GPUs or the error as JSON, and runs a test kernel on these GPUs. */
+/**
+ * This program loads the native library as the agent does, prints its backend and GPUs or the error as JSON, and runs a test kernel on
+ * these GPUs.
+ */
 const [engine] = process.argv.slice(2) as ModelEngine[];
 const answer = (value: object): Promise<unknown> => new Promise((written) => process.stdout.write(`${JSON.stringify(value)}\n`, written));
 

@@ -7,7 +7,7 @@ import type { Distribution } from '../token-sampler.ts';
  * ../stages/child/stage-sequence.ts on the stages of a split model. Both give the same results.
  */
 
-/** A completion's position in its grammar. It belongs to the engine that compiled it. */
+/** A completion's position in its grammar. The state is valid only in the engine that compiled the grammar. */
 export interface GrammarState {
   /** Advances by a token that was chosen elsewhere. @throws Error if the grammar does not allow the token */
   accept(token: number): void;
@@ -92,9 +92,14 @@ export interface Sequence {
   readonly isRecurrent: boolean;
   /** Whether the cache needs a checkpoint to return to an earlier token. */
   readonly hasCheckpoints: boolean;
-  /** Lets the sequence return to its present length, until newer checkpoints replace this one. That of a user's message is kept longer. */
+  /**
+   * Lets the sequence return to its present length, until newer checkpoints replace this one. A checkpoint after a user's message is kept
+   * longer.
+   */
   checkpoint(followsUser: boolean): Promise<void>;
-  /** Keeps exactly the first `length` tokens, and reads them again if the cache cannot return to there. @throws the reason of `cancelled` */
+  /**
+   * Keeps exactly the first `length` tokens, and reads them again if the cache cannot return to there. @throws the reason of `cancelled`
+   */
   truncate(length: number, cancelled?: AbortSignal): Promise<void>;
   /** Keeps at most the first `length` tokens, and computes nothing. */
   truncateTo(length: number): Promise<void>;

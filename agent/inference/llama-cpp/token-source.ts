@@ -33,7 +33,7 @@ export interface TokenSource {
 export interface SourceOptions {
   readonly sequence: Sequence;
   readonly sampling: SamplingOptions;
-  /** The source advances it and `history` by each token. */
+  /** The source advances the grammar and `history` by each token. */
   readonly grammar: GrammarState | undefined;
   readonly history: PenaltyHistory;
   readonly isEnd: (token: number) => boolean;

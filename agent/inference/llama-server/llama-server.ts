@@ -49,7 +49,7 @@ export interface LlamaServerOptions {
   /** The path of the llama-server executable. */
   readonly program: string;
   readonly file: ModelFile;
-  /** The load fails unless the server agrees with it. */
+  /** The load fails unless the server agrees with this sample of the vocabulary. */
   readonly vocabulary?: VocabularySample;
   /** Whether an interactive user may use this machine. */
   readonly mayBeUsed?: boolean;

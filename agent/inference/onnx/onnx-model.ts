@@ -86,7 +86,7 @@ export class OnnxModel {
     const length = tokens.length / batch.length;
     const tensor = (valueOf: (token: number) => number): unknown =>
       new this.#runtime.Tensor('int64', BigInt64Array.from(tokens.map(valueOf), BigInt), [batch.length, length]);
-    // The library ignores those that the graph does not have.
+    // The library ignores the inputs that the graph does not have.
     const inputs = {
       input_ids: tensor((token) => token % vocabularySize),
       token_type_ids: tensor((token) => Math.floor(token / vocabularySize)),

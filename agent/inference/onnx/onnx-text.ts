@@ -7,7 +7,10 @@ import { checkVocabulary, cutTokens, type EncoderText } from '../encoder/encoder
 import { Failure } from '../llama-cpp/failure.ts';
 import { onnxPackage, type Tokenizer } from './onnx-packages.ts';
 
-/** Of a long text, only a growing part is tokenized. The tokens near its cut may be wrong, so it needs some more than the context. */
+/**
+ * Only a part of a long text is tokenized, starting with this length. Tokens near the cut may be wrong, so the part must yield somewhat
+ * more tokens than the context holds.
+ */
 const FIRST_READ = 16_384;
 const SPARE_TOKENS = 256;
 /** The garbage collector does not know the native memory of the library's results, so it is called after this many characters. */

@@ -20,7 +20,7 @@ import { monitorReportOf } from './monitor-line.ts';
 import { libraryFolder, stageProgram } from './stage-program.ts';
 import { decodeMessages, encodeMessage, FromStage, type RouteCommand, type RouteFailure, type StageSetup } from './stage-protocol.ts';
 
-/** The engine describes every load in hundreds of lines. Only these are passed on. */
+/** The engine describes every load in hundreds of lines. Only lines that match this pattern are passed on. */
 const NOTABLE_LINE = /\b(?:error|failed|GGML_ASSERT|invalid|out of memory|terminate)\b|^(?:bwrap|sandbox-exec):/i;
 const HEARTBEATS_PER_TIMEOUT = 3;
 
@@ -50,7 +50,8 @@ export function startStageProcess(options: StageProcessOptions, events: EngineEv
   let isLoaded = false;
   let isOver = false;
 
-  // The inference host watches the head, which has generations. Another stage owes something only from a frame until it is idle again.
+  // The inference host watches the head, which has generations. Any other stage must show progress only between receiving a frame and
+  // becoming idle.
   const progress = createWatchdog(host, limits.silenceMs, () => events.onNonsense(`the stage was unresponsive for ${limits.silenceMs} ms`));
   const pulse = createWatchdog(host, limits.frozenMs, () => events.onNonsense(`its process was frozen for ${limits.frozenMs} ms`));
 

@@ -47,7 +47,7 @@ export function stageProgram({ slicePath, gpu, gpus, environment, memoryBytes, i
     reads: [...codeOfEngines(engines), slicePath],
     writes: [],
     memoryMiB: memoryBytes / MIB,
-    // Also without a GPU, because this shows the system's C++ library to the process.
+    // Set even without a GPU, because this shows the system's C++ library to the process.
     gpus: { devices: [], ...own, environment: engineEnvironment({ ...environment, ...own?.environment }) },
     loadsCuda: gpu === 'cuda',
     hasNormalPriority: isDedicated,
@@ -57,7 +57,7 @@ export function stageProgram({ slicePath, gpu, gpus, environment, memoryBytes, i
 /** What a sandboxed process must read to run these engines. */
 export function codeOfEngines(engines: readonly EngineName[]): string[] {
   const packages = [...engines.map((engine) => path.join(engineFolder(engine), 'node_modules')), ...dependencyFolders()];
-  // Its presence tells a clone from an installed package.
+  // The presence of the lockfile distinguishes a clone from an installed package.
   const lockfile = path.join(ROOT, 'package-lock.json');
   return [...new Set([...SOURCES, lockfile, ...packages, ...runtimeFolders()])].filter((file) => existsSync(file));
 }

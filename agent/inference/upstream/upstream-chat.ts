@@ -118,7 +118,7 @@ function countsOf(usage: Chunk['usage'], pieces: number): Omit<CompletionEnd, 'o
 export interface UpstreamModel extends Pick<UpstreamTraits, 'efforts'> {
   readonly host: Pick<Host, 'scheduler'>;
   readonly http: HttpClient;
-  /** The upstream's name for it. */
+  /** The upstream's name for the model. */
   readonly model: string;
   readonly kind?: ServerKind;
 }

@@ -7,10 +7,10 @@ export interface UpstreamTraits {
   readonly kind: ServerKind;
   /** In tokens. Undefined if the server does not report it. */
   readonly contextSize: number | undefined;
-  /** These two are true unless the server denies it. */
+  /** This field and the next are true unless the server reports otherwise. */
   readonly takesImages: boolean;
   readonly canReason: boolean;
-  /** The levels of its template, if the server reveals that. */
+  /** The reasoning efforts of the model's template, if the server reveals them. */
   readonly efforts?: readonly EffortLevel[] | undefined;
 }
 

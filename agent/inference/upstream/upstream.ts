@@ -16,7 +16,7 @@ export interface UpstreamOptions {
   /** Up to and including `/v1`. */
   readonly url: string;
   readonly key: string | undefined;
-  /** The upstream's name for it. */
+  /** The upstream's name for the model. */
   readonly model: string;
   /** From `upstreamModels`. */
   readonly traits?: UpstreamTraits;

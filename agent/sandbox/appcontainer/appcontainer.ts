@@ -15,7 +15,7 @@ const NODE_OPTIONS = '--preserve-symlinks --preserve-symlinks-main';
 
 const systemRoot = (): string => process.env['SystemRoot'] ?? 'C:\\Windows';
 
-/** Windows starts no container without these two. It points LOCALAPPDATA to the container's own folder. */
+/** Windows starts no container without these two variables. It points LOCALAPPDATA to the container's own folder. */
 function requiredVariables(): Record<string, string> {
   return { SystemRoot: systemRoot(), LOCALAPPDATA: process.env['LOCALAPPDATA'] ?? systemRoot() };
 }
@@ -30,7 +30,7 @@ function environmentOf({ tmp }: TreeFolders): Record<string, string> {
     PATH: [system, systemRoot(), path.join(system, 'WindowsPowerShell', 'v1.0'), ...installed].join(path.delimiter),
     PATHEXT: '.COM;.EXE;.BAT;.CMD',
     ComSpec: path.join(system, 'cmd.exe'),
-    // Windows points these two to the container's own folder.
+    // Windows points TEMP and TMP to the container's own folder.
     TEMP: tmp,
     TMP: tmp,
     USERPROFILE: tmp,

@@ -84,7 +84,7 @@ export function openContainers(win32: Win32): Containers {
     const kind = [WIN.SE_FILE_OBJECT, WIN.DACL_SECURITY_INFORMATION];
     try {
       await must('GetNamedSecurityInfoW', file, name, ...kind, null, null, list, null, descriptor);
-      // No list allows everything, and a new one with only these entries would lock the user out.
+      // A missing access list allows everything, and a new list with only these entries would lock the user out.
       if (list[0] === null) return;
       const Trustee = { TrusteeForm: WIN.TRUSTEE_IS_SID, ptstrName: sid };
       const access = entries.map(([grfAccessPermissions, grfInheritance]) =>

@@ -43,7 +43,7 @@ function lookUpUnlessEmpty(calls: Calls, flags: number): Handled {
   return { rule: [calls, [loadArgument(flags), ...answerIf(OP.anyBit, AT_EMPTY_PATH, ALLOW), answer(NOTIFY)]], handler: 'look', option: 1 };
 }
 
-/** These come from a fault of the thread itself or from a terminal, so they interrupt no call. See also `INTERRUPTS`. */
+/** These signals come from a fault of the thread itself or from a terminal, so they interrupt no call. See also `INTERRUPTS`. */
 const UNDELAYED_SIGNALS = [
   'INT',
   'QUIT',
@@ -163,7 +163,7 @@ export function treeFilters(
   const shared = [...inotifyCaps(options), ...(options.overlay ? [OVERLAY] : []), ...(hasCgroup ? [] : [handled('system_v', SYSTEM_V)])];
   const timers = listsTimers && !hasCgroup ? [handled('timer', TIMERS)] : [];
   const main = [...ofMainCommand(options), ...shared, ...timers, ...refusals(mainRules)];
-  // These may be on a file server that does not answer.
+  // These paths may be on a file server that does not answer.
   const ignored = [
     ...(options.sharedFolders ?? []).map(({ name }) => `${SHARED_FOLDERS_PATH}/${name}`),
     ...(options.software ?? []).map(({ target }) => target),

@@ -39,7 +39,7 @@ export interface OwnTools {
   /** The command that starts Perl. */
   readonly perl: readonly string[];
   readonly arch: FilteredArch;
-  /** Of Landlock; 0 for none. */
+  /** The version of Landlock's ABI; 0 without Landlock. */
   readonly abi: number;
 }
 
@@ -50,7 +50,9 @@ export function tmpOf({ root, tmp }: TreeFolders): string {
 
 const PIDS = 2 ** 22;
 
-/** A command's processes inherit this as their limit of file locks, which Linux does not use. It names their PID namespace and supervisor. */
+/**
+ * A command's processes inherit this as their limit of file locks, which Linux does not use. It names their PID namespace and supervisor.
+ */
 function markOf(supervisor: number): number {
   return (2 ** 28 + (statSync('/proc/self/ns/pid').ino % 2 ** 28)) * PIDS + supervisor;
 }

@@ -20,12 +20,15 @@ const BIND_AND_CONNECT = 3;
 const SOCKETS_AND_SIGNALS = 3;
 const CHANGE = READ_FILE | WRITE_FILE | TRUNCATE;
 
-/** The first ABI that restricts each of these. ABI 1 is not used: it forbids every move of a file to another folder, which many programs need. */
+/**
+ * The first ABI that restricts each of these. ABI 1 is not used: it forbids every move of a file to another folder, which many programs
+ * need.
+ */
 export const SINCE = { files: 2, truncation: 3, ports: 4, signals: 6, socketFiles: 9 } as const;
 
 /** Landlock keeps a command from the memory, variables and descriptors of other processes in /proc. */
 const MACHINE = ['/proc', '/sys/devices/system', '/sys/fs/cgroup', '/sys/kernel/mm'];
-/** Landlock cannot hide a file, and programs that tolerate the absence of these fail if they are closed. */
+/** Landlock cannot hide a file, and programs that tolerate missing settings files fail if access to them is denied. */
 const SETTINGS = 'passwd group hosts nsswitch.conf localtime timezone debian_version lsb-release crypto-policies'
   .split(' ')
   .map((name) => `/etc/${name}`);

@@ -25,7 +25,10 @@ function unsupportedIn({ environment, sharedFolders = [], hasNetwork, binds }: T
   return hasNetwork === true && binds === undefined ? 'a network' : undefined;
 }
 
-/** The client writes the commands of a job's own Python projects for ENVIRONMENT_PATH. Their length and time stay, so they count as unchanged. */
+/**
+ * The client writes the commands of a job's own Python projects for ENVIRONMENT_PATH. Their length and time stay, so they count as
+ * unchanged.
+ */
 async function relocateCommands(work: string, prefix: string, { entries }: TreeOptions): Promise<void> {
   for (const entry of entries) {
     if (entry.kind !== 'file' || !entry.path.startsWith(`${PROJECT_FOLDER}/bin/`)) continue;
@@ -63,7 +66,8 @@ async function openTree(tools: OwnTools, { program, ...options }: TreeOptions): 
     provideFile: linkOrCopy,
     environment: environmentOf,
     async start(folders, command, grants) {
-      // Node looks for both in the folders above a script, and must not find those around the agent's state folder.
+      // Node looks for package.json and node_modules in the folders above a script, and must not find those around the agent's state
+      // folder.
       const manifest = path.join(folders.root, 'package.json');
       const packages = `${prefix}/node_modules`;
       await writeFile(manifest, '{}');

@@ -22,7 +22,7 @@ export interface Profile {
 
 const filters = (filter: string, values: readonly string[]): string => values.map((value) => `\n  (${filter} "${value}")`).join('');
 
-/** Not /System as a whole: /System/Volumes/Data contains the users' files. */
+/** /System is not allowed as a whole, because /System/Volumes/Data contains the users' files. */
 const LIBRARIES = [
   '/System/Library',
   '/System/Cryptexes',
@@ -33,7 +33,7 @@ const LIBRARIES = [
   '/private/var/db/timezone',
 ];
 const DEVICES = ['/dev/null', '/dev/zero', '/dev/random', '/dev/urandom'];
-/** Not `kern.proc`, which lists other processes and their arguments. */
+/** `kern.proc` is left out, because it lists other processes and their arguments. */
 const SYSCTL_PREFIXES = ['hw.', 'machdep.cpu.', 'kern.os'];
 const SYSCTLS = [
   'kern.argmax',

@@ -22,7 +22,7 @@ export interface SeatbeltTools {
   readonly sandboxExec: string;
   /** The path of libSystem. */
   readonly library: string;
-  /** Without it there is no watchdog, and there are no commands. */
+  /** Without this library there is no watchdog, and there are no commands. */
   readonly system: LibSystem | undefined;
 }
 

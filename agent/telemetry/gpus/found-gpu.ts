@@ -1,13 +1,15 @@
 /** A GPU of this machine, whether or not an engine can use it. */
 export interface FoundGpu {
   readonly name: string;
-  /** The API through which programs use it. */
+  /** The API through which programs use the GPU. */
   readonly backend: 'cuda' | 'vulkan' | 'metal';
   /** The GPU's dedicated memory; 0 if it uses main memory, or if `isSizeUnknown`. */
   readonly memoryBytes: number;
   /** The GPU has dedicated memory, whose size only an engine can report. */
   readonly isSizeUnknown?: boolean;
-  /** Whether it is known to be part of a processor. An APU that reserves much memory passes for a card until an engine has reported it. */
+  /**
+   * Whether the GPU is known to be part of a processor. An APU that reserves much memory passes for a card until an engine has reported it.
+   */
   readonly integrated: boolean;
   /** The UUIDs of the instances of an NVIDIA GPU in MIG mode. */
   readonly migInstances?: readonly string[];
@@ -18,7 +20,7 @@ export interface FoundGpu {
   readonly isAccessible?: boolean;
   readonly driver: string | null;
   readonly uuid: string | null;
-  /** Such as `0000:01:00.0`; null if the system does not report it. */
+  /** The PCI address, such as `0000:01:00.0`; null if the system does not report it. */
   readonly pci: string | null;
 }
 
@@ -35,7 +37,10 @@ export const UNREAD: GpuReading = { usedBytes: null, celsius: null };
 
 export const MIB = 1024 ** 2;
 
-/** The GPU's name for CUDA_VISIBLE_DEVICES. A process can use one MIG instance: the one that the agent's environment names, or else the first. */
+/**
+ * The GPU's name for CUDA_VISIBLE_DEVICES. A process can use one MIG instance: the one that the agent's environment names, or else the
+ * first.
+ */
 export function cudaSelector(
   { uuid, migInstances = [] }: FoundGpu,
   environment: Readonly<Record<string, string | undefined>>,

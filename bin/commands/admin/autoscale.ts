@@ -27,12 +27,15 @@ const BACKOFF = { minMs: 5_000, maxMs: 900_000 };
 /** A machine that has used its token, and fails after this time, was cancelled or has expired. */
 const STARTED_MS = 60_000;
 const OUTPUT_BYTES = 4_096;
-/** Trying again does not help with these. */
+/** Trying again does not help with these errors. */
 const FINAL_CODES = new Set(['UNAUTHENTICATED', 'FORBIDDEN', 'NOT_FOUND', 'BAD_REQUEST']);
 
 const say = (text: string): void => note(`${new Date().toISOString()} ${text}`);
 
-/** The command may last as long as its machine, as `sbatch --wait` does. It outlives the autoscaler, so it writes to a file instead of a pipe. */
+/**
+ * The command may last as long as its machine, as `sbatch --wait` does. It outlives the autoscaler, so it writes to a file instead of a
+ * pipe.
+ */
 async function runCommand(
   [program = '', ...args]: readonly string[],
   env: NodeJS.ProcessEnv,

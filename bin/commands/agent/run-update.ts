@@ -121,7 +121,7 @@ export async function runUpdate(file: string, named: readonly string[], options:
   let hasFailed = count('failed') > 0;
   async function updateOne(device: DeviceSummary): Promise<void> {
     if (hasFailed) return finish(device, 'not started');
-    // It may have been switched off since the list was read.
+    // The device may have been switched off since the list was read.
     const current = await client.device(device.id);
     if (ids.size === 0 && !isConnected(current)) return finish(device, 'skipped', 'it is not connected');
     const later = postponed(current);

@@ -13,7 +13,7 @@ import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 
 type ExecOptions = GridOptions & { readonly shard?: string; readonly publish?: readonly string[] };
 
-/** As after SIGPIPE. */
+/** The exit code of a process that SIGPIPE has ended. */
 const CLOSED_PIPE = 141;
 
 export function execCommand(program: Command): void {
@@ -27,7 +27,7 @@ export function execCommand(program: Command): void {
     .option('--shard <n>', 'the shard to enter (default: the first one that is running)')
     .option('--publish <[local:]port>', 'instead of a command, make this port of the shard available on 127.0.0.1; repeatable', repeated);
   withGrid(command).action((job: string, words: string[], options: ExecOptions) => {
-    // Otherwise an option of the command could be taken for one of these.
+    // Otherwise an option of the command could be taken for an option of `exec`.
     if (words.length > 0 && program.args.at(-words.length - 1) !== '--') command.error(`error: unexpected before --: ${words[0]}`);
     if (words.length > 0 && options.publish !== undefined) command.error('error: --publish takes no command; run that in a second `exec`');
     return exec(job, words, options);

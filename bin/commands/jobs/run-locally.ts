@@ -46,7 +46,7 @@ import { type GridOptions, parseWhole } from '../settings.ts';
 import { tableLines, TO_STDOUT, writeLocalTable } from './write-table.ts';
 
 export interface LocalRun extends RunDelivery {
-  /** As it was typed. */
+  /** The shard as the user typed it. */
   readonly shard?: string | undefined;
   readonly shell?: ((signal: AbortSignal) => PreparedProcess['shell']) | undefined;
 }
@@ -57,7 +57,10 @@ interface Shard {
   readonly row: TableRow | null;
 }
 
-/** Runs one shard of a packed job on this machine, in the sandbox that agents use, and delivers its result. Only an environment needs a grid. */
+/**
+ * Runs one shard of a packed job on this machine, in the sandbox that agents use, and delivers its result. Only an environment needs a
+ * grid.
+ */
 export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOptions): Promise<void> {
   const { out, table, json } = options;
   const count = mapShardCount(job.spec);

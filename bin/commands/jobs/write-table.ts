@@ -76,7 +76,7 @@ export function writeTable(client: GridClient, job: string, file: string, signal
   return throughRestarts(write, { probe: () => client.whoami(), hasAnswered: () => file !== TO_STDOUT, signal, onUnreachable: undefined });
 }
 
-/** The same for the shard of a local run, whose output is in the file `output`. */
+/** Writes the table for the shard of a local run, whose output is in the file `output`. */
 export async function writeLocalTable(report: ShardReport, output: string, file: string, signal: AbortSignal): Promise<WrittenTable> {
   const { TableBuilder } = await import('#gateway/tables/table-builder.ts');
   const table = new TableBuilder({

@@ -76,7 +76,7 @@ export async function ensureIdentity({ stateFolder, marks, environment, args }: 
   if (differing.length > 0) await removeTree(stateFolder);
   const folder = await openStateFolder(stateFolder);
   try {
-    // Before the key, which stays after a failed enrolment and may then be cloned too.
+    // The marks are written before the key, which stays after a failed enrolment and may then be cloned too.
     await writeDurably(file, JSON.stringify(marks));
     const address = { url, more, pin: environment['CORPGRID_PIN'] || undefined };
     await join(stateFolder, loadOrCreateKey(folder.keys, 'device'), { ...address, token, name: textOption(given, '--name') });

@@ -248,9 +248,9 @@ export const MAX_GRACE_SECONDS = 86_400;
 
 /** The complete lists of a machine's attempts that make room for other work, or whose job is paused. */
 const DisplaceOrder = z.strictObject({
-  /** They give up their slots and cores, until an order omits them. Those for which callers wait are released instead. */
+  /** These attempts give up their slots and cores, until an order omits them. Those for which callers wait are released instead. */
   suspended: z.array(Fence).max(8192).readonly(),
-  /** They are released after a last checkpoint, whatever later orders say. */
+  /** These attempts are released after a last checkpoint, whatever later orders say. */
   released: z.array(Fence).max(8192).readonly(),
 });
 export type DisplaceOrder = z.infer<typeof DisplaceOrder>;

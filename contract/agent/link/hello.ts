@@ -30,7 +30,7 @@ export const Gpu = z.object({
   unused: z.string().max(500).optional(),
   /** Jobs must not be granted this GPU, except as `onRequest` allows. */
   withheld: z.boolean().optional(),
-  /** It is withheld only as the integrated GPU beside a card, so a job may ask for it. Version 0.2.0 ignores this. */
+  /** The GPU is withheld only as the integrated GPU beside a card, so a job may ask for it. Version 0.2.0 ignores this. */
   onRequest: z.boolean().optional(),
   /** Why no job gets it. Agents up to version 0.2.0 give no reason. */
   notOffered: z.string().max(500).optional(),
@@ -124,7 +124,7 @@ export const AgentHello = z.object({
   held: z.array(Fence).max(100_000),
   /** The GPUs that running attempts were granted, by the text of their fence, so that a new session charges the same ones. */
   heldGpus: z.record(z.string().max(60), GpuIndices).optional(),
-  /** Likewise, their memory limits and reservations. */
+  /** The memory limits and reservations of the held attempts. */
   heldMemory: z.record(z.string().max(60), z.object({ limitMiB: z.int().positive(), reservedMiB: z.number().positive() })).optional(),
   /** How long its attempts have run, by fence number. That tells a machine that has slept from one that only lost its connection. */
   ranMs: z.record(z.string().max(20), z.number().int().nonnegative()).optional(),

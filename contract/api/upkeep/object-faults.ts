@@ -8,7 +8,7 @@ export interface ObjectFault {
 export interface ObjectFaults {
   /** The stored bytes do not match the hash. */
   readonly damaged: readonly ObjectFault[];
-  /** Something refers to them, and the store does not have them. */
+  /** Objects that are referenced, but missing from the store. */
   readonly missing: readonly ObjectFault[];
 }
 

@@ -40,7 +40,7 @@ const FORMATS: Readonly<Record<string, string>> = {
 /** The formats whose patterns have all the values that validators agree on. */
 export const EXACT_FORMATS: ReadonlySet<unknown> = new Set(['date', 'ipv4']);
 
-/** Their patterns admit some texts that the standard does not: invalid Punycode, and a duration that skips a unit. */
+/** The patterns of these formats admit some texts that the standard does not: invalid Punycode, and a duration that skips a unit. */
 export const LAX_FORMATS: ReadonlySet<unknown> = new Set(['hostname', 'duration']);
 
 /** The pattern of a format; undefined if the format cannot be enforced. */

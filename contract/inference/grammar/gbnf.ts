@@ -53,7 +53,7 @@ export class Gbnf {
     return known;
   }
 
-  /** As `rule`, for one that describes a JSON value. */
+  /** Like `rule`, for a rule that describes a JSON value. */
   value(hint: string, body: string, shape: ValueShape): string {
     return this.shaped(this.rule(hint, body), shape);
   }

@@ -66,7 +66,7 @@ function exitCount(state: State | undefined): number {
   return (state?.moves.length ?? 0) + (state?.ends === true ? 1 : 0);
 }
 
-/** One character out of these. */
+/** A rule for one character from these ranges. */
 function characters(gbnf: Gbnf, ranges: readonly Range[]): string {
   const escaped = ESCAPED.filter(([code]) => ranges.some(([from, to]) => code >= from && code <= to));
   const plain = without([...without(ranges), [0, 0x1f], ...ESCAPED.map(([code]): Range => [code, code])]);

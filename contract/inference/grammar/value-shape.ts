@@ -24,7 +24,7 @@ export interface Container {
 export interface Scalar {
   /** `literal`: one of `values`. */
   readonly type: 'string' | 'number' | 'literal';
-  /** As JSON texts. */
+  /** The allowed values, as JSON texts. */
   readonly values?: readonly string[];
   /** The most alternatives that the rule offers at one character. */
   readonly paths: number;

@@ -75,7 +75,7 @@ export function readSources(bytes: Uint8Array, languages: readonly KernelLanguag
     const source = set === null ? text : set[language];
     if (source === undefined) return { ok: false, reason: `this is not a JSON object with the sources ${languages.join(', ')}` };
     if (!source.includes(keyword)) return { ok: false, reason: `this is not ${name}: it has no function with ${keyword}` };
-    // A native compiler would stop reading there.
+    // A native compiler would stop reading at a NUL character.
     if (isNative(language) && source.includes('\0')) return { ok: false, reason: `this is not ${name}: it contains a NUL character` };
     sources.set(language, source);
   }

@@ -10,7 +10,7 @@ import type { AssistantBlock, ContentBlock, PromptBody, TextBlock, UserBlock } f
 
 /** Claude Code begins its system prompt with this line, which changes with every request and would defeat the prompt cache. */
 const BILLING_LINE = /^x-anthropic-billing-header:(?: *\w+=[^;\n]*;)*\s*/;
-/** It also adds such a line for every request, to the system prompt or as a system message. */
+/** The client also adds a line with its token budget for every request, to the system prompt or as a system message. */
 const BUDGET_LINE = /\n{0,2}^<total_tokens>\w+ tokens left<\/total_tokens>$/gm;
 
 const BLOCK = 'messages[].content[]';

@@ -3,9 +3,9 @@ import { MAX_TEXT_LENGTH } from '#contract/inference/token-fields.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
 
 /**
- * The `context` of `/api/generate`, which clients hand back to continue a conversation. Ollama's holds token ids. This one holds the text, so it
- * also works for the model of an upstream, and the chat template renders the messages. A number has three bytes of UTF-8, and a message ends with
- * the number of its role: a client may therefore keep only the last numbers, as it does with tokens.
+ * The `context` of `/api/generate`, which clients hand back to continue a conversation. Ollama's holds token ids. This one holds the text,
+ * so it also works for the model of an upstream, and the chat template renders the messages. A number has three bytes of UTF-8, and a
+ * message ends with the number of its role: a client may therefore keep only the last numbers, as it does with tokens.
  */
 
 export type ContextMessage = Pick<ChatMessage, 'role' | 'content'>;
@@ -17,7 +17,7 @@ const FIRST_ROLE = 2 * FIRST_TEXT;
 const BYTES = 3;
 /** No UTF-8 text has this byte. */
 const PADDING = 0xff;
-/** As many as `/api/chat` takes. */
+/** As many messages as `/api/chat` takes. */
 const MAX_MESSAGES = 10_000;
 const FOREIGN = 'is not the context of a reply from this grid; send the conversation to /api/chat, or start it again without a context';
 

@@ -15,9 +15,9 @@ import { ollamaError } from './errors.ts';
 import { nanoseconds } from './reply-writer.ts';
 import { EmbedBody, EmbeddingsBody } from './schema.ts';
 
-/** Of one task. */
+/** The most inputs of one task. */
 const MAX_INPUTS = 2_048;
-/** Of all vectors of a response, which is built in memory. */
+/** The most numbers in all vectors of a response, which is built in memory. */
 const MAX_NUMBERS = 2 ** 24;
 
 /** A smaller context has no room for text between the two tokens that enclose it. */

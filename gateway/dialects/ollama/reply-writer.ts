@@ -13,7 +13,7 @@ export type Endpoint = 'chat' | 'generate';
 
 export interface ReplyFormat extends AnswerKinds, Pick<OllamaRequest, 'ownNames' | 'history'> {
   readonly endpoint: Endpoint;
-  /** As the request names it. */
+  /** The model's name as the request gives it. */
   readonly model: string;
   readonly requestId: string;
 }

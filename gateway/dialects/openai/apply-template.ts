@@ -6,7 +6,7 @@ import { admitConversation, startTokenizer, type TokenizerWork } from '#gateway/
 import { openAiError } from './errors.ts';
 import { chatPromptWork } from './tokenizer.ts';
 
-/** Its tokens are those that the model adds to any text. */
+/** The tokens of an empty text are those that the model adds to any text. */
 const EMPTY_TEXT: ModelTask = { kind: 'tokenize', text: '', controlTokens: false, addSpecial: true };
 
 /**

@@ -23,7 +23,7 @@ export interface Usage {
   readonly completion_tokens_details?: {
     readonly reasoning_tokens: number;
     readonly accepted_prediction_tokens?: number;
-    /** Not OpenAI's. Its `rejected_prediction_tokens` would claim that rejected tokens are charged as completion tokens. */
+    /** An extension, because OpenAI's `rejected_prediction_tokens` would claim that rejected tokens are charged as completion tokens. */
     readonly draft_tokens?: number;
   };
 }

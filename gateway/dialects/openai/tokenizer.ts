@@ -23,7 +23,7 @@ export const TokenizeBody = z.strictObject({
   // vLLM's.
   prompt: optional(Text),
   add_special_tokens: optional(z.boolean()),
-  // With it, the body is that of a chat request.
+  // With `messages`, the body is read as a chat request.
   messages: optional(ChatBody.shape.messages),
 });
 export const DetokenizeBody = z.strictObject({ model: ModelName, tokens: z.array(Token).max(MAX_TOKENIZED) });

@@ -4,16 +4,16 @@ import type { ChatMessage } from '#contract/inference/generation.ts';
 import { BadImage, type Image, ImageReader, joinParts } from '../images.ts';
 
 /**
- * Reads the attachments of a conversation. Clients resend what they hold, so a refusal would repeat with every later request. An attachment that
- * the model cannot read therefore becomes a note, which tells the model that something is missing.
+ * Reads the attachments of a conversation. Clients resend what they hold, so a refusal would repeat with every later request. An attachment
+ * that the model cannot read therefore becomes a note, which tells the model that something is missing.
  */
 
 export interface Attachment {
-  /** What the note calls it, such as `An image`. */
+  /** What the note calls the attachment, such as `An image`. */
   readonly what: string;
   /** Its name in `x-corpgrid-ignored`. */
   readonly field: string;
-  /** It is from an earlier message that was merged into its own. */
+  /** The attachment comes from an earlier message that was merged into this message. */
   readonly isEarlier?: true;
   /** Only an image has it. @throws BadImage */
   readonly read?: (images: ImageReader) => Image;

@@ -55,7 +55,7 @@ export async function launchServer({ cluster, port, host, guard }: LaunchOptions
       ...runAs.ids,
       env: serverEnvironment(),
       stdio: ['ignore', log.fd, log.fd],
-      // Its own process group keeps Ctrl-C from reaching it, because we still write during our shutdown.
+      // A separate process group keeps Ctrl-C from reaching PostgreSQL, because the coordinator still writes during its shutdown.
       detached: true,
     });
     const running = childProcess(child, cluster, host);

@@ -1,6 +1,6 @@
 /**
- * The part of the Windows API that CorpGrid calls, under the names of the Windows SDK. A test compiles all of it against mingw-w64's headers
- * (tests/integration/platforms/windows-headers.slow.test.ts).
+ * The part of the Windows API that CorpGrid calls, under the names of the Windows SDK. A test compiles all of it against mingw-w64's
+ * headers (tests/integration/platforms/windows-headers.slow.test.ts).
  */
 
 /** koffi's type for each C type. A pointer that is only passed on, or is always null, is a `void *`. */
@@ -38,7 +38,7 @@ export const TYPES = {
   ],
 } as const;
 
-/** Each after those that it contains. */
+/** Each structure is declared after the structures that it contains. */
 export const STRUCTS = {
   JOBOBJECT_BASIC_LIMIT_INFORMATION: {
     PerProcessUserTimeLimit: 'LARGE_INTEGER',

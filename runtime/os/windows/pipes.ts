@@ -63,7 +63,7 @@ export class Pipe {
 
 export interface Caller {
   readonly pipe: Pipe;
-  /** As Windows has recorded it. A caller cannot choose it. */
+  /** The caller's session as Windows has recorded it. The caller cannot choose it. */
   readonly session: number;
 }
 
@@ -100,7 +100,7 @@ export class PipeServer {
     const win32 = loadWin32();
     const handle = (this.#listening ??= this.#listen(WIN.FILE_FLAG_FIRST_PIPE_INSTANCE));
     if (win32.call('ConnectNamedPipe', handle, null) !== 0 || win32.call('GetLastError') === WIN.ERROR_PIPE_LISTENING) return;
-    // Before the old instance can be closed, so that the name is never free.
+    // The new instance listens before the old instance can be closed, so that the name is never free.
     this.#listening = this.#listen(0);
     const pipe: Pipe = new Pipe(handle);
     const session: [number] = [0];

@@ -65,7 +65,7 @@ export async function systemProxy(urls: readonly [URL, ...URL[]]): Promise<Recor
   const win32 = loadWin32();
   const internet: ProxyInfo = {};
   const machine: ProxyInfo = {};
-  // It fails for an account without settings, for which WPAD is on.
+  // The call fails for an account without settings, for which WPAD is on.
   const detects = win32.call('WinHttpGetIEProxyConfigForCurrentUser', internet) === 0 || internet.fAutoDetect !== 0;
   win32.call('WinHttpGetDefaultProxyConfiguration', machine);
   const script = takeString(win32, internet.lpszAutoConfigUrl);

@@ -32,7 +32,7 @@ export function accessRoutes({ call }: RouteCalls) {
     deleteSecret: (name: string, tenant?: string) => call('DELETE /api/secrets/:name', { params: { name }, query: { tenant } }),
     /** Newest first. */
     events: (query: Query) => call('GET /api/events', { query }),
-    /** The same in words. */
+    /** The audit log in words. */
     acts: (query: Query) => call('GET /api/events/acts', { query }),
   };
 }

@@ -18,7 +18,7 @@ export interface EntityName {
 
 export interface StreamedCall extends Call {
   readonly key: string;
-  /** That of the last part which an earlier request has received. */
+  /** The position of the last part which an earlier request has received. */
   readonly position: string | undefined;
   readonly timeoutMs: number;
 }

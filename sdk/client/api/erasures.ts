@@ -6,7 +6,7 @@ export interface ErasureFilter {
   readonly tenant?: string | undefined;
   /** The id of a machine. */
   readonly device?: string | undefined;
-  /** Only those that a machine, or the given one, has not confirmed. */
+  /** Only the erasures that a machine, or the given one, has not confirmed. */
   readonly open?: boolean | undefined;
   /** 100 by default, and at most 1,000. */
   readonly limit?: number | undefined;

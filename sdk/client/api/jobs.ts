@@ -83,7 +83,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
       open('GET /api/jobs/:id/shards/:index/failed-files', { params: { id, index }, signal, range }),
     /** The parameters, outcomes and results of the first shards. */
     table: (id: string, limit: number) => call('GET /api/jobs/:id/table', { params: { id }, query: { limit } }),
-    /** The same for all shards: a `ResultTable`, or a CSV file. */
+    /** The table of all shards: a `ResultTable`, or a CSV file. */
     openTable: (id: string, format: 'json' | 'csv', signal?: AbortSignal) =>
       open('GET /api/jobs/:id/table', { params: { id }, query: { format }, signal, isSlow: true }),
     /** The job's result as one file. */
@@ -92,7 +92,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
     archiveLink: (id: string, format: 'tar.gz' | 'zip') => call('GET /api/jobs/:id/archive', { params: { id }, query: { format } }),
     receipt: (id: string, index: number) => call('GET /api/jobs/:id/shards/:index/receipt', { params: { id, index } }),
     receipts: (id: string) => call('GET /api/jobs/:id/receipts', { params: { id } }),
-    /** The same JSON, unparsed. */
+    /** The job's receipts as unparsed JSON. */
     openReceipts: (id: string) => open('GET /api/jobs/:id/receipts', { params: { id } }),
 
     environments: () => call('GET /api/environments'),
@@ -100,7 +100,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
     provideEnvironment: (wanted: WantedEnvironment) => call('POST /api/environments', { body: wanted }),
     environmentLock: (id: string) => call('GET /api/environments/:id/lock', { params: { id } }),
     deleteEnvironment: (id: string) => call('DELETE /api/environments/:id', { params: { id } }),
-    /** Of the environment that the job got, which may have left the cache. */
+    /** The lock of the environment that the job got, which may have left the cache. */
     jobLock: (id: string) => call('GET /api/jobs/:id/lock', { params: { id } }),
   };
 }

@@ -21,7 +21,7 @@ import { ProgramFiles } from './program-files.ts';
 import { shippedSettings } from './shipped-settings.ts';
 import { placeOf, SystemTree } from './system-tree.ts';
 
-/** The dynamic loader searches these without a cache. */
+/** The dynamic loader searches these folders without a cache. */
 const DEFAULT_LIBRARIES = /^(\/usr)?\/lib(32|64)?(\/[^/]+-linux-[^/]+)?$/;
 
 const realOf = (location: string): string => ifPossible(() => realpathSync(location)) ?? '';

@@ -15,7 +15,7 @@ import type { Variables } from './locate-program.ts';
 
 export interface Findings {
   readonly secrets: string[];
-  /** As the dynamic loader finds them. */
+  /** The libraries, as the dynamic loader finds them. */
   readonly libraries: string[];
   /** The interpreter of each executable script, as a name or a path. */
   readonly interpreters: Record<string, string>;

@@ -10,7 +10,7 @@ const HOME = /^(\/var)?\/home(\/[^/]+)?$|^\/root$/;
 const OF_SYSTEM = /^\/(usr(\/local)?(\/(s?bin|lib\w*|share))?|var(\/[^/]+)?|opt|tmp|mnt|media|srv|run|(etc|proc|sys|dev)(\/.*)?)?$/;
 const FIRST_USER_ID = 1000;
 
-/** Those of people. A service's account often has its installation as its home. */
+/** The home folders of people. A service's account often has its installation as its home. */
 function homeFolders(): string[] {
   const accounts = (ifPossible(() => readFileSync('/etc/passwd', 'utf8')) ?? '').split('\n').map((line) => line.split(':'));
   const homes = [ifPossible(homedir), ...accounts.filter(([, , id]) => Number(id) >= FIRST_USER_ID).map((fields) => fields[5])];
@@ -33,8 +33,8 @@ export function virtualEnvironmentOf(program: string): string | undefined {
 }
 
 /**
- * The folder that was installed with the program at this real path: the one above its `bin`, the one in `opt`, or its own if that is named after it.
- * A program in another folder, such as ~/Downloads or ~/.cargo/bin, has none.
+ * The folder that was installed with the program at this real path: the one above its `bin`, the one in `opt`, or its own if that is named
+ * after it. A program in another folder, such as ~/Downloads or ~/.cargo/bin, has none.
  */
 export function installationOf(program: string): string | undefined {
   const parent = path.dirname(program);
@@ -49,7 +49,9 @@ export function installationOf(program: string): string | undefined {
   return folder === '' || path.basename(folder).startsWith('.') || sharedReason(folder) !== undefined ? undefined : folder;
 }
 
-/** What is sent of a folder that the user did not name. A project, a checkout and a folder such as ~/Documents also hold the user's data. */
+/**
+ * What is sent of a folder that the user did not name. A project, a checkout and a folder such as ~/Documents also hold the user's data.
+ */
 export function softwareIn(folder: string, project: string): string[] {
   const holdsData =
     pathBelow(folder, project) !== null || existsSync(path.join(folder, '.git')) || homeFolders().includes(path.dirname(folder));

@@ -21,7 +21,7 @@ import { placeOf, type SystemTree } from './system-tree.ts';
 const PACKER = fileURLToPath(new URL('../../../runtime/environments/pack.main.ts', import.meta.url));
 
 interface Archive {
-  /** Of the environment. */
+  /** The id of the environment. */
   readonly id: string;
   readonly object: PackedObject;
 }

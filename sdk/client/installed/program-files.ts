@@ -88,7 +88,7 @@ export class ProgramFiles {
     const { packages, names } = this.#index.withExtensions([...owners, ...this.#index.ownersOf(this.#tree.add(program) ?? '')]);
     this.addPackages(packages);
     if (!real.startsWith('/usr/')) return;
-    // `make install`, pip and R put files there.
+    // `make install`, pip and R put files below /usr/local.
     for (const name of [path.basename(real), ...names]) {
       for (const kind of ['lib', 'libexec', 'share']) this.addFolder(`/usr/local/${kind}/${name}`);
     }
@@ -155,7 +155,10 @@ export class ProgramFiles {
     for (const setting of await settingsOf(added)) this.#tree.add(setting.path);
   }
 
-  /** Adds the files without a package from folders that only selected packages use, and the links without a package that lead to selected files. */
+  /**
+   * Adds the files without a package from folders that only selected packages use, and the links without a package that lead to selected
+   * files.
+   */
   #addGenerated(): void {
     for (const folder of this.#tree.folders) {
       if (this.#examined.has(folder) || DOCUMENTATION.test(`${folder}/`)) continue;

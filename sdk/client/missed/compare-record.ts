@@ -29,7 +29,7 @@ interface Machine {
   readonly variables?: Readonly<Record<string, string | undefined>>;
 }
 
-/** It only reads, and its result stays on this machine. */
+/** The comparison only reads files, and its result stays on this machine. */
 export function compareRecord(record: JobWatchRecord, origin: JobOrigin, machine: Machine = {}): Missed {
   const { home = homedir(), mounts, variables = process.env } = machine;
   const disk = new LocalDisk(origin.root, mounts);

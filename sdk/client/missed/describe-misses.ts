@@ -21,7 +21,7 @@ const SMALL_FOLDER_BYTES = 100 * MIB;
 
 interface Explained {
   readonly miss: Miss;
-  /** It follows the names. */
+  /** The text that follows the names of the files. */
   readonly cause: string;
   /** The local path that an option can send. */
   readonly send?: readonly ['--input' | '--bring', string];
@@ -59,7 +59,7 @@ export function mayBring({ software }: Surroundings['origin']): boolean {
   return process.platform === 'linux' && (software === 'machine' || software === 'brought');
 }
 
-/** A record may name a file only to have the user send it. */
+/** Whether a file must not be recommended for sending. A forged record could name it to make the user send it. */
 function isPrivate(location: string, { origin: { root }, disk }: Surroundings): boolean {
   return [location, disk.find(location)?.real ?? location].some((file) => {
     const name = path.relative(root, file).split(path.sep).join('/');

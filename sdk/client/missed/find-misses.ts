@@ -128,7 +128,7 @@ export class MissFinder {
     if (detail === String(names.filter((name) => !name.startsWith('.')).length)) return [];
     return names.flatMap((name) => {
       const miss = this.#listings.had(prefix + name) ? undefined : this.#missOf(observation, prefix + name);
-      // Otherwise it was sent, and the command has removed it.
+      // Otherwise the file was sent, and the command has removed it.
       const isUnsent = miss !== undefined && (origin.isBare || miss.area === 'moved' || this.#around.omissionOf(miss.name) !== undefined);
       const weight = isUnsent ? this.#listings.weightOf(miss) : 'none';
       return miss === undefined || weight === 'none' ? [] : { ...miss, isDoubtful: miss.isDoubtful || weight === 'doubtful' };

@@ -41,7 +41,7 @@ function assumedOrigin(): JobOrigin {
   };
 }
 
-/** It makes the same one request, whatever this machine has. */
+/** Always makes the same single request, regardless of the files on this machine. */
 export async function missedBy(
   client: Pick<GridClient, 'watchRecord'>,
   { id, session, state }: Pick<JobSummary, 'id'> & Partial<Pick<JobSummary, 'session' | 'state'>>,

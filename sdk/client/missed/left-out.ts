@@ -11,7 +11,7 @@ import type { LocalDisk } from './local-disk.ts';
 export interface Omission {
   /** The file itself, or the folder above it that was left out. */
   readonly location: string;
-  /** It follows "because". */
+  /** A clause that follows "because". */
   readonly reason: string;
 }
 

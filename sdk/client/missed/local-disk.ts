@@ -63,7 +63,7 @@ export class LocalDisk {
     return (found && ifPossible(() => readdirSync(found.real))) ?? [];
   }
 
-  /** It follows links itself, so that each step is checked first. */
+  /** Follows links one at a time, so that each step is checked first. */
   #resolve(location: string, links: number): Answer {
     if (this.#known.has(location)) return this.#known.get(location);
     const above = path.dirname(location);

@@ -21,7 +21,9 @@ import { systemWarnings } from './system-warnings.ts';
 import { gridWarnings } from './value-doubts.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
 
-/** Warns of what works in the user's shell or under another scheduler, but not in a shard. Each rule is a guess, so none refuses the job. */
+/**
+ * Warns of what works in the user's shell or under another scheduler, but not in a shard. Each rule is a guess, so none refuses the job.
+ */
 
 const SCRIPT_BYTES = 64 * 1024;
 /** Further words are usually more files of the same kind. */
@@ -33,9 +35,9 @@ const INTERPRETER = /^(python[\d.]*|Rscript|julia|node|perl|ruby)$/;
 const ENV_START = /^#!\s*\S*\/env +(?:-\S+ +)*(\S+)/;
 const DIRECTIVE = /^#(PBS|BSUB|\$) +-/m;
 const TASK_VARIABLE = /\b(PBS_ARRAY_?(ID|INDEX)|SGE_TASK_ID|LSB_JOBINDEX)\b/;
-/** Those of GNU parallel, Snakemake, HTCondor and Slurm. */
+/** The placeholders of GNU parallel, Snakemake, HTCondor and Slurm. */
 const OTHER_PLACEHOLDER = /(?<!\$)\{(\d?(\.|\/|\/\.|\/\/)?|#|(wildcards|params|input|output)\.\w+)\}|\$\((Process|ProcId|Item)\)|%a\b/;
-/** An absolute path below one of these may mean the shard's own. */
+/** An absolute path below one of these folders may refer to the shard's own file system. */
 const SHARD_FOLDERS = /^\/(work|tmp|usr(\/.*)?)?$/;
 const USER_PATH = new RegExp(`^(?:${USER_FOLDERS})/`);
 
@@ -97,7 +99,10 @@ function programsOf(run: string | readonly string[], scripts: readonly Script[])
   return commands.map((words) => words.find((word) => !WRAPPER.test(word) && !PREFIX.test(word)) ?? '');
 }
 
-/** The same before the job's files are listed, and with the interpreters that its scripts find on the PATH. */
+/**
+ * The programs that a command starts, including the interpreters that its scripts find on the PATH. Works before the job's files are
+ * listed.
+ */
 export function startedPrograms(root: string, run: string | readonly string[]): string[] {
   const scripts = commandsOf(run).flatMap((words) => ifPossible(() => scriptOf({ root }, words)) ?? []);
   const interpreters = scripts.flatMap(({ startedBy, start }) => (startedBy === 'system' && ENV_START.exec(start)?.[1]) || []);

@@ -6,10 +6,10 @@ import { doubtAbout, NUMBER, shown } from './value-doubts.ts';
 /** Finds the rows of a CSV file that are probably not meant as shards, and the values that are probably mistyped. It changes none. */
 
 const TOTAL = /^((grand |sub-?)?totals?|totaal|totale|(gesamt|zwischen)?summe|gesamt(ergebnis)?)\s*(:|\(.*\))?$/i;
-/** These also name methods, so they count only in a last row with gaps. */
+/** These words also name methods, so they count only in a last row with gaps. */
 const STATISTIC = /^(sum|mean|average|avg|median|count)\s*:?$/i;
 const COMMENT = /^(#\s|#[a-z]{2}[a-z]*\s|\/\/\s)/i;
-/** Programs take these in place of a number. */
+/** Programs take these words in place of a number. */
 const KEYWORD = /^(none|null|nan|-?inf(inity)?|auto|all|default|true|false)$/i;
 const MAX_WARNINGS = 8;
 /** A column with at least this many numbers for each other value is one of numbers. */

@@ -36,9 +36,9 @@ interface Pack {
   readonly members: readonly Input[];
   readonly index: number;
   readonly hash: Hash;
-  /** Of the members that have a row so far. */
+  /** The total size of the members that have a row so far. */
   size: number;
-  /** Of a large pack: the cutter while it is read, and then the list. */
+  /** Only for a large pack: the cutter while it is read, and then the list. */
   cutter?: ChunkCutter | undefined;
   list?: ChunkList | undefined;
 }

@@ -7,7 +7,7 @@ import { createSha256, sha256Of } from '#runtime/files/file-platform.ts';
 /** An object to upload. Its bytes are read again for each use, and may have changed since they were hashed: the grid checks them. */
 export interface PackedObject {
   readonly ref: ObjectRef;
-  /** Absent if it is small, or if it was not read. */
+  /** Absent if the object is small, or if it was not read. */
   readonly list?: ChunkList | undefined;
   /** All bytes. It fails with CONFLICT if it notices that the files have changed. */
   open(): AsyncIterable<Uint8Array>;

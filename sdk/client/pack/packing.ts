@@ -29,11 +29,13 @@ export interface PackOptions {
   readonly hasNoFile?: boolean;
   /** The variables of the user's shell, which a shard does not get. */
   readonly variables?: Readonly<Record<string, string | undefined>>;
-  /** With it, a command of the active virtual or conda environment gets the same packages. */
+  /** With a builder, a command of the active virtual or conda environment gets the same packages. */
   readonly builder?: EnvironmentBuilder;
   /** Opens what `stdin: -` stands for. */
   readonly standardInput?: () => AsyncIterable<Uint8Array>;
-  /** For a step of a pipeline: its default working directory lacks the job `file`, other steps' files, and results that it does not read. */
+  /**
+   * For a step of a pipeline: its default working directory lacks the job `file`, other steps' files, and results that it does not read.
+   */
   readonly pipeline?: {
     readonly step: string;
     readonly file: string | null;
@@ -77,7 +79,7 @@ export function leftOutLines(leftOut: readonly LeftOut[]): string[] {
 /** One thing that the user asked to upload: the module, the working directory, a shared input, or the inputs of the shards. */
 export interface PackedPart {
   readonly label: string;
-  /** What it consists of, such as `12 files` or `300 rows`. */
+  /** What the part consists of, such as `12 files` or `300 rows`. */
   readonly contents: string;
   readonly objects: readonly PackedObject[];
 }
@@ -164,7 +166,7 @@ export function unreadableReason(error: unknown): string {
   return code === 'ENOENT' ? 'does not exist' : `cannot be read (${code ?? String(error)})`;
 }
 
-/** Awaits `work`, and gives a GridError that names no field this one. */
+/** Awaits `work`, and adds `field` to a GridError that names no field. */
 export async function atField<T>(field: string, work: Promise<T>): Promise<T> {
   try {
     return await work;

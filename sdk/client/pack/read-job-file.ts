@@ -8,7 +8,7 @@ import { parseYaml } from './parse-yaml.ts';
 import { lineError, readLines, type TextSource } from './read-lines.ts';
 
 export const MAX_ALIASES = 10_000;
-/** Of the document with its aliases expanded: one for each node and each character. */
+/** The maximum size of the document with its aliases expanded: one for each node and each character. */
 export const MAX_EXPANDED_SIZE = 8 * MIB;
 
 /** The fields whose numbers and booleans are text to the program. */

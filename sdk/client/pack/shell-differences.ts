@@ -18,7 +18,7 @@ const READERS: readonly (readonly [RegExp, RegExp])[] = [
 const LOCAL_TIME = /\b(localtime|(datetime|date)\.(now|today)\(\)|fromtimestamp|Sys\.(time|Date)|Time\.now)/;
 const HOME = /\$\{?(HOME|USER)\b|(^|\s)~\/|expanduser|Path\.home/;
 const USUAL_MODES = [0o644, 0o664, 0o755, 0o775];
-/** It creates an archive without naming an owner, or selects or prints files by their owner. */
+/** Matches a command that creates an archive without naming an owner, or selects or prints files by their owner. */
 const OWNER_READER =
   /(?<![\w.-])(?:tar(?![^;&|\n]*--owner)(?= +[a-z]*c[a-z]* |[^;&|\n]* (?:-[a-zA-Z]*c|--create))|cpio(?![^;&|\n]*(?: -R|--owner))(?=[^;&|\n]* -o)|find(?=[^;&|\n]* -(?:user|group|[ug]id) )|stat(?=[^;&|\n]*%[UuGg]))/;
 

@@ -19,9 +19,9 @@ import { pathBelow } from './find-inputs.ts';
 export interface StepFiles {
   /** The step declares this file, or names it exactly. */
   readonly uses: (file: string) => boolean;
-  /** Also true if it has the file's name, one of its folders, or a pattern that matches it. */
+  /** Also true if the step mentions the file's name, one of its folders, or a pattern that matches it. */
   readonly mayUse: (file: string) => boolean;
-  /** The same for a folder, or anything in it. */
+  /** Like `mayUse`, for a folder, or anything in it. */
   readonly mayEnter: (folder: string) => boolean;
 }
 

@@ -114,7 +114,7 @@ class Archive {
   write(chunk: Buffer): void {
     if (this.#head.length < 4) {
       this.#head = Buffer.concat([this.#head, chunk.subarray(0, 4)]);
-      // The parser would decompress these by itself, without a bound.
+      // The parser would decompress gzip and zstd by itself, without a bound.
       if (/^(1f8b|28b52ffd)/.test(this.#head.toString('hex'))) throw this.refusal('is compressed twice, or not with gzip');
     }
     this.#read += chunk.length;

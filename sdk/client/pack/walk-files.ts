@@ -20,7 +20,7 @@ export interface FoundFile {
   /** The number of its hard links. */
   readonly links?: number | undefined;
   readonly executable: boolean;
-  /** It is a folder, whose contents are not listed yet. */
+  /** The entry is a folder, whose contents are not listed yet. */
   readonly isFolder?: true;
 }
 
@@ -69,8 +69,8 @@ export function folderAt(location: string, name: string): FoundFile {
 }
 
 /**
- * Finds the matching regular files or folders, in byte order of their paths. What matches and is not taken is added to `packing.leftOut`, and so are
- * near misses: hidden files, and names that differ from a pattern only in letter case.
+ * Finds the matching regular files or folders, in byte order of their paths. What matches and is not taken is added to `packing.leftOut`,
+ * and so are near misses: hidden files, and names that differ from a pattern only in letter case.
  *
  * @throws the file system's error if the root cannot be read
  */

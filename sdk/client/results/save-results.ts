@@ -79,7 +79,7 @@ export interface SavedResults {
 
 interface Staged {
   readonly entry: ShardEntry;
-  /** It was accepted, but the grid has lost its output. */
+  /** The shard was accepted, but the grid has lost its output. */
   readonly isLost: boolean;
   readonly stdout?: { readonly name: string; readonly staged: string };
   readonly files?: (Omit<SavedFile, 'savedAs'> & { readonly staged: string; readonly name: string; savedAs?: string })[];
@@ -101,7 +101,7 @@ export async function saveResults(folder: string, source: ResultSource, options:
     try {
       const shards = await download(staging, source, options);
       const hasFiles = shards.some(({ stdout, files = [] }) => stdout !== undefined || files.length > 0);
-      // After the download, during which the user may edit a file.
+      // The folder is read after the download, during which the user may edit a file.
       const earlier = await readEarlierResults(folder, { job: source.job, users: usersOf(source), hasFiles });
       const lost = shards.filter(({ isLost }) => isLost);
       if (lost.length > 0 && holdsSameJob && earlier.files.size > 0)

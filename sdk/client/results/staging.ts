@@ -54,7 +54,7 @@ async function removeAbandoned(parent: string): Promise<void> {
     const stats = await lstat(folder).catch(() => null);
     if (stats?.isDirectory() !== true) continue;
     const isAbandoned = machine === machineTag() ? !isAlive(Number(pid)) : Date.now() - stats.mtimeMs > ABANDONED_AFTER_MS;
-    // It may belong to another user.
+    // The folder may belong to another user.
     if (isAbandoned) await rm(folder, { recursive: true, force: true }).catch(() => {});
   }
 }
@@ -69,8 +69,8 @@ process.once('exit', () => {
  * A hidden folder inside a results folder, where outputs wait until they are moved into place. It is created at its first use. The user may
  * delete it while a job runs; its outputs are then downloaded again. The next download deletes a folder that a killed process left.
  *
- * A large output waits in a folder beside that one, which is named after its hash. That folder outlasts an interruption by a day, so that the
- * next download continues.
+ * A large output waits in a folder beside that one, which is named after its hash. That folder outlasts an interruption by a day, so that
+ * the next download continues.
  */
 export class Staging {
   readonly #folder: string;

@@ -98,7 +98,7 @@ export function namingFlags(error: unknown): unknown {
 export interface JobOfFlags {
   /** What the equal job file contains: only what the flags set. */
   readonly written: object;
-  /** The same with defaults. */
+  /** The job with its defaults filled in. */
   readonly job: JobFile;
 }
 

@@ -85,7 +85,7 @@ export function erasureMethods(db: Database): ErasureMethods {
         update erasure_devices set confirmed_at = ${at}
         where device = ${device} and erasure = any(${ids.map(storableText)}::text[]) and confirmed_at is null returning erasure
       `.execute(db);
-      // After the commit, so that of two devices that confirm at the same time at least one sees both confirmations.
+      // This runs after the commit, so that of two devices that confirm at the same time at least one sees both confirmations.
       const { rows: complete } = await sql<Omit<ErasureRow, 'open'>>`
         select id, tenant, reason, ordered_at as "orderedAt", (select count(*)::int from erasure_devices where erasure = e.id) as confirmed
         from erasures e where id = any(${changed.map(({ erasure }) => erasure)}::text[])

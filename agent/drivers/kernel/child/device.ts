@@ -8,7 +8,7 @@ import type { KernelError } from './kernel-error.ts';
  * `tests/contract/kernel-backends.slow.test.ts` checks each back end against it.
  */
 export interface Backend {
-  /** The names of the GPUs that it can use. */
+  /** The names of the GPUs that the back end can use. */
   devices(): Promise<readonly string[]>;
   open(options: DeviceOptions): Promise<KernelDevice>;
 }

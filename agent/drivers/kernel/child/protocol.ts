@@ -38,7 +38,7 @@ export interface TaskCheckpoints {
   readonly from?: string | undefined;
 }
 
-/** The process prints any number of these, and then a `Verdict`. */
+/** The process prints any number of these events, and then a `Verdict`. */
 export type KernelEvent =
   | { readonly log: string }
   /** Steps that are done. */

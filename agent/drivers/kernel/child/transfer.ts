@@ -6,7 +6,7 @@ import { type KernelDevice, TRANSFER_BYTES } from './device.ts';
 
 export interface SizedBuffer<B> {
   readonly handle: B;
-  /** As the job states it. The buffer has `paddedSize` of it. */
+  /** The size that the job states. The buffer itself has `paddedSize(bytes)`. */
   readonly bytes: number;
 }
 

@@ -69,7 +69,8 @@ export async function unexplained(
   const ofWeights = ROUNDING.get(loaded.model.fileInsights.dominantTensorType) ?? TO_EIGHT_BITS;
   const gaps = deviations.map((deviation) => Math.max(0, deviation - ofWeights[kind] - CACHE_ROUNDING[kvCache][kind]));
   if (contextSize <= TILED) return gaps;
-  // One unexplained deviation decides the audit. The last come first, because earlier ones may be those of a device that was lost.
+  // One unexplained deviation decides the audit. The last tokens are checked first, because earlier tokens may come from a device that was
+  // lost.
   for (const [index, deviation] of [...deviations.entries()].reverse()) {
     if ((gaps[index] ?? 0) <= ACCEPTED) continue;
     if (deviation > MAX_EXPLAINED || cancelled.aborted) break;

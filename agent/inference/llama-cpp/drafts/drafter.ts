@@ -47,7 +47,10 @@ export class Drafter {
   /** Created for the first proposal, so that a long prompt or a large grammar does not delay the first token. */
   #sources: { readonly lookup: PromptLookup; readonly forced: ForcedText | undefined } | undefined;
   readonly #early: Token[];
-  /** After matches of 2 to 3, 4 to 7, 8 to 15, and more tokens. The guesses lie between the rates in prose and those in edited texts. */
+  /**
+   * The acceptance rates after matches of 2 to 3, 4 to 7, 8 to 15, and more tokens. The guesses lie between the rates in prose and those in
+   * edited texts.
+   */
   readonly #ofMatches = [0.4, 0.75, 0.9, 0.97].map((guess) => new Acceptance(guess));
   readonly #ofForced = new Acceptance(0.9);
   /** The rest of the last forced tokens, while the completion follows them. */

@@ -70,7 +70,7 @@ export class ForcedText {
     else this.#scout = undefined;
   }
 
-  /** Moves the scout by one byte, if it allows no other. */
+  /** Advances the scout by one byte, if the grammar allows only that byte. */
   #advance(): boolean {
     let only: [byte: number, token: Token] | undefined;
     for (const candidate of byteTokensOf(this.#vocabulary)) {

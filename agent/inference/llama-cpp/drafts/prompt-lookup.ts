@@ -11,7 +11,7 @@ export class PromptLookup {
   readonly #tokens: Token[] = [];
   /** By the hash of two tokens: the latest position that follows them. */
   readonly #latest = new Map<number, number>();
-  /** By position: the previous one that follows two tokens of the same hash, or 0. */
+  /** By position: the previous position that follows two tokens of the same hash, or 0. */
   readonly #earlier: number[] = [];
   /** The position of the predicted token. */
   #source = 0;
@@ -64,7 +64,7 @@ export class PromptLookup {
     }
   }
 
-  /** It has 30 bits, which V8 stores without an allocation. */
+  /** The key has 30 bits, which V8 stores without an allocation. */
   #lastKey(): number {
     return (Math.imul(this.#tokens.at(-2) ?? 0, 0x9e37_79b1) + (this.#tokens.at(-1) ?? 0)) & 0x3fff_ffff;
   }

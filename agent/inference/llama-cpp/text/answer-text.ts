@@ -17,7 +17,7 @@ export interface AnswerText extends Pick<ShownText, 'thinking' | 'end'> {
   push(token: number): ReturnType<ShownText['push']>;
   /** Whether `thinking` can ever be true. */
   readonly mayThink: boolean;
-  /** `push` advances it. */
+  /** `push` advances the budget. */
   readonly budget: ReasoningBudget | undefined;
   /** Whether this token ends the completion. */
   readonly isEnd: (token: number) => boolean;

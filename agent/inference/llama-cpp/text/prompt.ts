@@ -13,7 +13,7 @@ import { tokensOf, type WrittenPrompt } from './written-prompt.ts';
 export interface ChatTemplate extends GenericTemplate {
   /** Null if there is no template, or only the library can render it. */
   readonly native: NativeTemplate | null;
-  /** The same in the request's revision, or the template that replaces it. */
+  /** Like `native`, in the request's revision, or the template that replaces it. */
   readonly nativeOf: (request: PromptRequest) => NativeTemplate | null;
 }
 

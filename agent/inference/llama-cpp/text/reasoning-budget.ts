@@ -38,7 +38,7 @@ export class ReasoningBudget {
     const hasFailed = this.#due.length === 1 && text.thinking;
     this.#left = text.answering || hasFailed ? Infinity : this.#left - 1;
     this.#tail = (this.#tail + Buffer.from(bytes).toString('latin1')).slice(-MAX_DELAY);
-    // A grammar allows no mark within a character. Without one, the model may never complete it.
+    // A grammar allows no mark within a character. Without a grammar, the model may never complete the character.
     const waits = PARTIAL_CHARACTER.test(this.#tail) && (this.#hasGrammar || this.#left > -MAX_DELAY);
     if (token === this.forced) this.#due = this.#due.slice(1);
     else this.#due = this.#left <= 0 && text.thinking && !waits ? this.#closing : [];

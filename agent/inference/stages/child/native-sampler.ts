@@ -106,7 +106,7 @@ export class NativeSampler {
     }
     for (const [token, bias] of biases?.() ?? []) values[FIELDS * token + 1] = (logits[token] ?? 0) + Math.fround(bias);
     const candidates = { data: this.#all.address, size: this.#size, selected: -1, sorted: false };
-    // It came from `grammar` of this class.
+    // The cast is safe, because the state came from the method `grammar` of this class.
     if (grammar !== undefined) lib.applySampler((grammar as NativeGrammar).sampler, candidates);
     if (repetition !== undefined) {
       const { penalty, frequencyPenalty = 0, presencePenalty = 0 } = repetition;

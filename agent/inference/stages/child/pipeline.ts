@@ -26,8 +26,8 @@ import { TokenHistory } from './token-history.ts';
  *
  *   held ──reroute()──► routed ──hold(), a bad frame, or no frame in time──► held
  *
- * A head with all layers is always routed, and sends nothing. Otherwise up to one batch more than there are stages is in flight, so that all
- * stages work at once: on the pieces of a prompt, or on different streams. When a route ends, its batches and all caches are abandoned.
+ * A head with all layers is always routed, and sends nothing. Otherwise up to one batch more than there are stages is in flight, so that
+ * all stages work at once: on the pieces of a prompt, or on different streams. When a route ends, its batches and all caches are abandoned.
  * Requests stay pending, and each is preceded in the next route by the earlier tokens of its sequence.
  */
 
@@ -73,7 +73,7 @@ export class PipelineSequence {
   }
 }
 
-/** Asks for the last tokens of a lane's history, from `start` on, to be computed. A lane has at most one. */
+/** Asks for the last tokens of a lane's history, from `start` on, to be computed. A lane has at most one request. */
 interface Request extends Scheduling {
   readonly lane: PipelineSequence;
   readonly start: number;
@@ -100,7 +100,7 @@ export class HeadPipeline {
   readonly #options: PipelineOptions;
   readonly #lanes = new Set<PipelineSequence>();
   #route: Route | undefined;
-  /** In the order in which they get their next batch. */
+  /** The waiting requests, in the order in which they get their next batch. */
   #waiting: Request[] = [];
   #flights: Flight[] = [];
   /** Called whenever flights have ended. */
@@ -257,7 +257,7 @@ export class HeadPipeline {
     return true;
   }
 
-  /** The oldest request, with other streams if it is one. Streams are spread over as many batches as there are stages. */
+  /** The oldest request, joined by other streams if it is a stream itself. Streams are spread over as many batches as there are stages. */
   #nextRequests(stages: number): Request[] {
     const urgent = this.#waiting.filter(({ canWait }) => !canWait);
     const eligible = urgent.length === 0 || this.#passedBy >= SHARE ? this.#waiting : urgent;

@@ -65,7 +65,7 @@ export async function runJob(operands: readonly string[], typed: readonly string
           }),
         ] as const,
     );
-  // Before the submission, so that a port that is in use leaves no job behind.
+  // The ports are opened before the submission, so that a port that is in use leaves no job behind.
   const ports = wait && options.publish ? await (await import('./run-session.ts')).listenFor(options.publish) : undefined;
   try {
     if (options.local === true) {

@@ -31,7 +31,8 @@ const STEPS: Readonly<Record<string, (value: string) => unknown>> = {
         });
       restrictAccess(folder, rights);
     }
-    // Also without properties: an admin then edits a file with the right access list, and the self-test has one to check.
+    // The file is created even without properties: an admin then edits a file with the right access list, and the self-test has one to
+    // check.
     await appendFile(CONFIGURATION_FILE, '');
     removePrivileges(SERVICE);
   },

@@ -74,7 +74,7 @@ async function serve(stopping: AbortSignal): Promise<void> {
   } catch (error) {
     log(`sandboxes may not start, because they cannot use the service's desktop: ${messageOf(error)}`);
   }
-  /** Those of the last start without the token, so that `doctor` sees what the agent sees. */
+  /** The settings of the last start without the token, so that `doctor` sees what the agent sees. */
   let current: Settings = {};
   servePipes((args) => runCommand(args, environmentOf(current)), stopping, log);
   const machine: Machine = {

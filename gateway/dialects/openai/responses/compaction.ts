@@ -39,7 +39,7 @@ export function compactionDialect(responses: KeptResponses): Dialect<WholeComple
       const { data, ignored } = parseBody(body);
       if ((data.input ?? data.previous_response_id) == null)
         throw new BadChatRequest('missing_required_parameter', 'input', "Missing required parameter: 'input' or 'previous_response_id'.");
-      // As the client sent it: parsing has replaced the items of unknown types.
+      // Uses the input as the client sent it, because parsing has replaced the items of unknown types.
       const { input: sent } = body as { readonly input?: string | readonly unknown[] | null };
       const items = typeof sent === 'string' ? [{ role: 'user', content: sent }] : (sent ?? []);
       const asked = { ...data, input: [...items, REQUEST], max_output_tokens: MAX_SUMMARY_TOKENS, reasoning: { effort: 'none' } };

@@ -10,7 +10,7 @@ import { Arguments } from '../schema-tools.ts';
 const InputText = z.strictObject({ type: z.enum(['input_text', 'output_text', 'text']), text: Text });
 const InputImage = z.strictObject({ type: z.literal('input_image'), image_url: optional(z.string()) });
 const Refusal = z.strictObject({ type: z.literal('refusal'), refusal: Text });
-/** No engine reads these. */
+/** No engine reads these kinds of content. */
 const Unread = z.looseObject({ type: z.enum(['input_file', 'input_audio']) });
 export const Content = z.union([Text, z.array(z.discriminatedUnion('type', [InputText, InputImage, Refusal, Unread])).max(1_000)]);
 const Ids = { id: optional(Text), status: optional(textWithin(0, 40)) };

@@ -71,7 +71,7 @@ export class KeptResponses {
     this.#sweep();
   }
 
-  /** Also null for a caller that does not own it. */
+  /** Null if the response is unknown, or belongs to another key. */
   find(id: string, keyId: string): KeptResponse | null {
     this.#sweep();
     const response = this.#kept.get(id)?.response;
@@ -165,7 +165,7 @@ export class KeptResponses {
 }
 
 const sizeOf = (value: object): number => JSON.stringify(value).length;
-/** Items without an id share one that cannot be requested. */
+/** Items without an id share the empty id, which cannot be requested. */
 const placeOf = (keyId: string, { id }: Pick<ConversationItem, 'id'>): string => `${keyId} ${id ?? ''}`;
 
 function notFound(keepMs: number, code: string, param: string, message: string): BadChatRequest {

@@ -59,7 +59,7 @@ export interface PlacedTool {
   readonly place: string;
   /** The name that the model knows, and the namespace. */
   readonly inNamespace?: readonly [name: string, namespace: string];
-  /** As a chat request has it. */
+  /** The tool in the form of a chat request. */
   readonly tool: object;
 }
 

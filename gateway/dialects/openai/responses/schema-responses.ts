@@ -34,8 +34,8 @@ import { qualified } from './tool-namespaces.ts';
 const ItemReference = z.strictObject({ type: z.literal('item_reference'), id: textWithin(1, 200) });
 const KnownItem = z.discriminatedUnion('type', [...Item.options, ItemReference]);
 /**
- * Any other item was left by another provider, such as a call of a built-in tool. `compaction_trigger` is refused, because it asks for another
- * kind of response.
+ * Any other item was left by another provider, such as a call of a built-in tool. `compaction_trigger` is refused, because it asks for
+ * another kind of response.
  */
 const InputItem = orIgnored(KnownItem, [
   ...KnownItem.options.flatMap(({ shape }) => [...shape.type._zod.values].map(String)),
@@ -80,7 +80,7 @@ export const Body = z.strictObject({
   ),
   truncation: optional(z.enum(['disabled', 'auto'])),
   store: optional(z.boolean()),
-  // The response repeats these two.
+  // The response repeats this field and the next.
   user: optional(textWithin(0, 512)),
   metadata: optional(JsonSchema),
   ...RunFields,

@@ -21,7 +21,7 @@ const WORK = '/work';
 const ENTRY_POINT = /^\s*([\w.]+)\s*:\s*([\w.]+)/;
 
 export interface LinkedProjects {
-  /** They replace the variables of the same names. */
+  /** These values replace the variables of the same names. */
   readonly variables: Readonly<Record<string, string>>;
   readonly bundles: readonly Bundle[];
 }

@@ -29,7 +29,7 @@ export function localRequirement(line: string, where: string): LocalRequirement 
 
 const MAX_DEPTH = 16;
 const OPTION = /^(--[\w-]+|-\w)[ =]*(.*)$/;
-/** They change how pip works, but not which packages are wanted. */
+/** These options change how pip works, but not which packages are wanted. */
 const IGNORED = ['--pre', '--prefer-binary', '--only-binary', '--no-binary', '--trusted-host', '--use-feature'];
 const SOURCES = ['-i', '--index-url', '--extra-index-url', '-f', '--find-links', '--no-index'];
 const PYPI = /^https:\/\/pypi\.(python\.)?org\/simple\/?$/;

@@ -21,7 +21,7 @@ const MISSPELT_START = /^\s*#\s*\/{3}\s*(script|pyproject)$/i;
 const UV_SOURCES = ['sources', 'index', 'index-url', 'extra-index-url', 'find-links', 'no-index'];
 
 export interface ScriptNeeds {
-  /** As a conda package. */
+  /** The required Python, written as a conda package. */
   readonly python: string | undefined;
   readonly pip: string[];
 }

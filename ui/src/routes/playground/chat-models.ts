@@ -9,7 +9,7 @@ import type { Conversation } from './conversation.ts';
 
 export interface ChatModel {
   readonly name: string;
-  /** Both are unknown to a key that may only call models. */
+  /** This field and the next are unknown to a key that may only call models. */
   readonly mode?: Conversation['mode'];
   readonly defaults?: SamplingDefaults;
   /** What a request for it is waiting for now. */

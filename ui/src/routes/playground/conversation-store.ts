@@ -2,7 +2,7 @@ import type { Storage } from '../../app/storage.ts';
 import { Conversation } from './conversation.ts';
 
 export const MAX_CONVERSATIONS = 50;
-/** Of the JSON of one identity's conversations. Browsers allow about five million characters per origin. */
+/** The maximum length of the JSON of one identity's conversations. Browsers allow about five million characters per origin. */
 export const MAX_STORED_CHARACTERS = 1_000_000;
 
 /** One identity's conversations in the browser's storage. Each call reads the storage again, because other tabs write to it too. */

@@ -8,7 +8,7 @@ export interface FigureColumn {
   readonly title: string;
   readonly value: (row: UsageFigures) => number;
   readonly format: (value: number) => string;
-  /** Phones show two columns: the worth, and these. */
+  /** Phones show two columns: the worth, and the column with this mark. */
   readonly main?: true;
 }
 

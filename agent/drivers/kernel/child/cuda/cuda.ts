@@ -55,7 +55,7 @@ export function enterContext(cu: DriverApi): number {
   const context: Out<Handle | null> = [null];
   check(cu, cu.cuDevicePrimaryCtxSetFlags_v2(device, SCHEDULE_BLOCKING_SYNC), 'KERNEL_UNAVAILABLE', 'cuDevicePrimaryCtxSetFlags');
   const result = cu.cuDevicePrimaryCtxRetain(context, device);
-  // Also if memory is short: nothing of the job has been loaded yet.
+  // Even a lack of memory counts as unavailable here, because nothing of the job has been loaded yet.
   if (result !== RESULT.success) throw new KernelError('KERNEL_UNAVAILABLE', `CUDA cannot use the GPU: ${errorName(cu, result)}`);
   check(
     cu,
