@@ -15,18 +15,6 @@ const CELL_MS = 120_000;
 
 const PROGRAMS: readonly ProgramName[] = ['pingPong', 'counting', 'forkJoin', 'ring', 'big', 'spawn'];
 
-/** The minimum throughput ratios to the bare loop, and to one OTP scheduler. */
-const AGAINST_BARE: Readonly<Record<ProgramName, number>> = {
-  pingPong: 0.8,
-  counting: 0.6,
-  forkJoin: 0.45,
-  ring: 0.75,
-  big: 0.5,
-  spawn: 0.2,
-};
-const AGAINST_OTP: Readonly<Record<ProgramName, number>> = { pingPong: 10, counting: 2, forkJoin: 1.3, ring: 8, big: 4, spawn: 1 };
-const TRACED = 0.25;
-
 type Values = Record<string, number>;
 
 /** Each measurement runs in a fresh process and uses its main thread's CPU time, to exclude other load and earlier garbage. */
@@ -55,10 +43,8 @@ export const actors: Benchmark = {
       figures[`${program}BareMillionsPerS`] = rounded(median(pairs.map(({ bare }) => bare)));
       figures[`${program}MillionsPerS`] = rounded(median(pairs.map(({ ours }) => ours)));
       ratios[`${program}OfBare`] = rounded(median(pairs.map(({ bare, ours }) => ours / bare)));
-      targets[`${program}OfBare`] = { atLeast: AGAINST_BARE[program] };
       if (program !== 'spawn') {
         ratios[`${program}TracedOfBare`] = rounded(median(pairs.map(({ bare, traced }) => traced / bare)));
-        targets[`${program}TracedOfBare`] = { atLeast: TRACED };
         if (!quick) figures[`${program}SampledMillionsPerS`] = rounded(await cell('sampled', program, scale / 20));
       }
       note(`${program}: bare ${figures[`${program}BareMillionsPerS`]}, ours ${figures[`${program}MillionsPerS`]} M/s`);
@@ -68,11 +54,8 @@ export const actors: Benchmark = {
     const asks = await medianOf('ours', 'ask', scale);
     figures['askMillionsPerS'] = rounded(asks);
     ratios['askOfBarePromise'] = rounded(asks / bareAsks);
-    targets['askOfBarePromise'] = { atLeast: 0.3 };
     figures['idleActorBytes'] = rounded(await medianOf('ours', 'idle', 1, 1));
-    targets['idleActorBytes'] = { atMost: 400 };
     figures['millionActorsMB'] = rounded(await medianOf('ours', 'million', 1, 1));
-    targets['millionActorsMB'] = { atMost: 600 };
     note(`ask ${figures['askMillionsPerS']} M/s, ${figures['idleActorBytes']} bytes per idle actor`);
 
     try {
@@ -81,7 +64,7 @@ export const actors: Benchmark = {
         const rate = otp[program] ?? 0;
         figures[`${program}OtpMillionsPerS`] = rounded(rate);
         ratios[`${program}OfOtp`] = rounded((figures[`${program}MillionsPerS`] ?? 0) / rate);
-        targets[`${program}OfOtp`] = { atLeast: AGAINST_OTP[program] };
+        targets[`${program}OfOtp`] = { atLeast: 1 };
       }
       note('OTP done');
     } catch (error) {

@@ -36,11 +36,10 @@ export function deploymentHost(deployments: () => DeploymentsRef): EntityHost {
 }
 
 export function deploymentRoutes(cluster: Pick<Cluster, 'ask'>): DeploymentRoutes {
-  const { Ref, kinds } = DeploymentProtocol;
   return (id) =>
-    new Ref({
+    new DeploymentProtocol.Ref({
       path: `${DEPLOYMENT}/${id}`,
       tell: () => 'closed',
-      ask: (kind, payload, timeoutMs) => cluster.ask(DEPLOYMENT, id, kinds[kind] ?? '', payload, timeoutMs),
+      ask: (message, payload, timeoutMs) => cluster.ask(DEPLOYMENT, id, message, payload, timeoutMs),
     }) as DeploymentRef;
 }

@@ -136,7 +136,7 @@ interface Sender {
 }
 
 function refOf<P extends Protocol>({ kinds: hosts, asks }: EntityDirectory, messages: P, id: string, from: Sender | null): EntityRef<P> {
-  const { name: kind, kinds } = messages;
+  const kind = messages.name;
   const entities = hosts.get(kind);
   if (entities === undefined)
     throw new RangeError(`the system has no entities with the protocol '${kind}': start them with system.entities`);
@@ -145,14 +145,14 @@ function refOf<P extends Protocol>({ kinds: hosts, asks }: EntityDirectory, mess
     path,
     tell(message, payload) {
       from?.told?.add(path);
-      return entities.tell(id, kinds[message] ?? '', payload);
+      return entities.tell(id, message, payload);
     },
     ask(message, payload, timeoutMs) {
       // A deployment refuses an ask after a tell, so local tests must fail in the same way.
-      if (from?.told?.has(path) === true) return Promise.reject(askAfterTell(path, kinds[message] ?? ''));
+      if (from?.told?.has(path) === true) return Promise.reject(askAfterTell(path, message));
       const cycle = from === null ? null : asks.add(from.name, path);
       if (cycle !== null) return Promise.reject(new Refusal('ASK_CYCLE', cycle));
-      const reply = entities.ask(id, kinds[message] ?? '', payload, timeoutMs);
+      const reply = entities.ask(id, message, payload, timeoutMs);
       return from === null ? reply : reply.finally(() => asks.remove(from.name, path));
     },
   });

@@ -1,8 +1,14 @@
 import type { Timer } from './actor.ts';
-import type { Runner, Turn } from './runner.ts';
+import type { Kernel } from './kernel.ts';
+import type { Callback } from './runner.ts';
 import { WheelTimer } from './timer-wheel.ts';
 
-type TimerOwner = Pick<Runner, 'kernel' | 'post'> & { readonly path: string };
+/** The actor that runs a timer's callback. */
+export interface TimerOwner {
+  readonly path: string;
+  readonly kernel: Kernel;
+  post(callback: Callback): void;
+}
 
 interface ActorTimerOptions {
   readonly ms: number;
@@ -12,7 +18,7 @@ interface ActorTimerOptions {
 }
 
 /** A one-shot or repeating callback that runs in an actor's turn. A repeating timer that is still queued is not queued again. */
-export class ActorTimer extends WheelTimer implements Timer, Turn {
+export class ActorTimer extends WheelTimer implements Timer, Callback {
   readonly activity = 'timer';
   readonly #cell: TimerOwner;
   readonly #callback: () => void | Promise<void>;

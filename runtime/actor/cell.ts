@@ -2,46 +2,71 @@ import type { AnyChildSpec, Termination } from './actor.ts';
 import type { Activity } from './crash-report.ts';
 import { type DeadLetterReason, refusalFor } from './dead-letters.ts';
 import { Delay, withinTime } from './delay.ts';
-import { SetAside, StashFull } from './errors.ts';
-import { noExtras, type Extras } from './extras.ts';
-import { NONE } from './hot-state.ts';
+import { Stashed, StashFull } from './errors.ts';
+import { HandlerTable } from './handler-table.ts';
 import { Incarnation, type Cleanup } from './incarnation.ts';
 import type { Kernel } from './kernel.ts';
+import type { Message } from './mailbox.ts';
 import { PendingAsk } from './pending-ask.ts';
 import type { Ending, Phase } from './phase.ts';
 import type { Protocol } from './protocol.ts';
-import { Recorder, type RecordedMessage } from './recorder.ts';
-import { ActorRef } from './ref.ts';
-import { Runner, type Turn } from './runner.ts';
+import type { Recorder } from './recorder.ts';
+import { ActorRef, type Admission } from './ref.ts';
+import { type Callback, Runner, type RunnerOwner } from './runner.ts';
 import { Supervisor, type Verdict } from './supervisor.ts';
+import { tracedCallback } from './traced-callback.ts';
 import type { Watch } from './watch.ts';
 
 const DEFAULT_CAPACITY = 1024;
 const DEFAULT_SHUTDOWN_MS = 5_000;
-/** How long messages are recorded after the actor was examined. */
-const RECORDED_MS = 60_000;
 const BY_ITSELF: Ending = { reason: 'stopped' };
 /** The verdict for an actor whose end needs no decision by a supervisor. */
 const ENDS: Verdict = { outcome: 'stop', restartsInPeriod: 0 };
 
-/** An actor's identity and lifecycle. `Runner` implements its message handling. */
-export class Cell extends Runner {
+/** One actor: its place in the tree and its lifecycle (see `Phase`). It admits messages, and its `Runner` decides when they are handled. */
+export class Cell implements RunnerOwner {
+  readonly kernel: Kernel;
   readonly parent: Cell | null;
-  spec: AnyChildSpec;
   readonly ref: ActorRef;
+  readonly runner: Runner<Cell> = new Runner(this);
+  /** The maximum number of queued messages. */
+  readonly capacity: number;
+  spec: AnyChildSpec;
+  phase: Phase = 'starting';
   /** For the parent's supervisor only: the neighbours in start order. */
   older: Cell | null = null;
   younger: Cell | null = null;
-  phase: Phase = 'starting';
+  restarts = 0;
+  /** The time of the next restart, on the monotonic clock. */
+  restartsAt: number | null = null;
+  lastError: unknown;
+  /** Set while the actor is being examined. */
+  recorder: Recorder | null = null;
+  /** The trace context of the code that spawned the actor. */
+  readonly #spawnTrace: unknown;
+  #generatedName: string | null = null;
   #incarnation: Incarnation | null = null;
-  #extras: Extras<Cell> | null = null;
+  #handlers: HandlerTable | null = null;
+  #supervisor: Supervisor<Cell> | null = null;
+  #watchers: Set<Watch> | null = null;
+  /** The stashed messages, oldest first. */
+  #stash: Message[] | null = null;
+  /** Why the actor ends permanently. Once this is set, it admits no further messages. */
+  #ending: Ending | null = null;
+  /** The end of the incarnation was requested from outside, so an error until then is not a failure. */
+  #isHaltRequested = false;
+  #haltDeadline: Delay | null = null;
+  /** The callers of `halt` and `restart` that wait for the phase to settle. */
+  #waiters: (() => void)[] | null = null;
 
   constructor(kernel: Kernel, parent: Cell | null, spec: AnyChildSpec) {
-    super(kernel);
+    this.kernel = kernel;
     this.parent = parent;
     this.spec = spec;
+    this.capacity = Math.max(spec.mailbox?.capacity ?? spec.actor.mailbox?.capacity ?? DEFAULT_CAPACITY, 1);
     this.ref = new spec.actor.protocol.Ref(this);
-    this.beginNext();
+    this.#spawnTrace = kernel.tracing?.current();
+    this.runner.connect();
   }
 
   /** The cell behind a ref. Only cells create refs. */
@@ -49,7 +74,7 @@ export class Cell extends Runner {
     return ActorRef.targetOf(ref) as Cell;
   }
 
-  /** Called by its supervisor. A child has the class of its parent. */
+  /** Called by its supervisor. */
   createChild(spec: AnyChildSpec): Cell {
     return new Cell(this.kernel, this, spec);
   }
@@ -63,40 +88,26 @@ export class Cell extends Runner {
 
   /** The id, or a name that is generated on first use. */
   private get name(): string {
-    return this.spec.id ?? (this.more.name ??= this.parent?.children.nextName() ?? '');
-  }
-
-  override get capacity(): number {
-    const { spec } = this;
-    return spec.mailbox?.capacity ?? spec.actor.mailbox?.capacity ?? DEFAULT_CAPACITY;
-  }
-
-  get restarts(): number {
-    return this.#extras?.restarts ?? 0;
-  }
-
-  get lastError(): unknown {
-    return this.#extras?.lastError;
+    return this.spec.id ?? (this.#generatedName ??= this.parent?.children.nextName() ?? '');
   }
 
   /** The number of watchers. */
   get watcherCount(): number {
-    return this.#extras?.watchers?.size ?? 0;
+    return this.#watchers?.size ?? 0;
   }
 
   /** How the actor ended, if it has ended permanently. */
   get termination(): Termination | null {
-    return this.phase === 'stopped' ? { path: this.path, ...this.ending } : null;
+    return this.phase === 'stopped' && this.#ending !== null ? { path: this.path, ...this.#ending } : null;
   }
 
   /** The supervisor of its children, created with the first child. */
   get children(): Supervisor<Cell> {
-    return (this.more.supervisor ??= new Supervisor<Cell>(this));
+    return (this.#supervisor ??= new Supervisor<Cell>(this));
   }
 
   get hasChildren(): boolean {
-    const supervisor = this.#extras?.supervisor;
-    return supervisor !== null && supervisor !== undefined && !supervisor.isEmpty;
+    return this.#supervisor?.isEmpty === false;
   }
 
   /** Whether it handles its children's failures, which it does not while it is ending. */
@@ -104,78 +115,55 @@ export class Cell extends Runner {
     return this.phase === 'running' || this.phase === 'starting';
   }
 
-  /** Whether its code is on the stack or has not settled yet. */
-  get isBusy(): boolean {
-    return this.isRunning || (this.isSuspended && (this.phase === 'running' || this.phase === 'starting'));
+  tell(name: string, payload: unknown): Admission {
+    return this.admit(name, payload, null);
   }
 
-  /** The message being handled, if any. */
-  get inHand(): string | undefined {
-    const code = this.codeInHand;
-    return code === NONE ? undefined : this.nameOf(code);
-  }
-
-  /** The message that its last burst handled or is still handling; undefined if the system lane ran last. */
-  get latestMessage(): string | undefined {
-    const { cell, handled } = this.kernel.inLane;
-    if (cell === this && handled === this.handled && !this.isInHand) return undefined;
-    return this.slotCode === NONE ? undefined : this.nameOf(this.slotCode);
-  }
-
-  /** The name of a message by its kind, or by its code in the mailbox. */
-  nameOf(code: number): string {
-    return this.protocol.kinds[code < 0 ? ~code : code] ?? `#${code}`;
-  }
-
-  ask(kind: number, payload: unknown, timeoutMs: number): Promise<unknown> {
+  ask(name: string, payload: unknown, timeoutMs: number): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      if (!Number.isFinite(timeoutMs)) throw new RangeError(`'${this.nameOf(kind)}' to ${this.path}: an ask needs a finite timeoutMs`);
-      const pending = new PendingAsk({ cell: this, kind, payload, timeoutMs }, resolve, reject);
+      if (!Number.isFinite(timeoutMs)) throw new RangeError(`'${name}' to ${this.path}: an ask needs a finite timeoutMs`);
+      const pending = new PendingAsk({ cell: this, name, timeoutMs }, resolve, reject);
       if (timeoutMs <= 0) pending.expire();
-      else if (this.tell(~kind, pending) === 'accepted') this.kernel.wheel.schedule(pending, timeoutMs);
+      else if (this.admit(name, payload, pending) === 'accepted') this.kernel.wheel.schedule(pending, timeoutMs);
     });
   }
 
-  get restartsAt(): number | null {
-    return this.#extras?.restartsAt ?? null;
+  private admit(name: string, payload: unknown, ask: PendingAsk | null): Admission {
+    const message: Message = { name, payload, ask, trace: this.kernel.tracing?.current(), next: null };
+    this.kernel.counts.sent++;
+    if (this.#ending === null && this.runner.mailbox.length < this.capacity) {
+      this.runner.send(message);
+      return 'accepted';
+    }
+    const reason = this.#ending === null ? 'full' : 'closed';
+    this.recordDeadLetter(message, reason);
+    return reason;
   }
 
-  /** Called by its supervisor. */
-  restartsIn(ms: number): void {
-    this.more.restartsAt = this.kernel.host.clock.now() + ms;
+  handle(message: Message): unknown {
+    const { tracing } = this.kernel;
+    this.recorder?.note(message.name);
+    tracing?.enter(message.trace);
+    return tracing?.isRecording === true ? this.handleInSpan(message) : this.#handlers?.call(message);
   }
 
-  stateShownBy(snapshot: () => unknown): void {
-    this.more.snapshot = snapshot;
+  private handleInSpan(message: Message): unknown {
+    const name = { protocol: this.protocol.name, message: message.name, path: this.path };
+    return this.kernel.tracing?.record(message.trace, name, () => this.#handlers?.call(message));
   }
 
-  showState(): unknown {
-    return this.#extras?.snapshot?.();
-  }
-
-  /** Records its messages for a minute from now. */
-  record(): void {
-    const { more } = this;
-    const { wheel, host } = this.kernel;
-    more.forgetRecords?.cancel();
-    more.forgetRecords = new Delay(wheel, RECORDED_MS, () => {
-      this.forgetRecords();
-    });
-    if (more.recorder !== null) return;
-    more.recorder = new Recorder(host.clock);
-    if (this.phase === 'running') this.wrap();
-  }
-
-  get recorded(): readonly RecordedMessage[] {
-    return this.#extras?.recorder?.messages ?? [];
+  /** Runs the callback before this actor's messages. It is dropped if the incarnation ends first. */
+  post(callback: Callback): void {
+    const { tracing } = this.kernel;
+    this.runner.post(tracing === null ? callback : tracedCallback(tracing, callback));
   }
 
   watch(watch: Watch): void {
-    (this.more.watchers ??= new Set()).add(watch);
+    (this.#watchers ??= new Set()).add(watch);
   }
 
   unwatch(watch: Watch): void {
-    this.#extras?.watchers?.delete(watch);
+    this.#watchers?.delete(watch);
   }
 
   /**
@@ -185,11 +173,10 @@ export class Cell extends Runner {
   halt(): Promise<void> {
     if (this.phase === 'failed') this.tearDown();
     if (this.phase === 'running' || this.phase === 'starting') {
-      const more = this.more;
-      more.ordered = true;
-      if (!this.isHalting) this.haltNext();
-      if (this.isBusy && more.deadline === null) {
-        more.deadline = new Delay(this.kernel.wheel, this.shutdownMs, () => {
+      this.#isHaltRequested = true;
+      this.runner.halt();
+      if (this.runner.isBusy) {
+        this.#haltDeadline ??= new Delay(this.kernel.wheel, this.shutdownMs, () => {
           this.abandon();
         });
       }
@@ -199,25 +186,24 @@ export class Cell extends Runner {
 
   /** Stops the actor permanently and refuses further messages. Resolves when it has stopped. */
   stop(ending: Ending): Promise<void> {
-    if (!this.isClosed) this.more.ending = ending;
-    this.close();
-    if (this.phase === 'waiting') this.finish();
+    this.#ending ??= ending;
+    if (this.phase === 'waiting') this.finish(this.#ending);
     return this.halt();
   }
 
   /** Starts the next incarnation of a waiting actor. Resolves when that runs or has failed. */
   restart(): Promise<void> {
-    this.more.restarts++;
-    this.more.restartsAt = null;
+    this.restarts++;
+    this.restartsAt = null;
     this.phase = 'starting';
-    this.beginNext();
+    this.runner.connect();
     return this.untilSettled();
   }
 
   /** Stops normally at the actor's own request, after the current handler. */
   leave(): void {
-    if (this.spec.restart !== 'permanent') this.close();
-    if (!this.isHalting) this.haltNext();
+    if (this.spec.restart !== 'permanent') this.#ending ??= BY_ITSELF;
+    this.runner.halt();
   }
 
   /** Crashes this actor because its children exceeded its restart limit. */
@@ -228,152 +214,111 @@ export class Cell extends Runner {
     } else this.crashed(error, 'supervision');
   }
 
-  protected override get lane(): Turn[] | null {
-    return this.#extras?.lane ?? null;
-  }
-
-  protected override set lane(turns: Turn[] | null) {
-    if (turns !== null || this.#extras !== null) this.more.lane = turns;
-  }
-
-  override get life(): Incarnation | null {
+  /** The current incarnation, unless it has failed or is ending. */
+  get incarnation(): Incarnation | null {
     return this.isSupervising ? this.#incarnation : null;
   }
 
   /** The current incarnation, or the one that is about to start. */
-  get lifeOrNext(): Incarnation | null {
+  get incarnationOrNext(): Incarnation | null {
     if (this.phase === 'starting') this.#incarnation ??= new Incarnation(this);
-    return this.life;
+    return this.incarnation;
   }
 
-  /** Whether this is the current incarnation. An old one does nothing. */
-  isCurrent(incarnation: Incarnation): boolean {
-    return incarnation === this.life;
-  }
-
-  protected override begin(): unknown {
+  begin(): unknown {
     // The spec was made with arguments and a protocol that fit the definition.
     const start = this.spec.actor.start as (context: unknown, args: unknown) => unknown;
     this.#incarnation ??= new Incarnation(this);
+    this.kernel.tracing?.enter(this.#spawnTrace);
     return start(this.#incarnation, this.spec.args);
   }
 
-  protected override began(handlers: unknown): void {
-    this.install(handlers);
-    this.wrap();
+  began(handlers: unknown): void {
+    this.#handlers = new HandlerTable(this.protocol, handlers);
     this.phase = 'running';
-    if (!this.isHalting) this.release();
+    if (!this.runner.isHalting) this.notifyWaiters();
   }
 
-  protected override get protocol(): Protocol {
+  private get protocol(): Protocol {
     return this.spec.actor.protocol;
   }
 
-  /** While the actor is being examined, its handlers are called through the recorder. */
-  private wrap(): void {
-    const recorder = this.#extras?.recorder;
-    if (recorder === null || recorder === undefined) return;
-    this.divert((deliver) => recorder.around(deliver, this.protocol.kinds));
-  }
-
-  private forgetRecords(): void {
-    if (this.#extras === null) return;
-    this.#extras.forgetRecords?.cancel();
-    this.#extras.forgetRecords = null;
-    this.#extras.recorder = null;
-    this.divert(null);
-  }
-
-  /** Extracts the sender's payload from a message body. */
-  protected payloadOf(_kind: number, body: unknown): unknown {
-    return body;
-  }
-
-  protected override halted(): void {
+  halted(): void {
     if (this.isExpected) this.tearDown();
     else this.fail(undefined, 'message');
   }
 
-  protected override crashed(error: unknown, activity: Activity): void {
-    this.more.lastError = error;
+  crashed(error: unknown, activity: Activity): void {
+    this.lastError = error;
     this.fail({ error }, activity);
   }
 
   /** The number of queued messages, including stashed ones. */
   get waiting(): number {
-    return this.depth + (this.#extras?.stash?.length ?? 0);
+    return this.runner.mailbox.length + (this.#stash?.length ?? 0);
   }
 
-  /** Stashes the current message. @throws SetAside, which the handler must not catch */
+  /** Stashes the current message. @throws Stashed, which the handler must not catch */
   stash(): never {
-    if (this.codeInHand === NONE) throw new TypeError(`${this.path}: stash() can be called only in a message handler`);
-    if ((this.#extras?.stash?.length ?? 0) >= this.capacity) throw new StashFull(this.path, this.capacity);
-    throw SetAside.now;
+    if (this.runner.current === null) throw new TypeError(`${this.path}: stash() can be called only in a message handler`);
+    if ((this.#stash?.length ?? 0) >= this.capacity) throw new StashFull(this.path, this.capacity);
+    throw Stashed.now;
   }
 
-  protected override setAside(code: number, body: unknown): void {
-    (this.more.stash ??= []).push({ code, body });
+  stashed(message: Message): void {
+    (this.#stash ??= []).push(message);
   }
 
   /** Puts the stashed messages at the front of the mailbox, in their original order. */
   unstash(): void {
-    const stash = this.#extras?.stash;
-    if (stash === null || stash === undefined) return;
-    this.more.stash = null;
-    for (const { code, body } of stash.toReversed()) this.putBack(code, body);
-  }
-
-  protected override refuse(code: number, body: unknown, reason: 'full' | 'closed'): void {
-    this.kernel.retired.refused++;
-    this.recordDeadLetter(code, body, reason);
+    if (this.#stash === null) return;
+    for (const message of this.#stash.toReversed()) this.runner.mailbox.unshift(message);
+    this.#stash = null;
+    this.runner.schedule();
   }
 
   /** Handles a crash, or (with `undefined`) a permanent actor that stopped itself. An actor that is already stopping just stops. */
   private fail(failure: { readonly error: unknown } | undefined, activity: Activity): void {
-    const code = this.codeInHand;
-    const body = this.slotBody;
+    const message = this.runner.current;
     const linked = failure === undefined ? [] : (this.#incarnation?.linked ?? []);
     const expected = this.isExpected;
-    this.cutOff();
+    this.disconnect();
     this.phase = 'failed';
-    if (code !== NONE) this.recordDeadLetter(code, body, 'crashed', failure?.error);
+    if (message !== null) this.recordDeadLetter(message, 'crashed', failure?.error);
     const supervisor = this.parent?.children;
     const verdict: Verdict = expected || supervisor === undefined ? ENDS : supervisor.judge(this, failure !== undefined);
-    if (failure !== undefined) this.report(failure.error, activity, verdict, code);
-    for (const other of linked) other.takeAlong(this.path, failure?.error);
+    if (failure !== undefined) this.report(failure.error, activity, verdict, message?.name);
+    for (const other of linked) other.linkCrashed(this.path, failure?.error);
     if (expected) this.tearDown();
     else supervisor?.carryOut(this, verdict, failure);
   }
 
   /** Abandons a handler that did not settle within the shutdown timeout. */
   private abandon(): void {
-    const code = this.codeInHand;
-    const body = this.slotBody;
+    const message = this.runner.current;
     this.tearDown();
-    if (code !== NONE) this.recordDeadLetter(code, body, 'abandoned');
+    if (message !== null) this.recordDeadLetter(message, 'abandoned');
   }
 
   private tearDown(): void {
-    if (this.#extras !== null) {
-      this.#extras.deadline?.cancel();
-      this.#extras.deadline = null;
-      this.#extras.ordered = false;
-    }
-    this.cutOff();
+    this.#haltDeadline?.cancel();
+    this.#haltDeadline = null;
+    this.#isHaltRequested = false;
+    this.disconnect();
     this.phase = 'ending';
     const cleanups = this.#incarnation?.cleanups ?? [];
     this.#incarnation = null;
-    if (!this.hasChildren && cleanups.length === 0) this.down();
-    else void this.endRest(cleanups);
+    if (!this.hasChildren && cleanups.length === 0) this.incarnationEnded();
+    else void this.stopChildrenAndCleanUp(cleanups);
   }
 
-  private async endRest(cleanups: readonly Cleanup[]): Promise<void> {
-    await this.#extras?.supervisor?.stopAll();
+  private async stopChildrenAndCleanUp(cleanups: readonly Cleanup[]): Promise<void> {
+    await this.#supervisor?.stopAll();
     if (cleanups.length > 0 && !(await withinTime(this.kernel.wheel, this.shutdownMs, this.cleanUp(cleanups)))) {
       const error = new Error(`the cleanups of ${this.path} did not end within ${this.shutdownMs} ms`);
       this.report(error, 'cleanup', ENDS);
     }
-    this.down();
+    this.incarnationEnded();
   }
 
   private async cleanUp(cleanups: readonly Cleanup[]): Promise<void> {
@@ -387,92 +332,68 @@ export class Cell extends Runner {
   }
 
   /** Called when the incarnation has ended completely. */
-  private down(): void {
-    if (this.#extras !== null) this.#extras.supervisor = null;
+  private incarnationEnded(): void {
+    this.#supervisor = null;
     this.phase = 'waiting';
-    if (this.isClosed) this.finish();
-    else this.release();
+    if (this.#ending === null) this.notifyWaiters();
+    else this.finish(this.#ending);
   }
 
-  private finish(): void {
-    this.forgetRecords();
+  private finish(ending: Ending): void {
+    this.recorder?.end();
     this.phase = 'stopped';
     // Refs outlive the actor, if only in an outgrown table of a Map, and V8 would promote everything that the arguments reach.
     if (this.spec.args !== undefined) this.spec = { ...this.spec, args: undefined };
-    while (this.takeOut()) {
-      const { slotCode, slotBody } = this;
-      this.letGo();
-      this.recordDeadLetter(slotCode, slotBody, 'stopped');
-    }
-    this.kernel.retired.handled += this.handled;
+    const { mailbox, handled } = this.runner;
+    for (let message = mailbox.shift(); message !== null; message = mailbox.shift()) this.recordDeadLetter(message, 'stopped');
+    this.kernel.counts.handledByEnded += handled;
     this.parent?.children.remove(this);
-    const watchers = this.#extras?.watchers;
-    if (watchers !== null && watchers !== undefined) {
-      const termination: Termination = { path: this.path, ...this.ending };
-      for (const watch of watchers) watch.terminated(termination);
-      this.more.watchers = null;
-    }
-    this.release();
-  }
-
-  /** Why the actor ends permanently, once it is closed. */
-  private get ending(): Ending {
-    return this.#extras?.ending ?? BY_ITSELF;
+    if (this.#watchers !== null) for (const watch of this.#watchers) watch.terminated({ path: this.path, ...ending });
+    this.#watchers = null;
+    this.notifyWaiters();
   }
 
   /** Whether this end was requested, so that the supervisor has nothing to decide. */
   private get isExpected(): boolean {
-    return this.isClosed || this.#extras?.ordered === true;
+    return this.#ending !== null || this.#isHaltRequested;
   }
 
-  private cutOff(): void {
+  private disconnect(): void {
     this.#incarnation?.end();
-    if (this.#extras !== null) this.#extras.snapshot = null;
+    this.#handlers = null;
+    this.runner.disconnect();
     // The stashed messages go to the next incarnation, or become dead letters.
     this.unstash();
-    this.disconnect();
   }
 
   private untilSettled(): Promise<void> {
     return new Promise((resolve) => {
-      (this.more.waiters ??= []).push(resolve);
+      (this.#waiters ??= []).push(resolve);
     });
   }
 
-  private release(): void {
-    const waiters = this.#extras?.waiters;
-    if (waiters === null || waiters === undefined) return;
-    this.more.waiters = null;
-    for (const waiter of waiters) waiter();
-  }
-
-  /** Not a `#` name, because V8 calls such getters through its slow runtime path. */
-  private get more(): Extras<Cell> {
-    return (this.#extras ??= noExtras());
+  private notifyWaiters(): void {
+    if (this.#waiters === null) return;
+    for (const waiter of this.#waiters) waiter();
+    this.#waiters = null;
   }
 
   private get shutdownMs(): number {
     return this.spec.shutdownMs ?? DEFAULT_SHUTDOWN_MS;
   }
 
-  private recordDeadLetter(code: number, body: unknown, reason: DeadLetterReason, error?: unknown): void {
-    const name = this.nameOf(code);
-    const letter = { path: this.path, message: name, reason, ...(error === undefined ? {} : { error }) };
-    if (code >= 0) this.kernel.deadLetters.add(letter, this.payloadOf(code, body));
-    else {
-      const pending = body as PendingAsk;
-      pending.reject(refusalFor(reason, this.path, name, error));
-      this.kernel.deadLetters.add(letter, this.payloadOf(~code, pending.payload));
-    }
+  private recordDeadLetter({ name, payload, ask }: Message, reason: DeadLetterReason, error?: unknown): void {
+    ask?.reject(refusalFor(reason, this.path, name, error));
+    this.kernel.deadLetters.add({ path: this.path, message: name, reason, ...(error === undefined ? {} : { error }) }, payload);
   }
 
-  private report(error: unknown, activity: Activity, verdict: Verdict, code = NONE): void {
+  private report(error: unknown, activity: Activity, verdict: Verdict, message?: string): void {
     this.kernel.report({
       path: this.path,
       protocol: this.protocol.name,
       error,
       activity,
-      ...(code === NONE ? {} : { message: this.nameOf(code) }),
+      ...(message === undefined ? {} : { message }),
       ...verdict,
       at: this.kernel.host.clock.wall(),
     });

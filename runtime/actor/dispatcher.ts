@@ -1,14 +1,14 @@
 import type { Host } from './host.ts';
 
 const SLICE_MS = 2;
-/** A bound for a clock that does not advance. At 15 ns per message it is half of a slice. */
+/** A bound for a clock that does not advance. */
 const MESSAGES_PER_SLICE = 65_536;
-/** The clock is read about this often, because one read costs as much as ten small messages. */
+/** The clock is read about this often, because one read costs more than a small message. */
 const STRETCH_MS = 0.05;
 /** The maximum number of messages between two reads of the clock. */
 const MAX_STRETCH = 1_024;
 /** How long an actor may continue a burst that the end of a stretch has interrupted. */
-const TURN_MS = 0.25;
+const BURST_MS = 0.25;
 /** Code that blocks the thread for longer is reported as slow. */
 const SLOW_MS = 50;
 /**
@@ -22,18 +22,14 @@ export interface Runnable {
   /** For the dispatcher only: the next entry of the run queue. */
   nextReady: Runnable | null;
   /**
-   * Handles at most this many messages and returns how many it handled, at least 1. Must not throw. With budget left it may continue with
-   * `Dispatcher.next`, and records the last runnable in `Dispatcher.latest`. If that one's burst is unfinished, it calls
-   * `Dispatcher.interrupted`.
+   * Handles at most this many messages and returns how many it handled, at least 1. Must not throw. If its burst is unfinished, it
+   * calls `Dispatcher.interrupted`.
    */
   run(budget: number): number;
 }
 
 /** Receives timing events while actors run. Must not throw. */
 export interface Timekeeper {
-  /** Called when the dispatcher starts running actors, after it was idle or had yielded. `ended` is called when it stops again. */
-  began(): void;
-  ended(): void;
   /** Called after each yield, before the next burst. */
   resumed(now: number): void;
   /** Called after a slow stretch. `last` had the last burst, but if there were several messages, any of them may have been slow. */
@@ -54,24 +50,14 @@ export interface Timekeeper {
  * slow handler can be named.
  *
  * A burst that the end of a stretch interrupts continues in the next one, for up to 0.25 ms. Otherwise a consumer could handle fewer
- * messages per burst than its producer sends, and its mailbox would grow. A message that has waited that long costs five times as
- * much, because it has left the CPU caches.
+ * messages per burst than its producer sends, and its mailbox would grow.
  */
-export class Dispatcher<Shared = unknown> {
-  /** The number of messages admitted to all mailboxes. One shared counter saves a field per actor on the hot path. */
-  admitted = 0;
-  /**
-   * The state that all runnables share; the system sets it before the first exists. They reach it through the dispatcher, and not the other
-   * way round, because every message needs the dispatcher.
-   */
-  kernel!: Shared;
+export class Dispatcher {
   private readonly host: Host;
   private readonly timekeeper: Timekeeper;
   /** The run queue is an intrusive linked list. */
   private first: Runnable | null = null;
   private last: Runnable | null = null;
-  /** The runnable that had the last burst. */
-  latest: Runnable | null = null;
   /** The runnable whose burst the end of the stretch interrupted, and since when consecutive stretches have ended that way. */
   private unfinished: Runnable | null = null;
   private interruptedSince = 0;
@@ -92,13 +78,8 @@ export class Dispatcher<Shared = unknown> {
     this.timekeeper = timekeeper;
   }
 
-  /** The runnable whose burst is next. */
-  get front(): Runnable | null {
-    return this.first;
-  }
-
-  /** For the running runnable: removes and returns the front of the run queue. */
-  next(): Runnable | null {
+  /** Removes and returns the front of the run queue. */
+  private next(): Runnable | null {
     const runnable = this.first;
     if (runnable === null) return null;
     const next = runnable.nextReady;
@@ -133,14 +114,14 @@ export class Dispatcher<Shared = unknown> {
     const now = this.host.clock.now();
     if (!this.inSlice) this.beginSlice(now);
     if (this.isSpent(now)) this.host.scheduler.yieldThen(this.resumed);
-    else this.work(now);
+    else this.drain(now);
   };
 
   private readonly resumed = (): void => {
     const now = this.host.clock.now();
     this.timekeeper.resumed(now);
     this.beginSlice(now);
-    this.work(now);
+    this.drain(now);
   };
 
   private beginSlice(now: number): void {
@@ -158,33 +139,25 @@ export class Dispatcher<Shared = unknown> {
     return this.messages >= MESSAGES_PER_SLICE || now > this.sliceEnd;
   }
 
-  private work(now: number): void {
+  private drain(now: number): void {
     this.before = now;
     this.interruptedSince = now;
     this.stretch = 1;
-    this.timekeeper.began();
-    this.drain();
-    this.timekeeper.ended();
-  }
-
-  private drain(): void {
     let left = 1;
     for (let runnable = this.next(); runnable !== null; runnable = this.next()) {
-      this.latest = runnable;
       left -= runnable.run(left);
       if (left <= 0 || this.first === null) {
-        left = this.nextStretch(left);
+        left = this.nextStretch(left, runnable);
         if (left === 0) return;
       }
     }
-    this.latest = null;
     this.draining = false;
   }
 
   /** Puts the interrupted runnable at the front of the queue, or at the back if its burst has used up its time. */
   private requeue(now: number): void {
     const { unfinished } = this;
-    if (unfinished !== null && now - this.interruptedSince <= TURN_MS) {
+    if (unfinished !== null && now - this.interruptedSince <= BURST_MS) {
       unfinished.nextReady = this.first;
       this.first = unfinished;
       this.last ??= unfinished;
@@ -196,15 +169,15 @@ export class Dispatcher<Shared = unknown> {
   }
 
   /** Called after a stretch with the unused budget. Returns the length of the next stretch, or 0 to yield to the event loop. */
-  private nextStretch(left: number): number {
+  private nextStretch(left: number, latest: Runnable): number {
     const now = this.host.clock.now();
     const took = now - this.before;
     const ran = this.stretch - left;
     this.messages += ran;
     this.requeue(now);
-    if (took > SLOW_MS && this.latest !== null) {
+    if (took > SLOW_MS) {
       this.suspiciousUntil = now + SUSPICION_MS;
-      this.timekeeper.slow(ran, took, this.latest);
+      this.timekeeper.slow(ran, took, latest);
     }
     if (this.isSpent(now) && this.first !== null) {
       this.host.scheduler.yieldThen(this.resumed);

@@ -76,9 +76,9 @@ export class ActorCrashed extends Refusal {
 }
 
 /** Thrown by `Context.stash` to leave the handler. It must not be caught. */
-export class SetAside extends Error {
-  override readonly name = 'SetAside';
-  static readonly now = new SetAside('the message is being stashed; a handler that catches this error must rethrow it');
+export class Stashed extends Error {
+  override readonly name = 'Stashed';
+  static readonly now = new Stashed('the message is being stashed; a handler that catches this error must rethrow it');
 }
 
 /** The actor stashed more messages than its mailbox holds. */

@@ -3,7 +3,7 @@ import type { Protocol } from './protocol.ts';
 
 /** The message counts of an actor. */
 export interface MessageCounts {
-  readonly handled: number;
+  readonly runner: { readonly handled: number };
   readonly waiting: number;
 }
 
@@ -18,10 +18,10 @@ export class IdleWatch implements Timer {
   #reported = false;
 
   constructor(incarnation: Pick<Context<Protocol>, 'every'>, cell: MessageCounts, ms: number, callback: () => void | Promise<void>) {
-    this.#handled = cell.handled;
+    this.#handled = cell.runner.handled;
     this.#timer = incarnation.every(ms, () => {
-      if (cell.handled !== this.#handled || cell.waiting > 0) {
-        this.#handled = cell.handled;
+      if (cell.runner.handled !== this.#handled || cell.waiting > 0) {
+        this.#handled = cell.runner.handled;
         this.#reported = false;
         return undefined;
       }

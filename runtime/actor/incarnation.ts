@@ -1,29 +1,27 @@
-import { ActorTimer } from './actor-timer.ts';
+import { ActorTimer, type TimerOwner } from './actor-timer.ts';
 import type { AnyChildSpec, ChildSpec, Reply, Settled, Termination, Timer } from './actor.ts';
-import type { Activity } from './crash-report.ts';
 import { ActorClosed, LinkedCrash } from './errors.ts';
 import type { Clock } from './host.ts';
 import { IdleWatch, type MessageCounts } from './idle-watch.ts';
-import { LATER, type PendingAsk } from './pending-ask.ts';
+import { LATER } from './pending-ask.ts';
 import type { Ending } from './phase.ts';
 import type { Protocol } from './protocol.ts';
 import { ActorRef, type AnyRef, type Ref, type RefTarget } from './ref.ts';
-import type { Life, Runner } from './runner.ts';
+import type { Runner } from './runner.ts';
 import { Watch, type Watched } from './watch.ts';
 
 /** The actor of an incarnation, or one that it watches or links to. `Cell` implements and documents the members. */
-interface Actor extends RefTarget, Watched, MessageCounts, Pick<Runner, 'kernel' | 'post'> {
+interface Actor extends RefTarget, Watched, MessageCounts, TimerOwner {
   readonly ref: ActorRef;
   readonly children: { spawn(spec: AnyChildSpec): Actor; get(id: string): Actor | undefined };
-  readonly askInHand: PendingAsk | null;
-  readonly lifeOrNext: Incarnation | null;
+  readonly runner: Runner;
+  readonly incarnation: Incarnation | null;
+  readonly incarnationOrNext: Incarnation | null;
   readonly lastError: unknown;
-  isCurrent(incarnation: Incarnation): boolean;
   stop(ending: Ending): Promise<void>;
   leave(): void;
   stash(): never;
   unstash(): void;
-  stateShownBy(snapshot: () => unknown): void;
 }
 
 /** The resources that are released when an incarnation ends. */
@@ -42,8 +40,9 @@ const NO_CLEANUPS: readonly Cleanup[] = [];
  * One run of an actor, from `start` to the next crash or stop: the `Context` that its code sees, and the resources that end with it. After
  * its end it does nothing, so leftover code of an old incarnation can neither spawn actors nor receive callbacks.
  */
-export class Incarnation implements Life {
-  activity: Activity = 'start';
+export class Incarnation {
+  /** Returns the state that an examination shows. */
+  snapshot: (() => unknown) | null = null;
   readonly #cell: Actor;
   #ties: Ties | null = null;
 
@@ -52,7 +51,7 @@ export class Incarnation implements Life {
   }
 
   private get isLive(): boolean {
-    return this.#cell.isCurrent(this);
+    return this.#cell.incarnation === this;
   }
 
   private get ties(): Ties {
@@ -119,9 +118,9 @@ export class Incarnation implements Life {
   }
 
   answerLater<R>(begin: (reply: Reply<R>) => void): R {
-    const { askInHand } = this.#cell;
-    if (!this.isLive || askInHand === null) throw new TypeError(`${this.path}: only the handler of an ask can answer later`);
-    begin(askInHand);
+    const ask = this.#cell.runner.current?.ask ?? null;
+    if (!this.isLive || ask === null) throw new TypeError(`${this.path}: only the handler of an ask can answer later`);
+    begin(ask);
     // The handler only passes this marker on; the ask recognizes it.
     return LATER as R;
   }
@@ -129,9 +128,9 @@ export class Incarnation implements Life {
   link(ref: AnyRef): () => void {
     if (!this.isLive) return () => undefined;
     const cell = ActorRef.targetOf(ref) as Actor;
-    const other = cell.lifeOrNext;
+    const other = cell.incarnationOrNext;
     if (other === null) {
-      this.takeAlong(cell.path, cell.lastError);
+      this.linkCrashed(cell.path, cell.lastError);
       return () => undefined;
     }
     this.ties.links.add(other);
@@ -147,7 +146,7 @@ export class Incarnation implements Life {
   }
 
   showState(snapshot: () => unknown): void {
-    if (this.isLive) this.#cell.stateShownBy(snapshot);
+    if (this.isLive) this.snapshot = snapshot;
   }
 
   after(ms: number, callback: () => void | Promise<void>): Timer {
@@ -185,6 +184,7 @@ export class Incarnation implements Life {
 
   /** Called by the cell when it has released this incarnation. No callback runs afterwards. */
   end(): void {
+    this.snapshot = null;
     if (this.#ties === null) return;
     for (const timer of this.#ties.timers) timer.cancel();
     for (const watch of this.#ties.watches) watch.end();
@@ -199,7 +199,7 @@ export class Incarnation implements Life {
   }
 
   /** Called by the cell when a linked actor has crashed. This one crashes in its next turn. */
-  takeAlong(path: string, cause: unknown): void {
+  linkCrashed(path: string, cause: unknown): void {
     if (!this.isLive) return;
     this.#cell.post({
       activity: 'link',

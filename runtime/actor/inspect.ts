@@ -2,7 +2,7 @@ import type { Cell } from './cell.ts';
 import type { Phase } from './phase.ts';
 import { Delay } from './delay.ts';
 import { ActorClosed } from './errors.ts';
-import type { RecordedMessage } from './recorder.ts';
+import { type RecordedMessage, Recorder } from './recorder.ts';
 
 /** An actor's externally visible state, and its children in start order. */
 export interface ActorReport {
@@ -23,14 +23,14 @@ export interface ActorReport {
 }
 
 export function inspectActor(cell: Cell): ActorReport {
-  const { inHand, lastError } = cell;
+  const { runner, lastError } = cell;
   return {
     path: cell.path,
     protocol: cell.spec.actor.protocol.name,
-    state: cell.phase === 'running' ? (cell.isBusy ? 'busy' : 'idle') : cell.phase,
-    ...(inHand === undefined ? {} : { inHand }),
+    state: cell.phase === 'running' ? (runner.isBusy ? 'busy' : 'idle') : cell.phase,
+    ...(runner.current === null ? {} : { inHand: runner.current.name }),
     mailbox: { depth: cell.waiting, capacity: cell.capacity },
-    handled: cell.handled,
+    handled: runner.handled,
     restarts: cell.restarts,
     ...(cell.restartsAt === null ? {} : { restartsInMs: Math.max(cell.restartsAt - cell.kernel.host.clock.now(), 0) }),
     ...(lastError === undefined ? {} : { lastError: describeError(lastError) }),
@@ -54,19 +54,21 @@ export function examineActor(cell: Cell, timeoutMs: number): Promise<Examination
       reject(new ActorClosed(cell.path, 'examine'));
       return;
     }
+    cell.recorder ??= new Recorder(cell.kernel, () => (cell.recorder = null));
+    cell.recorder.extend();
+    const { messages } = cell.recorder;
     const late = new Delay(cell.kernel.wheel, timeoutMs, () => {
       if (cell.phase === 'stopped') reject(new ActorClosed(cell.path, 'examine'));
-      else resolve({ report: inspectActor(cell), recent: cell.recorded });
+      else resolve({ report: inspectActor(cell), recent: [...messages] });
     });
-    cell.record();
     cell.post({
       activity: 'inspection',
       run: () => {
         late.cancel();
-        const state = cell.showState();
+        const state = cell.incarnation?.snapshot?.();
         // The actor is busy only with this examination.
         const report: ActorReport = { ...inspectActor(cell), state: 'idle' };
-        resolve({ report, ...(state === undefined ? {} : { state }), recent: cell.recorded });
+        resolve({ report, ...(state === undefined ? {} : { state }), recent: [...messages] });
       },
     });
   });

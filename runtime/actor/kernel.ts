@@ -1,6 +1,6 @@
 import type { CrashReport } from './crash-report.ts';
 import type { DeadLetters } from './dead-letters.ts';
-import type { Dispatcher, Runnable } from './dispatcher.ts';
+import type { Dispatcher } from './dispatcher.ts';
 import type { Host } from './host.ts';
 import type { TimerWheel } from './timer-wheel.ts';
 import type { Tracing } from './tracing.ts';
@@ -8,13 +8,11 @@ import type { Tracing } from './tracing.ts';
 /** What all actors of one system share. */
 export interface Kernel {
   readonly host: Host;
-  readonly dispatcher: Dispatcher<Kernel>;
+  readonly dispatcher: Dispatcher;
   readonly wheel: TimerWheel;
   readonly deadLetters: DeadLetters;
-  /** The number of messages that ended actors had handled, and of messages that no actor admitted. */
-  readonly retired: { handled: number; refused: number };
-  /** The actor whose system lane ran last, and how many messages it had handled by then. */
-  readonly inLane: { cell: Runnable | null; handled: number };
+  /** The number of all tells and asks, and of the messages that were handled by actors which have ended. */
+  readonly counts: { sent: number; handledByEnded: number };
   readonly tracing: Tracing | null;
   report(crash: CrashReport): void;
   /** Called when the root's restart limit is reached, which no supervisor can handle. */

@@ -6,13 +6,12 @@ import { WheelTimer } from './timer-wheel.ts';
 interface Asked {
   readonly path: string;
   readonly kernel: Kernel;
-  nameOf(kind: number): string;
 }
 
 interface Question {
   readonly cell: Asked;
-  readonly kind: number;
-  readonly payload: unknown;
+  /** The name of the message. */
+  readonly name: string;
   readonly timeoutMs: number;
 }
 
@@ -21,20 +20,17 @@ export const LATER = Symbol('answered later');
 
 /** An ask that awaits its reply. It is also the timer of its deadline. The first outcome counts, and later ones are ignored. */
 export class PendingAsk extends WheelTimer {
-  /** The payload, which travels through the mailbox inside the ask. */
-  readonly payload: unknown;
   /** The caller's total timeout. */
   readonly timeoutMs: number;
   readonly #cell: Asked;
-  readonly #kind: number;
+  readonly #name: string;
   readonly #resolve: (value: unknown) => void;
   readonly #reject: (error: unknown) => void;
 
   constructor(asked: Question, resolve: (value: unknown) => void, reject: (error: unknown) => void) {
     super();
-    this.payload = asked.payload;
     this.#cell = asked.cell;
-    this.#kind = asked.kind;
+    this.#name = asked.name;
     this.timeoutMs = asked.timeoutMs;
     this.#resolve = resolve;
     this.#reject = reject;
@@ -52,10 +48,10 @@ export class PendingAsk extends WheelTimer {
   }
 
   override expire(): void {
-    this.#reject(new AskTimeout(this.#cell.path, this.#cell.nameOf(this.#kind), this.timeoutMs));
+    this.#reject(new AskTimeout(this.#cell.path, this.#name, this.timeoutMs));
   }
 
   override abandon(): void {
-    this.#reject(new ActorClosed(this.#cell.path, this.#cell.nameOf(this.#kind)));
+    this.#reject(new ActorClosed(this.#cell.path, this.#name));
   }
 }

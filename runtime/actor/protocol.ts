@@ -1,17 +1,14 @@
 import type { Ask, Declarations, Stream, Tell } from './declarations.ts';
-import { deliveryOf, type Delivery } from './delivery.ts';
 import { refClass, type RefClass } from './ref.ts';
 
 /** All messages that an actor understands. Refs, handlers and the inspector are derived from it. */
 export interface Protocol<D extends Declarations = Declarations> {
   readonly name: string;
   readonly messages: D;
-  /** The messages' names; a message travels as an index into this list. */
+  /** The messages' names. */
   readonly kinds: readonly string[];
   /** Makes the refs of this protocol. */
   readonly Ref: RefClass;
-  /** Delivers its messages to an actor's handlers. */
-  readonly delivery: Delivery;
 }
 
 export type MessagesOf<Pr extends Protocol> = Pr['messages'];
@@ -53,6 +50,5 @@ export function protocol<const D extends Declarations>(name: string, messages: D
     messages,
     kinds: Object.freeze(kinds),
     Ref: refClass(name, messages),
-    delivery: deliveryOf(kinds),
   });
 }

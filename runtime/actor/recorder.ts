@@ -1,5 +1,5 @@
-import type { Deliver } from './delivery.ts';
-import type { Clock } from './host.ts';
+import { Delay } from './delay.ts';
+import type { Kernel } from './kernel.ts';
 
 /** A message that an actor handled while it was being examined. The payload is omitted, because it may be large or secret. */
 export interface RecordedMessage {
@@ -9,32 +9,34 @@ export interface RecordedMessage {
 }
 
 const KEPT = 32;
+const RECORDED_MS = 60_000;
 
 /** The last 32 messages of an actor that is being examined. */
 export class Recorder {
-  readonly #clock: Clock;
-  readonly #ring: RecordedMessage[] = [];
-  #total = 0;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
-
-  private note(message: string): void {
-    this.#ring[this.#total++ % KEPT] = { message, at: this.#clock.wall() };
-  }
-
-  /** Wraps a delivery function so that it records each message first. */
-  around(deliver: Deliver, kinds: readonly string[]): Deliver {
-    return (handlers, kind, payload) => {
-      this.note(kinds[kind] ?? `#${kind}`);
-      return deliver(handlers, kind, payload);
-    };
-  }
-
   /** The oldest first. */
-  get messages(): readonly RecordedMessage[] {
-    const start = this.#total <= KEPT ? 0 : this.#total % KEPT;
-    return [...this.#ring.slice(start), ...this.#ring.slice(0, start)];
+  readonly messages: RecordedMessage[] = [];
+  readonly #kernel: Kernel;
+  readonly #onEnd: () => void;
+  #expiry: Delay | null = null;
+
+  constructor(kernel: Kernel, onEnd: () => void) {
+    this.#kernel = kernel;
+    this.#onEnd = onEnd;
+  }
+
+  note(message: string): void {
+    this.messages.push({ message, at: this.#kernel.host.clock.wall() });
+    if (this.messages.length > KEPT) this.messages.shift();
+  }
+
+  /** Ends the recording a minute from now. */
+  extend(): void {
+    this.#expiry?.cancel();
+    this.#expiry = new Delay(this.#kernel.wheel, RECORDED_MS, this.#onEnd);
+  }
+
+  end(): void {
+    this.#expiry?.cancel();
+    this.#onEnd();
   }
 }

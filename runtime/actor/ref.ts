@@ -25,11 +25,11 @@ export type Ref<Pr extends { readonly messages: Declarations }> = ActorRef & {
 /** A ref of any protocol, for watching and stopping. */
 export type AnyRef = ActorRef;
 
-/** What a ref sends to. `Cell` is the only implementation. */
+/** What a ref sends to: an actor's `Cell`, or an entity. */
 export interface RefTarget {
   readonly path: string;
-  tell(kind: number, payload: unknown): Admission;
-  ask(kind: number, payload: unknown, timeoutMs: number): Promise<unknown>;
+  tell(message: string, payload: unknown): Admission;
+  ask(message: string, payload: unknown, timeoutMs: number): Promise<unknown>;
 }
 
 export type RefClass = new (cell: RefTarget) => ActorRef;
@@ -65,15 +65,15 @@ export class ActorRef {
     return ref.#cell;
   }
 
-  static tellStub(kind: number): (this: ActorRef, payload: unknown) => Admission {
+  static tellStub(message: string): (this: ActorRef, payload: unknown) => Admission {
     return function tell(payload) {
-      return this.#cell.tell(kind, payload);
+      return this.#cell.tell(message, payload);
     };
   }
 
-  static askStub(kind: number): (this: ActorRef, payload: unknown, options: AskOptions) => Promise<unknown> {
+  static askStub(message: string): (this: ActorRef, payload: unknown, options: AskOptions) => Promise<unknown> {
     return function ask(payload, options) {
-      return this.#cell.ask(kind, payload, options.timeoutMs);
+      return this.#cell.ask(message, payload, options.timeoutMs);
     };
   }
 }
@@ -82,9 +82,9 @@ export class ActorRef {
 export function refClass(name: string, messages: Declarations): RefClass {
   const stubs = class extends ActorRef {};
   Object.defineProperty(stubs, 'name', { value: `Ref(${name})` });
-  Object.keys(messages).forEach((message, kind) => {
-    const stub = messages[message]?.kind === 'ask' ? ActorRef.askStub(kind) : ActorRef.tellStub(kind);
+  for (const [message, { kind }] of Object.entries(messages)) {
+    const stub = kind === 'ask' ? ActorRef.askStub(message) : ActorRef.tellStub(message);
     Object.defineProperty(stubs.prototype, message, { value: stub });
-  });
+  }
   return stubs;
 }

@@ -1,5 +1,6 @@
 import type { Cell } from './cell.ts';
 import type { Activity } from './crash-report.ts';
+import type { Runner } from './runner.ts';
 
 /** An actor's code blocked the thread for longer than 50 ms, during which no other actor, socket or timer ran. */
 export interface SlowReport {
@@ -17,15 +18,15 @@ export interface SlowReport {
   readonly message?: string;
 }
 
-export function slowReportOf(last: Cell, among: number, ms: number): SlowReport {
+export function slowReportOf(last: Runner<Cell>, among: number, ms: number): SlowReport {
   if (among > 1) return { ms, among };
-  const message = last.latestMessage;
+  const { owner, activity } = last;
   return {
     ms,
     among,
-    path: last.path,
-    protocol: last.spec.actor.protocol.name,
-    activity: message === undefined ? (last.life?.activity ?? 'cleanup') : 'message',
-    ...(message === undefined ? {} : { message }),
+    path: owner.path,
+    protocol: owner.spec.actor.protocol.name,
+    activity,
+    ...(activity === 'message' ? { message: last.latestMessage } : {}),
   };
 }

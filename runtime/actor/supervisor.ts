@@ -20,13 +20,13 @@ export interface Supervised<Cell> {
   readonly kernel: Kernel;
   readonly phase: Phase;
   readonly isSupervising: boolean;
+  restartsAt: number | null;
   older: Cell | null;
   younger: Cell | null;
   createChild(spec: AnyChildSpec): Cell;
   halt(): Promise<void>;
   stop(ending: Ending): Promise<void>;
   restart(): Promise<void>;
-  restartsIn(ms: number): void;
   escalate(error: unknown): void;
 }
 
@@ -160,7 +160,7 @@ export class Supervisor<Cell extends Supervised<Cell>> {
       else await cell.halt();
     }
     if (plan.cancelled) return;
-    for (const cell of plan.members) if (cell.phase === 'waiting') cell.restartsIn(delayMs);
+    for (const cell of plan.members) if (cell.phase === 'waiting') cell.restartsAt = this.#owner.kernel.host.clock.now() + delayMs;
     await this.#pause(plan, delayMs);
     for (const cell of plan.members) {
       if (plan.cancelled) return;

@@ -9,9 +9,9 @@ import { examineActor, inspectActor, type ActorReport, type Examination } from '
 import type { Kernel } from './kernel.ts';
 import { protocol, type Protocol } from './protocol.ts';
 import type { AnyRef, AskOptions, Ref } from './ref.ts';
+import type { Runner } from './runner.ts';
 import { slowReportOf, type SlowReport } from './slow-report.ts';
 import { TimerWheel } from './timer-wheel.ts';
-import { TracedCell } from './traced-cell.ts';
 import type { Tracing } from './tracing.ts';
 
 export interface SystemOptions {
@@ -94,28 +94,20 @@ export function createSystem(options: SystemOptions): System {
     }));
   const onSlow = guarded(options.onSlow);
   const onGaveUp = guarded(options.onGaveUp);
-  const CellClass = tracing === undefined ? Cell : TracedCell;
   const kernel: Kernel = {
     host,
     wheel,
     dispatcher: new Dispatcher(host, {
-      began: () => {
-        tracing?.began();
-      },
-      ended: () => {
-        tracing?.ended();
-      },
       resumed: (now) => {
         wheel.advance(now);
       },
       slow: (among, ms, last) => {
-        // The run queue contains only cells.
-        onSlow(slowReportOf(last as Cell, among, ms));
+        // The run queue contains only the runners of cells.
+        onSlow(slowReportOf(last as Runner<Cell>, among, ms));
       },
     }),
     deadLetters: new DeadLetters(host.clock, guarded(options.onDeadLetter)),
-    retired: { handled: 0, refused: 0 },
-    inLane: { cell: null, handled: 0 },
+    counts: { sent: 0, handledByEnded: 0 },
     tracing: tracing ?? null,
     report: guarded(options.onCrash),
     giveUp: (error) => {
@@ -124,8 +116,7 @@ export function createSystem(options: SystemOptions): System {
       onGaveUp(error);
     },
   };
-  kernel.dispatcher.kernel = kernel;
-  const root = new CellClass(kernel, null, { id: options.name, actor: ROOT, restart: 'permanent' });
+  const root = new Cell(kernel, null, { id: options.name, actor: ROOT, restart: 'permanent' });
 
   return {
     name: options.name,
@@ -157,18 +148,18 @@ function findCell(root: Cell, path: string): Cell | undefined {
 }
 
 function queuedOf(cell: Cell): number {
-  return cell.waiting + (cell.inHand === undefined ? 0 : 1);
+  return cell.waiting + (cell.runner.current === null ? 0 : 1);
 }
 
 function accountingOf(root: Cell): Accounting {
-  const { dispatcher, retired, deadLetters } = root.kernel;
-  let { handled } = retired;
+  const { counts, deadLetters } = root.kernel;
+  let handled = counts.handledByEnded;
   let queued = 0;
   const pending = root.phase === 'stopped' ? [] : [root];
   for (let cell = pending.pop(); cell !== undefined; cell = pending.pop()) {
-    handled += cell.handled;
+    handled += cell.runner.handled;
     queued += queuedOf(cell);
     if (cell.hasChildren) for (const child of cell.children.all()) pending.push(child);
   }
-  return { sent: dispatcher.admitted + retired.refused, handled, deadLettered: deadLetters.total, queued, lost: 0 };
+  return { sent: counts.sent, handled, deadLettered: deadLetters.total, queued, lost: 0 };
 }

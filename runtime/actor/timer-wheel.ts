@@ -1,5 +1,4 @@
 import type { Cancellable, Host } from './host.ts';
-import { vacant } from './vacant.ts';
 
 const SLOTS = 1024;
 /** `tick & SLOT_BITS` equals `tick % SLOTS`. V8 treats ticks as floating-point numbers, and would call the C library for `%`. */
@@ -35,7 +34,7 @@ export abstract class WheelTimer {
  */
 export class TimerWheel {
   readonly #host: Host;
-  readonly #near = vacant<WheelTimer | null>(SLOTS).fill(null);
+  readonly #near = Array.from({ length: SLOTS }, (): WheelTimer | null => null);
   #far: WheelTimer | null = null;
   #nearCount = 0;
   /** A lower bound of the deadlines in the slots. The slots before it are empty and are skipped. */

@@ -8,13 +8,11 @@ export interface MessageName {
 
 /**
  * Carries a trace from the sender of a message to its handler. Contexts are opaque to the actor runtime; `runtime/observe/tracing.ts` binds
- * them to OpenTelemetry. A system without tracing pays nothing.
+ * them to OpenTelemetry.
  */
 export interface Tracing {
   /** The context of work that belongs to no trace, such as timers. */
   readonly none: unknown;
-  /** The current context while the dispatcher runs actors. Otherwise it is null, and only `current` knows the context. */
-  readonly now: unknown;
   /** Whether messages in the context that was entered last are recorded. */
   readonly isRecording: boolean;
   /** The context of the running code, which is a handler or a caller outside the actors. */
@@ -25,19 +23,5 @@ export interface Tracing {
    */
   enter(context: unknown): void;
   /** Calls the handler of a recorded message in its context, and passes on its result or exception. */
-  record(context: unknown, name: MessageName, handler: (payload: unknown) => unknown, payload: unknown): unknown;
-  /** From this call until `ended`, only actors run. The tracer can then avoid the slow lookup of Node's context. */
-  began(): void;
-  ended(): void;
-}
-
-/** A payload with its sender's context. It wraps every ask, and each message that is queued among messages of another context. */
-export class Traced {
-  readonly payload: unknown;
-  readonly context: unknown;
-
-  constructor(payload: unknown, context: unknown) {
-    this.payload = payload;
-    this.context = context;
-  }
+  record(context: unknown, name: MessageName, handler: () => unknown): unknown;
 }

@@ -26,7 +26,6 @@ export interface OtelTracing extends Tracing {
 /** OpenTelemetry's current context, which Node's async context frames preserve across `await`, and which messages propagate. */
 class FrameContexts implements ContextManager, OtelTracing {
   readonly none = ROOT_CONTEXT;
-  now: Context | null = null;
   isRecording = false;
   readonly #tracer: Tracer;
   readonly #storage = new AsyncLocalStorage<Context>();
@@ -38,7 +37,7 @@ class FrameContexts implements ContextManager, OtelTracing {
   }
 
   active(): Context {
-    return this.now ?? this.#storage.getStore() ?? ROOT_CONTEXT;
+    return this.#storage.getStore() ?? ROOT_CONTEXT;
   }
 
   with<A extends unknown[], F extends (...args: A) => ReturnType<F>>(
@@ -47,12 +46,12 @@ class FrameContexts implements ContextManager, OtelTracing {
     thisArg?: ThisParameterType<F>,
     ...args: A
   ): ReturnType<F> {
-    return this.within(context, () => run.apply(thisArg, args));
+    return this.#storage.run(context, () => run.apply(thisArg, args));
   }
 
   bind<T>(context: Context, target: T): T {
     if (typeof target !== 'function') return target;
-    return ((...args: unknown[]): unknown => this.within(context, () => (target as (...all: unknown[]) => unknown)(...args))) as T;
+    return ((...args: unknown[]): unknown => this.#storage.run(context, () => (target as (...all: unknown[]) => unknown)(...args))) as T;
   }
 
   enable(): this {
@@ -73,11 +72,10 @@ class FrameContexts implements ContextManager, OtelTracing {
     // `carried` always comes from `current`.
     const context = carried as Context;
     if (this.active() !== context) this.#storage.enterWith(context);
-    if (this.now !== null) this.now = context;
     this.judge(context);
   }
 
-  record(carried: unknown, name: MessageName, handler: (payload: unknown) => unknown, payload: unknown): unknown {
+  record(carried: unknown, name: MessageName, handler: () => unknown): unknown {
     const parent = carried as Context;
     const span = this.#tracer.startSpan(
       `${name.protocol}.${name.message}`,
@@ -85,16 +83,7 @@ class FrameContexts implements ContextManager, OtelTracing {
       parent,
     );
     this.enter(trace.setSpan(parent, span));
-    return recorded(span, () => handler(payload));
-  }
-
-  began(): void {
-    this.now = this.active();
-    this.judge(this.now);
-  }
-
-  ended(): void {
-    this.now = null;
+    return recorded(span, handler);
   }
 
   close(): void {
@@ -106,17 +95,6 @@ class FrameContexts implements ContextManager, OtelTracing {
     this.#judged = context;
     // The context's span may have ended, because a handler does not wait for the recipient of its tell.
     this.isRecording = ((trace.getSpanContext(context)?.traceFlags ?? TraceFlags.NONE) & TraceFlags.SAMPLED) !== 0;
-  }
-
-  private within<R>(context: Context, run: () => R): R {
-    const before = this.now;
-    if (before === null) return this.#storage.run(context, run);
-    this.now = context;
-    try {
-      return this.#storage.run(context, run);
-    } finally {
-      this.now = before;
-    }
   }
 }
 

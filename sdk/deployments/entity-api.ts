@@ -33,18 +33,17 @@ function refOf<P extends Protocol>({ kinds, turn }: EntityScope, protocol: P, gi
   const id = checked('the id of an entity', given);
   const { asks, tells } = kinds.get(kind)?.description ?? {};
   if (asks === undefined || tells === undefined) throw new RangeError(`the module exports no actor with the protocol '${kind}'`);
-  function sendOf(index: number, known: readonly string[], payload: unknown) {
-    const message = protocol.kinds[index] ?? '';
+  function sendOf(message: string, known: readonly string[], payload: unknown) {
     if (!known.includes(message)) throw new RangeError(`the exported actor with the protocol '${kind}' has no such message '${message}'`);
     return { kind, id, message, payload: encodePreviewed(payload) };
   }
   return entityRef(protocol, {
     path: `${kind}/${id}`,
-    tell(index, payload) {
-      turn().tell(sendOf(index, tells, payload));
+    tell(message, payload) {
+      turn().tell(sendOf(message, tells, payload));
       return 'accepted';
     },
-    ask: async (index, payload, timeoutMs) => turn().ask(sendOf(index, asks, payload), timeoutMs),
+    ask: async (message, payload, timeoutMs) => turn().ask(sendOf(message, asks, payload), timeoutMs),
   });
 }
 

@@ -15,12 +15,12 @@ export type EntityRef<P extends Protocol> = {
 /** A ref whose stubs take the arguments of a client's, and also need no `this`. */
 export function entityRef<P extends Protocol>(protocol: P, target: RefTarget): Ref<P> & EntityRef<P> {
   const ref = new protocol.Ref(target);
-  for (const [index, name] of protocol.kinds.entries()) {
+  for (const name of protocol.kinds) {
     const value = (payload: unknown, options?: Partial<AskOptions> & { readonly idempotencyKey?: unknown }): unknown => {
       if (options?.idempotencyKey !== undefined)
         throw new TypeError(`only a client can give '${name}' an idempotencyKey: a message between entities gets its key from its turn`);
       const isAsk = protocol.messages[name]?.kind === 'ask';
-      return isAsk ? target.ask(index, payload, options?.timeoutMs ?? DEFAULT_ASK_MS) : target.tell(index, payload);
+      return isAsk ? target.ask(name, payload, options?.timeoutMs ?? DEFAULT_ASK_MS) : target.tell(name, payload);
     };
     Object.defineProperty(ref, name, { value });
   }

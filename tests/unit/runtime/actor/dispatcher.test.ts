@@ -30,7 +30,7 @@ function byHand(): { host: Host; time: { now: number; reads: number }; microtask
   return { host, time, microtasks, goRound: () => yields.splice(0).forEach((run) => run()) };
 }
 
-const UNTIMED: Timekeeper = { began: () => undefined, ended: () => undefined, resumed: () => undefined, slow: () => undefined };
+const UNTIMED: Timekeeper = { resumed: () => undefined, slow: () => undefined };
 
 /** A runnable whose turns report how many messages they handled. */
 function runnable(turn: (max: number) => number | undefined | void): Runnable {

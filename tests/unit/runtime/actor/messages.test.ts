@@ -2,7 +2,9 @@ import { describe, expect, it } from 'vitest';
 
 import { defineActor } from '#runtime/actor/actor.ts';
 import { protocol, tell } from '#runtime/actor/protocol.ts';
+import { createSystem } from '#runtime/actor/system.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
+import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { expectBalance, withSystem } from '#tests/support/actors.ts';
 import { probeActor } from '#tests/support/probe-actor.ts';
 
@@ -109,7 +111,7 @@ describe('a handler', () => {
   });
 });
 
-describe('the system lane', () => {
+describe('a stop or a callback', () => {
   it('goes before the messages: what is queued when the actor stops is not handled', async () => {
     await withSystem(async ({ host, system, deadLetters }) => {
       const log: string[] = [];
@@ -204,7 +206,7 @@ describe('callbacks', () => {
 
 const Flow = protocol('flow', { go: tell<number>(), take: tell<number>() });
 
-describe('a turn', () => {
+describe('a burst', () => {
   it('covers only the messages queued at its start, so a producer that sends to itself does not fill its consumer’s mailbox', async () => {
     await withSystem(async ({ host, system }) => {
       const rounds = 2_000;
@@ -241,16 +243,63 @@ describe('a turn', () => {
   });
 
   it('ends so that other actors get theirs, however much is queued', async () => {
+    const host = virtualHost(1);
+    const log: string[] = [];
+    // Each message takes 10 µs.
+    const clock = { ...host.clock, now: () => host.clock.now() + log.length * 0.01 };
+    const system = createSystem({ name: 'test', host: { ...host, clock } });
+    const [one, two] = ['one', 'two'].map((id) => system.spawn({ id, actor: probeActor({ log }), restart: 'permanent' }));
+    await host.settle();
+    for (let i = 0; i < 500; i++) one?.note('x');
+    for (let i = 0; i < 500; i++) two?.note('x');
+    await host.settle();
+    expect(log.filter((line) => line.endsWith(':x'))).toHaveLength(1_000);
+    expect(log.indexOf('two:x')).toBeLessThan(64);
+    await Promise.all([system.shutdown(), host.advance(1_000)]);
+  });
+
+  it('ends when the actor sends to itself', async () => {
     await withSystem(async ({ host, system }) => {
       const log: string[] = [];
       const [one, two] = ['one', 'two'].map((id) => system.spawn({ id, actor: probeActor({ log }), restart: 'permanent' }));
       await host.settle();
-      log.length = 0;
-      for (let i = 0; i < 500; i++) one?.note('x');
-      for (let i = 0; i < 500; i++) two?.note('x');
+      one?.act(() => void one.note('own'));
+      one?.note('queued');
+      two?.note('x');
       await host.settle();
-      expect(log).toHaveLength(1_000);
-      expect(log.indexOf('two:x')).toBeLessThan(64);
+      expect(log.slice(2)).toEqual(['two:x', 'one:queued', 'one:own']);
+    });
+  });
+
+  it('that was interrupted goes on with the callbacks that arrived meanwhile', async () => {
+    const host = virtualHost(1);
+    const log: string[] = [];
+    const clock = { ...host.clock, now: () => host.clock.now() + (log.includes('slow') ? 0.3 : 0) };
+    const system = createSystem({ name: 'test', host: { ...host, clock } });
+    const one = system.spawn({ id: 'one', actor: probeActor({ log }), restart: 'permanent' });
+    const two = system.spawn({ id: 'two', actor: probeActor({ log }), restart: 'permanent' });
+    let post: (text: string) => void;
+    one.act((context) => void (post = (text) => context.after(0, () => void log.push(text))));
+    await host.settle();
+    post('slow');
+    one.note('x');
+    two.act(() => void post('meanwhile'));
+    await host.settle();
+    expect(log.slice(2)).toEqual(['slow', 'meanwhile', 'one:x']);
+    await Promise.all([system.shutdown(), host.advance(1_000)]);
+  });
+
+  it('handles messages although each callback adds another', async () => {
+    await withSystem(async ({ host, system }) => {
+      const log: string[] = [];
+      const ref = system.spawn({ id: 'a', actor: probeActor({ log }), restart: 'permanent' });
+      ref.act((context) => {
+        const again = () => void (log.push('timer') < 100 && context.after(0, again));
+        context.after(0, again);
+      });
+      ref.note('x');
+      await host.settle();
+      expect(log.slice(0, 5)).toContain('a:x');
     });
   });
 });
