@@ -239,7 +239,8 @@ const IDLE_USE = { maxMiB: 1024, maxPart: 1 / 8 };
 
 /** Whether a job may reserve the whole GPU. */
 export function isIdle({ totalMiB, use }: NodeGpu): boolean {
-  return use.shardsMiB === 0 && use.modelsMiB + use.foreignMiB < Math.min(IDLE_USE.maxMiB, totalMiB * IDLE_USE.maxPart);
+  const maxMiB = totalMiB === 0 ? IDLE_USE.maxMiB : Math.min(IDLE_USE.maxMiB, totalMiB * IDLE_USE.maxPart);
+  return use.shardsMiB === 0 && use.modelsMiB + use.foreignMiB < maxMiB;
 }
 
 /** Whether the GPU is of a kind that the job can use. */
@@ -278,7 +279,8 @@ export function charge(node: FleetNode, demand: Demand, running?: readonly numbe
     best = running?.[n] ?? best;
     const gpu = node.gpus[best];
     if (gpu === undefined) break;
-    taken.push({ index: best, memoryMiB: demand.vramMiB ?? gpu.totalMiB });
+    // Some drivers report no size. A claim of nothing would leave that GPU idle for the next shard.
+    taken.push({ index: best, memoryMiB: demand.vramMiB ?? (gpu.totalMiB || node.memoryMiB) });
   }
   const { cores, diskMiB, inputMiB = 0 } = demand;
   return addClaim(node.ledger, { cores, memoryMiB: reservedOn(node, demand), diskMiB, inputMiB, gpus: taken });

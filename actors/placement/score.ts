@@ -61,7 +61,7 @@ export function score(node: FleetNode, demand: Demand, preferences: Preferences)
  */
 function gpuCost(node: FleetNode, demand: Demand, coresPerGpu: number): number {
   let free = 0;
-  let tightest = Number.POSITIVE_INFINITY;
+  let tightest = 1;
   let taken = 0;
   for (const gpu of node.gpus) {
     // A GPU of unknown size would make the score NaN, and the machine would get no work at all.

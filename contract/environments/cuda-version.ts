@@ -25,6 +25,12 @@ export function cudaOfLock({ conda = [], pip = [] }: Pick<EnvironmentLock, 'cond
   return majors.length === 0 ? undefined : Math.min(...majors);
 }
 
+/** The major version that NVIDIA's base images, and the images built on them, state in their environment variables. */
+export function cudaOfImage(variables: Readonly<Record<string, string>>): number | undefined {
+  const major = /^\d{1,2}(?=\.)/.exec(variables['CUDA_VERSION'] ?? '');
+  return major === null ? undefined : Number(major[0]);
+}
+
 /**
  * Constraints that make a resolver choose releases of packages such as torch that need no newer CUDA than this version. Up to 12, NVIDIA's
  * packages have the major version in their names.

@@ -1,4 +1,5 @@
 import type { BuiltEnvironment } from '#contract/environments/built-environment.ts';
+import { cudaOfImage, cudaOfLock } from '#contract/environments/cuda-version.ts';
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
 import { parseJson } from '#contract/json-value.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
@@ -26,6 +27,12 @@ export function storedArchive(objects: Pick<ObjectReader, 'open'>, { sha256, siz
 export async function storedLock(objects: Pick<ObjectReader, 'open'>, { archive }: BuiltEnvironment): Promise<EnvironmentLock | null> {
   const { lock = '' } = await readManifest(storedArchive(objects, archive));
   return EnvironmentLock.safeParse(parseJson(lock)).data ?? null;
+}
+
+/** The major CUDA version that the environment's image or packages need, if any. */
+export async function storedCuda(objects: Pick<ObjectReader, 'open'>, built: BuiltEnvironment): Promise<number | undefined> {
+  if (built.layout === 'root') return cudaOfImage((await readManifest(storedArchive(objects, built.archive))).variables);
+  return cudaOfLock((await storedLock(objects, built)) ?? {});
 }
 
 /**

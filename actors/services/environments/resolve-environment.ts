@@ -3,7 +3,6 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Services } from '#actors/services.ts';
 import { REPLACED_BUILD } from '#contract/api/environments.ts';
 import type { BuiltEnvironment, EnvironmentPlatform } from '#contract/environments/built-environment.ts';
-import { cudaOfLock } from '#contract/environments/cuda-version.ts';
 import { type BuildOrder, environmentName, type EnvironmentRequest } from '#contract/environments/environment-request.ts';
 import type { EnvironmentForm } from '#contract/environments/job-platforms.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -15,7 +14,7 @@ import type { DeviceRow, JobRow } from '#store/rows.ts';
 
 import { buildJobId, buildSpec, delays, environmentId, isOutdated, platformsOf } from './build-job.ts';
 import { type BuildServices, isRevoked, settleBuild } from './build-result.ts';
-import { storedLock } from './check-environment.ts';
+import { storedCuda } from './check-environment.ts';
 
 /**
  * Turns the `environment` of a queued job into its `builtEnvironment`.
@@ -169,8 +168,7 @@ async function ready(
   build: NonNullable<JobSpec['environmentBuild']>,
   { built, builder }: Found,
 ): Promise<Resolution> {
-  const lock = spec.resources?.gpu === undefined ? null : await storedLock(services.objects, built);
-  const cuda = lock === null ? undefined : cudaOfLock(lock);
+  const cuda = spec.resources?.gpu === undefined ? undefined : await storedCuda(services.objects, built);
   return {
     type: 'ready',
     spec: { ...spec, builtEnvironment: built, environmentBuild: { ...build, ...(builder !== null && { builder }), ...(cuda && { cuda }) } },

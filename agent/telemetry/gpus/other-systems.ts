@@ -33,13 +33,16 @@ export const WINDOWS_QUERY = [
     "ForEach-Object { '{0}|{1}|{2}|{3}' -f $_.MatchingDeviceId, $_.DriverDesc, $_.DriverVersion, $_.'HardwareInformation.qwMemorySize' }",
 ] as const;
 
+/** The registry shows the memory that an APU reserves like a card's. The Vulkan engine, once installed, recognizes APUs of other names. */
+const APU_NAME = /^AMD Radeon(\(TM\))? (\d+[MS] |Vega \d+ )?Graphics$/;
+
 /** Returns only AMD and Intel adapters, because nvidia-smi reports more about NVIDIA's. */
 export function parseWindowsAdapters(text: string): FoundGpu[] {
   return text.split(/\r?\n/).flatMap((line) => {
     const [id = '', name = '', driver = '', size = ''] = line.trim().split('|');
     if (!/^pci\\ven_(1002|8086)&/i.test(id) || name === '') return [];
     const memoryBytes = /^\d+$/.test(size) ? Number(size) : 0;
-    const integrated = memoryBytes < 1024 * MIB;
+    const integrated = memoryBytes < 1024 * MIB || APU_NAME.test(name);
     const own = integrated ? 0 : memoryBytes;
     return [{ name, backend: 'vulkan', memoryBytes: own, integrated, driver: driver === '' ? null : driver, uuid: null, pci: null }];
   });

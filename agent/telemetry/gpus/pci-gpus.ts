@@ -39,7 +39,7 @@ export async function findPciGpus(root: string): Promise<PciGpus> {
     const memoryBytes = await ownMemory(folder);
     // The xe driver does not report the size, and neither does a device without a driver.
     const isSizeUnknown = memoryBytes === 0 && !ROOT_BUS.test(pci);
-    const integrated = memoryBytes < INTEGRATED_BYTES && !isSizeUnknown;
+    const integrated = (memoryBytes < INTEGRATED_BYTES && !isSizeUnknown) || (await isAmdApu(folder));
     gpus.push({
       name: `${maker} ${(await productName(root, vendor, product)) ?? `GPU ${vendor}:${product}`}`,
       backend: 'vulkan',
@@ -66,6 +66,12 @@ export async function readPciGpu(root: string, pci: string): Promise<GpuReading>
   // In microwatts. amdgpu has one file or the other, depending on the GPU.
   const micro = (await sensor('power1_average')) ?? (await sensor('power1_input'));
   return { usedBytes: used, celsius: milli === null ? null : milli / 1_000, ...(micro !== null && { watts: Math.round(micro / 1e6) }) };
+}
+
+/** amdgpu has a sensor for the northbridge's voltage only on an APU, however much memory the firmware reserves for it. */
+async function isAmdApu(folder: string): Promise<boolean> {
+  const [sensors = ''] = await readdir(path.join(folder, 'hwmon')).catch(() => []);
+  return (await textOf(path.join(folder, 'hwmon', sensors), 'in1_label')) === 'vddnb';
 }
 
 /** The check includes the device rules of the agent's cgroup. */

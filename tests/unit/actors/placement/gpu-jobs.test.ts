@@ -5,7 +5,7 @@ import { charge } from '#actors/placement/fleet-node.ts';
 import { roomBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
 import type { AttemptSpec, Gpu } from '#contract/agent/agent-link.ts';
 import { gpuTraitsOf } from '#contract/agent/gpu-choice.ts';
-import { cudaOfLock } from '#contract/environments/cuda-version.ts';
+import { cudaOfImage, cudaOfLock } from '#contract/environments/cuda-version.ts';
 import { ownSandboxBar } from '#contract/pools/own-sandbox.ts';
 import { UNPOOLED } from '#contract/pools/pool-rules.ts';
 
@@ -60,6 +60,17 @@ describe('a job that reserves a whole GPU', () => {
     expect([1, 600, 1024].map(blockAt)).toEqual([null, null, 'vram']);
   });
 
+  it('gets a card whose driver reports no size, and has it alone', () => {
+    const machine = { ...node('a', { gpus: [{ ...RADEON, memoryBytes: 0 }] }), freeSlots: 2 };
+    expect(roomBlock(machine, whole.demand)).toBeNull();
+    const state = stateOf();
+    state.openJob(whole);
+    state.addNode(machine, []);
+    const shards = [candidate('j')];
+    expect(leasesOf(shards, state.place(shards, { at: 0, random: () => 0, limit: 10 }))).toHaveLength(1);
+    expect(roomBlock(machine, whole.demand)).toBe('vram');
+  });
+
   it('is not granted the GPU of an attempt from an earlier session, and its command names its own', () => {
     const state = stateOf();
     state.openJob(whole);
@@ -101,6 +112,11 @@ describe('the GPU of a command', () => {
   it('must be NVIDIA’s also for wheels that need no separate CUDA runtime', () => {
     const lines = ['cupy-cuda12x==13.3.0', 'torch==2.1.0+cu118', 'torch==2.5.0+rocm6.2'];
     expect(lines.map((line) => cudaOfLock({ pip: [line] }))).toEqual([12, 11, undefined]);
+  });
+
+  it('must be NVIDIA’s for an image that is built on NVIDIA’s', () => {
+    const images = [{ CUDA_VERSION: '12.4.1' }, { CUDA_VERSION: '' }, { ROCM_VERSION: '6.2' }];
+    expect(images.map(cudaOfImage)).toEqual([12, undefined, undefined]);
   });
 
   it('is not one of an agent of version 0.2.0 in the grade "own"', () => {

@@ -162,6 +162,15 @@ describe('other GPUs', () => {
     expect((await findGpus({ platform: 'linux', root })).gpus).toMatchObject([{ integrated: false, isSizeUnknown: true }]);
   });
 
+  it('do not count as cards when the firmware reserves gigabytes for an APU', async () => {
+    const apu = { class: '0x030000', vendor: '0x1002', mem_info_vram_total: String(4 * GIB), 'hwmon/hwmon3/in1_label': 'vddnb' };
+    const root = await machine({ files: pci('0000:c1:00.0', apu) });
+    expect((await findGpus({ platform: 'linux', root })).gpus).toMatchObject([{ integrated: true, memoryBytes: 0 }]);
+    const names = ['AMD Radeon(TM) Graphics', 'AMD Radeon 780M Graphics', 'AMD Radeon RX 6600M'];
+    const adapters = parseWindowsAdapters(names.map((name) => `PCI\\VEN_1002&DEV_15BF|${name}|1|${4 * GIB}`).join('\n'));
+    expect(adapters.map(({ integrated }) => integrated)).toEqual([true, true, false]);
+  });
+
   it('are listed by macOS and Windows', () => {
     expect(parseMacDisplays(MAC_M4)).toMatchObject([{ name: 'Apple M4 Pro', backend: 'metal', memoryBytes: 0, integrated: false }]);
     expect(() => parseMacDisplays('{"SPDisplays')).toThrow();
