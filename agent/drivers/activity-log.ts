@@ -3,7 +3,7 @@ import type { Log } from '#runtime/observe/log.ts';
 
 import type { JobRunner } from './driver.ts';
 
-const TELL_EVERY_MS = 60_000;
+const LOG_INTERVAL_MS = 60_000;
 
 /** Logs at most once a minute that the machine is computing, because there may be many attempts per second. */
 export function logActivity(runner: JobRunner, { clock, log }: { clock: Pick<Clock, 'now'>; log: Log }): JobRunner {
@@ -12,7 +12,7 @@ export function logActivity(runner: JobRunner, { clock, log }: { clock: Pick<Clo
   return {
     async run(request) {
       const now = clock.now();
-      if (now - loggedAt >= TELL_EVERY_MS) {
+      if (now - loggedAt >= LOG_INTERVAL_MS) {
         log.info({ finished }, 'computing for the grid');
         loggedAt = now;
         finished = 0;

@@ -36,7 +36,7 @@ export function parseLine<T>(schema: z.ZodType<T>, line: string): T | null {
   return schema.safeParse(parseJson(line)).data ?? null;
 }
 
-/** The facts that belong to `verdictOfExit`. */
+/** The exceeded limit or the signal that ended a process without a verdict, as fields of the shard's failure. */
 export function factsOfExit({ because, limit, signal }: ConfinedExit, limits: Limits): Partial<ShardFailure> {
   if (limit !== undefined) return exceeded(limit, limits[limit]);
   return because === undefined && signal !== null ? { cause: 'signal', signal } : {};

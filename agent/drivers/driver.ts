@@ -29,12 +29,12 @@ export interface Driver {
   fingerprint(): Promise<Fingerprint>;
   /**
    * Runs one attempt. The output is either complete or absent: an exceeded limit, a trap, a non-zero exit code and a crash are all
-   * failures. Never rejects. When the promise resolves, no process of the attempt is left, except a worker in its seat.
+   * failures. Never rejects. When the promise resolves, no process of the attempt is left, except a worker kept in a `WorkerSeat`.
    */
   run(request: PreparedAttempt): Promise<DriverResult>;
-  /** Ends what the driver keeps warm between attempts. An attempt that is still running leaves nothing warm afterwards. Never rejects. */
+  /** Ends the idle ("warm") sandboxes and runners that the driver keeps for reuse, and keeps none from now on. Never rejects. */
   close?(): Promise<void>;
-  /** Ends what is warm now, with the files and the memory of its jobs. Later attempts may leave something warm again. */
+  /** Ends the sandboxes and runners that are idle now, and so removes their jobs' data. Those of later attempts may be kept again. */
   cool?(): Promise<void>;
 }
 
@@ -67,7 +67,7 @@ export interface DriverContext extends DriverSetup {
   readonly settingsFolder?: string | undefined;
   /** Lists the folders that the machine's owner exposes. */
   readonly listSoftware?: (() => Promise<TreeOptions['software']>) | undefined;
-  /** Told why large inputs are copied on a system that could have overlays. */
+  /** Receives the reason why overlay mounts fail on this machine, so that large inputs are copied instead. */
   readonly onCopying?: ((problem: string) => void) | undefined;
   /** Whether a command that has written this much must end, so that the machine keeps to its disk limit. */
   readonly isOverDiskLimit?: ((writtenBytes: number) => boolean) | undefined;
@@ -80,7 +80,7 @@ export interface JobRunner {
 
 /** One attempt. All paths are absolute; the caller owns the files. */
 export interface PreparedAttempt {
-  /** Limits the bandwidth of its connections. */
+  /** Limits the bandwidth of the attempt's network connections. */
   readonly bulk?: BulkWork | undefined;
   readonly buildCache?: BuildCache | undefined;
   /** The id of the job. A driver may keep a sandbox or a runner warm for further attempts of the same job, and for no other job. */
@@ -144,7 +144,7 @@ export interface PreparedProcess {
   /** Builds this environment instead of running a command. The output is its archive. */
   readonly build?: BuildOrder | undefined;
   readonly sharedFolders?: TreeOptions['sharedFolders'];
-  /** The command is a persistent worker. It gets the layers of the attempt's own as `files`. */
+  /** The command is a persistent worker. Its request lists the files of the attempt's own layers (`Layer.isOwn`) as `files`. */
   readonly worker?: PreparedWorker | undefined;
   readonly session?: PreparedSession | undefined;
   /** Values that are masked in the log, in the standard output of a command and in the reason for a failure. */
@@ -171,14 +171,15 @@ export interface PreparedProcess {
   /** Receives what the user should know if the attempt succeeds. Left out: the driver does not look for uncollected files. */
   readonly warn?: ((warning: ShardWarning) => void) | undefined;
   /**
-   * Receives the masked record of an attempt that ran to its end, unless the machine cannot watch. Left out: the command is not watched.
+   * Receives the record of the files and programs that a finished command used, with secrets masked, if the machine can trace them. Left
+   * out: the command is not traced.
    */
   readonly record?: ((record: WatchRecord) => void) | undefined;
   /** The result is compared with those of other machines, so even `sched_getaffinity` must report the job's cores. */
   readonly exactCores?: boolean | undefined;
   /**
-   * In a local run: gets the sandbox with its files, variables and network, and no polled limits, before the outputs of a successful
-   * program are collected, and after any failure. Never rejects.
+   * Opens the user's shell in a local run, with the sandbox's files, variables and network, but without the limits that the agent polls.
+   * The driver calls it before it collects the outputs of a successful program, and after any failure. Never rejects.
    */
   readonly shell?: ((sandbox: Pick<ProcessTree, 'enter'>, hasFailed: boolean) => Promise<void>) | undefined;
 }
@@ -236,7 +237,7 @@ export interface Layer {
   readonly folder: string;
   /** What the folder contains, sorted by path. */
   readonly entries: readonly Entry[];
-  /** The driver sets times through this, so that they do not count as damage. */
+  /** Detects damage to the folder's files. The driver sets file times through it, so that they do not count as damage. */
   readonly snapshot?: FileSnapshot;
   /** The layer belongs to this attempt alone. Other layers are the same for all attempts of the job. */
   readonly isOwn: boolean;

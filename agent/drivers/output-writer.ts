@@ -9,7 +9,7 @@ import type { PreparedAttempt } from './driver.ts';
 export class OutputWriter {
   readonly #path: string;
   readonly #failed: (error: Error) => void;
-  /** Null once the output belongs in the file. */
+  /** The output so far while it stays in memory; null once it goes to the file. */
   #kept: Buffer | null;
   #file: WriteStream | undefined;
   #drained: PromiseWithResolvers<void> | undefined;

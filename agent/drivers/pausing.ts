@@ -20,8 +20,8 @@ export interface Pausing extends RunningProcess {
  * Suspends and resumes a child process, the group that it leads, and its time limit. A suspended process cannot notice that its agent has
  * died, so a shell guards it meanwhile. Windows needs no guard, because there the agent's children end with it.
  */
-export function pausing(host: DriverHost, child: ChildProcess, limitMs: number, passed: () => void): Pausing {
-  const time = createTimeLimit(host, limitMs, passed);
+export function pausing(host: DriverHost, child: ChildProcess, limitMs: number, onTimeout: () => void): Pausing {
+  const time = createTimeLimit(host, limitMs, onTimeout);
   time.run();
   let guard: ChildProcess | null = null;
   let thaw: (() => void) | null = null;

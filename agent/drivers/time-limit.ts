@@ -2,6 +2,7 @@ import type { Cancellable } from '#runtime/actor/host.ts';
 
 import type { DriverHost } from './driver.ts';
 
+/** Time is added up in slices of at most this length, so that a sleep of the machine shows as one overlong slice. */
 const SLICE_MS = 10_000;
 /** The monotonic clocks of macOS and Windows run on while the machine sleeps, so a slice that took this long is not counted. */
 const ASLEEP_MS = 60_000;
@@ -13,7 +14,7 @@ export interface TimeLimit {
   seconds(): number;
 }
 
-export function createTimeLimit({ clock, scheduler }: DriverHost, limitMs: number, passed: () => void): TimeLimit {
+export function createTimeLimit({ clock, scheduler }: DriverHost, limitMs: number, onTimeout: () => void): TimeLimit {
   let ranMs = 0;
   let running: { readonly since: number; readonly timer: Cancellable } | null = null;
 
@@ -25,7 +26,7 @@ export function createTimeLimit({ clock, scheduler }: DriverHost, limitMs: numbe
   function startSlice(): void {
     ranMs = elapsedMs();
     const timer = scheduler.after(Math.min(SLICE_MS, Math.max(0, Math.ceil(limitMs - ranMs))), () =>
-      elapsedMs() < limitMs ? startSlice() : passed(),
+      elapsedMs() < limitMs ? startSlice() : onTimeout(),
     );
     running = { since: clock.now(), timer };
   }

@@ -9,7 +9,7 @@ import { IS_CLONE } from '#runtime/programs/locations.js';
 
 import { type EngineName, ENGINES, installCommand, isEngineInstalled } from './engines.ts';
 
-/** The most that each takes on disk. `cpu`, `libstdcxx` and `webgpu` count as parts of the agent. */
+/** The most disk space that each engine takes. `cpu`, `libstdcxx` and `webgpu` count as parts of the agent. */
 const DISK_MIB: Readonly<Partial<Record<EngineName, number>>> = {
   cuda: 560,
   vulkan: 100,
@@ -22,7 +22,7 @@ const DISK_MIB: Readonly<Partial<Record<EngineName, number>>> = {
 };
 const bytesOf = (engine: EngineName): number => (DISK_MIB[engine] ?? 0) * MIB;
 const POLL_MS = 500;
-/** Otherwise each load would wait for the same failure. */
+/** A failed installation is not repeated for this long. Otherwise each load of a model would wait for the same failure. */
 const RETRY_MS = 300_000;
 /** Each load retries the installation of these engines, because it cannot succeed without them. */
 const WITHOUT_FALLBACK: readonly EngineName[] = ['cpu', 'libstdcxx', 'onnx'];
@@ -30,7 +30,7 @@ const WITHOUT_FALLBACK: readonly EngineName[] = ['cpu', 'libstdcxx', 'onnx'];
 interface InstallsArgs {
   readonly bulk: BulkWork;
   readonly caches: Pick<Caches, 'admit' | 'engineBytes'>;
-  /** As for `installEngine`. */
+  /** The agent's state folder, which names the coordinator that is asked for the packages. */
   readonly stateFolder: string | undefined;
   readonly log: Log;
 }
@@ -46,7 +46,7 @@ interface Install {
 /** Says that an installation waits for the machine's user. */
 export const WHEN_IDLE = 'is installed when the machine is idle';
 
-/** A load that waits for an engine. */
+/** A load of a model that waits for an engine to be installed. */
 export interface Waiter {
   readonly signal: AbortSignal;
   readonly onProgress?: (text: string) => void;
@@ -59,7 +59,7 @@ export class EngineInstalls {
 
   constructor(args: InstallsArgs) {
     this.#args = args;
-    // All agents of a clone share its engines.
+    // Agents that run from a Git clone share its engines, so these do not count as one agent's disk use.
     if (!IS_CLONE) for (const engine of ENGINES.filter(isEngineInstalled)) args.caches.engineBytes += bytesOf(engine);
   }
 

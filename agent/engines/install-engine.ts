@@ -28,12 +28,12 @@ export interface InstallOptions extends Paced {
   readonly onReceived?: (bytes: number) => void;
 }
 
-const NPM_MS = 30 * 60_000;
-const TRIAL_MS = 120_000;
-/** A draft of this age was left by a process that was killed. */
+const NPM_TIMEOUT_MS = 30 * 60_000;
+const TRIAL_TIMEOUT_MS = 120_000;
+/** An engine is assembled in a staging folder. One of this age was left by a process that was killed. */
 const STALE_MS = 24 * 3_600_000;
 const MAX_PARALLEL_DOWNLOADS = 4;
-const DRAFT = '.installing-';
+const STAGING_PREFIX = '.installing-';
 /** Never loaded: source maps, the binaries of other platforms, and node-llama-cpp's ARM binaries, whose packages also declare x64. */
 const UNUSED = [
   '**/*.{js,ts}.map',
@@ -74,29 +74,29 @@ async function installBuild(engine: EngineName, build: PinnedBuild | undefined, 
   const target = engineFiles(engine, options.release);
   const packages = build?.archives ?? (await lockedPackages(pins, { os: process.platform, cpu: process.arch }));
   if (packages.length === 0) return;
-  const draft = await newDraft(path.dirname(target));
-  const files = path.join(draft, path.basename(target));
+  const staging = await newStagingFolder(path.dirname(target));
+  const files = path.join(staging, path.basename(target));
   try {
-    if (build === undefined && options.stateFolder === undefined) await runNpm(path.dirname(pins), draft, options);
+    if (build === undefined && options.stateFolder === undefined) await runNpm(path.dirname(pins), staging, options);
     else await fetchPackages(packages, files, options);
     for (const pattern of UNUSED) for await (const name of glob(pattern, { cwd: files })) await rm(path.join(files, name), RECURSIVELY);
     for (const [name, to] of Object.entries(build?.links ?? {})) await symlink(to, path.join(files, name));
     // A build may need a newer system than this one.
     if (engine.startsWith('llama-server'))
-      await promisify(execFile)(path.join(files, SERVER_PROGRAM), ['--version'], { timeout: TRIAL_MS, windowsHide: true });
+      await promisify(execFile)(path.join(files, SERVER_PROGRAM), ['--version'], { timeout: TRIAL_TIMEOUT_MS, windowsHide: true });
     await rename(files, target);
   } finally {
-    await rm(draft, RECURSIVELY);
+    await rm(staging, RECURSIVELY);
   }
 }
 
-async function newDraft(folder: string): Promise<string> {
+async function newStagingFolder(folder: string): Promise<string> {
   await mkdir(folder, { recursive: true });
-  for (const name of (await readdir(folder)).filter((each) => each.startsWith(DRAFT))) {
+  for (const name of (await readdir(folder)).filter((each) => each.startsWith(STAGING_PREFIX))) {
     const stats = await stat(path.join(folder, name)).catch(() => null);
     if (stats !== null && realHost().clock.wall() - stats.mtimeMs > STALE_MS) await rm(path.join(folder, name), RECURSIVELY);
   }
-  return mkdtemp(path.join(folder, DRAFT));
+  return mkdtemp(path.join(folder, STAGING_PREFIX));
 }
 
 /** npm cannot be slowed down, so it is ended when it has to wait. Its cache keeps the finished packages. */
@@ -105,7 +105,7 @@ async function runNpm(manifests: string, cwd: string, paced: Paced): Promise<voi
     throw new Error('npm was not used, because it cannot keep to this machine’s --bandwidth');
   for (const file of ['package.json', 'package-lock.json']) await copyFile(path.join(manifests, file), path.join(cwd, file));
   const shell = process.platform === 'win32';
-  const options = { cwd, shell, timeout: NPM_MS, windowsHide: true };
+  const options = { cwd, shell, timeout: NPM_TIMEOUT_MS, windowsHide: true };
   const runs = interruptible(paced, 'download', async function* (signal) {
     yield await promisify(execFile)(shell ? 'npm.cmd' : 'npm', NPM_CI, { ...options, signal });
   });

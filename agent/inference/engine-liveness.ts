@@ -7,30 +7,30 @@ import { createWatchdog, type Watchdog } from './watchdog.ts';
 /** Detects an engine that makes no progress while it has work (`onHung`), and a process that sends nothing at all (`onFrozen`). */
 export class EngineLiveness {
   readonly #progress: Watchdog;
-  readonly #pulse: Watchdog;
-  /** Generations that the host has not confirmed yet. */
+  readonly #heartbeat: Watchdog;
+  /** Generations that the inference host, which is the engine's process, has not confirmed yet. */
   readonly #unconfirmed = new Set<string>();
   #computes = false;
 
   constructor(host: Host, limits: HostLimits, { onHung, onFrozen }: { onHung: () => void; onFrozen: () => void }) {
     this.#progress = createWatchdog(host, limits.silenceMs, onHung);
-    this.#pulse = createWatchdog(host, limits.frozenMs, onFrozen);
+    this.#heartbeat = createWatchdog(host, limits.frozenMs, onFrozen);
   }
 
-  /** Call it before the request is sent, and `arm` afterwards. */
+  /** Records that a generation awaits its confirmation. Call this before the request is sent, and `arm` afterwards. */
   expect(generation: string): void {
     this.#unconfirmed.add(generation);
   }
 
   heard(message: FromHost): void {
-    if (message.type === 'alive') return this.#pulse.feed();
-    if (isOfEngine(message)) {
+    if (message.type === 'alive') return this.#heartbeat.feed();
+    if (showsProgress(message)) {
       this.#progress.feed();
-      this.#pulse.feed();
+      this.#heartbeat.feed();
     }
     if (message.type === 'accepted' || message.type === 'ended') this.#unconfirmed.delete(message.id);
     // The command is confirmed, so heartbeats are expected only while the engine computes.
-    if (message.type === 'accepted' && !this.#computes) this.#pulse.disarm();
+    if (message.type === 'accepted' && !this.#computes) this.#heartbeat.disarm();
     if (message.type !== 'tick') return;
     this.#computes = message.evaluating > 0;
     if (this.#computes) this.arm();
@@ -39,16 +39,16 @@ export class EngineLiveness {
 
   arm(): void {
     this.#progress.arm();
-    this.#pulse.arm();
+    this.#heartbeat.arm();
   }
 
   rest(): void {
     this.#progress.disarm();
-    this.#pulse.disarm();
+    this.#heartbeat.disarm();
   }
 }
 
 /** Whether a message shows that the engine makes progress. A host with a hung engine still confirms and cancels generations. */
-function isOfEngine(message: FromHost): boolean {
+function showsProgress(message: FromHost): boolean {
   return message.type === 'tick' ? message.computes : message.type !== 'accepted' && message.type !== 'ended';
 }

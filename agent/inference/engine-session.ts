@@ -39,7 +39,7 @@ export class EngineSession {
   readonly #timers = new Set<Cancellable>();
   #phase: Phase = 'loading';
   /** Why the agent killed the process. If this is undefined, the exit itself gives the reason. */
-  #verdict: { code: GenerationFailure; reason: string; crashed?: boolean } | undefined;
+  #killCause: { code: GenerationFailure; reason: string; crashed?: boolean } | undefined;
   /** The process was told to unload, or was killed while loading. */
   #finishing = false;
   /** What the engine writes from now on may quote a request, and is not logged. */
@@ -52,7 +52,7 @@ export class EngineSession {
     const { options, limits } = parts;
     this.#parts = parts;
     this.#liveness = new EngineLiveness(options.host, limits, {
-      // An upstream is silent for reasons of its own too, such as loading a model.
+      // Only a local process counts as crashed. An upstream may be silent for other reasons, such as loading a model.
       onHung: () => this.terminate('HOST_SILENT', `the engine was unresponsive for ${limits.silenceMs} ms`, this.pid !== undefined),
       onFrozen: () => this.terminate('HOST_SILENT', `its process was frozen for ${limits.frozenMs} ms`),
     });
@@ -79,7 +79,7 @@ export class EngineSession {
 
   /** Why the agent killed the process, if it did. */
   get killedFor(): string | undefined {
-    return this.#verdict?.reason;
+    return this.#killCause?.reason;
   }
 
   /** Resolves when the process has exited. */
@@ -133,7 +133,7 @@ export class EngineSession {
     const { running, limits } = this.#parts;
     if (this.#phase === 'loading') {
       this.#finishing = true;
-      this.#verdict ??= { code: 'UNLOADED', reason: 'it was unloaded meanwhile' };
+      this.#killCause ??= { code: 'UNLOADED', reason: 'it was unloaded meanwhile' };
       this.#process.kill(); // a partly loaded model cannot be unloaded
     } else if (running.size === 0) this.#finish();
     else if (this.#phase === 'ready') this.#after(limits.drainMs, () => this.#finish());
@@ -143,7 +143,7 @@ export class EngineSession {
   /** Kills the engine and records why. @param crashed the engine failed while computing, so a request may be the cause */
   terminate(code: GenerationFailure, reason: string, crashed = false): void {
     if (this.#hasExited) return;
-    this.#verdict ??= { code, reason: shortReason(reason), crashed };
+    this.#killCause ??= { code, reason: shortReason(reason), crashed };
     this.#process.kill();
   }
 
@@ -168,7 +168,7 @@ export class EngineSession {
 
   #onMessage(message: FromHost): void {
     // Ignore a killed engine, so that its generations fail with the reason for the kill and not with a connection error.
-    if (this.#verdict !== undefined) return;
+    if (this.#killCause !== undefined) return;
     const { options, running } = this.#parts;
     this.#liveness.heard(message);
     switch (message.type) {
@@ -223,18 +223,18 @@ export class EngineSession {
     for (const timer of this.#timers) timer.cancel();
     this.#hasExited = true;
     onGone();
-    const verdict = this.#verdict ?? { code: 'HOST_LOST' as const, reason: this.#loadFailure ?? reason, crashed };
+    const cause = this.#killCause ?? { code: 'HOST_LOST' as const, reason: this.#loadFailure ?? reason, crashed };
     if (this.#phase === 'draining') {
       running.failAll('UNLOADED', 'the model was unloaded');
       options.onState('unloaded', 0);
     } else {
-      log.warn({ model: name }, this.#hasHadRequests ? `the engine ended with ${verdict.code}; the grid has the reason` : verdict.reason);
-      if (verdict.crashed === true) running.failCause(verdict.code, verdict.reason);
-      running.failAll(verdict.code, verdict.reason);
-      options.onState('failed', 0, verdict.reason);
+      log.warn({ model: name }, this.#hasHadRequests ? `the engine ended with ${cause.code}; the grid has the reason` : cause.reason);
+      if (cause.crashed === true) running.failCause(cause.code, cause.reason);
+      running.failAll(cause.code, cause.reason);
+      options.onState('failed', 0, cause.reason);
     }
     this.#loaded.reject(
-      new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${verdict.reason}.`, {
+      new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${cause.reason}.`, {
         fix: "See the agent's log for what the engine wrote.",
       }),
     );

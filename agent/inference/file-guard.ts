@@ -6,12 +6,12 @@ import { type CheckedFile, currentIdentity } from './model-file.ts';
 
 const RESULTS: ReadonlySet<FromHost['type']> = new Set(['tokens', 'values', 'ending', 'ended', 'defect'] as const);
 
-/** A scanner's mark, a new link or a sandbox's access changes only the ctime. The next load then hashes the file. */
+/** Drops the ctime from a file's identity, because virus scanners, hard links and permissions change it without changing the content. */
 const withoutCtime = (identity: string): string => identity.slice(0, identity.lastIndexOf(':'));
 
 /**
  * An engine maps its files into memory, so a change of one changes its results. The returned events pass on no result after such a change,
- * and end the engine without blaming a request. `mayDeliver` does the same for results that take another way.
+ * and end the engine without blaming a request. Callers that deliver results outside these events check `mayDeliver` first.
  */
 export function guardFiles(
   events: EngineEvents,

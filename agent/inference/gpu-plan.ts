@@ -35,7 +35,7 @@ export interface GpuPlan {
   readonly onRequest?: readonly boolean[];
   /** The detected GPUs, with the kind and the size that their engine reports. */
   readonly gpus: readonly FoundGpu[];
-  /** The engine of each. */
+  /** Per GPU: its engine, or why it runs no models. */
   readonly uses: readonly (ModelEngine | Unused)[];
   /** Per GPU: why it does not use its fastest engine, or that its engine is not installed yet. */
   readonly notes?: readonly (string | undefined)[];
@@ -158,7 +158,7 @@ function sized(gpu: FoundGpu, memoryBytes = 0): FoundGpu {
   return { ...gpu, memoryBytes, isSizeUnknown: memoryBytes === 0 };
 }
 
-/** The engine reports only sums, so each device is tried alone. That also finds its index. */
+/** The engine reports only the total memory of its GPUs, so each is tried alone. That also finds its index. */
 async function listVulkanDevices({ names }: SeenGpus, { environment, tryEngine }: PlanOptions): Promise<VulkanDevice[]> {
   const given = environment[VULKAN_VISIBLE]?.split(/[, ]+/);
   const devices: VulkanDevice[] = [];

@@ -71,7 +71,7 @@ const Counts = { promptTokens: Count, completionTokens: Count, cachedTokens: Cou
 const AnswerProof = AnswerStatement.pick({ prompt: true, template: true, engine: true, likelihoods: true });
 export type AnswerProof = z.infer<typeof AnswerProof>;
 
-/** A completion that is whole, while the engine still computes its likelihoods. */
+/** Reports that a completion's text is finished, while the engine still computes the likelihoods for its receipt. */
 const Ending = GenerationEndingMessage.omit({ type: true, generation: true });
 export type Ending = z.infer<typeof Ending>;
 

@@ -50,7 +50,10 @@ export interface InferenceHost {
   /** Set if those GPUs hold only a part of the model. */
   readonly offload: Offload | undefined;
   readonly device?: ComputeDevice | undefined;
-  /** With choices, only the last failure is reported. @throws GridError MODEL_FAILED, HASH_MISMATCH, or CONFLICT unless `absent` is true */
+  /**
+   * Loads the model on the device, or tries each of several and reports only the last failure. @throws GridError MODEL_FAILED,
+   * HASH_MISMATCH, or CONFLICT unless `absent` is true
+   */
   load(device?: ComputeDevice | ((signal: AbortSignal) => DeviceChoices)): Promise<void>;
   /** Never throws. Failures go to the sink, which is never called before this method returns. */
   generate(request: GenerateRequest, sink: GenerationSink): GenerationHandle;

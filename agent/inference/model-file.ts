@@ -29,7 +29,7 @@ export interface LoadedAdapter {
 
 const identityIn = ({ dev, ino, size, mtimeNs, ctimeNs }: BigIntStats): string => [dev, ino, size, mtimeNs, ctimeNs].join(':');
 
-/** Empty if there is no such file. */
+/** The file's present `CheckedFile.identity`, or the empty string if there is no such file. */
 export function currentIdentity(path: string): string {
   try {
     return identityIn(statSync(path, { bigint: true }));

@@ -21,7 +21,7 @@ export interface ReasoningForm {
 /** The model's state after a prompt. `open`: it is reasoning. `closed`: its reasoning is over or disabled. `free`: it may reason first. */
 export type ReasoningState = 'open' | 'closed' | 'free';
 
-/** Converts the model's output, in pieces of any size, to the common form. */
+/** Converts the model's output, in pieces of any size, to the form that all models share: reasoning between `<think>` tags. */
 export interface Translator {
   push(text: string): string;
   /** Returns the held-back text at the end of the completion. */

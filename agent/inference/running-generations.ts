@@ -36,7 +36,7 @@ export interface GenerationSink {
   values?(values: TaskValues): void;
   /** A heartbeat: the engine is computing, even if it has no output yet. */
   alive?(): void;
-  /** The completion is whole, and `ended` waits only for the likelihoods of its proof. */
+  /** All tokens have been sent. `ended` follows when the engine has computed the likelihoods for the completion's receipt. */
   ending?(ending: Ending): void;
   ended(outcome: GenerationOutcome): void;
 }

@@ -111,7 +111,7 @@ export class VisionHost implements InferenceHost {
   }
 
   generate(request: GenerateRequest, sink: GenerationSink): GenerationHandle {
-    // A plan that moves experts has the whole model on a server.
+    // A model with its experts offloaded to main memory already runs on a llama-server, which then takes images too.
     const engine = hasImages(request.request) && this.#text.device?.server === undefined ? this.#server : this.#text;
     return this.#enqueue(engine, sink, (watched) => engine.generate(request, watched));
   }

@@ -14,7 +14,7 @@ import { ChunkError, listOfFixedChunks, maxListBytes } from '#runtime/chunks/chu
 import { type ChunkSource, fetchChunks } from '#runtime/chunks/fetch-chunks.ts';
 import { uncached } from '#agent/bulk/paced.ts';
 
-/** Writes a model file, or a slice of one. A partial file is continued after its last sound part. */
+/** Writes a model file, or a slice of one. A partial file is continued after its last intact part. */
 
 /** Must equal the chunk size with which the grid computed the hashes. */
 const CHUNK_BYTES = 8 * 1024 * 1024;
@@ -36,7 +36,7 @@ export async function sizeOf(file: string): Promise<number> {
 export async function listedModel(model: string, { chunks, size }: Omit<FileDelivery, 'get'>, transfer: Transfer): Promise<Listed> {
   const hashes = chunks.size > maxListBytes(size) ? Buffer.alloc(0) : await buffer(objectBytes(chunks, transfer));
   try {
-    // No tenant has this scope.
+    // Only objects of one scope share chunks. Models get a scope of their own, apart from the data of all tenants.
     return { list: listOfFixedChunks(hashes, size, CHUNK_BYTES), scope: 'models', use: { model } };
   } catch (error) {
     throw error instanceof ChunkError ? new TransferError(error.message) : error;
@@ -69,7 +69,7 @@ async function complete(
   fetch: (rest: readonly SlicePart[], size: number, write: Write) => Promise<void>,
 ): Promise<void> {
   await using file = await open(path, 'a+', 0o600);
-  const done = await soundParts(file, parts, transfer.signal);
+  const done = await countIntactParts(file, parts, transfer.signal);
   let size = parts.slice(0, done).reduce((sum, part) => sum + part.size, 0);
   // By path: Windows refuses to truncate through a handle that was opened for appending.
   await truncate(path, size);
@@ -90,7 +90,7 @@ function hasHash(bytes: Uint8Array, { sha256 }: HashedRange): boolean {
 }
 
 /** The number of leading parts that the file holds. */
-async function soundParts(file: FileHandle, parts: readonly SlicePart[], signal: AbortSignal): Promise<number> {
+async function countIntactParts(file: FileHandle, parts: readonly SlicePart[], signal: AbortSignal): Promise<number> {
   let position = 0;
   for (const [index, part] of parts.entries()) {
     signal.throwIfAborted();

@@ -20,12 +20,12 @@ type Ended = Extract<FromAgent, { type: 'generationEnded' }>;
 
 /** The memory limits of all logs and of each one. One log holds about 100,000 tokens, and fewer with log-probabilities. */
 const MAX_BYTES = 64 * 1024 * 1024;
-const MAX_OF_ONE = 4 * 1024 * 1024;
+const MAX_BYTES_PER_LOG = 4 * 1024 * 1024;
 /** How long the log of a finished generation is kept: the longest time that a resumable stream waits for a reader. */
 export const KEEP_MS = 300_000;
 /** A detached generation is cancelled after this time. A coordinator that wants it reattaches at once. */
 export const UNCLAIMED_MS = 60_000;
-/** The most generations that a hello may list. */
+/** The most generations that the agent's `hello` message to a coordinator may list. */
 const MAX_LOGS = 10_000;
 
 export interface GenerationLogsOptions {
@@ -89,7 +89,7 @@ export class GenerationLogs {
     log.bytes += bytes;
     this.#bytes += bytes;
     const { attached } = log;
-    if (log.bytes > MAX_OF_ONE) this.#abandon(log);
+    if (log.bytes > MAX_BYTES_PER_LOG) this.#abandon(log);
     while (this.#bytes > MAX_BYTES) this.#makeRoom();
     if (!attached) return taken();
     const once = (): void => {
@@ -101,7 +101,7 @@ export class GenerationLogs {
     this.#options.send(message, once);
   }
 
-  /** The last message of any generation. */
+  /** Logs and forwards the last message of a generation. That of a generation without a log is only sent. */
   ended(message: Ended): void {
     const log = this.#logs.get(message.generation);
     if (log === undefined) return this.#options.send(message);

@@ -25,22 +25,22 @@ import type { LoadOrder } from './models.protocol.ts';
 import { hashesOf, identityOf, type OfferedModel } from './offered-model.ts';
 
 /** The shares of the first plan's layers and caches that each try leaves on the GPUs. The CPU comes last. */
-const SHARES = [1, 0.85, 0.6, 0.3];
-/** What a measured figure leaves for the driver's own allocations. */
+const GPU_SHARES = [1, 0.85, 0.6, 0.3];
+/** The part of a GPU's measured free memory that is left for the driver's own allocations. */
 const MARGIN_BYTES = 256 * MIB;
 /** How long a failure is remembered. Its cause, such as another program on the GPU, may pass. */
 const REMEMBER_MS = 6 * 3_600_000;
-/** Each start of a llama-server may interrupt the model's text. */
+/** The wait before a failed llama-server is tried again, because each start may interrupt the model's text completions. */
 const SERVER_RETRY_MS = 300_000;
 const MAX_CAUSE_LENGTH = 300;
-/** How many of a model's plans have failed, and why the first did. */
+/** How many ways to divide a model between GPUs and main memory have failed to load, and why the first did. */
 const Failed = z.object({ count: z.number(), cause: z.string(), at: z.number() });
 const PlansFile = z.array(z.tuple([z.string(), Failed])).catch([]);
 
 export interface StepsArgs {
   readonly clock: Clock;
   readonly plansFile?: string | undefined;
-  /** The plan that the agent has advertised. */
+  /** The GPUs and their engines, as the agent has advertised them to the grid. */
   readonly gpus: GpuPlan;
   readonly engines?: Pick<ModelEngines, 'builtIn' | 'server' | 'onnx'> | undefined;
   /** The main memory that one more model may take. */
@@ -57,7 +57,7 @@ export interface Load extends Waiter {
   readonly hasGivenServer: boolean;
 }
 
-/** Chooses the engine of a load and the place of its layers, and steps down after each failure. */
+/** Chooses the engine and the hardware for loading a model, and puts less of the model on the GPUs after each failure. */
 export class LoadSteps {
   readonly #args: StepsArgs;
   #failed = new Map<string, z.infer<typeof Failed>>();
@@ -71,7 +71,7 @@ export class LoadSteps {
     this.#onDisk = text.then((json) => void (this.#failed = new Map(PlansFile.parse(parseJson(json)))));
   }
 
-  /** A failed write only costs the same tries after a restart. */
+  /** Saves or forgets the failures of a load. If the write fails, the same loads are merely tried again after a restart. */
   #remember(key: string, failed?: z.infer<typeof Failed>): Promise<void> {
     if (failed === undefined) this.#failed.delete(key);
     else this.#failed.set(key, failed);
@@ -87,7 +87,7 @@ export class LoadSteps {
       await engines?.onnx(load);
       return void (yield PROCESSOR);
     }
-    if (engines === undefined || load.hasGivenServer) return void (yield* this.#on({ plan }, load, []));
+    if (engines === undefined || load.hasGivenServer) return void (yield* this.#devicesToTry({ plan }, load, []));
     const notes: string[] = [];
     const hasExperts = offer.file.header.layout?.layers.some(({ expertBytes }) => expertBytes > 0) === true;
     // The built-in engine moves whole layers only.
@@ -98,14 +98,14 @@ export class LoadSteps {
       const failures = new Set<string>();
       for (const name of servers.filter(isEngineInstalled)) {
         const server = await this.#server(name, load);
-        failures.add(typeof server === 'string' ? server : yield* this.#on(server, load, [], true));
+        failures.add(typeof server === 'string' ? server : yield* this.#devicesToTry(server, load, [], true));
       }
       notes.push(`llama-server did not load it on the GPU: ${[...failures].join('; ')}`);
     } else if (movesExperts && servers.length > 0)
       notes.push(
         `to keep only its experts in main memory from its next load on, run \`${installCommand('llama-server')}\` on this machine`,
       );
-    yield* this.#on(await engines.builtIn(order.gpus ?? [], load), load, notes);
+    yield* this.#devicesToTry(await engines.builtIn(order.gpus ?? [], load), load, notes);
   }
 
   /** Tries the builds of llama-server until one runs a vision model. @throws ServedError with the reason of each */
@@ -117,7 +117,7 @@ export class LoadSteps {
       const failure =
         typeof server === 'string'
           ? server
-          : await loadServer(() => this.#on(server, load, []), await this.#fitsAgain(server, load)).catch(messageOf);
+          : await loadServer(() => this.#devicesToTry(server, load, []), await this.#fitsSecondCopy(server, load)).catch(messageOf);
       if (typeof failure !== 'string') return;
       load.signal.throwIfAborted();
       const key = serverKey(name, load);
@@ -141,15 +141,20 @@ export class LoadSteps {
   }
 
   /** The grid has not reserved memory for a second copy of the model, so that may take only half of what is free. */
-  async #fitsAgain(server: ReadyEngine, { offer, use, order }: Load): Promise<boolean> {
+  async #fitsSecondCopy(server: ReadyEngine, { offer, use, order }: Load): Promise<boolean> {
     const device = server.plan.deviceFor(order.gpus ?? []);
     const bytes = estimateModelMemory(offer.file.header, use) + projectorMemory(offer.projector);
     const onGpus = device.engine === false ? [] : [await this.#measure(server, device)];
     return [this.#args.freeBytes(), ...onGpus].every((free) => Number.isFinite(free) && bytes <= free / 2);
   }
 
-  /** Returns the last failure. */
-  async *#on(engine: ReadyEngine, load: Load, notes: readonly string[], needsGpu = false): AsyncGenerator<ComputeDevice, string, string> {
+  /** Yields the ways to load the model with this engine, from the most on the GPUs to the CPU alone. Returns the last failure. */
+  async *#devicesToTry(
+    engine: ReadyEngine,
+    load: Load,
+    notes: readonly string[],
+    needsGpu = false,
+  ): AsyncGenerator<ComputeDevice, string, string> {
     const { clock, gpus: advertised, freeBytes } = this.#args;
     const { plan, server } = engine;
     const { offer, use, order } = load;
@@ -188,7 +193,7 @@ export class LoadSteps {
       }
       await this.#remember(key, { count: index + 1, cause: cause ?? failure.slice(0, MAX_CAUSE_LENGTH), at: clock.wall() });
     }
-    // The size of the plan was not the cause.
+    // Every try has failed, so a lack of GPU memory was not the cause, and the failures are forgotten.
     await this.#remember(key);
     return failure;
   }
@@ -210,7 +215,7 @@ function offloadsOf(within: (gpuBytes: number) => Offload, room: number): (Offlo
   const whole = within(Infinity);
   const first = within(room);
   const none = within(0);
-  const plans = SHARES.map((share) => (share === 1 ? first : within(none.gpuBytes + share * (first.gpuBytes - none.gpuBytes))));
+  const plans = GPU_SHARES.map((share) => (share === 1 ? first : within(none.gpuBytes + share * (first.gpuBytes - none.gpuBytes))));
   return plans
     .filter(({ gpuBytes }, at) => gpuBytes !== plans[at - 1]?.gpuBytes)
     .flatMap((plan) => (plan.gpuBytes === whole.gpuBytes ? [undefined] : plan.gpuLayers > 0 || plan === first ? [plan] : []));

@@ -13,7 +13,7 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 
 interface EnginesArgs extends Pick<PlanOptions, 'selection'>, Omit<LlamaServerOptions, 'program' | 'file'> {
   readonly installs: EngineInstalls;
-  /** The plan that the agent has advertised. */
+  /** The GPUs and their engines, as the agent has advertised them to the grid. */
   readonly plan: GpuPlan;
 }
 
@@ -47,7 +47,7 @@ export class ModelEngines {
       : { gpuUnused: this.#plan.uses.map((use) => (typeof use === 'string' ? null : unusedText(use))) };
   }
 
-  /** @param gpus those that the grid has chosen. It never chooses one without a known memory of its own. */
+  /** @param gpus the indices of the GPUs that the grid has chosen, which never include one with shared memory or of unknown size */
   async builtIn(gpus: readonly number[], waiter: Waiter): Promise<ReadyEngine> {
     const { installs, plan: advertised } = this.#args;
     await this.#needCpu(waiter);

@@ -26,7 +26,7 @@ import { cachedSlice, downloadSlice, SLICE_NOTE, type SliceFile, sliceKeyOf } fr
 
 const File = z.object({ path: z.string(), size: z.number(), sha256: Sha256, identity: z.string() });
 
-/** Kept for each model, so that unchanged files are not read again at every start. */
+/** The JSON file that records a model's verified files, so that unchanged ones are not hashed again at every start. */
 const Note = z.object({
   name: Label,
   contextSize: z.number().int().positive(),
@@ -54,10 +54,10 @@ type Progress = (received: number) => void;
  */
 export class ModelFiles implements SharedCache {
   readonly #options: ModelFilesOptions;
-  /** By hash. */
+  /** The model files, and their companions (adapters and projectors), by hash. */
   readonly #models = new CacheIndex<ModelFile>(isUnchanged);
   readonly #companions = new CacheIndex<CheckedFile>(isUnchanged);
-  /** Each load checks a slice against its note. */
+  /** No entry counts as valid here, because `cachedSlice` checks the slice's file at each load. */
   readonly #slices = new CacheIndex<SliceFile>(() => false);
   /** The final sizes of the downloads in progress, by hash. */
   readonly #reserved = new Map<string, number>();
@@ -110,7 +110,7 @@ export class ModelFiles implements SharedCache {
     }
   }
 
-  #placeOf(sha256: string): string {
+  #pathOf(sha256: string): string {
     return path.join(this.#options.folder, `${sha256}.gguf`);
   }
 
@@ -118,7 +118,7 @@ export class ModelFiles implements SharedCache {
   async #unchanged<T extends CheckedFile>(known: T, inspect: (path: string, known: T) => Promise<T>): Promise<T | null> {
     const file = await inspect(known.path, known).catch(() => null);
     if (file?.sha256 === known.sha256) return file;
-    await rm(this.#placeOf(known.sha256), { force: true });
+    await rm(this.#pathOf(known.sha256), { force: true });
     return null;
   }
 
@@ -156,13 +156,13 @@ export class ModelFiles implements SharedCache {
 
   /**
    * Makes the file of a slice from ranges of a stored model. A cached slice needs no request, and a partial or damaged one is continued
-   * after its last sound range.
+   * after its last intact range.
    *
    * @throws TransferError if there is no space, or a range does not match its hash
    */
   fetchSlice(delivery: SliceDelivery, transfer: Transfer, onProgress: (received: number, size: number) => void): Promise<SliceFile> {
     const key = sliceKeyOf(delivery);
-    const target = this.#placeOf(key);
+    const target = this.#pathOf(key);
     return this.#slices.load(key, transfer, async () => {
       await mkdir(this.#options.folder, { recursive: true, mode: 0o700 });
       const cached = await cachedSlice(target, delivery);
@@ -175,7 +175,7 @@ export class ModelFiles implements SharedCache {
     });
   }
 
-  /** An adapter or a projector. */
+  /** Returns the file of an adapter or a projector, and downloads it if necessary. */
   async #companion(
     order: AdapterDelivery | ProjectorDelivery,
     here: readonly OfferedModel[],
@@ -192,7 +192,7 @@ export class ModelFiles implements SharedCache {
 
   async #download<T extends CheckedFile>(sha256: string, order: FileDelivery, wanted: Wanted<T>): Promise<T> {
     const { name, keep, transfer, inspect, onProgress } = wanted;
-    const target = this.#placeOf(sha256);
+    const target = this.#pathOf(sha256);
     const part = `${target}.part`;
     // The file may be left from a model whose other file was evicted.
     const left = await inspect(target, undefined, transfer.signal).catch(() => null);
@@ -236,7 +236,7 @@ export class ModelFiles implements SharedCache {
   #reserve(sha256: string, size: number, keep: readonly string[]): Promise<void> {
     return this.#serially(async () => {
       await this.#makeRoom(sha256, size, keep);
-      await this.#options.admit?.(size - (await sizeOf(`${this.#placeOf(sha256)}.part`)));
+      await this.#options.admit?.(size - (await sizeOf(`${this.#pathOf(sha256)}.part`)));
       this.#reserved.set(sha256, size);
     });
   }

@@ -104,7 +104,7 @@ export class ModelLoads {
     for (const { download } of this.#pending.values()) download?.abort(new Error(reason));
   }
 
-  /** Without this, the download of an unloaded model goes on for a later load. */
+  /** Aborts the downloads of models that were unloaded meanwhile. Otherwise they continue, for a later load. */
   abortUnwanted(): void {
     for (const { download, wanted } of this.#pending.values()) if (wanted === null) download?.abort(new Error('its machine is in use'));
   }
@@ -112,7 +112,7 @@ export class ModelLoads {
   #start(model: string, one: Served, order: LoadOrder): void {
     const { context, served, files, host, log, peers } = this.#parts;
     const { offer, inference } = one;
-    // The files of a stored model may be from an earlier run of the agent.
+    // Offer the model's files to peers at each load, because an earlier run of the agent may have downloaded them.
     for (const { path, sha256, size } of order.file === undefined || 'engine' in offer ? [] : filesOf(offer))
       peers?.offer({ sha256, size, use: { model }, file: diskFile(path, size) });
     // The model was loaded in an earlier session, so it only has to be reported again.

@@ -41,12 +41,12 @@ export interface ModelStagesArgs extends Pick<StageOptions, 'isDedicated'> {
   readonly woke: () => void;
 }
 
-/** The head of a split model, as the generations on it see it. */
+/** The head of a split model: its last stage, which runs the generations. */
 export interface ServingHead {
   readonly inference: InferenceHost;
   /** The hash of the whole model file. */
   readonly sha256: string;
-  /** The stages of each of its routes. The list grows with each new route. */
+  /** The stages of each route so far. A route is a period in which the ring of stages is unchanged and loses no frame. */
   readonly routes: readonly (readonly StagePart[])[];
 }
 
@@ -57,11 +57,11 @@ interface StageEntry {
   readonly speed: StageSpeed;
   /** The stage's id in this session. While it is null, no message about the stage may be sent. */
   id: number | null;
-  /** A pipeline of this session owns the stage. */
+  /** The coordinator of this session uses the stage in a pipeline, the set of stages that serves one split model. */
   isClaimed: boolean;
   /** For a head: its present pipeline has given it a route. Before that, a receipt would name the stages of the previous pipeline. */
   isRouted: boolean;
-  /** The last hello listed the stage, so a new session accounts for its memory. */
+  /** The agent's last `hello` message listed the stage, so a new session accounts for its memory. */
   isListed: boolean;
   stage?: Stage;
   route: number;
@@ -77,7 +77,7 @@ const MAX_REASON_LENGTH = 2_000;
 /** This machine's stages of split models, at most one per model. They outlive a session, so that a new coordinator finds them loaded. */
 export class ModelStages {
   readonly #args: ModelStagesArgs;
-  readonly #held = new Map<string, StageEntry>();
+  readonly #entries = new Map<string, StageEntry>();
   /** The stages that are being unloaded, by model. */
   readonly #leaving = new Map<string, Promise<void>>();
   #session = 0;
@@ -85,81 +85,83 @@ export class ModelStages {
   constructor(args: ModelStagesArgs) {
     this.#args = args;
     args.stock.loaded = () =>
-      [...this.#held.values()].flatMap((held) => {
-        const { spec, stage, route } = held;
-        held.isListed = stage?.model.ready === true;
+      [...this.#entries.values()].flatMap((entry) => {
+        const { spec, stage, route } = entry;
+        entry.isListed = stage?.model.ready === true;
         return stage?.model.ready === true ? [{ spec, memoryBytes: stage.model.memoryBytes, gpus: [...stage.model.gpus], route }] : [];
       });
     args.context.onStop(async () => {
-      for (const held of this.#held.values()) this.#drop(held);
+      for (const entry of this.#entries.values()) this.#drop(entry);
       await Promise.all(this.#leaving.values());
     });
   }
 
   /** The slices that must stay on the disk. */
   get slices(): string[] {
-    return Array.from(this.#held.values(), ({ slice }) => slice);
+    return Array.from(this.#entries.values(), ({ slice }) => slice);
   }
 
   /** The engines that have computed frames lately. */
   get busy(): InferenceHost[] {
     const now = this.#args.host.clock.now();
-    return [...this.#held.values()].flatMap(({ stage, frameAt }) => (stage !== undefined && now - frameAt < BUSY_MS ? [stage.model] : []));
+    return [...this.#entries.values()].flatMap(({ stage, frameAt }) =>
+      stage !== undefined && now - frameAt < BUSY_MS ? [stage.model] : [],
+    );
   }
 
   /** The engine of each stage by its model; undefined while its slice is being fetched. */
   get engines(): [model: string, engine: InferenceHost | undefined][] {
-    return Array.from(this.#held, ([model, { stage }]) => [model, stage?.model]);
+    return Array.from(this.#entries, ([model, { stage }]) => [model, stage?.model]);
   }
 
   headOf(model: string): ServingHead | undefined {
-    const held = this.#held.get(model);
-    if (held?.stage === undefined || !held.isClaimed || !held.isRouted) return undefined;
-    return { inference: held.stage.model, sha256: held.spec.sha256, routes: held.routes };
+    const entry = this.#entries.get(model);
+    if (entry?.stage === undefined || !entry.isClaimed || !entry.isRouted) return undefined;
+    return { inference: entry.stage.model, sha256: entry.spec.sha256, routes: entry.routes };
   }
 
   obey(command: StageCommand): void {
     if (command.type === 'frame') return this.#receive(command.stage, command.frame);
     if (command.type === 'loadStage') return this.#load(command);
-    const held = this.#held.get(command.model);
-    if (command.type === 'unloadStage') return this.#unload(command, held);
-    if (held?.stage === undefined) return;
-    if (command.type === 'releaseStage') held.isClaimed = false;
-    if (!held.spec.isHead) return;
+    const entry = this.#entries.get(command.model);
+    if (command.type === 'unloadStage') return this.#unload(command, entry);
+    if (entry?.stage === undefined) return;
+    if (command.type === 'releaseStage') entry.isClaimed = false;
+    if (!entry.spec.isHead) return;
     if (command.type === 'routeStages') {
-      held.route = command.route;
-      held.isRouted = true;
-      held.routes.push(command.stages);
-      held.speed.rerouted();
-      return held.stage.reroute(command.route, command.stages.length);
+      entry.route = command.route;
+      entry.isRouted = true;
+      entry.routes.push(command.stages);
+      entry.speed.rerouted();
+      return entry.stage.reroute(command.route, command.stages.length);
     }
-    held.stage.hold();
-    if (command.type === 'releaseStage') this.#args.cancelAll(held.stage.model);
+    entry.stage.hold();
+    if (command.type === 'releaseStage') this.#args.cancelAll(entry.stage.model);
   }
 
   unloadModel(model: string, reason: string): void {
-    const held = this.#held.get(model);
-    if (held !== undefined) this.#fail(held, reason);
+    const entry = this.#entries.get(model);
+    if (entry !== undefined) this.#fail(entry, reason);
   }
 
   unloadAll(reason: string): void {
-    for (const held of this.#held.values()) this.#fail(held, reason);
+    for (const entry of this.#entries.values()) this.#fail(entry, reason);
   }
 
   /** A new session has started. Generations on a head wait for its next route. */
   abandon(): void {
     this.#session += 1;
-    for (const held of this.#held.values()) {
-      held.id = null;
-      held.isClaimed = false;
-      if (!held.isListed) this.#drop(held);
-      else if (held.spec.isHead) held.stage?.hold();
+    for (const entry of this.#entries.values()) {
+      entry.id = null;
+      entry.isClaimed = false;
+      if (!entry.isListed) this.#drop(entry);
+      else if (entry.spec.isHead) entry.stage?.hold();
     }
   }
 
   #load(command: LoadCommand): void {
     const { stage: id, spec, slice, readBytes } = command;
-    const known = this.#held.get(spec.model);
+    const known = this.#entries.get(spec.model);
     if (known?.stage?.model.ready === true && isSameStage(known.spec, spec)) {
       known.id = id;
       known.isClaimed = true;
@@ -167,7 +169,7 @@ export class ModelStages {
       return this.#tellReady(known, known.stage.model);
     }
     if (known !== undefined) this.#drop(known);
-    const held: StageEntry = {
+    const entry: StageEntry = {
       spec,
       slice: sliceKeyOf(slice),
       abort: new AbortController(),
@@ -180,25 +182,25 @@ export class ModelStages {
       routes: [],
       frameAt: Number.NEGATIVE_INFINITY,
     };
-    this.#held.set(spec.model, held);
-    this.#args.context.pipe(this.#start(held, command), (result) => {
-      if (!result.ok) this.#fail(held, messageOf(result.error));
+    this.#entries.set(spec.model, entry);
+    this.#args.context.pipe(this.#start(entry, command), (result) => {
+      if (!result.ok) this.#fail(entry, messageOf(result.error));
     });
   }
 
-  async #start(held: StageEntry, { spec, slice: delivery, gpus }: LoadCommand): Promise<void> {
+  async #start(entry: StageEntry, { spec, slice: delivery, gpus }: LoadCommand): Promise<void> {
     const { host, log, files, stock, transfer, start, threads, isDedicated } = this.#args;
-    const { signal } = held.abort;
+    const { signal } = entry.abort;
     const { model: name, contextSize, sequences, kvCache } = spec;
     let reportedAt = Number.NEGATIVE_INFINITY;
     await this.#leaving.get(name);
     const slice = await files.fetchSlice(delivery, transfer(signal), (received, size) => {
       if (host.clock.now() - reportedAt < PROGRESS_EVERY_MS) return;
       reportedAt = host.clock.now();
-      this.#tell(held, { state: 'downloading', memoryBytes: 0, progress: Math.min(1, received / size) });
+      this.#tell(entry, { state: 'downloading', memoryBytes: 0, progress: Math.min(1, received / size) });
     });
     stock.used({ table: delivery.table.sha256, ...delivery.layers });
-    await files.used(held.slice, new Date(host.clock.wall()));
+    await files.used(entry.slice, new Date(host.clock.wall()));
     const { plan = this.#args.gpus } = (await this.#args.engines?.builtIn(gpus, { signal })) ?? {};
     const stage = await start({
       host,
@@ -211,38 +213,38 @@ export class ModelStages {
       isDedicated,
       slice,
       onState: (state, memoryBytes, reason) => {
-        if (state === 'loading') this.#tell(held, { state, memoryBytes });
-        else if (state === 'ready') this.#tellReady(held, stage.model);
-        else this.#fail(held, reason ?? 'its engine has ended', 'its engine has ended');
+        if (state === 'loading') this.#tell(entry, { state, memoryBytes });
+        else if (state === 'ready') this.#tellReady(entry, stage.model);
+        else this.#fail(entry, reason ?? 'its engine has ended', 'its engine has ended');
       },
-      onFrame: (frame) => this.#pass(held, frame),
+      onFrame: (frame) => this.#sendFrame(entry, frame),
       onRouteFailure: ({ route, code, reason }) => {
-        if (held.id !== null)
-          this.#args.send({ type: 'routeFailed', stage: held.id, route, code, reason: reason.slice(0, MAX_REASON_LENGTH) });
+        if (entry.id !== null)
+          this.#args.send({ type: 'routeFailed', stage: entry.id, route, code, reason: reason.slice(0, MAX_REASON_LENGTH) });
       },
     });
     signal.throwIfAborted();
-    held.stage = stage;
+    entry.stage = stage;
     await stage.model.load(plan.deviceFor(gpus));
   }
 
   #receive(id: number, frame: Uint8Array): void {
-    const held = [...this.#held.values()].find((one) => one.id === id);
-    if (held?.stage === undefined) return;
+    const entry = [...this.#entries.values()].find((one) => one.id === id);
+    if (entry?.stage === undefined) return;
     const now = this.#args.host.clock.now();
-    const wasIdle = now - held.frameAt >= BUSY_MS;
-    held.frameAt = now;
+    const wasIdle = now - entry.frameAt >= BUSY_MS;
+    entry.frameAt = now;
     // The coordinator has checked the frame's header.
-    if (routeOf(frame) > held.route) {
-      held.route = routeOf(frame);
-      held.speed.rerouted();
+    if (routeOf(frame) > entry.route) {
+      entry.route = routeOf(frame);
+      entry.speed.rerouted();
     }
-    held.speed.received(frame, now);
-    held.stage.receive(frame);
+    entry.speed.received(frame, now);
+    entry.stage.receive(frame);
     if (wasIdle) this.#args.woke();
   }
 
-  #pass({ id, isClaimed, speed, stage }: StageEntry, frame: Uint8Array): void {
+  #sendFrame({ id, isClaimed, speed, stage }: StageEntry, frame: Uint8Array): void {
     const { host, send, stock } = this.#args;
     if (id === null || !isClaimed) return;
     send({ type: 'frame', stage: id, frame });
@@ -252,31 +254,31 @@ export class ModelStages {
     send({ type: 'stageSpeed', stage: id, bytesPerSecond });
   }
 
-  #unload({ stage, model }: Extract<StageCommand, { type: 'unloadStage' }>, held: StageEntry | undefined): void {
+  #unload({ stage, model }: Extract<StageCommand, { type: 'unloadStage' }>, entry: StageEntry | undefined): void {
     const { context, send } = this.#args;
     const session = this.#session;
-    if (held !== undefined) this.#drop(held);
+    if (entry !== undefined) this.#drop(entry);
     context.pipe(this.#leaving.get(model) ?? Promise.resolve(), () => {
       if (session === this.#session) send({ type: 'stageState', stage, state: 'unloaded', memoryBytes: 0 });
     });
   }
 
   /** @param logged the reason without what an engine wrote, which may quote a request */
-  #fail(held: StageEntry, reason: string, logged = reason): void {
-    const { model, from, to } = held.spec;
-    if (this.#held.get(model) !== held) return;
+  #fail(entry: StageEntry, reason: string, logged = reason): void {
+    const { model, from, to } = entry.spec;
+    if (this.#entries.get(model) !== entry) return;
     this.#args.log.warn({ model, from, to, reason: logged }, 'stage failed');
-    this.#tell(held, { state: 'failed', memoryBytes: 0, reason: reason.slice(0, MAX_REASON_LENGTH) });
-    this.#drop(held);
+    this.#tell(entry, { state: 'failed', memoryBytes: 0, reason: reason.slice(0, MAX_REASON_LENGTH) });
+    this.#drop(entry);
   }
 
-  #drop(held: StageEntry): void {
-    const { spec, stage, abort } = held;
-    this.#held.delete(spec.model);
-    held.id = null;
+  #drop(entry: StageEntry): void {
+    const { spec, stage, abort } = entry;
+    this.#entries.delete(spec.model);
+    entry.id = null;
     abort.abort(UNLOADED);
     if (stage === undefined || stage.model.absent) return;
-    // Without a route the generations could not finish, so they move at once.
+    // The generations cannot finish without this stage, so they are ended at once, and can continue on another replica.
     this.#args.cancelAll(stage.model);
     const leaving = stage.model.unload().finally(() => {
       if (this.#leaving.get(spec.model) === leaving) this.#leaving.delete(spec.model);
@@ -284,8 +286,8 @@ export class ModelStages {
     this.#leaving.set(spec.model, leaving);
   }
 
-  #tellReady(held: StageEntry, { memoryBytes, gpus }: InferenceHost): void {
-    this.#tell(held, { state: 'ready', memoryBytes, gpus: [...gpus] });
+  #tellReady(entry: StageEntry, { memoryBytes, gpus }: InferenceHost): void {
+    this.#tell(entry, { state: 'ready', memoryBytes, gpus: [...gpus] });
   }
 
   #tell({ id }: StageEntry, state: State): void {

@@ -8,7 +8,7 @@ export interface LoadedModel {
   readonly memoryBytes: number;
   /** The model is computing, loading or being downloaded. */
   readonly busy: boolean;
-  /** The requests that it serves now, and their tenants. A stage other than the first knows neither. */
+  /** The requests that it serves now, and their tenants. Of a split model's stages, only the last one knows them. */
   readonly requests: number;
   readonly tenants: readonly string[];
 }

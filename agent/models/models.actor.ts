@@ -80,7 +80,7 @@ export const modelsActor = defineActor({
       };
     }
 
-    /** The head of a split model goes before a whole replica. */
+    /** The engine that serves a model here. The last stage (head) of a split model is preferred to a whole replica. */
     function engineOf(model: string): ServingEngine | undefined {
       const head = stages?.headOf(model);
       if (head !== undefined) {

@@ -35,7 +35,7 @@ export type ComputeOrder = Pick<GenerateOrder, 'generation' | 'model' | 'tenant'
 export const ModelsProtocol = protocol('agent-models', {
   load: tell<LoadOrder>(),
   unload: tell<string>(),
-  /** Runs the trial of a loaded model, and reports its results. */
+  /** Sends test requests to a loaded model, and reports which of its features work. */
   tryModel: tell<{ model: string; template?: string | undefined }>(),
   /** Ends the generations of these models, and replies when their engines have exited. */
   unloadNow: ask<readonly string[]>(),

@@ -38,9 +38,9 @@ export interface Served {
   readonly offer: ModelOffer;
   readonly use: ModelUse;
   readonly inference: InferenceHost;
-  /** The order of its last load. */
+  /** The coordinator's command for its last load. */
   order: LoadOrder;
-  /** Ends its trial, when the model is unloaded or the session ends. */
+  /** Aborts the model's test requests (`runTrial`) when it is unloaded or the session ends. */
   trial?: AbortController;
 }
 
@@ -179,7 +179,7 @@ export class ServedModels {
       if (isWanted() && isNews) send({ type: 'modelTried', model, results: [...results, result], isComplete: true });
       if (!retryable) return;
       reported = result.detail;
-      // Unless it only waits for the machine's user, a try may interrupt the model's text.
+      // Back off, because each try may interrupt the model's text completions. A try that only waits for an idle machine does not.
       if (reported?.includes(WHEN_IDLE) !== true) retryMs = Math.min(4 * retryMs, MAX_IMAGE_RETRY_MS);
       await pause({ signal, after: (ms, run) => host.scheduler.after(ms, run) }, retryMs).catch(() => {});
     }

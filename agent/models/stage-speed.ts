@@ -7,18 +7,21 @@ const MIN_READ_BYTES = 32 * 1024 ** 2;
 /** Measures how fast a stage reads its weights, from the time between a token's frame and its answer while nothing else is in flight. */
 export class StageSpeed {
   readonly #readBytes: number;
-  /** The balance of frames at which a frame that has just arrived is the only one: the head has all of its own back then. */
-  readonly #alone: number;
+  /**
+   * `#balance` is the frames received minus those sent. It has this value when the frame that just arrived is the only one in flight: 0 for
+   * the head (the last stage), which sends first, and 1 for other stages.
+   */
+  readonly #balanceWhenAlone: number;
   #balance = 0;
   #since: number | null = null;
   #samples: number[] = [];
 
   constructor(readBytes: number, isHead: boolean) {
     this.#readBytes = readBytes;
-    this.#alone = isHead ? 0 : 1;
+    this.#balanceWhenAlone = isHead ? 0 : 1;
   }
 
-  /** Frames of the earlier route are not answered any more. */
+  /** Call when the ring of stages starts anew, which abandons the frames in flight. */
   rerouted(): void {
     this.#balance = 0;
     this.#since = null;
@@ -26,7 +29,7 @@ export class StageSpeed {
 
   received(frame: Uint8Array, now: number): void {
     this.#balance += 1;
-    this.#since = this.#balance === this.#alone && isSingleRow(frame) ? now : null;
+    this.#since = this.#balance === this.#balanceWhenAlone && isSingleRow(frame) ? now : null;
   }
 
   /** Returns the median in bytes per second whenever enough samples have come together. */

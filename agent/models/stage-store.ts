@@ -1,6 +1,6 @@
 import { type CachedSlice, MAX_LISTED_SLICES, type StageInventory } from '#contract/agent/stage-link.ts';
 
-/** What the agent has of split models. The models actor maintains it, and the session reads it for each hello. */
+/** This agent's loaded stages, cached slices and measured speeds for split models, which it reports whenever it connects. */
 export class StageStore {
   readonly speeds: StageInventory['speeds'] = {};
   #cached: readonly CachedSlice[];

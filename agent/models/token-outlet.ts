@@ -38,7 +38,7 @@ export class TokenOutlet {
   #credit = 0;
   #scheduled = false;
   /** Whether a message is waiting for the link. */
-  #held = false;
+  #isWaitingForLink = false;
 
   constructor(options: TokenOutletOptions) {
     this.#options = options;
@@ -55,11 +55,11 @@ export class TokenOutlet {
     this.#text += text;
     this.#credit += Math.max(1, tokens.length);
     if (this.#tokens.length >= MAX_TOKENS) return this.flush();
-    if (this.#scheduled || this.#held) return;
+    if (this.#scheduled || this.#isWaitingForLink) return;
     this.#scheduled = true;
     this.#options.host.scheduler.yieldThen(() => {
       this.#scheduled = false;
-      if (!this.#held) this.flush();
+      if (!this.#isWaitingForLink) this.flush();
     });
   }
 
@@ -72,7 +72,7 @@ export class TokenOutlet {
   /** Sends a keep-alive if there was no output since the last call. A long prompt takes minutes to evaluate. */
   alive(): void {
     const { generation, send } = this.#options;
-    if (!this.#hasOutput && !this.#held) send({ type: 'tokens', generation, from: this.#next, tokens: [], text: '' }, () => {});
+    if (!this.#hasOutput && !this.#isWaitingForLink) send({ type: 'tokens', generation, from: this.#next, tokens: [], text: '' }, () => {});
     this.#hasOutput = false;
   }
 
@@ -90,9 +90,9 @@ export class TokenOutlet {
     this.#credit = 0;
     const { generation, send, credit } = this.#options;
     const likelihoods = logprobs.length === 0 ? {} : { logprobs };
-    this.#held = true;
+    this.#isWaitingForLink = true;
     send({ type: 'tokens', generation, from, tokens, text, ...likelihoods }, () => {
-      this.#held = false;
+      this.#isWaitingForLink = false;
       credit(used);
       this.flush();
     });

@@ -12,7 +12,7 @@ import type { TrialResult } from '#contract/inference/model-trial.ts';
 
 import type { OfferedModel } from './offered-model.ts';
 
-/** The checks of a model's trial. They go to the loaded engine as requests do, and belong to no tenant. */
+/** Test requests that show which features of a loaded model work. They run like ordinary requests, but belong to no tenant. */
 
 const MAX_TOKENS = 64;
 const QUESTION: ChatMessage = { role: 'user', content: 'Say no.' };

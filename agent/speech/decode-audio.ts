@@ -10,8 +10,8 @@ const FORMATS = 'wav,w64,mp3,mov,ogg,matroska,flac,aac,ac3,aiff,amr,asf,au,avi,c
 const MAX_SECONDS = MAX_RECORDING_HOURS * 3_600;
 
 const NO_AUDIO = 'is not audio or video in a supported format, such as WAV, MP3, M4A, Ogg, WebM, FLAC or MP4';
-/** ffmpeg decodes what a cut file has, and mentions the cut only in its log. */
-const SAID_OF_A_CUT = /moov atom not found|partial file|File ended prematurely|filesize and duration do not match/;
+/** ffmpeg decodes as much as a truncated file has, and mentions the truncation only in its log. */
+const TRUNCATION_MESSAGE = /moov atom not found|partial file|File ended prematurely|filesize and duration do not match/;
 
 /** The file is at fault. The message completes "The file", and has nothing of its content. */
 export class BadRecording extends Error {
@@ -52,7 +52,7 @@ function run(program: string, file: string, args: readonly string[]): SpawnSyncR
 }
 
 function undecodable(file: string, said: string): BadRecording {
-  const isKnown = SAID_OF_A_CUT.test(said) || inspectContainer(file).isKnown;
+  const isKnown = TRUNCATION_MESSAGE.test(said) || inspectContainer(file).isKnown;
   return new BadRecording(isKnown ? 'is cut off or damaged: its audio cannot be decoded' : NO_AUDIO);
 }
 
@@ -80,7 +80,7 @@ export function decodeAudio(from: string, to: string, track: Track): Decoded {
   const output = ['-nostdin', '-nostats', '-t', String(MAX_SECONDS / channels + 1), '-f', 's16le', '-y', to];
   const { status, stderr } = run('ffmpeg', from, [...filter, ...output]);
   const samples = Math.floor((statSync(to, { throwIfNoEntry: false })?.size ?? 0) / SAMPLE_BYTES / channels);
-  const isCut = SAID_OF_A_CUT.test(stderr) || samples / SAMPLE_RATE < inspectContainer(from).seconds - 0.01;
+  const isCut = TRUNCATION_MESSAGE.test(stderr) || samples / SAMPLE_RATE < inspectContainer(from).seconds - 0.01;
   if (isCut ? samples === 0 : status !== 0) throw undecodable(from, stderr);
   if (samples === 0) throw new BadRecording('is empty: its audio track has no samples');
   if (samples * channels <= MAX_SECONDS * SAMPLE_RATE) return { samples, channels, isCut };

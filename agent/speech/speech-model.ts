@@ -8,7 +8,7 @@ import { wordsOf } from './words.ts';
 
 /** Whisper invents text for audio without speech, such as "Thank you". These rules keep such audio from it, and drop such text. */
 
-/** The engine reads the rest of a piece again only if that has this much sound. */
+/** A piece is up to 30 s of a recording. If the engine stops early in one, it resumes only if this many frames of sound remain. */
 const MIN_REST_FRAMES = 15;
 /** A segment is kept only if there is sound within this many seconds of it. */
 const TIME_TOLERANCE_SECONDS = 0.5;

@@ -8,7 +8,7 @@ const MIN_PERIOD = SAMPLE_RATE / 400;
 const MAX_PERIOD = Math.round(SAMPLE_RATE / 60);
 /** Noise reaches about 0.2, and a short vowel 0.4. */
 const MIN_CORRELATION = 0.3;
-/** In a row, because the window at the edge of a noise may correlate by chance. */
+/** This many consecutive windows must have a pitch, because a single one at the edge of a noise may correlate by chance. */
 const MIN_VOICED_WINDOWS = 2;
 
 /** Whether at least a syllable of the audio has a pitch. A whisper has none, and music has one. */

@@ -15,9 +15,9 @@ import { SpeechModel } from './speech-model.ts';
  * shard to the next.
  */
 
-const REQUESTS = 3;
-const REPLIES = 4;
-/** An order's line and the audio of a piece fit into one chunk. */
+const REQUESTS_FD = 3;
+const REPLIES_FD = 4;
+/** Large enough for a request's line of JSON and the audio of one piece, a section that Whisper transcribes at once. */
 const CHUNK_BYTES = 1024 ** 2;
 const CHUNK_SAMPLES = CHUNK_BYTES / SAMPLE_BYTES;
 /** After this many silent tracks, no more are decoded. */
@@ -31,7 +31,7 @@ type Recording = Decoded & { readonly descriptor: number };
 /** The result is valid until the next use of `chunk`. */
 function receive(size: number): Buffer {
   for (let at = 0; at < size;) {
-    const count = readSync(REQUESTS, chunk, at, size - at, null);
+    const count = readSync(REQUESTS_FD, chunk, at, size - at, null);
     if (count === 0) process.exit(0);
     at += count;
   }
@@ -47,7 +47,7 @@ function send(header: object, body: Uint8Array = new Uint8Array(), restBytes = 0
   const head = Buffer.from(`00000000${JSON.stringify(header)}`);
   head.writeUInt32LE(head.length - 8, 0);
   head.writeUInt32LE(body.length + restBytes, 4);
-  writeAll(REPLIES, Buffer.concat([head, body]));
+  writeAll(REPLIES_FD, Buffer.concat([head, body]));
 }
 
 /** The samples of each channel in a span of the decoded audio. */
@@ -57,7 +57,7 @@ function read({ descriptor, channels }: Recording, [start, end]: Span): Int16Arr
   return channels === 1 ? [all] : [0, 1].map((channel) => new Int16Array(end - start).map((_, n) => all[2 * n + channel] ?? 0));
 }
 
-/** By the louder channel of each frame, since their sum may cancel out. */
+/** Finds the pieces with speech. It uses the louder channel of each frame, because the sum of both may cancel out. */
 function piecesOf(recording: Recording): Span[] {
   const { samples, channels } = recording;
   function* chunksOf(channel: number): Generator<Int16Array> {
@@ -109,7 +109,7 @@ function split(job: string, first: Buffer, restBytes: number): void {
   const pieces = mixes.map(({ span }) => span);
   const audioBytes = pieces.reduce((sum, [start, end]) => sum + (end - start) * SAMPLE_BYTES, 0);
   send({ type: 'result' }, jsonLine({ job, samples, pieces, isCut, track }), audioBytes);
-  for (const { span, mix } of mixes) writeAll(REPLIES, new Uint8Array(mixed(read(recording, span), mix).buffer));
+  for (const { span, mix } of mixes) writeAll(REPLIES_FD, new Uint8Array(mixed(read(recording, span), mix).buffer));
   closeSync(recording.descriptor);
 }
 

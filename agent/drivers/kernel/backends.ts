@@ -72,7 +72,7 @@ function missingOf({ reason, notInstalled }: Pick<FailedVerdict, 'reason' | 'not
  * Runs a small kernel of this language in the sandbox, as a job would run, and compares its output with the known result. Returns the
  * cause of a failure, or null.
  *
- * @param gpu the place of a GPU in `context.gpus`; left out: the back end's first choice
+ * @param gpu the index of a GPU in `context.gpus`; left out: the back end's first choice
  */
 export async function runKnownKernel(context: DriverContext, language: KernelLanguage, gpu?: number): Promise<Missing | null> {
   const { gpus } = context;

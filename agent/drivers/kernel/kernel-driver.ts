@@ -26,7 +26,7 @@ export function createKernelDriver(context: DriverContext): Driver {
   }
   const available = (): KernelLanguage[] => KernelLanguage.options.filter((language) => !reasons.has(language));
 
-  /** The vendor's own back end comes first. */
+  /** Chooses a language of the kernel that runs on the granted GPU. CUDA and Metal are preferred to WebGPU. */
   function chooseLanguage({ kernel, gpus: [grant] = [] }: PreparedAttempt): KernelLanguage | undefined {
     const gpu = grant && gpus?.each?.[grant.index];
     const possible = languagesOf(kernel).filter((language) => !reasons.has(language) && (gpu === undefined || runsOn(language, gpu)));

@@ -28,7 +28,7 @@ const Event: z.ZodType<KernelEvent> = z.union([
 ]);
 
 const MAX_LINE_LENGTH = 64 * 1024;
-/** For Node, the back end, the GPU driver and its compiler. */
+/** The memory that Node, the back end, the GPU driver and its compiler may use in addition to the job's limit. */
 const PROCESS_OVERHEAD_MIB = 768;
 
 const fromHere = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
@@ -57,7 +57,7 @@ export interface KernelProcess extends Pick<PreparedAttempt, 'limits' | 'signal'
   readonly onSpawn?: ((requestCheckpoint: () => void) => void) | undefined;
 }
 
-export async function runKernelProcess(place: DriverSetup, options: KernelProcess): Promise<Verdict & { readonly seconds: number }> {
+export async function runKernelProcess(setup: DriverSetup, options: KernelProcess): Promise<Verdict & { readonly seconds: number }> {
   const { backend, gpus, task, bufferBytes = 0, limits, onEvent, onSpawn } = options;
   const { memoryMiB } = limits;
   const marker = randomUUID();
@@ -81,7 +81,7 @@ export async function runKernelProcess(place: DriverSetup, options: KernelProces
     if (event !== null) onEvent(event);
     else verdict = parseVerdict(line) ?? failure('KERNEL_CRASH', 'the kernel process sent an invalid message');
   };
-  const ended = await runConfined(place, program, options, (child) => {
+  const ended = await runConfined(setup, program, options, (child) => {
     let rest = '';
     child.stdout?.setEncoding('utf8').on('data', (chunk: string) => {
       const lines = (rest + chunk).split('\n');

@@ -21,16 +21,16 @@ export interface KernelPlace extends DriverSetup {
 type KernelAttempt = PreparedAttempt & { readonly kernel: KernelLaunch };
 
 /** Runs one attempt with the module's source in this language, on the first GPU that the attempt was granted. */
-export async function runKernel(place: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<UncheckedResult> {
+export async function runKernel(setup: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<UncheckedResult> {
   try {
-    return await run(place, language, request);
+    return await run(setup, language, request);
   } catch (error) {
     if (error instanceof KernelError) return failureOf(error);
     throw error;
   }
 }
 
-async function run(place: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<UncheckedResult> {
+async function run(setup: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<UncheckedResult> {
   const { kernel: launch, args, inputPath, outputPath, limits, signal, started } = request;
   const { steps, outputBytes, buffers = [] } = launch;
   const [grant] = request.gpus ?? [];
@@ -49,11 +49,11 @@ async function run(place: KernelPlace, language: KernelLanguage, request: Kernel
     if (typeof problem === 'string') log(`a checkpoint was not kept: ${problem}`);
   }
 
-  const gpuName = grantedName(place.gpus, grant);
+  const gpuName = grantedName(setup.gpus, grant);
   try {
-    return await runKernelProcess(place, {
+    return await runKernelProcess(setup, {
       backend: backendOf(language),
-      gpus: grantedAccess(place.gpus, grant && [grant]),
+      gpus: grantedAccess(setup.gpus, grant && [grant]),
       task: { gpuName, program, steps, inputPath, outputPath, outputBytes, buffers, checkpoints: checkpoints?.task },
       bufferBytes,
       limits,

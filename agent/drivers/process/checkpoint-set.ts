@@ -30,7 +30,7 @@ const State = z.strictObject({ module: z.string(), inputDigest: z.string(), step
 type Order = Pick<DriverCheckpoints, 'folder' | 'module' | 'inputDigest' | 'from'>;
 
 export interface CheckpointStore {
-  /** The program's checkpoint directory. A session has none. */
+  /** The program's checkpoint directory. An interactive session has none, because its outputs are saved instead. */
   readonly directory?: string;
   /** A text that changes when a file changes, and is empty if there is none. The program may be running. */
   fingerprint(): Promise<string>;

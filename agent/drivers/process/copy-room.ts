@@ -12,7 +12,7 @@ import { MAX_COPIED, type WorkPlan } from './working-directory.ts';
 export class CopyRoom {
   readonly #folder: string;
   readonly #readDisk: (folder: string) => Promise<Disk>;
-  /** The bytes of copies that may not have been written yet. */
+  /** The bytes of copies that may not have been written yet, keyed by the function that `reserve` returned for them. */
   readonly #pending = new Map<object, number>();
 
   constructor(folder: string, readDisk: (folder: string) => Promise<Disk> = diskOf) {
@@ -22,7 +22,7 @@ export class CopyRoom {
 
   /** Returns a function to call when the copies are written or given up. @throws NoRoomError */
   async reserve(plan: WorkPlan): Promise<() => void> {
-    if (plan.bytes <= MAX_COPIED.bytes || (await this.#clones(plan))) return () => undefined;
+    if (plan.bytes <= MAX_COPIED.bytes || (await this.#canClone(plan))) return () => undefined;
     const disk = await this.#readDisk(this.#folder);
     const needed = [...this.#pending.values()].reduce((sum, bytes) => sum + bytes, plan.bytes);
     if (!hasRoom(needed, disk))
@@ -32,8 +32,8 @@ export class CopyRoom {
     return done;
   }
 
-  /** Clones take no room. */
-  async #clones({ entries }: WorkPlan): Promise<boolean> {
+  /** Whether the file system makes copy-on-write clones, which take no disk space. */
+  async #canClone({ entries }: WorkPlan): Promise<boolean> {
     const file = [...entries.values()].find((entry) => entry.kind === 'file');
     if (file === undefined || process.platform === 'darwin') return true;
     const trial = path.join(this.#folder, `clone-${randomUUID()}`);

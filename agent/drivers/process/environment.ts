@@ -25,8 +25,8 @@ function variablesOf({ layout, variables }: Environment, tree: ProcessTree, gpus
 }
 
 /**
- * Environments and the clients of functions write paths as on Linux. On a system without mounts this gives them their real places, and gives
- * lists of them the system's separators. `programs` is the environment's PATH, for which a job's own PATH names only its `bin`.
+ * Variables name /work and the environment's folder as in a Linux sandbox. For a sandbox without mounts, this substitutes the real folders
+ * and the system's separators. `programs` is the environment's whole PATH, which replaces the environment's `bin` in a job's PATH.
  */
 export function relocated(
   variables: Readonly<Record<string, string>>,

@@ -16,7 +16,7 @@ const NO_SCHEDULER = 'the grid has no Slurm: start the program directly, and res
 const NO_ACTIVATION = 'name the packages with --conda or --pip instead; the job starts with its environment active';
 const NO_MOUNTS = 'the sandbox grade "own" has no /work and no /corpgrid: use relative paths, and $CONDA_PREFIX for the environment';
 /** Programs whose installation on the machines would not help. */
-const INSTEAD: ReadonlyMap<string, string> = new Map([
+const ADVICE_BY_COMMAND: ReadonlyMap<string, string> = new Map([
   ['source', 'sh has no such command: write . instead, or use bash -c'],
   ['cd', SHELL_ONLY],
   ['export', 'set variables with --env'],
@@ -45,7 +45,7 @@ export function commandProblem(command: string, { layers = [], environment, own 
     return `the interpreter in its first line, ${oneLine(interpreter, 200)}, cannot be started in the sandbox: write #!/usr/bin/env and the name of a program that the job has`;
   }
   if (command === 'python' && environment === undefined) return 'write python3, or give the job a Python with --conda python';
-  return INSTEAD.get(command) ?? null;
+  return ADVICE_BY_COMMAND.get(command) ?? null;
 }
 
 function startOf(location: string): string {
@@ -79,7 +79,8 @@ const PRIVATE_PATH = new RegExp(`['" ](${USER_FOLDERS})/`);
 const LAST_LINES = 12;
 
 /**
- * What fails only in the grade `own`: the error, the path on the same line, and the cause. A job's own folders may be below these paths.
+ * Failures specific to the sandbox grade `own`, which has no namespaces. Each row has the patterns of an error and of a path on the same
+ * line, and the cause. The path patterns exclude the job's own folders, which may be below these paths.
  */
 const OWN_LIMITS = [
   [

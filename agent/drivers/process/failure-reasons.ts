@@ -45,7 +45,7 @@ export function failureFor(cause: Cause, limits: ProgramLimits): ShardFailure {
   return { cause: 'other', message: REASONS[cause](limits), ...(name && exceeded(name, limits[field ?? name])) };
 }
 
-/** Passes a failure to `explain`, and returns its reason. Both are masked. */
+/** Passes a failure to `explain`, and returns its reason. Secrets are masked in both. */
 export function reportFailure({ process, explain }: PreparedAttempt, failure: ShardFailure | string): string {
   const clean = (text: string): string => oneLine(maskText(text, process?.secrets ?? []));
   if (typeof failure === 'string') return clean(failure);
@@ -59,7 +59,7 @@ const MAX_STDERR_LINES = 3;
 const JAVA_NOTICE = 'Picked up JAVA_TOOL_OPTIONS: ';
 /** Node and Java size their heaps by the memory limit (runtime-settings.ts), so they end before they reach it. */
 const FULL_HEAP = /JavaScript heap out of memory|OutOfMemoryError: Java heap space/;
-const INSTALL =
+const INSTALL_ADVICE =
   process.platform === 'win32'
     ? 'it must be an .exe file of Windows, of a folder below Program Files that is on the PATH, or of the working directory (.\\NAME). Name a batch file with its .bat or .cmd, and put cmd /c before a command such as dir'
     : 'it must be installed on the machine, in /usr/bin or /usr/local/bin';
@@ -67,7 +67,8 @@ const IN_ENVIRONMENT: Readonly<Record<EnvironmentLayout, string>> = {
   prefix: 'add its package to the job’s environment',
   root: 'it must be in the job’s image, and so must the interpreter in its first line or the loader that it was linked for',
 };
-const INTERPRETER = 'the interpreter in its first line, or the loader that it was linked for, must be installed on the machine, in /usr';
+const INTERPRETER_ADVICE =
+  'the interpreter in its first line, or the loader that it was linked for, must be installed on the machine, in /usr';
 /** The exit code with which shells report an unknown command. */
 const NOT_FOUND = 127;
 
@@ -76,8 +77,8 @@ function notFound(command: string | undefined, layout: EnvironmentLayout | undef
   const program = installable(command);
   if (layout === 'prefix') return { fix: IN_ENVIRONMENT.prefix };
   if (layout === 'root') return { fix: IN_ENVIRONMENT.root + bringAdvice(program, 'if the job brings its programs') };
-  if (program === undefined) return { fix: INSTALL };
-  const cause = program.includes('/') ? 'the machine lacks it, or its sandbox hides that folder' : INSTALL;
+  if (program === undefined) return { fix: INSTALL_ADVICE };
+  const cause = program.includes('/') ? 'the machine lacks it, or its sandbox hides that folder' : INSTALL_ADVICE;
   return { fix: cause + bringAdvice(program) + condaAdvice(program), missingProgram: program };
 }
 
@@ -96,13 +97,13 @@ export function startFailure(errno: string, command: string | undefined, surroun
   if (errno !== 'ENOENT') return refused(errno);
   const { fix, ...facts } = notFound(command, layout);
   if (layout === 'root') return missing(fix);
-  if (command === undefined) return refused(INTERPRETER);
+  if (command === undefined) return refused(INTERPRETER_ADVICE);
   if (facts.missingProgram !== undefined || !command.includes('/')) return { ...missing(fix), ...facts };
   if (process.platform !== 'win32')
     return missing(
       'it must be in the working directory or be installed on the machine, in /usr, and so must the interpreter in its first line',
     );
-  return command === '/bin/sh' ? failure('Windows has no /bin/sh: give `run` as a list, such as [cmd, /c, dir]') : missing(INSTALL);
+  return command === '/bin/sh' ? failure('Windows has no /bin/sh: give `run` as a list, such as [cmd, /c, dir]') : missing(INSTALL_ADVICE);
 }
 
 function lastLines(text: string): string {
@@ -110,7 +111,7 @@ function lastLines(text: string): string {
   return oneLine(lines.slice(-MAX_STDERR_LINES).join(' ').slice(-MAX_STDERR_LENGTH), MAX_STDERR_LENGTH);
 }
 
-/** For a program that ended by itself without success. Its stdout is quoted only if it is text, and stderr is empty. */
+/** Describes the failure of a program that ended by itself. Its stdout is quoted only if it is text, and stderr is empty. */
 export function exitFailure(
   { code, signal }: CommandExit,
   { stderr, stdout = '' }: { readonly stderr: string; readonly stdout?: string },

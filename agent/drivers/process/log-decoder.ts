@@ -34,7 +34,7 @@ export function createLogDecoder(readings: (bytes: Buffer) => string[] = reading
     if (bytes.length % 2 === 0 && bytes.includes(UTF16_LINE_END)) return Buffer.from(new TextDecoder('utf-16le').decode(bytes));
     if (isUtf8(bytes) || bytes.includes(0)) return bytes;
     const lines = (bytes.toString('latin1').match(/[^\r\n]*[\r\n]*/g) ?? []).filter(Boolean).map((line) => Buffer.from(line, 'latin1'));
-    // The next bytes may complete its last character.
+    // The last line is held back if it may end in the middle of a multi-byte character.
     const isOpen = next !== undefined && (bytes.at(-1) ?? 0) >= 0x80 && (lines.at(-1)?.length ?? 0) < MAX_HELD_BYTES;
     if (isOpen) held = lines.pop() ?? held;
     return Buffer.concat(lines.map(convert));

@@ -5,7 +5,7 @@ import type { Layer, PreparedProcess } from '../driver.ts';
 
 /** Finds the settings of this machine that make a command act differently than on the user's. */
 
-/** Synchronized clocks differ by less. */
+/** A file may be this much newer than the machine's clock without a warning. Synchronized clocks differ by less. */
 const CLOCK_TOLERANCE_MS = 1_000;
 
 /** `de_DE.UTF-8` is listed as `de_DE.utf8`. */
@@ -29,7 +29,7 @@ async function missingLocale({ env, environment }: PreparedProcess): Promise<str
 
 const newest = new WeakMap<Layer['entries'], { readonly timeOf: Layer['timeOf']; readonly path: string; readonly ms: number }>();
 
-/** The shards of a job share their layers, so each is searched once. */
+/** The newest entry of a layer. The result is cached, because the shards of a job share their layers. */
 function newestOf({ entries, timeOf }: Layer): { readonly path: string; readonly ms: number } {
   let found = newest.get(entries);
   if (found !== undefined && found.timeOf === timeOf) return found;

@@ -23,7 +23,10 @@ export function missingLibraryIn(stderr: string): { readonly program: string; re
   return program === undefined || library === undefined ? undefined : { program: program.replace(/^\/work\//, './'), library };
 }
 
-/** Undefined for a relative path, which is a file of the job, and on Windows, where many commands belong to the shell. */
+/**
+ * The command, if it names a program that could be installed. A relative path is a file of the job instead, and on Windows many commands
+ * belong to the shell.
+ */
 export function installable(command: string | undefined): string | undefined {
   return command === undefined || process.platform === 'win32' || /^(\/work\/|[^/]+\/)/.test(command) ? undefined : oneLine(command, 200);
 }

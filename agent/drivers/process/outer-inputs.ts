@@ -4,7 +4,11 @@ import { outerInputsIn } from '#contract/data/outer-inputs.ts';
 import type { Layer, PreparedProcess } from '../driver.ts';
 import { planLayers } from './working-directory.ts';
 
-/** The files of a job's outer inputs. The job chooses the paths, so each must be a file or folder that its bundle lists, and no link. */
+/**
+ * The files of a job's outer inputs, which the command expects outside its working directory, such as `../data`. `place` is an input's path
+ * in its bundle, and `relative` the path that the command uses. The job chooses both, so `place` must be a listed file or folder, and no
+ * link.
+ */
 export function outerTreesOf({ env, layers }: PreparedProcess): (OuterTree & { readonly layer: Layer })[] {
   const inputs = layers.filter(({ isInput }) => isInput);
   const wanted = outerInputsIn(env);

@@ -10,7 +10,7 @@ import { planLayers } from './working-directory.ts';
 /** An overlay shows the files of its layers as they are, so they get the times, the modes and the owner that copies would have. */
 
 /** The agent's other work runs after this many entries. */
-const BATCH = 256;
+const ENTRIES_PER_YIELD = 256;
 
 const stamps = new WeakMap<object, WeakMap<Layer['entries'], string>>();
 
@@ -56,7 +56,7 @@ async function setAttributes(layer: Layer, owner: number | undefined): Promise<v
     };
     if (layer.snapshot === undefined) apply();
     else layer.snapshot.change(entry.path, apply);
-    if ((count += 1) % BATCH === 0) await yieldToLoop();
+    if ((count += 1) % ENTRIES_PER_YIELD === 0) await yieldToLoop();
   }
   chmodSync(layer.folder, 0o755);
 }

@@ -41,7 +41,7 @@ const EXPECTED: Readonly<Record<State, readonly FromWorker['type'][]>> = {
   ended: [],
 };
 
-/** Runs the attempt in the worker of its seat, and first starts one if there is none that fits. @throws for a fault of the machine */
+/** Runs the attempt in the worker that an earlier attempt left in `seat`, or else in a new one. @throws for a fault of the machine */
 export async function runInWorker(host: DriverHost, pool: SandboxPool, needs: SandboxNeeds): Promise<UncheckedResult> {
   const { request, gpus } = needs;
   const { process } = request;
@@ -59,8 +59,8 @@ export async function runInWorker(host: DriverHost, pool: SandboxPool, needs: Sa
   if (seat.worker instanceof PersistentWorker && seat.worker.isIdle && seat.worker.key === key) return seat.worker.serve(request);
   await seat.worker?.close();
   const layers = process.layers.filter(({ isOwn }) => !isOwn);
-  const lease = await pool.acquire({ ...needs, request: { ...request, process: { ...process, layers } } }, false);
-  const worker = new PersistentWorker(host, lease, needs, key);
+  const borrowed = await pool.acquire({ ...needs, request: { ...request, process: { ...process, layers } } }, false);
+  const worker = new PersistentWorker(host, borrowed, needs, key);
   seat.worker = worker;
   keepFiles?.(worker.closed);
   return worker.serve(request);
@@ -70,7 +70,7 @@ class PersistentWorker implements KeptWorker {
   readonly key: string;
   readonly closed: Promise<void>;
   readonly #host: DriverHost;
-  readonly #lease: BorrowedSandbox;
+  readonly #sandbox: BorrowedSandbox;
   readonly #needs: Omit<SandboxNeeds, 'request'>;
   readonly #ready = Promise.withResolvers<void>();
   /** Resolves when no process is left, and all messages are read. */
@@ -83,15 +83,15 @@ class PersistentWorker implements KeptWorker {
   #serving: Promise<unknown> = Promise.resolve();
   #watch: LimitWatch | undefined;
   #suspending: Cancellable | undefined;
-  /** Why the agent has ended the worker, and where the worker was then. */
+  /** Why the agent has ended the worker, and what the worker was doing then: starting, or computing a certain item. */
   #ending: { readonly cause: WorkerCause; readonly at: FailurePlace } | undefined;
 
-  constructor(host: DriverHost, lease: BorrowedSandbox, { request: _request, ...needs }: SandboxNeeds, key: string) {
+  constructor(host: DriverHost, borrowed: BorrowedSandbox, { request: _request, ...needs }: SandboxNeeds, key: string) {
     this.key = key;
     this.#host = host;
-    this.#lease = lease;
+    this.#sandbox = borrowed;
     this.#needs = needs;
-    this.closed = this.#ended.promise.then(() => this.#serving).then(() => lease.release('close'));
+    this.closed = this.#ended.promise.then(() => this.#serving).then(() => borrowed.release('close'));
   }
 
   get isIdle(): boolean {
@@ -114,7 +114,7 @@ class PersistentWorker implements KeptWorker {
   }
 
   get #channel(): WorkerChannel {
-    const { channel } = this.#lease.tree;
+    const { channel } = this.#sandbox.tree;
     if (channel === undefined) throw new TypeError('the sandbox has no channel');
     return channel;
   }
@@ -126,7 +126,7 @@ class PersistentWorker implements KeptWorker {
     this.#suspending?.cancel();
     request.signal.addEventListener('abort', stop);
     if (this.#state === 'starting') void this.#run(shard);
-    else shard.attach(this.#lease.tree);
+    else shard.attach(this.#sandbox.tree);
     if (request.signal.aborted) stop();
     let reply: WorkerReply;
     try {
@@ -140,9 +140,9 @@ class PersistentWorker implements KeptWorker {
       await shard.close();
     }
     const observed = this.#observed.splice(0);
-    if (!request.signal.aborted) deliverRecord(observed, this.#lease, request, reply?.type !== 'result');
-    if (this.isIdle && this.#lease.tree.isEntered === true) this.#end('stopped');
-    if (this.isIdle) this.#suspending = this.#host.scheduler.after(SUSPEND_AFTER_MS, () => this.#lease.tree.freeze());
+    if (!request.signal.aborted) deliverRecord(observed, this.#sandbox, request, reply?.type !== 'result');
+    if (this.isIdle && this.#sandbox.tree.isEntered === true) this.#end('stopped');
+    if (this.isIdle) this.#suspending = this.#host.scheduler.after(SUSPEND_AFTER_MS, () => this.#sandbox.tree.freeze());
     const measured = { seconds: shard.seconds, peakMemoryBytes: this.#watch?.peakBytes() || undefined };
     if (reply?.type === 'result' && this.#ending?.cause !== 'disk') return { ok: true, ...measured, bytes: shard.result.bytes };
     const { at, failure, ...rest }: Failed =
@@ -205,17 +205,17 @@ class PersistentWorker implements KeptWorker {
     if (this.#ending !== undefined) return;
     this.#suspending?.cancel();
     this.#ending = { cause, at: this.#shard === undefined ? null : this.#shard.at };
-    this.#lease.tree.kill();
+    this.#sandbox.tree.kill();
   }
 
   /** Runs the process from its start to its end. Never rejects. */
   async #run({ request }: WorkerShard): Promise<void> {
-    const { tree, oomKills } = this.#lease;
+    const { tree, oomKills } = this.#sandbox;
     const { limits, gpus } = this.#needs;
     let reading: Promise<void> | undefined;
     let end: CommandEnd;
     try {
-      const scratch = createScratchMeter(this.#host.clock, this.#lease, this.#needs);
+      const scratch = createScratchMeter(this.#host.clock, this.#sandbox, this.#needs);
       const output = { stdoutPath: undefined, follow: async () => undefined, resultBytes: () => this.#shard?.resultBytes ?? 0 };
       end = await tree.run({
         ...commandOf(request),
@@ -224,7 +224,7 @@ class PersistentWorker implements KeptWorker {
         stdinPath: devNull,
         maxFileBytes: scratch.maxBytes + 1,
         started: () => {
-          this.#lease.copied?.();
+          this.#sandbox.copied?.();
           const isPaused = (): boolean => this.#shard?.suspension.isPaused() === true;
           this.#watch = watchLimits(this.#host, { tree, limits, scratch, output, oomKills, isPaused, end: (cause) => this.#end(cause) });
           this.#shard?.attach(tree);
@@ -314,7 +314,7 @@ class PersistentWorker implements KeptWorker {
     if (cause !== null) return other(`it broke the worker protocol: ${cause.protocol}`);
     if (end.kind === 'lost') return { ...other(`the sandbox ended unexpectedly: ${end.reason}`), machineFailed: true };
     if (end.startError !== null) return { at, failure: startFailure(end.startError, commandOf(shard.request).argv[0], process) };
-    if (isOomVictim(end, this.#lease.oomKills)) return { ...other(OOM_REASON), machineFailed: true };
+    if (isOomVictim(end, this.#sandbox.oomKills)) return { ...other(OOM_REASON), machineFailed: true };
     const failure = exitFailure(end, { stderr: shard.output.tail('stderr') }, limits, process);
     return { at, failure, ...(end.code !== null && { exitCode: end.code }) };
   }

@@ -46,12 +46,12 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     };
     if (request.process?.worker !== undefined) return runInWorker(context.host, pool, needs);
     for (let mayBeWarm = true; ; mayBeWarm = false) {
-      const lease = await pool.acquire(needs, mayBeWarm);
+      const borrowed = await pool.acquire(needs, mayBeWarm);
       let outcome: UncheckedResult | null = null;
       try {
-        outcome = await runProgram(context.host, lease, needs, store);
+        outcome = await runProgram(context.host, borrowed, needs, store);
       } finally {
-        await lease.release(outcome === null || (!outcome.ok && outcome.machineFailed === true) ? 'close' : 'keep');
+        await borrowed.release(outcome === null || (!outcome.ok && outcome.machineFailed === true) ? 'close' : 'keep');
       }
       if (outcome !== null) return outcome;
     }

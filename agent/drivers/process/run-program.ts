@@ -41,7 +41,7 @@ const MACHINE_ERRORS: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQU
 const TERMINATION_MS = 5_000;
 
 /** What is known about a program after it has ended. */
-interface Ran {
+interface FinishedRun {
   readonly end: CommandEnd;
   readonly cause: Cause | null;
   readonly hasStarted: boolean;
@@ -55,33 +55,34 @@ interface Ran {
 }
 
 /**
- * Runs the program of one attempt in the leased sandbox. Returns null if a warm sandbox failed before the program started, as it does when
+ * Runs one attempt's program in the borrowed sandbox. Returns null if a reused sandbox failed before the program started, as it does when
  * an earlier program left files that cannot be removed.
  *
  * @throws for a fault of the machine
  */
 export async function runProgram(
   host: DriverHost,
-  lease: BorrowedSandbox,
+  borrowed: BorrowedSandbox,
   needs: SandboxNeeds,
   store?: CheckpointStore,
 ): Promise<UncheckedResult | null> {
   const { process } = needs.request;
   const differences = process?.warn && (await machineDifferences(process, host.clock.wall()));
   if (differences) warn(needs.request, 'machine', differences);
-  for (const { relative, place } of lease.tree.unplaced ?? [])
+  for (const { relative, place } of borrowed.tree.unplaced ?? [])
     noteOf(needs.request)(`warning: this machine cannot put an input at ${relative}, so the command finds it only as ${place}`);
-  const ran = await supervise(host, lease, needs, store);
+  const ran = await supervise(host, borrowed, needs, store);
   if (ran.cause === 'stopped') return { ok: false, reason: 'stopped', seconds: ran.seconds };
-  if (!ran.hasStarted && lease.isWarm) return null;
-  if (ran.cause === null && isSuccess(ran.end, needs.request)) await holdForShell(lease, needs, false);
-  const outcome = await outcomeOf(ran, lease, needs);
-  deliverRecord(ran.observed, lease, needs.request, !outcome.ok);
-  if (!outcome.ok) await holdForShell(lease, needs, true);
-  if (!outcome.ok && outcome.machineFailed !== true && ran.hasStarted) await collectFailed(lease, needs.request);
+  if (!ran.hasStarted && borrowed.isWarm) return null;
+  if (ran.cause === null && isSuccess(ran.end, needs.request)) await holdForShell(borrowed, needs, false);
+  const outcome = await outcomeOf(ran, borrowed, needs);
+  deliverRecord(ran.observed, borrowed, needs.request, !outcome.ok);
+  if (!outcome.ok) await holdForShell(borrowed, needs, true);
+  if (!outcome.ok && outcome.machineFailed !== true && ran.hasStarted) await collectFailed(borrowed, needs.request);
   return outcome;
 }
 
+/** If the user asked for a shell, keeps the sandbox open with an empty command until the shell ends. */
 async function holdForShell({ tree }: BorrowedSandbox, { request, gpus }: SandboxNeeds, hasFailed: boolean): Promise<void> {
   const { shell, network } = request.process ?? {};
   if (shell === undefined) return;
@@ -93,7 +94,7 @@ async function holdForShell({ tree }: BorrowedSandbox, { request, gpus }: Sandbo
   await (using ?? noteOf(request)('there is no shell, because the sandbox has ended with the program'));
 }
 
-async function outcomeOf(ran: Ran, lease: BorrowedSandbox, { request, limits, own }: SandboxNeeds): Promise<UncheckedResult> {
+async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request, limits, own }: SandboxNeeds): Promise<UncheckedResult> {
   const surroundings = { ...request.process, own };
   const { end, cause, seconds, sampledBytes, bytes } = ran;
   const exit = end.kind === 'exit' ? end : undefined;
@@ -113,15 +114,15 @@ async function outcomeOf(ran: Ran, lease: BorrowedSandbox, { request, limits, ow
   if (end.startError !== null)
     return failed(startFailure(end.startError, request.process?.argv && commandOf(request).argv[0], surroundings));
   if (!isSuccess(end, request)) {
-    return isOomVictim(end, lease.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, ran, limits, surroundings));
+    return isOomVictim(end, borrowed.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, ran, limits, surroundings));
   }
-  // A script without `set -e` goes on after such an error.
+  // An error caused by the sandbox grade `own` gets a warning, because a script without `set -e` succeeds in spite of it.
   const ownLimit = own && ownLimitIn(ran.stderr);
   if (ownLimit !== undefined) noteOf(request)(`warning: ${ownLimit}`);
-  const problem = await collect(lease, request);
+  const problem = await collect(borrowed, request);
   if (problem !== null) return failed(problem);
   if (request.process?.warn !== undefined)
-    for (const { code, text } of await findUncollected(lease, request.process, { ...ran, outputPath: request.outputPath }))
+    for (const { code, text } of await findUncollected(borrowed, request.process, { ...ran, outputPath: request.outputPath }))
       warn(request, code, text);
   return { ok: true, ...measured, ...(bytes && { bytes }) };
 }
@@ -130,9 +131,9 @@ function isSuccess(end: CommandEnd, { process }: PreparedAttempt): boolean {
   return end.kind === 'exit' && end.code !== null && (process?.okExitCodes ?? [0]).includes(end.code);
 }
 
-async function supervise(host: DriverHost, lease: BorrowedSandbox, needs: SandboxNeeds, store?: CheckpointStore): Promise<Ran> {
+async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: SandboxNeeds, store?: CheckpointStore): Promise<FinishedRun> {
   const { request, limits, gpus } = needs;
-  const { tree } = lease;
+  const { tree } = borrowed;
   const { signal, checkpoints: order } = request;
   if (signal.aborted) {
     const end = { kind: 'lost', reason: 'stopped', exceeded: null } as const;
@@ -150,7 +151,7 @@ async function supervise(host: DriverHost, lease: BorrowedSandbox, needs: Sandbo
   );
   const suspension = createSuspension(time);
   const output = createProgramOutput(request, limits, endFor);
-  const scratch = createScratchMeter(host.clock, lease, needs, output.stdoutPath);
+  const scratch = createScratchMeter(host.clock, borrowed, needs, output.stdoutPath);
   const network = request.process?.network;
   const observed: Observed[] = [];
   let watch: LimitWatch | undefined;
@@ -167,13 +168,13 @@ async function supervise(host: DriverHost, lease: BorrowedSandbox, needs: Sandbo
   }
 
   function started(): void {
-    lease.copied?.();
+    borrowed.copied?.();
     watch = watchLimits(host, {
       tree,
       limits,
       scratch,
       output,
-      oomKills: lease.oomKills,
+      oomKills: borrowed.oomKills,
       end: endFor,
       isPaused: () => suspension.isPaused(),
     });
@@ -202,7 +203,7 @@ async function supervise(host: DriverHost, lease: BorrowedSandbox, needs: Sandbo
     let end = await tree.run({
       ...commandOf(request),
       env: environmentOf(tree, request, gpus),
-      entries: [...lease.own.entries.values()],
+      entries: [...borrowed.own.entries.values()],
       stdinPath: request.input === undefined ? request.inputPath : devNull,
       stdoutPath: output.stdoutPath,
       // A file that reaches this size exceeds a limit, even if the program then ignores the failed write.

@@ -21,7 +21,7 @@ import { CopyRoom } from './copy-room.ts';
 
 const IDLE_MS = 3000;
 /** Enough for two jobs that take turns on every slot. Many short jobs would otherwise leave one sandbox each. */
-const MAX_IDLE = Math.max(8, 2 * availableParallelism());
+const MAX_IDLE_SANDBOXES = Math.max(8, 2 * availableParallelism());
 
 export interface SandboxNeeds extends Pick<DriverContext, 'isOverDiskLimit'>, Pick<Sandbox, 'own'> {
   readonly request: PreparedAttempt;
@@ -94,7 +94,7 @@ export function createSandboxPool({
     await Promise.all(closing);
   }
 
-  function leaseOf(opened: Opened, own: WorkPlan, isWarm: boolean): BorrowedSandbox {
+  function lend(opened: Opened, own: WorkPlan, isWarm: boolean): BorrowedSandbox {
     const { tree, shared, key, oomKills, copied } = opened;
     return {
       tree,
@@ -108,7 +108,7 @@ export function createSandboxPool({
         if (how === 'close' || isClosed || key === null || !tree.isReusable) return close(opened);
         const timer = scheduler.after(IDLE_MS, () => void close(opened));
         idle.set(opened, timer);
-        evictOldest(idle, MAX_IDLE, close);
+        evictOldest(idle, MAX_IDLE_SANDBOXES, close);
       },
     };
   }
@@ -172,14 +172,14 @@ export function createSandboxPool({
       const key = keyOf(needs);
       const findWarm = (): Opened | undefined => [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
       const shared = findWarm()?.shared ?? planLayers(common);
-      if (!canAdd(own, shared, ownComeLast)) return leaseOf(await open(needs, layers, planLayers(layers), null), planLayers([]), false);
-      // Another job may have used the files of a warm overlay, or of mounted outer inputs, meanwhile.
+      if (!canAdd(own, shared, ownComeLast)) return lend(await open(needs, layers, planLayers(layers), null), planLayers([]), false);
+      // Another job may have changed the times of the files that an idle sandbox has mounted, so they are set again.
       const hasOuter = findWarm() !== undefined && outerInputsIn(needs.request.process?.env ?? {}).length > 0;
       if (hasOuter || findWarm()?.tree.files().changes !== undefined) await prepareOverlay(common, sandbox.overlays?.owner);
       const warm = mayBeWarm ? findWarm() : undefined;
-      if (warm === undefined) return leaseOf(await open(needs, common, shared, key), own, false);
+      if (warm === undefined) return lend(await open(needs, common, shared, key), own, false);
       take(warm);
-      return leaseOf(warm, own, true);
+      return lend(warm, own, true);
     },
     cool,
     close() {

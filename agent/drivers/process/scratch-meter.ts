@@ -15,7 +15,7 @@ import { MAX_COPIED } from './working-directory.ts';
 
 const MIN_WALK_INTERVAL_MS = 1000;
 /** The time between two walks, as a multiple of the last one's duration. */
-const REST = { routine: 100, suspicious: 4 };
+const WALK_INTERVAL_FACTOR = { routine: 100, suspicious: 4 };
 /** A program that has created more files than this counts as writing. */
 const FEW_FILES = 256;
 /** A program that writes to a disk with less free space is ended, so that the machine stays usable. If it started with little, it may take half. */
@@ -90,7 +90,10 @@ export function createScratchMeter(
       const free = freeOf(disk);
       const isLow = (['bytes', 'files'] as const).some((unit) => free[unit] < Math.min(MIN_FREE[unit], freeAtStart[unit] / 2));
       const isSuspicious = (['bytes', 'files'] as const).some((unit) => last.used[unit] + last.free[unit] - free[unit] > max[unit]);
-      const restMs = isLow || isSuspicious ? last.tookMs * REST.suspicious : Math.max(MIN_WALK_INTERVAL_MS, last.tookMs * REST.routine);
+      const restMs =
+        isLow || isSuspicious
+          ? last.tookMs * WALK_INTERVAL_FACTOR.suspicious
+          : Math.max(MIN_WALK_INTERVAL_MS, last.tookMs * WALK_INTERVAL_FACTOR.routine);
       const isDue = clock.now() - last.at >= restMs;
       if (isDue || when === 'ended') await walk(free, outputBytes);
       if (last.used.bytes > max.bytes) return 'scratch';

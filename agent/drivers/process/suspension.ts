@@ -3,7 +3,7 @@ import type { ProcessTree } from '#agent/sandbox/process-tree.ts';
 import type { RunningProcess } from '../driver.ts';
 import type { TimeLimit } from '../time-limit.ts';
 
-/** Freezes a tree while the attempt is paused or a checkpoint is being saved, and runs the time limit only while the program can run. */
+/** Freezes a process tree while the attempt is paused or a checkpoint is being saved, and stops the time limit meanwhile. */
 export interface SuspendableProcess extends RunningProcess {
   isPaused(): boolean;
   /** Freezes the tree until the returned function is called, whatever `resume` says. */

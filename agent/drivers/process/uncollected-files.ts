@@ -16,25 +16,25 @@ import type { BorrowedSandbox } from './sandbox-pool.ts';
 
 /** Finds what a successful command did to its files that the user does not get back. */
 
-/** What tools keep for their own next run. */
+/** The names of caches that tools keep for their own next run. They cause no warning. */
 const CACHE =
   /^(__pycache__|node_modules|CMakeFiles|.*\.(pyc|egg-info|\w+-shm)|\.(\w*_?cache|venv|tox|nox|hypothesis|ipynb_checkpoints|snakemake|gradle|npm|Rhistory|ninja_(log|deps)|corpgrid-.*))$/;
-const MAX_FOUND = 1000;
-const MAX_NAMED = 5;
+const MAX_FOUND_FILES = 1000;
+const MAX_NAMED_FILES = 5;
 /** The agent's other work runs after this many entries. */
-const BATCH = 512;
+const ENTRIES_PER_YIELD = 512;
 
 interface Ended {
-  /** The ends of the streams. */
+  /** The last bytes of the command's stdout and stderr. */
   readonly stdout: string;
   readonly stderr: string;
-  /** With declared outputs, their file set. */
+  /** The attempt's result file. If the job declares outputs, it is the file set with these outputs. */
   readonly outputPath: string;
   readonly observed: readonly Observed[];
 }
 
-export async function findUncollected(lease: BorrowedSandbox, process: PreparedProcess, ended: Ended): Promise<ShardWarning[]> {
-  return [...(await workdirWarnings(lease, process)), ...tmpWarnings(lease, process, ended)];
+export async function findUncollected(borrowed: BorrowedSandbox, process: PreparedProcess, ended: Ended): Promise<ShardWarning[]> {
+  return [...(await workdirWarnings(borrowed, process)), ...tmpWarnings(borrowed, process, ended)];
 }
 
 function tmpWarnings(
@@ -50,14 +50,14 @@ function tmpWarnings(
 }
 
 /** The search follows no link, because a warning would then tell the job which files exist outside its sandbox. */
-async function workdirWarnings(lease: BorrowedSandbox, process: PreparedProcess): Promise<ShardWarning[]> {
-  const { tree, shared, own } = lease;
+async function workdirWarnings(borrowed: BorrowedSandbox, process: PreparedProcess): Promise<ShardWarning[]> {
+  const { tree, shared, own } = borrowed;
   const { outputs = [], env } = process;
   const { workdir, changes } = tree.files();
   const isDeclared = globMatcher(outputs);
   const written: string[] = [];
   const present = new Set<string>();
-  /** Folders of an overlay that are as they were given. */
+  /** The input folders of an overlay mount in which the command changed nothing. */
   const untouched = new Set<string>();
   let visited = 0;
 
@@ -74,8 +74,8 @@ async function workdirWarnings(lease: BorrowedSandbox, process: PreparedProcess)
     if (changed?.size === 0 && prefix === '') return void untouched.add('');
     for (const entry of ifPossible(() => readdirSync(path.join(workdir, prefix), { withFileTypes: true })) ?? []) {
       const name = prefix + entry.name;
-      if (written.length >= MAX_FOUND) return;
-      if ((visited += 1) % BATCH === 0) await yieldToLoop();
+      if (written.length >= MAX_FOUND_FILES) return;
+      if ((visited += 1) % ENTRIES_PER_YIELD === 0) await yieldToLoop();
       if (CACHE.test(entry.name) || isDeclared(name)) continue;
       if (changed?.has(entry.name) === false) (entry.isDirectory() ? untouched : present).add(name);
       else if (entry.isDirectory()) await visit(`${name}/`);
@@ -97,10 +97,15 @@ async function workdirWarnings(lease: BorrowedSandbox, process: PreparedProcess)
 }
 
 function listOf(names: readonly string[]): string {
-  const more = names.length >= MAX_FOUND ? ' and many more' : names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : '';
+  const more =
+    names.length >= MAX_FOUND_FILES
+      ? ' and many more'
+      : names.length > MAX_NAMED_FILES
+        ? ` and ${names.length - MAX_NAMED_FILES} more`
+        : '';
   return (
     names
-      .slice(0, MAX_NAMED)
+      .slice(0, MAX_NAMED_FILES)
       .map((name) => shellWord(name.slice(0, 150)))
       .join(', ') + more
   );
@@ -110,12 +115,12 @@ function listOf(names: readonly string[]): string {
 function uncollectedWarning(names: readonly string[], isOnlyShard: boolean): ShardWarning {
   function patternOf(name: string): string {
     const [first = '', ...below] = name.split('/');
-    if (isOnlyShard && (below.length > 0 || names.length <= MAX_NAMED)) return escapeGlob(first);
+    if (isOnlyShard && (below.length > 0 || names.length <= MAX_NAMED_FILES)) return escapeGlob(first);
     const parts = name.split('/').map((part) => (part.startsWith('.') ? '.*' : '*'));
     return parts.join('/') + escapeGlob(path.posix.extname(name));
   }
   const patterns = [...new Set(names.map(patternOf))];
-  const flags = (patterns.length > MAX_NAMED ? ['.'] : patterns).map((pattern) => `--output ${shellWord(pattern)}`).join(' ');
+  const flags = (patterns.length > MAX_NAMED_FILES ? ['.'] : patterns).map((pattern) => `--output ${shellWord(pattern)}`).join(' ');
   const [verb, object] = names.length === 1 ? ['was', 'it'] : ['were', 'them'];
   const text = `the command wrote ${listOf(names)}, which ${verb} not collected. To get ${object}, add ${flags} (\`outputs\` in a job file)`;
   return { code: 'uncollected', text };

@@ -2,7 +2,7 @@ import { type Dir, lstatSync, opendirSync, type Stats } from 'node:fs';
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
 /** Synchronous calls cost a tenth of asynchronous ones. The event loop runs after this many. */
-const BATCH = 256;
+const ENTRIES_PER_YIELD = 256;
 
 /**
  * Visits everything below a folder that a running program may be changing, until `visit` returns false. `visit` gets paths relative to the
@@ -22,7 +22,7 @@ export async function walkFolder(root: string, visit: (path: string, stats: Stat
         const stats = lstatSync(locate(name), { throwIfNoEntry: false });
         if (stats !== undefined && !visit(name, stats)) return isComplete;
         if (stats?.isDirectory() === true) pending.push(`${name}/`);
-        if ((visited += 1) % BATCH === 0) await yieldToLoop();
+        if ((visited += 1) % ENTRIES_PER_YIELD === 0) await yieldToLoop();
       }
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;

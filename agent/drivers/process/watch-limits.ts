@@ -21,7 +21,7 @@ const MIN_STEADY_INTERVAL_MS = 50;
 const PAUSED_INTERVAL_MS = 500;
 const MAX_INTERVAL_MS = 1000;
 /** The time between two samples of a large tree, as a multiple of the last one's duration. */
-const REST = 10;
+const SAMPLE_INTERVAL_FACTOR = 10;
 
 export interface Watched {
   readonly tree: ProcessTree;
@@ -58,10 +58,10 @@ export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched, 
     peakBytes = Math.max(peakBytes, memoryBytes);
     // While a program grows, the next sample comes before it could reach its limit.
     if (isGrowing) return untilFullMs(memoryBytes);
-    return Math.min(MAX_INTERVAL_MS, Math.max(MIN_STEADY_INTERVAL_MS, untilFullMs(0), (clock.now() - since) * REST));
+    return Math.min(MAX_INTERVAL_MS, Math.max(MIN_STEADY_INTERVAL_MS, untilFullMs(0), (clock.now() - since) * SAMPLE_INTERVAL_FACTOR));
   }
 
-  /** Half of the time until the container could be full is left for ending the program. */
+  /** Returns the delay until the next check: at most half the time in which the agent's container could run out of memory. */
   async function checkWithinContainer(): Promise<number> {
     const [ownMs, containerMs = Infinity] = await Promise.all([checkProcesses(), groupKill?.untilFullMs()]);
     return Math.min(ownMs, Math.max(MIN_INTERVAL_MS, containerMs / 2));
@@ -84,21 +84,21 @@ export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched, 
   }
 
   /** A suspended program changes nothing, so it is checked only once. */
-  function resting(check: () => Promise<number>): () => Promise<number> {
-    let rounds = 0;
+  function unlessPaused(check: () => Promise<number>): () => Promise<number> {
+    let pausedChecks = 0;
     return async () => {
-      rounds = isPaused?.() === true ? rounds + 1 : 0;
+      pausedChecks = isPaused?.() === true ? pausedChecks + 1 : 0;
       // The agent wakes once for all suspended programs.
-      return rounds > 1 ? PAUSED_INTERVAL_MS - (clock.now() % PAUSED_INTERVAL_MS) : check();
+      return pausedChecks > 1 ? PAUSED_INTERVAL_MS - (clock.now() % PAUSED_INTERVAL_MS) : check();
     };
   }
 
   const failed = (): void => tree.kill();
   const checks = [
-    repeat(scheduler, groupKill === null ? untilFullMs(0) : MIN_INTERVAL_MS, resting(checkWithinContainer), failed),
-    repeat(scheduler, INTERVAL_MS, resting(checkScratch), failed),
+    repeat(scheduler, groupKill === null ? untilFullMs(0) : MIN_INTERVAL_MS, unlessPaused(checkWithinContainer), failed),
+    repeat(scheduler, INTERVAL_MS, unlessPaused(checkScratch), failed),
     repeat(scheduler, OOM_SAMPLE_MS, sampleOomKills, failed),
-    ...(output.stdoutPath === undefined ? [] : [repeat(scheduler, FOLLOW_INTERVAL_MS, resting(followOutput), failed)]),
+    ...(output.stdoutPath === undefined ? [] : [repeat(scheduler, FOLLOW_INTERVAL_MS, unlessPaused(followOutput), failed)]),
   ];
   return {
     memoryBytes: () => lastBytes,

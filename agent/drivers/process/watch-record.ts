@@ -17,12 +17,13 @@ import type { PreparedAttempt } from '../driver.ts';
 import { maskText } from './mask-secrets.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
 
-/** Turns what a sandbox has observed into the record of an attempt. */
+/** Turns the file accesses and program starts that a sandbox has traced into the record that is reported with an attempt. */
 
-const BOUND: Observation = ['incomplete', 'bound', ''];
+/** Replaces the observations that exceed the size limits of a record. */
+const TRUNCATED: Observation = ['incomplete', 'bound', ''];
 /** Every sandbox can read these folders, so a digest tells a job nothing new. */
 const PUBLIC_PROGRAMS = /^\/(usr\/(local\/)?)?(s?bin|lib\w*|share)\//;
-const MAX_DIGESTS = 256;
+const MAX_CACHED_DIGESTS = 256;
 const digests = new Map<string, string>();
 
 function digestOf(file: string): string | undefined {
@@ -30,12 +31,12 @@ function digestOf(file: string): string | undefined {
   const version = `${stats.ino} ${stats.ctimeMs} ${file}`;
   if (!digests.has(version) && stats.isFile() && (stats.mode & 0o004) !== 0 && PUBLIC_PROGRAMS.test(realpathSync.native(file))) {
     digests.set(version, programDigest(file));
-    evictOldest(digests, MAX_DIGESTS);
+    evictOldest(digests, MAX_CACHED_DIGESTS);
   }
   return digests.get(version);
 }
 
-/** The name of an absolute path in a record. It is the same in every grade. */
+/** The name of an absolute path in a record. It is the same in every kind of sandbox, wherever that keeps the job's folders. */
 function nameOf(file: string, { tree }: BorrowedSandbox): string {
   const { PWD: work = '', HOME: home = '' } = tree.environment;
   const normal = path.resolve(file);
@@ -47,31 +48,35 @@ function nameOf(file: string, { tree }: BorrowedSandbox): string {
   return below(path.dirname(work)) || (file.startsWith(`${work}/`) ? path.resolve('/work', file.slice(work.length + 1)) : normal);
 }
 
-function observationOf({ kind, subject, detail }: Observed, lease: BorrowedSandbox, { process }: PreparedAttempt): Observation | undefined {
+function observationOf(
+  { kind, subject, detail }: Observed,
+  borrowed: BorrowedSandbox,
+  { process }: PreparedAttempt,
+): Observation | undefined {
   if (kind === 'refused' || kind === 'incomplete' || kind === 'shadowed') return [kind, subject, ''];
-  const name = nameOf(maskText(subject, process?.secrets ?? []), lease);
+  const name = nameOf(maskText(subject, process?.secrets ?? []), borrowed);
   if (kind === 'started') {
     const digest = process?.environment?.layout === 'root' ? undefined : ifPossible(() => digestOf(name));
     return digest === undefined ? undefined : [kind, detail === path.basename(name) ? detail : name, digest];
   }
   if (kind === 'created' && /^[/~]/.test(name)) return undefined;
-  // The command has removed an input of its own. A link may lead to something that is missing.
-  const given = (lease.own.entries.get(name) ?? lease.shared.entries.get(name))?.kind ?? 'link';
+  // An input is missing or created only if the command itself removed it, so that is not recorded. A link's target may really be missing.
+  const given = (borrowed.own.entries.get(name) ?? borrowed.shared.entries.get(name))?.kind ?? 'link';
   return (kind === 'missing' || kind === 'created') && given !== 'link' ? undefined : [kind, name, detail];
 }
 
 /** Passes the record to `PreparedProcess.record`, unless the sandbox did not watch or ended before it could report. */
-export function deliverRecord(observed: readonly Observed[], lease: BorrowedSandbox, request: PreparedAttempt, failed: boolean): void {
+export function deliverRecord(observed: readonly Observed[], borrowed: BorrowedSandbox, request: PreparedAttempt, failed: boolean): void {
   const times = observed.filter(({ kind }) => kind === 'seconds');
   if (times.length === 0) return;
   const kept = new Map<string, Observation>();
-  let room = MAX_RECORD_CHARACTERS - recordCharacters([BOUND]);
+  let room = MAX_RECORD_CHARACTERS - recordCharacters([TRUNCATED]);
   for (const each of observed) {
-    const observation = each.kind === 'seconds' || each.kind === 'unread' ? undefined : observationOf(each, lease, request);
+    const observation = each.kind === 'seconds' || each.kind === 'unread' ? undefined : observationOf(each, borrowed, request);
     if (observation === undefined) continue;
     room -= recordCharacters([observation]);
     const fits = room >= 0 && kept.size < MAX_OBSERVATIONS - 1 && observation[1].length <= MAX_SUBJECT_LENGTH;
-    const added = fits ? observation : BOUND;
+    const added = fits ? observation : TRUNCATED;
     kept.set(added.join('\0'), added);
   }
   const seconds = times.reduce((sum, { subject }) => sum + Number(subject), 0);

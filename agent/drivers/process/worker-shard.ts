@@ -30,7 +30,7 @@ export class WorkerShard {
   readonly suspension: SuspendableProcess;
   /** The reply to the current request. */
   reply = Promise.withResolvers<WorkerReply>();
-  /** Where a failure would be now. */
+  /** What a failure would be attributed to now: the worker's start, the item that it last marked, or nothing (null). */
   at: FailurePlace = 'start';
   resultBytes = 0;
   /** The result of the current call, unless it is too large for a reply and is therefore the attempt's result. */
@@ -58,20 +58,20 @@ export class WorkerShard {
     return this.#earlierSeconds + (this.#limit?.seconds() ?? 0);
   }
 
-  /** The worker's process runs. */
+  /** Call when the worker's process runs. From then on, the attempt can be suspended. */
   attach(tree: ProcessTree): void {
     this.suspension.attach(tree);
     this.request.started?.(this.suspension);
   }
 
-  /** The worker gets a request, with a time limit of its own. */
+  /** Starts the time limit of a new request. */
   begin(): void {
     this.rest();
     this.#limit = this.#requestLimit();
     this.#time(this.#isTimed);
   }
 
-  /** The worker is ready, and has no request. */
+  /** Stops the current time limit, because the worker is ready and has no request. */
   rest(): void {
     this.#limit?.stop();
     this.#earlierSeconds = this.seconds;
@@ -79,7 +79,7 @@ export class WorkerShard {
     this.at = null;
   }
 
-  /** The head of a message has arrived. */
+  /** Prepares for the body of a message whose header has arrived. */
   expect(bodySize: number): void {
     this.resultBytes = bodySize;
     this.callResult = this.calls !== undefined && bodySize <= MAX_LEASE_BYTES ? [] : null;

@@ -5,7 +5,7 @@ import type { Layer, PreparedProcess } from '../driver.ts';
 
 /** Decides how the files of an attempt's layers get into its working directory. A command sees the same files in each case. */
 
-/** More inputs are mounted as an overlay if the machine can. A worker copies more, because it does so once for many shards. */
+/** Inputs above these limits are mounted as an overlay if possible. A worker's limit is higher, as one copy serves many shards. */
 export const MAX_COPIED = { entries: 256, bytes: 16 * MIB, workerBytes: 256 * MIB };
 const BLOCK_BYTES = 4096;
 

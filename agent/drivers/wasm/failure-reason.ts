@@ -21,7 +21,7 @@ export function moduleFailure(verdict: Extract<Verdict, { ok: false }>, stderr: 
   const cause = ending === 'exit' ? 'exit' : 'other';
   const failure: ShardFailure = { cause, message: oneLine(reason), ...(text !== '' && { quote: { stream: 'stderr', text } }) };
   if (peak === undefined) return failure;
-  // A module's memory cannot grow past the limit, so this is the runner's own.
+  // A module's memory cannot grow past the limit, so a higher peak is that of the runner process.
   if (peak > memoryMiB * MIB) return { ...failure, ...exceeded('memoryMiB', memoryMiB) };
   if (ending === undefined || !(ALLOCATION_FAILED.test(text) || peak > (memoryMiB * MIB) / 2)) return failure;
   const hint = `it may have run out of memory, with ${Math.ceil(peak / MIB)} MiB in use and a limit of ${memoryMiB} MiB: raise limits.memoryMiB`;

@@ -27,12 +27,12 @@ export interface RunnerListener {
 }
 
 /** Starts a runner in the sandbox. It has no time limit of its own; each attempt has one. */
-export function startRunner(place: DriverSetup, program: ConfinedProgram, limits: Limits): Runner {
+export function startRunner(setup: DriverSetup, program: ConfinedProgram, limits: Limits): Runner {
   const abort = new AbortController();
   const lifetime = { limits: { ...limits, timeoutSeconds: Number.POSITIVE_INFINITY }, signal: abort.signal };
   let child: ChildProcess | undefined;
   let hasExited = false;
-  const exited = runConfined(place, program, lifetime, (started) => (child = started)).then((ended) => {
+  const exited = runConfined(setup, program, lifetime, (started) => (child = started)).then((ended) => {
     hasExited = true;
     return runner.listener?.exited(ended);
   });

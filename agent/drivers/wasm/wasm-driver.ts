@@ -28,30 +28,30 @@ export const MAX_PIPED_INPUT_BYTES = 4 * 1024 * 1024;
  * Determinism: the bits of a NaN are the only thing that differs between processors. A job must keep them out of its output, by testing with
  * `x != x` and writing a value of its own.
  */
-export function createWasmDriver(place: DriverSetup): Required<Driver> {
-  const pool = createRunnerPool(place.host.scheduler);
+export function createWasmDriver(setup: DriverSetup): Required<Driver> {
+  const pool = createRunnerPool(setup.host.scheduler);
   return {
     kind: 'wasm',
     fingerprint: () => Promise.resolve({ state: 'healthy' }),
-    run: (request) => completeOutput(request, () => runModule(place, pool, request)),
+    run: (request) => completeOutput(request, () => runModule(setup, pool, request)),
     cool: () => pool.cool(),
     close: () => pool.close(),
   };
 }
 
-async function runModule(place: DriverSetup, pool: RunnerPool, request: PreparedAttempt): Promise<UncheckedResult> {
+async function runModule(setup: DriverSetup, pool: RunnerPool, request: PreparedAttempt): Promise<UncheckedResult> {
   const { job, modulePath, limits } = request;
   const input = request.input ?? (request.checkpoints === undefined ? await readSmallInput(request.inputPath) : null);
   const attempt = input === null ? attemptWithFiles(request) : { args: request.args };
   const frames = [...(input === null ? [] : [encodeFrame(FRAME.input, input)]), encodeFrame(FRAME.request, JSON.stringify(attempt))];
   const settings = { modulePath, memoryMiB: limits.memoryMiB, processMiB: limits.memoryMiB + PROCESS_OVERHEAD_MIB };
-  const start = (): Runner => startRunner(place, childCommand(CHILD, settings, attempt), limits);
+  const start = (): Runner => startRunner(setup, childCommand(CHILD, settings, attempt), limits);
 
   const key = job === undefined || input === null ? null : JSON.stringify([job, settings, request.filesVersion]);
   const runner = key === null ? start() : pool.acquire(key, start);
   let isKept = false;
   try {
-    const outcome = await runAttempt(place.host, runner, request, Buffer.concat(frames));
+    const outcome = await runAttempt(setup.host, runner, request, Buffer.concat(frames));
     isKept = outcome.ok && runner.isAlive;
     return outcome;
   } finally {

@@ -81,8 +81,8 @@ export function argumentsEnd(format: CallFormat): string {
 }
 
 /**
- * The texts that end a raw string, if it may contain its closing mark: that mark, and what the family writes after it. Where the mark stands
- * as the family writes it, any tag after it ends the string. The grammar can then still correct a model that goes on with a wrong tag.
+ * The texts that end a raw (unescaped) string. The string may contain its closing mark, so each text is that mark plus what follows it.
+ * After a mark with the model family's usual whitespace, any tag ends the string, so that the grammar can still correct a wrong tag.
  */
 export function rawStringEnds(format: CallFormat): string[] {
   const syntax = format.arguments;
@@ -108,7 +108,7 @@ export function writeCalls(format: CallFormat, calls: readonly Pick<ToolCall, 'n
   return (format.open ?? '').replace('^', '') + written.join(format.separator ?? '\n') + (format.close ?? '');
 }
 
-/** The families with tags or bare keys have templates that write their calls. */
+/** Writes Python's keyword arguments or JSON. Calls in the other syntaxes are written by their models' chat templates. */
 function writeArguments(syntax: ArgumentSyntax | undefined, json: string, parse: typeof parseJson): string {
   if (syntax?.type !== 'python') return json;
   return Object.entries(argumentsOf(json, parse))

@@ -1,6 +1,7 @@
 import { COMMON_LEVELS, EFFORT_LEVELS, type EffortLevel } from '#contract/inference/reasoning-effort.ts';
 
-const UNKNOWN = 'probeEffort';
+/** A reasoning effort that no chat template knows. It shows whether a template copies the value or falls back to a default. */
+const UNKNOWN_EFFORT = 'probeEffort';
 
 /** An effort under each name that templates read it by. */
 export function effortVariables(effort: string): Record<string, string> {
@@ -14,8 +15,8 @@ export function effortVariables(effort: string): Record<string, string> {
  */
 export function effortLevelsOf(render: (variables: object) => string): readonly EffortLevel[] {
   const promptAt = (effort: string): string => render({ thinking: true, ...effortVariables(effort) });
-  const fallback = promptAt(UNKNOWN);
-  if (fallback.toLowerCase().includes(UNKNOWN.toLowerCase())) return COMMON_LEVELS;
+  const fallback = promptAt(UNKNOWN_EFFORT);
+  if (fallback.toLowerCase().includes(UNKNOWN_EFFORT.toLowerCase())) return COMMON_LEVELS;
   const accepted = EFFORT_LEVELS.filter((level) => promptAt(level) !== '');
   const distinct = accepted.filter((level) => promptAt(level) !== fallback);
   // A template that tests only for `max` also has its ordinary prompt, which the common levels select.

@@ -102,7 +102,7 @@ function quoted(text: string): string {
   return `'${json.slice(1, -1).replaceAll(/\\.|'/g, (part) => (part === '\\"' ? '"' : part === "'" ? "\\'" : part))}'`;
 }
 
-/** Undefined where the library's operator applies. */
+/** Applies a binary operator as Python does. Returns undefined for the cases that are left to the library. */
 function operate(operator: string, left: Value, right: Value): unknown {
   if (operator === '~') return printed(left) + printed(right);
   if (operator === '+' && [left, right].some(({ value }) => typeof value === 'string')) {
@@ -117,7 +117,7 @@ function operate(operator: string, left: Value, right: Value): unknown {
   return undefined;
 }
 
-/** Undefined where the library's method applies. */
+/** Calls a method of a list or a string as Python does. Returns undefined for the cases that are left to the library. */
 function callMethod(name: unknown, object: Value, args: () => Value[]): Value | undefined {
   const items = itemsOf(object);
   if (items !== undefined && name === 'append') {

@@ -10,9 +10,9 @@ export interface MemberRules {
 }
 
 /** A grammar remembers which members were written with one rule per subset of them, so it can track only a few. */
-const MAX_TRACKED = 5;
+const MAX_TRACKED_MEMBERS = 5;
 
-/** Any number of the members up to their count, each after a separator. A member may repeat. */
+/** Rules for optional members, which may repeat: `any` matches one, `many` is a quantifier, and `more` matches a separated run. */
 function looseRules(gbnf: Gbnf, { optional, other }: MemberRules, separator: string): { any: string; more: string; many: string } | null {
   const rules = other === undefined ? optional : [...optional, other];
   if (rules.length === 0) return null;
@@ -32,14 +32,14 @@ export function requiredInOrder(gbnf: Gbnf, members: MemberRules, separator: str
 }
 
 /**
- * Every required member comes once, in any order. With more than MAX_TRACKED members an optional one may repeat, and with more than
- * MAX_TRACKED required ones those keep their order, which loses no member.
+ * Every required member comes once, in any order. With more than MAX_TRACKED_MEMBERS members an optional one may repeat, and with more than
+ * MAX_TRACKED_MEMBERS required ones those keep their order, which loses no member.
  */
 export function inAnyOrder(gbnf: Gbnf, members: MemberRules, separator: string): string {
   const { required, optional } = members;
-  const tracksAll = required.length + optional.length <= MAX_TRACKED;
+  const tracksAll = required.length + optional.length <= MAX_TRACKED_MEMBERS;
   const tracked = tracksAll ? [...required, ...optional] : required;
-  if (tracked.length === 0 || tracked.length > MAX_TRACKED) return requiredInOrder(gbnf, members, separator);
+  if (tracked.length === 0 || tracked.length > MAX_TRACKED_MEMBERS) return requiredInOrder(gbnf, members, separator);
   const loose = looseRules(gbnf, tracksAll ? { ...members, optional: [] } : members, separator);
   // A set of tracked members is a bit mask, and the required ones have the low bits.
   const mayEnd = (left: number): boolean => left % 2 ** required.length === 0;

@@ -37,8 +37,8 @@ export interface ChatPrompt {
 }
 
 /** Coding agents send the same tools with every request, and compiling them takes tens of milliseconds. */
-const KEPT_OUTPUTS = 16;
-const KEPT_TEMPLATES = 4;
+const MAX_CACHED_GRAMMARS = 16;
+const MAX_CACHED_TEMPLATES = 4;
 /** Marks the end of an assistant message that is being continued. The rendered prompt is cut there. */
 const CUT = 'cgxcutxz';
 const PROBE: ChatMessage = { role: 'user', content: 'probeUser' };
@@ -90,7 +90,7 @@ export class ModelChat {
     return ({ template, chatRevision }) => {
       if (template === undefined) return chatRevision === undefined ? legacy : own;
       const chat = replacements.get(template) ?? ModelChat.checked(template, vocabulary);
-      evictOldest(replacements.set(template, chat), KEPT_TEMPLATES);
+      evictOldest(replacements.set(template, chat), MAX_CACHED_TEMPLATES);
       return chat;
     };
   }
@@ -165,7 +165,7 @@ export class ModelChat {
     const output = this.#outputs.get(key) ?? outputOf({ toolUse, grammar, jsonSchema, chatRevision, calls, reasoning, place });
     this.#outputs.delete(key);
     this.#outputs.set(key, output);
-    evictOldest(this.#outputs, KEPT_OUTPUTS);
+    evictOldest(this.#outputs, MAX_CACHED_GRAMMARS);
     return output;
   }
 
@@ -185,7 +185,10 @@ export class ModelChat {
     };
   }
 
-  /** As with llama-server, a model that can reason does so by default, and two variables also set their names in other families. */
+  /**
+   * The template's variables. As with llama-server, a model that can reason does so by default, and `reasoning_effort` and
+   * `preserve_reasoning` are also passed under the names that other model families use.
+   */
   #variables(thinking: Thinking, given: Readonly<Record<string, unknown>>): object {
     const all: Record<string, unknown> = {
       enable_thinking: this.traits.reasoning !== undefined,

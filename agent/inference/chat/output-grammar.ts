@@ -26,7 +26,7 @@ export interface OutputConstraint {
   readonly syntax: OutputSyntax;
 }
 
-/** The gateway has compiled the same schemas within one budget. The rest is for their rewritten rules. */
+/** The limit on the work of compiling schemas. It exceeds the gateway's limit, because the rules are also rewritten here. */
 const MAX_EFFORT = 60_000;
 const SPACE = String.raw`[ \n]{0,3}`;
 
@@ -103,14 +103,14 @@ function withTools(gbnf: Gbnf, request: OutputRequest, toolUse: ToolUse, isLoose
         return { name, isStrict, rule: schemaRule(gbnf, typesOnly(schema)) };
       }
     });
-  const isFree = choice === 'auto' && jsonSchema === undefined;
-  // The gateway reads the common mark as a call in any text, so a valid call has to follow it.
-  const hasCommonMark = openingsOf(format).some(({ trigger }) => trigger === openingsOf(HERMES)[0]?.trigger);
-  const formats = isFree && !hasCommonMark ? [format, HERMES] : [format];
+  const allowsFreeText = choice === 'auto' && jsonSchema === undefined;
+  // The gateway treats `<tool_call>` (the Hermes format) in any reply as a call, so the grammar requires a valid call after it.
+  const hasHermesTrigger = openingsOf(format).some(({ trigger }) => trigger === openingsOf(HERMES)[0]?.trigger);
+  const formats = allowsFreeText && !hasHermesTrigger ? [format, HERMES] : [format];
   // A model that does not know when to stop would call a named tool until its last token.
   const isParallel = parallel && typeof choice === 'string';
   const triggers = new Map(formats.flatMap((each) => triggersOf(gbnf, each, tools, { isParallel, freeArguments })));
-  if (isFree) {
+  if (allowsFreeText) {
     const text = textUntil(gbnf, triggers, true);
     // No other trigger starts a call within the reasoning, and the reply may end there.
     const early = Array.from(triggers).filter(([trigger]) => trigger === format.endsReasoning);
@@ -123,11 +123,11 @@ function withTools(gbnf: Gbnf, request: OutputRequest, toolUse: ToolUse, isLoose
     gbnf.define('root', replyRule(gbnf, gbnf.rule('answer', either(answers)), request));
   }
   const types = new Map(tools.map(({ name, rule }) => [name, parameterTypes(gbnf, rule)]));
-  const endsReasoning = isFree ? format.endsReasoning : undefined;
+  const endsReasoning = allowsFreeText ? format.endsReasoning : undefined;
   return { grammar: gbnf.toString(), syntax: new OutputSyntax(reasoning, formats, types, { endsReasoning, freeArguments }) };
 }
 
-/** Maps each trigger to the rule for the rest of the reply. */
+/** Maps each trigger, the text with which a tool call begins, to the grammar rule for the rest of the reply. */
 function triggersOf(
   gbnf: Gbnf,
   format: CallFormat,

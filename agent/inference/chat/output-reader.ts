@@ -9,8 +9,8 @@ import { type ArgumentReader, LiteralReader } from './literal-reader.ts';
 import { ParameterReader, type TypesOf } from './parameter-reader.ts';
 import { framingOf, type ReasoningFormat } from './reasoning-formats.ts';
 
-/** Longer than the text between a trigger and the arguments, or between the arguments of one call and those of the next. */
-const MAX_HEAD = 1_000;
+/** A call's head is its text before the arguments. It begins with a trigger, the mark that tells a tool call from plain text. */
+const MAX_HEAD_LENGTH = 1_000;
 /** More whitespace than this is the start of the answer. */
 const MAX_LEADING_SPACE = 64;
 
@@ -181,7 +181,7 @@ export class OutputReader implements Translator {
       .filter((index) => index >= 0)
       .toSorted((a, b) => a - b);
     const partial = isFinal ? 0 : Math.max(...[...ends, REASONING_CLOSE].map((mark) => overlap(this.#held, mark)));
-    // Reasoning that mentions the common closing mark must not end there for the client.
+    // The output ends reasoning with `</think>` for every model, so that text is altered where the reasoning only mentions it.
     this.#output += this.#take(at >= 0 ? at : this.#held.length - partial).replaceAll(REASONING_CLOSE, '</ think>');
     if (at < 0) return false;
     if (this.#held.startsWith(close)) this.#take(close.length);
@@ -194,7 +194,7 @@ export class OutputReader implements Translator {
   #readHead(format: CallFormat, isFirst: boolean): boolean {
     const head = this.#syntax.findHead(format, isFirst ? 'first' : 'later', this.#held);
     if (head === null) {
-      if (this.#held.length <= MAX_HEAD) return false;
+      if (this.#held.length <= MAX_HEAD_LENGTH) return false;
       const skipped = this.#take(1);
       if (!isFirst) return true;
       this.#emit(skipped);

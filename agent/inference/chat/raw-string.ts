@@ -1,9 +1,9 @@
 import { overlap } from '#contract/inference/reasoning-text.ts';
 
 /**
- * Finds where a raw string ends.
+ * Finds the end of a raw string: a tool argument that a model writes without escapes, up to the closing mark `close`.
  *
- * @param ends texts that each contain `close`
+ * @param ends the texts that end the string. Each is `close` with the characters that must surround it.
  * @returns the position of the closing mark. If the end has not arrived, the number of characters that are safe to emit.
  */
 export function findEnd(text: string, close: string, ends: readonly string[]): { readonly at: number; readonly isEnd: boolean } {

@@ -119,7 +119,7 @@ function withSystemRole(messages: readonly ChatMessage[], { showsSystem, showsLa
   return [{ ...second, content: `${first.content}\n${second.content}` }, ...rest];
 }
 
-/** The text that follows the results belongs to the same message too. */
+/** Moves tool results into the assistant's message that made the calls, together with the answer that follows them. */
 function withInlineResults(messages: readonly Record<string, unknown>[]): Record<string, unknown>[] {
   const joined: Record<string, unknown>[] = [];
   for (const message of messages) {

@@ -21,7 +21,7 @@ export interface TemplateTraits {
   readonly hasThinkingMode: boolean;
   /** `enable_thinking: false` changes the prompt. */
   readonly hasThinkingSwitch: boolean;
-  /** In ascending order. Empty if the template has no levels. */
+  /** The template's levels of reasoning effort in ascending order; empty if it has none. */
   readonly efforts: readonly EffortLevel[];
   /** How the template wants an assistant's message. */
   readonly shape: MessageShape;

@@ -21,7 +21,7 @@ export function textUntil(gbnf: Gbnf, marks: ReadonlyMap<string, string | null>,
   const start = states.get('')?.rule ?? '""';
   for (const [prefix, { rule }] of states) {
     const moves = new Map<string, string | null>();
-    // From the longest end of the prefix to the shortest.
+    // Try each suffix of the prefix, the longest first, because it may be the start of a mark too.
     for (let from = 0; from <= prefix.length; from++) {
       const end = prefix.slice(from);
       for (const char of states.get(end)?.next ?? []) {

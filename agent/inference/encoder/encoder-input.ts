@@ -39,7 +39,7 @@ export async function embeddingInput(input: string | readonly number[], name: st
   const { model, truncation } = options;
   const { begin, end } = model;
   const given = typeof input === 'string' ? (await segmentOf(input, name, options)).tokens : checkVocabulary(input, model.vocabularySize);
-  // A client's tokens may be enclosed already.
+  // Tokens from a client may already include the begin and end tokens.
   const from = given[0] === begin[0] ? 1 : 0;
   const to = given.at(-1) === end[0] ? -1 : given.length;
   const own = typeof input === 'string' ? given : given.slice(from, to);

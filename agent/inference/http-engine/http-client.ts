@@ -5,7 +5,7 @@ import type { GenerationFailure } from '#contract/inference/generation-end.ts';
 import { parseJson } from '#contract/json-value.ts';
 
 /** The maximum number of characters in one event or in a non-streamed response. */
-const LARGEST_ANSWER = 8 * 1024 * 1024;
+const MAX_RESPONSE_LENGTH = 8 * 1024 * 1024;
 
 /** A failure of a request to an HTTP engine. */
 export class ServedError extends Error {
@@ -72,7 +72,7 @@ export function createHttpClient(base: string, key: string | undefined): HttpCli
         onEvent: (event) => void data.push(event.data),
         onComment: () => onComment?.(),
         onError: (error) => void (tooLarge ||= error.type === 'max-buffer-size-exceeded'),
-        maxBufferSize: LARGEST_ANSWER,
+        maxBufferSize: MAX_RESPONSE_LENGTH,
       });
       for await (const text of streamedText(response)) {
         parser.feed(text);
@@ -86,7 +86,7 @@ export function createHttpClient(base: string, key: string | undefined): HttpCli
         const [first = '', ...others] = text.split('\n');
         const lines = [rest + first, ...others];
         rest = lines.pop() ?? '';
-        if (rest.length > LARGEST_ANSWER) throw eventTooLarge();
+        if (rest.length > MAX_RESPONSE_LENGTH) throw eventTooLarge();
         yield* lines.filter((line) => line.trim() !== '');
       }
       if (rest.trim() !== '') yield rest;
@@ -95,7 +95,7 @@ export function createHttpClient(base: string, key: string | undefined): HttpCli
 }
 
 function eventTooLarge(): ServedError {
-  return new ServedError('UPSTREAM', `the server sent an event of more than ${LARGEST_ANSWER} characters`);
+  return new ServedError('UPSTREAM', `the server sent an event of more than ${MAX_RESPONSE_LENGTH} characters`);
 }
 
 async function* streamedText(response: Response): AsyncGenerator<string> {
@@ -112,7 +112,7 @@ async function readText(response: Response): Promise<string> {
   let text = '';
   for await (const piece of streamedText(response)) {
     text += piece;
-    if (text.length > LARGEST_ANSWER) throw new ServedError('UPSTREAM', `the server sent more than ${LARGEST_ANSWER} characters`);
+    if (text.length > MAX_RESPONSE_LENGTH) throw new ServedError('UPSTREAM', `the server sent more than ${MAX_RESPONSE_LENGTH} characters`);
   }
   return text;
 }

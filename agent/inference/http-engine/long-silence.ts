@@ -1,6 +1,6 @@
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
-/** A third of the watchdog's limit. */
+/** The interval between pings: a third of the time after which the agent's watchdog gives up on a silent engine. */
 const PING_MS = 20_000;
 /** Ollama allows a model this long to load. */
 const MAX_SILENCE_MS = 300_000;

@@ -117,7 +117,7 @@ export function serveEngine(
    * A server sends nothing while it reads a prompt, and no other replica may be able to resume its completion. Heartbeats therefore give it
    * the watchdog's full timeout.
    */
-  const signs = new Heartbeats(host, () => {
+  const heartbeatTimer = new Heartbeats(host, () => {
     const alive = (): void => tell({ type: 'alive' });
     if (backend.living === undefined) alive();
     else backend.living(lifetime.signal).then(alive, () => {});
@@ -126,12 +126,12 @@ export function serveEngine(
   const tell: EngineEvents['onMessage'] = (message) => {
     if (!over) events.onMessage(message);
   };
-  const requests = new OpenRequests(tell, (evaluating) => (evaluating > 0 && !over ? signs.computes() : signs.rests()));
+  const requests = new OpenRequests(tell, (evaluating) => (evaluating > 0 && !over ? heartbeatTimer.computes() : heartbeatTimer.rests()));
   const onProgress = (): void => requests.tick(true);
   const backend = makeBackend((reason, crashed) => {
     if (over) return;
     over = true;
-    signs.rests();
+    heartbeatTimer.rests();
     lifetime.abort();
     requests.cancelAll();
     events.onExit(reason, crashed);

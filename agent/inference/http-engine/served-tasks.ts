@@ -7,10 +7,10 @@ import type { ModelTask, Truncation } from '#contract/inference/model-task.ts';
 import { type HttpClient, ServedError } from './http-client.ts';
 
 /** The number of inputs per request. Long lists are split, because a server that is silent for a minute is considered dead. */
-const AT_ONCE = 16;
+const INPUTS_PER_REQUEST = 16;
 
 /** The statuses with which a server reports that it lacks the route, or that its model does not support the task. */
-const NOT_MADE_FOR_IT: ReadonlySet<number | undefined> = new Set([404, 405, 501]);
+const UNSUPPORTED_STATUSES: ReadonlySet<number | undefined> = new Set([404, 405, 501]);
 
 const Index = z.number().int().nonnegative();
 /** For reranking, many servers report only `total_tokens`. That equals the prompt tokens, since nothing is generated. */
@@ -69,7 +69,7 @@ export async function computeByHttp(http: HttpClient, call: TaskCall, { task, va
 }
 
 /**
- * Asks for truncation in vLLM's spelling. Some servers refuse unknown fields, so without a limit of the client they are sent only after the
+ * Asks for truncation with vLLM's fields. Some servers refuse them, so unless the client set a token limit, they are sent only after the
  * server has refused an input as too long.
  */
 async function truncating<T>(post: (fields: object) => Promise<T>, truncation: Truncation | undefined): Promise<T> {
@@ -93,7 +93,7 @@ function portions<T>(all: readonly T[]): { from: number; items: T[] }[] {
   const found: { from: number; items: T[] }[] = [];
   for (const [from, item] of all.entries()) {
     const last = found.at(-1);
-    if (last !== undefined && last.items.length < AT_ONCE && typeof last.items[0] === typeof item) last.items.push(item);
+    if (last !== undefined && last.items.length < INPUTS_PER_REQUEST && typeof last.items[0] === typeof item) last.items.push(item);
     else found.push({ from, items: [item] });
   }
   return found;
@@ -107,6 +107,6 @@ function inOrder<T extends { readonly index: number }>(answers: readonly T[], co
 }
 
 function unsupported(error: unknown): never {
-  if (!(error instanceof ServedError) || !NOT_MADE_FOR_IT.has(error.status)) throw error;
+  if (!(error instanceof ServedError) || !UNSUPPORTED_STATUSES.has(error.status)) throw error;
   throw new ServedError('UNSUPPORTED', `the server does not support this task for the model: ${error.message}`, { cause: error });
 }

@@ -101,7 +101,7 @@ function startRun(
   };
 }
 
-/** Computes `previous` and the draft in one batch, and returns the result after the last token that stays. */
+/** Computes `previous` and the draft in one batch, and returns the result after the last accepted token. */
 async function step<T>(
   cache: SequenceCache,
   previous: readonly Token[],

@@ -22,7 +22,7 @@ import { BATCH_SIZE, Rounds } from './rounds.ts';
 import { warmUp } from './warm-up.ts';
 
 /** The minimal text context of a model that generates no text. */
-const UNUSED = { contextSize: 64, sequences: 1 };
+const MINIMAL_CONTEXT = { contextSize: 64, sequences: 1 };
 
 const CACHE_TYPES: Readonly<Record<KvCacheType, GgmlType>> = { f16: GgmlType.F16, q8_0: GgmlType.Q8_0, q4_0: GgmlType.Q4_0 };
 
@@ -59,7 +59,7 @@ function bytesOf(parts: readonly Taken[], { gpu, adapter, offload }: LoadOptions
   return Math.ceil(parts.reduce((sum, { ram, vram }) => sum + vram + (onCards ? 0 : ram), adapter?.size ?? 0));
 }
 
-/** The header does not give the size of every architecture's state. Such a model gets the general limit. */
+/** The limits and the memory of a sequence's saved states. A model whose header does not give their size gets the general limit. */
 function checkpointsOf(frame: GgufFrame, { isRecurrent, isHybrid }: GgufInsights, options: LoadOptions): CheckpointLimits & Taken {
   const purpose = purposeOf(frame);
   const known = checkpointLimitsOf({ layout: layoutOf(frame), purpose }, options);
@@ -96,7 +96,7 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
     // Embedding and reranking models have a fixed position table, and the engine would read past its end.
     const options =
       purpose === 'text' ? given : { ...given, contextSize: Math.min(given.contextSize, model.trainContextSize ?? given.contextSize) };
-    const shape = purpose === 'text' ? { contextSize: options.contextSize, sequences: options.sequences } : UNUSED;
+    const shape = purpose === 'text' ? { contextSize: options.contextSize, sequences: options.sequences } : MINIMAL_CONTEXT;
     const context = await model.createContext({
       ...shape,
       batchSize: Math.min(BATCH_SIZE, shape.contextSize),
@@ -131,7 +131,7 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
     const batches = new Batches({ ...batching, context: addon, threads, isSerial, onBatch: () => evaluating.batch() });
     const rounds = new Rounds({ ...batching, host, evaluating, sequences: options.sequences });
     // Two contexts take turns, because they would exceed the CPU threads, and because Vulkan's back end is not thread-safe.
-    const withinRounds = (other: NumberContext): NumberContext => ({
+    const betweenBatches = (other: NumberContext): NumberContext => ({
       ...other,
       compute: (tokens) => batches.between(() => other.compute(tokens)),
     });
@@ -143,8 +143,8 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
       options,
       openSequence: addonSequences({ model, context: addon, batches, window, checkpoints, piecesOf: (tokens) => rounds.piecesOf(tokens) }),
       roundsFor: ({ canWait }) => (canWait ? rounds.later : rounds),
-      embedder: () => numbers.embedder().then(withinRounds),
-      ranker: () => numbers.ranker().then(withinRounds),
+      embedder: () => numbers.embedder().then(betweenBatches),
+      ranker: () => numbers.ranker().then(betweenBatches),
       grammar: createGrammars(llama, model),
       get memoryBytes() {
         return memoryBytes();

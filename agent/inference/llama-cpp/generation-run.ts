@@ -24,6 +24,7 @@ export interface RunOptions {
   readonly pool: SequencePool;
   readonly tenant: string | undefined;
   readonly prompt: readonly Token[];
+  /** The prompt with the positions at which its cache is worth a checkpoint. */
   readonly marked: MarkedPrompt;
   /** Whether the prompt ends inside the reasoning. */
   readonly place: ReasoningState;
@@ -38,6 +39,7 @@ export interface RunOptions {
   readonly credit: Credit;
   readonly batcher: TokenBatcher;
   readonly cancelled: AbortSignal;
+  /** Schedules the engine's batches; each batch is called a round. */
   readonly rounds: GenerationRounds;
 }
 

@@ -27,9 +27,9 @@ import { runTask } from './task-run.ts';
  * The generations of one loaded model.
  *
  * A generation waits for a free sequence, runs, and ends exactly once: it finishes, fails or is cancelled. The queue is ordered by priority
- * and then by arrival. When `WAITING` generations are queued, further ones fail at once with `BUSY`.
+ * and then by arrival. When `MAX_WAITING` generations are queued, further ones fail at once with `BUSY`.
  */
-const WAITING = 1024;
+const MAX_WAITING = 1024;
 
 /** A generation or a task. Each counts against the model's sequences while it runs. */
 type Command = GenerateCommand | ComputeCommand;
@@ -76,11 +76,11 @@ export class Generations {
 
   enqueue(command: Command): void {
     const generation: Generation = { command, credit: new Credit('credit' in command ? command.credit : 0), cancel: new AbortController() };
-    if (this.#waiting.length >= WAITING) {
+    if (this.#waiting.length >= MAX_WAITING) {
       this.#end(command.id, {
         outcome: 'failed',
         code: 'BUSY',
-        reason: `${WAITING} generations are already queued for this model`,
+        reason: `${MAX_WAITING} generations are already queued for this model`,
         promptTokens: 0,
         completionTokens: 0,
       });

@@ -39,7 +39,7 @@ export function findGpuPackages(): void {
 export function missingLibrary(engine: ModelEngine): string | null {
   if (engine === 'metal') return null;
   const base = path.join(path.dirname(binaryOf(engine)), 'libggml-base.so');
-  // The older build has no copy of this library beside it.
+  // Load ggml's base library first, because the build for the older CUDA runtime has no copy of it in its folder.
   if (existsSync(base)) loadKoffi().load(base);
   const missing = backEndFiles(engine).map((file) => {
     try {
@@ -49,7 +49,7 @@ export function missingLibrary(engine: ModelEngine): string | null {
     }
     return null;
   });
-  // Only one of CUDA's two builds needs its runtime.
+  // CUDA has builds for two runtimes, and it is enough if one of them loads.
   return missing.includes(null) ? null : (missing.find((text) => !text?.startsWith('libcudart')) ?? missing[0] ?? null);
 }
 

@@ -26,7 +26,7 @@ export function createGrammars(llama: Llama, model: LlamaModel): (text: string) 
     if (grammar === undefined) {
       grammar = new LlamaGrammar(llama, { grammar: text });
       compiled.set(text, grammar);
-      evictOldest(compiled, KEPT);
+      evictOldest(compiled, MAX_CACHED_GRAMMARS);
     }
     const state = new LlamaGrammarEvaluationState({ model, grammar });
     return {
@@ -38,7 +38,7 @@ export function createGrammars(llama: Llama, model: LlamaModel): (text: string) 
   };
 }
 
-const KEPT = 32;
+const MAX_CACHED_GRAMMARS = 32;
 
 function allowsToken(llama: Llama, state: LlamaGrammarEvaluationState, token: number): boolean {
   return bindingsOf(llama).AddonSampler.canBeNextTokenForGrammarEvaluationState(addonGrammarOf(state), token);

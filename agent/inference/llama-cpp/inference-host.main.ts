@@ -62,13 +62,13 @@ const stream = streamChannel.port1;
 const control: Remote<WorkerControl> = wrap<WorkerControl>(controlChannel.port1);
 
 // Heartbeats come from this thread, which stops only if the whole process is frozen.
-const signs = new Heartbeats(realHost(), () => tellAgent({ type: 'alive' }));
+const heartbeatTimer = new Heartbeats(realHost(), () => tellAgent({ type: 'alive' }));
 
 stream.on('message', (messages: readonly FromHost[]) => {
   for (const message of messages) {
-    if (message.type === 'tick' && message.evaluating > 0) signs.computes();
-    else if (message.type === 'tick') signs.rests();
-    if (message.type === 'grown') expect(message.memoryBytes);
+    if (message.type === 'tick' && message.evaluating > 0) heartbeatTimer.computes();
+    else if (message.type === 'tick') heartbeatTimer.rests();
+    if (message.type === 'grown') setMemoryLimit(message.memoryBytes);
   }
   tellAgent(messages, messages.some(({ type }) => type === 'defect') ? endAtOnce : undefined);
 });
@@ -77,7 +77,7 @@ let overheadBytes = 0;
 let allowedBytes = Number.POSITIVE_INFINITY;
 
 /** Sets the memory limit from the model's latest known size. */
-function expect(memoryBytes: number): void {
+function setMemoryLimit(memoryBytes: number): void {
   allowedBytes = maxBytes(memoryBytes, overheadBytes);
 }
 
@@ -91,11 +91,11 @@ async function load(options: LoadOptions): Promise<void> {
   try {
     const estimate = await control.estimate(options);
     overheadBytes = options.overheadBytes + (options.offload?.cpuBytes ?? 0);
-    expect(estimate);
+    setMemoryLimit(estimate);
     tellAgent({ type: 'estimated', memoryBytes: estimate });
     await control.load(options);
     const { memoryBytes, contextSize } = await control.stats();
-    expect(Math.max(estimate, memoryBytes));
+    setMemoryLimit(Math.max(estimate, memoryBytes));
     tellAgent({ type: 'loaded', memoryBytes, contextSize });
   } catch (error) {
     tellAgent({ type: 'loadFailed', reason: shortReason(error) });

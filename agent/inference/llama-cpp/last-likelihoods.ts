@@ -10,7 +10,7 @@ const LIKELIEST = { temperature: 1, topK: MAX_LIKELIHOODS, topP: 1, minP: 0 };
 /** Likelihoods are rounded to five decimal places, a thousandth of the difference that two machines may have. */
 const PRECISION = 1e5;
 /** Smaller probabilities are raised to this, because the engine's floats underflow soon after, at a point that depends on the machine. */
-const LEAST = 1e-30;
+const MIN_PROBABILITY = 1e-30;
 
 /** The last token of a completion, and its position in the sequence. */
 export interface LastToken {
@@ -20,7 +20,7 @@ export interface LastToken {
 
 /**
  * The log-probabilities of the likeliest tokens after a completion's last token, in descending order. They depend on every weight and every
- * earlier token, so another quantization gives other values even if it chose the same tokens. The author and the auditor both compute the
+ * earlier token, so another quantization gives other values even if it chose the same tokens. A device and its auditor both compute the
  * last token separately, so that they round alike.
  *
  * Undefined for recurrent and hybrid models, which would have to reread everything to erase one token.
@@ -28,14 +28,14 @@ export interface LastToken {
 export async function lastLikelihoods(
   sequence: Sequence,
   { token, at }: LastToken,
-  rounds: GenerationRounds,
+  batches: GenerationRounds,
 ): Promise<number[] | undefined> {
   if (sequence.isRecurrent) return undefined;
   if (sequence.length > at) await sequence.truncate(at);
   if (sequence.length !== at) return undefined;
-  const [result] = await rounds.take(1, () => sequence.predict([{ token, read: { result: 'distribution', sampler: LIKELIEST } }]));
+  const [result] = await batches.take(1, () => sequence.predict([{ token, read: { result: 'distribution', sampler: LIKELIEST } }]));
   const found = [...(result?.distribution?.values() ?? [])].sort((a, b) => b - a);
-  return found.map((probability) => Math.min(0, Math.round(Math.log(Math.max(probability, LEAST)) * PRECISION) / PRECISION));
+  return found.map((probability) => Math.min(0, Math.round(Math.log(Math.max(probability, MIN_PROBABILITY)) * PRECISION) / PRECISION));
 }
 
 /** The root mean square difference of two lists of likelihoods, in logits. */

@@ -3,7 +3,7 @@ import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { Distribution } from '../token-sampler.ts';
 
 /** The probability that is reported for a token whose probability underflowed in the engine. */
-const LEAST = 1e-30;
+const MIN_PROBABILITY = 1e-30;
 /** The limit of `TokenLogprob.bytes`. */
 export const MAX_TOKEN_BYTES = 1024;
 
@@ -15,7 +15,7 @@ export function likelihoodOf(token: number, raw: Distribution, alternatives: num
 
 /** Clamped to 0, because rounding may put a probability slightly above 1. */
 export function logprobOf(raw: Distribution, token: number): number {
-  return Math.min(0, Math.log(Math.max(LEAST, raw.get(token) ?? 0)));
+  return Math.min(0, Math.log(Math.max(MIN_PROBABILITY, raw.get(token) ?? 0)));
 }
 
 /** The likeliest tokens in descending order, with ties ordered by id. */

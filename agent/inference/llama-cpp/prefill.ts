@@ -5,12 +5,13 @@ import type { Acquired } from './sequence-pool.ts';
 import type { Sequence } from './sequence.ts';
 import type { MarkedPrompt } from './text/prompt-marks.ts';
 
-/** Reading fewer tokens again costs about as much as a checkpoint's copy and its additional batch. */
-const WORTH_A_CHECKPOINT = 64;
+/** A checkpoint, a saved copy of the model's state, must spare this many tokens from being read again to repay its cost. */
+const MIN_CHECKPOINT_TOKENS = 64;
 /** A long text is often sent again with another question of at most this length at its end. */
 const QUESTION_TOKENS = 256;
 
 interface PrefillOptions {
+  /** Schedules the engine's batches. */
   readonly rounds: GenerationRounds;
   readonly cancelled: AbortSignal;
 }
@@ -42,13 +43,13 @@ export async function prefillCheckpoints(
   options: PrefillOptions,
 ): Promise<void> {
   const { tokens, replyAt, followsUser } = prompt;
-  if (!sequence.hasCheckpoints || replyAt < Math.max(cached, WORTH_A_CHECKPOINT)) return;
+  if (!sequence.hasCheckpoints || replyAt < Math.max(cached, MIN_CHECKPOINT_TOKENS)) return;
   async function saveAt(length: number, isOfUser: boolean): Promise<void> {
     await prefill(sequence, options.rounds.piecesOf(tokens.slice(sequence.length, length)), options);
     if (sequence.length === length) await sequence.checkpoint(isOfUser);
   }
   const earlier = [shared, ...(cached === 0 ? [await prompt.systemLength()] : []), replyAt - QUESTION_TOKENS];
   for (const length of earlier.sort((a, b) => a - b))
-    if (length >= sequence.length + WORTH_A_CHECKPOINT && length < replyAt) await saveAt(length, false);
+    if (length >= sequence.length + MIN_CHECKPOINT_TOKENS && length < replyAt) await saveAt(length, false);
   await saveAt(replyAt, followsUser);
 }

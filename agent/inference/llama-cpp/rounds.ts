@@ -14,14 +14,14 @@ export const BATCH_SIZE = 512;
 export const ALIKE = 63;
 /** The maximum number of prompt tokens in one piece, which bounds the delay of a cancellation. */
 const LONGEST_PIECE = 256;
-/** Low-priority work joins at least one in this many rounds. */
-const SHARE = 16;
+/** Low-priority work joins at least one in this many rounds. In this file, a round is one batch of the engine. */
+const LOW_PRIORITY_PERIOD = 16;
 /** The factor by which a round may be slowed for the benefit of some of its participants. */
 const MAX_SLOWDOWN = 1.25;
 /** Rows count as expensive if a round of several streams takes this many times as long as a round of one. */
 const EXPENSIVE_RATIO = 2;
 /** A shorter piece delays the streams less if it shares their round than if it gets its own. */
-const WORTH_A_ROUND = 32;
+const OWN_ROUND_MIN_TOKENS = 32;
 
 export interface RoundsOptions {
   readonly host: Pick<Host, 'clock' | 'scheduler'>;
@@ -79,7 +79,7 @@ export class Rounds {
   #running = false;
   #wasAlone = false;
   #wasFirst = false;
-  #passedBy = 0;
+  #lowPrioritySkips = 0;
 
   constructor(options: RoundsOptions) {
     this.#options = options;
@@ -102,7 +102,7 @@ export class Rounds {
     const isIdle = !this.#running && this.#waiting.length === 0;
     const rowsAreExpensive = this.#costs.maxCost > EXPENSIVE_RATIO * this.#costs.of(1) && this.#costs.of(1) > 0;
     const isOnlyPrompt = this.#waiting.every(({ rows, canWait }) => rows === 1 || canWait);
-    if (isIdle || (rowsAreExpensive && isOnlyPrompt) || last.length === 1 || last.length >= WORTH_A_ROUND) return pieces;
+    if (isIdle || (rowsAreExpensive && isOnlyPrompt) || last.length === 1 || last.length >= OWN_ROUND_MIN_TOKENS) return pieces;
     return [...pieces.slice(0, -1), last.slice(0, -1), last.slice(-1)];
   }
 
@@ -192,28 +192,28 @@ export class Rounds {
 
   /** Alternates between work that needs its own round and the shared rounds. */
   #inOrder(): RoundEntry[] {
-    const asking = this.#asking();
-    const alone = asking.find((entry) => entry.alone);
-    const together = this.#together(asking);
+    const eligible = this.#eligible();
+    const alone = eligible.find((entry) => entry.alone);
+    const together = this.#together(eligible);
     this.#wasAlone = alone !== undefined && (!this.#wasAlone || together.length === 0);
     return alone !== undefined && this.#wasAlone ? [alone] : together;
   }
 
   /** The work that is eligible for the next round. Low-priority work is left out if it would slow the rest down. */
-  #asking(): readonly RoundEntry[] {
+  #eligible(): readonly RoundEntry[] {
     const all = this.#waiting;
     const first = all.filter(({ canWait }) => !canWait);
     if (first.length === 0 || first.length === all.length) return all;
     const onlyStreams = all.every(({ rows }) => rows === 1);
     const together = onlyStreams && this.#costs.of(all.length) <= this.#costs.of(first.length) * MAX_SLOWDOWN;
-    this.#passedBy = together ? 0 : (this.#passedBy + 1) % SHARE;
-    return this.#passedBy === 0 ? all : first;
+    this.#lowPrioritySkips = together ? 0 : (this.#lowPrioritySkips + 1) % LOW_PRIORITY_PERIOD;
+    return this.#lowPrioritySkips === 0 ? all : first;
   }
 
   /** All streams, and the prompt pieces that fit into the batch. */
-  #together(asking: readonly RoundEntry[]): RoundEntry[] {
+  #together(eligible: readonly RoundEntry[]): RoundEntry[] {
     let left = this.#options.size;
-    const streamsFirst = asking.filter((entry) => !entry.alone).sort((a, b) => Math.min(a.rows, 2) - Math.min(b.rows, 2));
+    const streamsFirst = eligible.filter((entry) => !entry.alone).sort((a, b) => Math.min(a.rows, 2) - Math.min(b.rows, 2));
     return streamsFirst.filter(({ rows }) => {
       const fits = rows <= left;
       if (fits) left -= rows;

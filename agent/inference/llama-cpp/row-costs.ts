@@ -1,7 +1,10 @@
-/** The cost of a round is the minimum of this many recent ones, because other load on the machine only adds time. */
-const RECENT = 4;
+/**
+ * A round is one batch of the engine, with a row (a token) for each running completion. Its cost is the minimum of this many recent
+ * durations, because other load on the machine only adds time.
+ */
+const RECENT_SAMPLES = 4;
 /** The slower mode is tried again after this many rounds, because streams grow longer and the machine's load changes. */
-const AGAIN_AFTER = 64;
+const RETRY_AFTER_ROUNDS = 64;
 
 /** The durations of recent rounds in milliseconds, by their number of rows. */
 type Times = Map<number, readonly number[]>;
@@ -24,12 +27,12 @@ export class RowCosts {
   /** Whether the next round with this many rows should compute them apart. */
   isApartBetter(rows: number): boolean {
     if (rows === 1) return true;
-    if ((this.#together.get(rows)?.length ?? 0) < RECENT) return false;
+    if ((this.#together.get(rows)?.length ?? 0) < RECENT_SAMPLES) return false;
     const together = quickest(this.#together, rows);
     const expected = rows * quickest(this.#apart, 1);
     const measured = this.#apart.has(rows) ? quickest(this.#apart, rows) : expected;
     if (Math.min(expected, measured) >= together) return false;
-    this.#sinceTried = (this.#sinceTried + 1) % AGAIN_AFTER;
+    this.#sinceTried = (this.#sinceTried + 1) % RETRY_AFTER_ROUNDS;
     return this.#sinceTried > 0 ? measured < together : measured >= together;
   }
 
@@ -47,6 +50,6 @@ export class RowCosts {
   /** Records the duration of a round. */
   took(rows: number, apart: boolean, ms: number): void {
     const times = apart ? this.#apart : this.#together;
-    times.set(rows, [...(times.get(rows) ?? []), ms].slice(-RECENT));
+    times.set(rows, [...(times.get(rows) ?? []), ms].slice(-RECENT_SAMPLES));
   }
 }

@@ -79,7 +79,7 @@ export class SequenceCache {
     await batches.between(() => checkpoint.init(context, this.#id));
     this.#checkpoints.push(checkpoint);
     if (followsUser) this.#afterUserMessages.add(checkpoint);
-    // The count follows from an estimated size.
+    // `limits.count` is derived from an estimated size, so the real sizes are checked too.
     while (this.#checkpoints.reduce((sum, { size }) => sum + size, 0) > limits.bytes) this.#evict();
   }
 

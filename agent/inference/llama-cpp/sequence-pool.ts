@@ -3,7 +3,7 @@ import type { Token } from 'node-llama-cpp';
 import type { Sequence } from './sequence.ts';
 
 /** A shorter common prefix is not worth evicting a cached prompt for, because nearly all prompts share their first few tokens. */
-const WORTH_TOKENS = 16;
+const MIN_PREFIX_TOKENS = 16;
 /** Rereading this many tokens costs about as much as a few dozen steps lose when their rows are not computed together. */
 const CHEAP_TOKENS = 128;
 
@@ -47,11 +47,11 @@ interface LastPrompt {
 export class SequencePool {
   readonly #open: () => Sequence;
   readonly #idle: Slot[] = [];
-  readonly #held = new WeakMap<Sequence, LastPrompt>();
+  readonly #lastPrompts = new WeakMap<Sequence, LastPrompt>();
   /** The sequence ids, which the engine does not expose. It reuses freed ids in order, and otherwise counts up from 0. */
   readonly #ids = new Map<Sequence, number>();
   readonly #freedIds: number[] = [];
-  /** Sequences whose completions are whole, each with a promise that resolves when it is released or has failed. */
+  /** Sequences whose completions have all their tokens, each with a promise that resolves when it is released or has failed. */
   readonly #finishing = new Map<Sequence, Promise<unknown>>();
   readonly #sequences: number;
   #clock = 0;
@@ -68,12 +68,13 @@ export class SequencePool {
   async acquire(prompt: readonly Token[], tenant: string | undefined, fresh: boolean, replyAt?: number): Promise<Acquired> {
     // The next request of a chat may arrive before the sequence that it continues is released.
     for (const [sequence, released] of fresh ? [] : this.#finishing)
-      if (this.#held.get(sequence)?.tenant === tenant && this.#continues(sequence, commonLength(sequence.tokens, prompt))) await released;
+      if (this.#lastPrompts.get(sequence)?.tenant === tenant && this.#continues(sequence, commonLength(sequence.tokens, prompt)))
+        await released;
     const { sequence } = this.#choose(fresh ? undefined : this.#bestMatch(prompt, tenant));
-    const held = this.#held.get(sequence);
+    const held = this.#lastPrompts.get(sequence);
     const shared = fresh || held?.tenant !== tenant ? 0 : Math.min(commonLength(sequence.tokens, prompt), prompt.length - 1);
     const earlierReplyAt = held !== undefined && held.replyAt <= shared ? held.replyAt : Infinity;
-    this.#held.set(sequence, { tenant, length: prompt.length, replyAt: replyAt ?? earlierReplyAt });
+    this.#lastPrompts.set(sequence, { tenant, length: prompt.length, replyAt: replyAt ?? earlierReplyAt });
     try {
       await sequence.truncateTo(shared);
     } catch (error) {
@@ -110,7 +111,7 @@ export class SequencePool {
       this.#ids.set(sequence, this.#freedIds.shift() ?? this.#ids.size);
       return { sequence, used: 0 };
     }
-    const [slot] = this.#idle.splice(best?.index ?? this.#leastMissed(), 1);
+    const [slot] = this.#idle.splice(best?.index ?? this.#indexToEvict(), 1);
     if (slot === undefined) throw new Error('no sequence is free');
     return slot;
   }
@@ -119,9 +120,9 @@ export class SequencePool {
   #bestMatch(prompt: readonly Token[], tenant: string | undefined): Match | undefined {
     let best: { index: number; steps: number; used: number; continues: boolean } | undefined;
     for (const [index, { sequence, used }] of this.#idle.entries()) {
-      if (this.#held.get(sequence)?.tenant !== tenant) continue;
+      if (this.#lastPrompts.get(sequence)?.tenant !== tenant) continue;
       const common = commonLength(sequence.tokens, prompt);
-      const steps = Math.floor(common / WORTH_TOKENS);
+      const steps = Math.floor(common / MIN_PREFIX_TOKENS);
       if (steps === 0) continue;
       const better = best === undefined || steps > best.steps || (steps === best.steps && used < best.used);
       if (better) best = { index, steps, used, continues: this.#continues(sequence, common) };
@@ -134,12 +135,12 @@ export class SequencePool {
    * user's latest message. Replies do not count, because clients regenerate them and templates drop their reasoning.
    */
   #continues(sequence: Sequence, common: number): boolean {
-    const { length = 0, replyAt = Infinity } = this.#held.get(sequence) ?? {};
-    return common * 8 >= Math.min(length, sequence.length) * 7 || common >= Math.max(replyAt, WORTH_TOKENS);
+    const { length = 0, replyAt = Infinity } = this.#lastPrompts.get(sequence) ?? {};
+    return common * 8 >= Math.min(length, sequence.length) * 7 || common >= Math.max(replyAt, MIN_PREFIX_TOKENS);
   }
 
   /** The index of the idle sequence to evict. `#idle` is ordered from least to most recently used. */
-  #leastMissed(): number {
+  #indexToEvict(): number {
     const idle = new Set(this.#idle.map(({ sequence }) => sequence));
     const running = new Set([...this.#ids].flatMap(([sequence, id]) => (idle.has(sequence) ? [] : [id])));
     const neighbour = this.#idle.findIndex(({ sequence }) => {

@@ -43,7 +43,7 @@ export interface SourceOptions {
 /** Returns the simplest source that supports the request. */
 export function createTokenSource(options: SourceOptions): TokenSource {
   const { sequence, sampling, grammar, history, bytesOf } = options;
-  const source = sampling.logprobs === undefined ? runSource(options) : openSource(options);
+  const source = sampling.logprobs === undefined ? engineSampledSource(options) : logprobSource(options);
   return {
     ...source,
     async force(previous, token) {
@@ -86,7 +86,7 @@ export function distributionSettings({ repetition }: SamplingOptions, history: P
 }
 
 /** Samples with the engine's sampler, which advances the grammar. With a seed per position, a move to another device loses no state. */
-function runSource(options: SourceOptions): Omit<TokenSource, 'force'> {
+function engineSampledSource(options: SourceOptions): Omit<TokenSource, 'force'> {
   const { sequence, sampling, grammar, history } = options;
   const run = sequence.startRun(samplerSettings(sampling, history), grammar);
   return {
@@ -100,7 +100,7 @@ function runSource(options: SourceOptions): Omit<TokenSource, 'force'> {
 }
 
 /** Samples here from the engine's full distribution, so that the unfiltered log-probabilities can be reported. */
-function openSource(options: SourceOptions): Omit<TokenSource, 'force'> {
+function logprobSource(options: SourceOptions): Omit<TokenSource, 'force'> {
   const { sequence, sampling, grammar, history, isEnd, bytesOf } = options;
   return {
     next(previous, position, tokens) {

@@ -31,7 +31,7 @@ export interface PreparedCompletion {
   readonly keepsSpace: boolean;
   /** The text that ends the reasoning at its budget, and the grammar of what follows. */
   readonly closing?: { readonly text: string; readonly grammar: string | undefined } | undefined;
-  /** A prompt with images, in base64. `prompt` then only chooses the slot. */
+  /** A prompt with images in base64. `prompt` then serves only to choose the server's cache slot. */
   readonly media?: { readonly text: string; readonly images: readonly string[] };
 }
 

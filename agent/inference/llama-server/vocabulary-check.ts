@@ -12,7 +12,7 @@ import { detokenize, tokenize } from './llama-tokens.ts';
 /** A llama-server that is older than a model may load it, and still divide its text wrongly or miss its end tokens. */
 
 const PROGRAM = fileURLToPath(new URL('../llama-cpp/vocabulary.main.ts', import.meta.url));
-const SAMPLE_MS = 120_000;
+const SAMPLE_TIMEOUT_MS = 120_000;
 
 export const DIFFERS = 'it differs from the built-in engine';
 
@@ -24,9 +24,9 @@ const Biases = z.object({ generation_settings: z.object({ logit_bias: z.array(z.
 
 const Stopped = z.object({ stop_type: z.string() });
 
-/** Asks the built-in engine, which must be installed. */
+/** Returns a sample of the model's vocabulary as the built-in engine reads it. That engine must be installed. */
 export async function sampleVocabulary(modelPath: string, signal: AbortSignal): Promise<VocabularySample> {
-  const options = { signal, timeout: SAMPLE_MS, env: engineEnvironment(hostEnvironment(process.env)), windowsHide: true };
+  const options = { signal, timeout: SAMPLE_TIMEOUT_MS, env: engineEnvironment(hostEnvironment(process.env)), windowsHide: true };
   const { stdout } = await promisify(execFile)(process.execPath, [...engineFlags(), PROGRAM, modelPath], options).catch((cause: unknown) =>
     Promise.reject(new Error('the built-in engine did not read the model’s vocabulary', { cause })),
   );

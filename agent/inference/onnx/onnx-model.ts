@@ -12,7 +12,7 @@ import type { LoadOptions } from '../host-protocol.ts';
 import { onnxPackage, type Session } from './onnx-packages.ts';
 import { type OnnxText, openText } from './onnx-text.ts';
 
-/** Another number of threads costs as much as a load. Fewer apply at once, and more this long after the last batch that needed fewer. */
+/** Changing the thread count reloads the model. A decrease applies at once, and an increase this long after fewer were last needed. */
 const MORE_THREADS_AFTER_MS = 300_000;
 
 interface OpenFile {
@@ -25,7 +25,7 @@ interface OpenFile {
 export class OnnxModel {
   readonly text: OnnxText;
   readonly isReranker: boolean;
-  /** For the next batches. */
+  /** The number of CPU threads for the next batches. */
   threads: number;
   readonly #file: OpenFile;
   readonly #runtime = onnxPackage('onnxruntime-node');
@@ -111,7 +111,7 @@ export class OnnxModel {
       return known.session;
     this.#current = undefined;
     await known?.session.release();
-    // A graph may name files with further weights. Nothing can be found below the path of a file.
+    // A graph may name files with further weights. Giving the model's file as their folder ensures that none can be opened.
     const extra = { session: { intra_op: { allow_spinning: '0' }, model_external_initializers_file_folder_path: this.#file.path } };
     // Memory patterns would be kept for each shape of a batch.
     const options = { intraOpNumThreads: threads, enableMemPattern: false, extra };

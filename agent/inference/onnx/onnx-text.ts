@@ -11,12 +11,12 @@ import { onnxPackage, type Tokenizer } from './onnx-packages.ts';
  * Only a part of a long text is tokenized, starting with this length. Tokens near the cut may be wrong, so the part must yield somewhat
  * more tokens than the context holds.
  */
-const FIRST_READ = 16_384;
+const FIRST_READ_LENGTH = 16_384;
 const SPARE_TOKENS = 256;
 /** The garbage collector does not know the native memory of the library's results, so it is called after this many characters. */
 const MAX_UNCOLLECTED = 500_000;
 
-/** In a pair, `vocabularySize` times its token type is added to each token. */
+/** An ONNX model's tokenizer. `join` encodes each token's type (query or document) in its id, as `id + type * vocabularySize`. */
 export interface OnnxText extends EncoderText {
   /** @param controlTokens whether a name such as [SEP] becomes its token */
   tokenize(text: string, controlTokens: boolean): Promise<number[]>;
@@ -54,7 +54,7 @@ export async function openText(json: string, settings: EncoderSettings, vocabula
     tokenize,
     detokenize: (tokens) => tokenizer.decode(checkVocabulary(tokens, vocabularySize), false),
     async read(text, name, side) {
-      for (let length = FIRST_READ; ; length *= 4) {
+      for (let length = FIRST_READ_LENGTH; ; length *= 4) {
         const tokens = checkVocabulary(
           await tokenize(side === 'start' ? text.slice(-length) : text.slice(0, length), true),
           vocabularySize,
@@ -74,7 +74,7 @@ export async function openText(json: string, settings: EncoderSettings, vocabula
 
 function tokenizerOf(json: string): Tokenizer {
   const tokenizer = onnxPackage('tokenizers').Tokenizer.fromString(json);
-  // The file has the values of its last use.
+  // tokenizer.json has the padding and the truncation that happened to be set when it was saved.
   tokenizer.disablePadding();
   tokenizer.disableTruncation();
   return tokenizer;

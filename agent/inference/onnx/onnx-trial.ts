@@ -19,7 +19,7 @@ export interface GraphTrial {
   readonly file: string;
   readonly contextSize: number;
   readonly memoryBytes: number;
-  /** Unlike the elapsed time, it does not depend on the machine's load. */
+  /** The limit on CPU time, which unlike elapsed time does not depend on the machine's load. */
   readonly cpuSeconds: number;
 }
 
@@ -40,7 +40,7 @@ export async function tryGraph(sandbox: Sandbox, trial: GraphTrial): Promise<str
     reads: [...codeOfEngines(['onnx']), trial.file],
     writes: [],
     memoryMiB: trial.memoryBytes / MIB + RUNTIME_ALLOWANCE_MIB,
-    // This shows the system's C++ library to the process.
+    // No GPU is used, but setting `gpus` makes the sandbox expose the system's C++ library.
     gpus: { devices: [], environment: engineEnvironment({ ...hostEnvironment(process.env), ...NO_TELEMETRY }) },
   });
   const reason = keepLast(child.stdout, REASON_BYTES);

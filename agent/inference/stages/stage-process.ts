@@ -53,23 +53,25 @@ export function startStageProcess(options: StageProcessOptions, events: EngineEv
   // The inference host watches the head, which has generations. Any other stage must show progress only between receiving a frame and
   // becoming idle.
   const progress = createWatchdog(host, limits.silenceMs, () => events.onNonsense(`the stage was unresponsive for ${limits.silenceMs} ms`));
-  const pulse = createWatchdog(host, limits.frozenMs, () => events.onNonsense(`its process was frozen for ${limits.frozenMs} ms`));
+  const heartbeatWatchdog = createWatchdog(host, limits.frozenMs, () =>
+    events.onNonsense(`its process was frozen for ${limits.frozenMs} ms`),
+  );
 
-  function watch(): void {
+  function armWatchdogs(): void {
     if (isHead || !isLoaded || isOver) return;
     progress.arm();
-    pulse.arm();
+    heartbeatWatchdog.arm();
   }
 
-  function rest(): void {
+  function disarmWatchdogs(): void {
     progress.disarm();
-    pulse.disarm();
+    heartbeatWatchdog.disarm();
   }
 
   function exit(how: string, crashed = false): void {
     if (isOver) return;
     isOver = true;
-    rest();
+    disarmWatchdogs();
     events.onExit(lastLine === '' ? how : `${how}; it last wrote: ${lastLine.slice(0, 500)}`, crashed);
   }
 
@@ -84,16 +86,16 @@ export function startStageProcess(options: StageProcessOptions, events: EngineEv
     else if (report.type === 'outgrown') events.onMessage({ ...report, allowedBytes });
     else if (isHead) events.onMessage({ type: 'alive' });
     else if (report.isBusy) {
-      watch();
-      pulse.feed();
-    } else rest();
+      armWatchdogs();
+      heartbeatWatchdog.feed();
+    } else disarmWatchdogs();
   }
 
   const decode = decodeMessages({
     frame(frame) {
       if (frame.length > MAX_FRAME_BYTES) throw new RangeError(`a frame has ${frame.length} bytes`);
       progress.feed();
-      pulse.feed();
+      heartbeatWatchdog.feed();
       options.onFrame(frame);
     },
     object(value) {
@@ -148,7 +150,7 @@ export function startStageProcess(options: StageProcessOptions, events: EngineEv
     },
     receive(frame) {
       if (!isLoaded) return;
-      watch();
+      armWatchdogs();
       write(frame);
     },
     command: write,

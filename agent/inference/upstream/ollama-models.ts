@@ -11,7 +11,7 @@ import type { UpstreamTraits } from './upstream-traits.ts';
 /** Ollama's default on the smallest machines. */
 const SMALLEST_DEFAULT = 4_096;
 const QUERY_TIMEOUT_MS = 10_000;
-/** For all loads together. */
+/** The total time for loading models to find the server's default context. */
 const LOAD_TIMEOUT_MS = 60_000;
 
 const Tags = z.object({ models: z.array(z.object({ name: z.string(), size: z.number() })).max(10_000) });

@@ -30,20 +30,20 @@ function includedStop({ stop, includeStop }: SamplingOptions, { stop_reason: rea
   return includeStop === true ? (stop.find((text) => text === reason) ?? '') : '';
 }
 
-/** Turns each event into text in the common form. Reasoning after the first content is dropped: it would be taken for content. */
+/** Turns each event into text, with reasoning between `<think>` tags. Reasoning after the first content is dropped. */
 function textWriter(request: GenerationRequest): (choice: Choice) => string {
-  let place: 'before' | 'thought' | 'answer' = request.thinking === undefined ? 'answer' : 'before';
+  let phase: 'before' | 'thought' | 'answer' = request.thinking === undefined ? 'answer' : 'before';
   const isForced = isCallForced(request);
   return (choice) => {
     const { delta, text, finish_reason: finish } = choice;
     // A client that forces a call must not receive prose in its place.
     const answer = isForced ? '' : (delta?.content ?? text ?? '') + includedStop(request.sampling, choice);
-    const reasoning = place === 'answer' ? '' : (delta?.reasoning_content ?? delta?.reasoning ?? '');
-    const opened = reasoning !== '' && place === 'before' ? REASONING_OPEN : '';
-    if (opened !== '') place = 'thought';
+    const reasoning = phase === 'answer' ? '' : (delta?.reasoning_content ?? delta?.reasoning ?? '');
+    const opened = reasoning !== '' && phase === 'before' ? REASONING_OPEN : '';
+    if (opened !== '') phase = 'thought';
     const isCall = (delta?.tool_calls ?? []).length > 0 || finish === 'tool_calls';
-    const closed = place === 'thought' && (answer !== '' || isCall) ? REASONING_CLOSE : '';
-    if (answer !== '' || closed !== '') place = 'answer';
+    const closed = phase === 'thought' && (answer !== '' || isCall) ? REASONING_CLOSE : '';
+    if (answer !== '' || closed !== '') phase = 'answer';
     return opened + reasoning + closed + answer;
   };
 }

@@ -13,13 +13,13 @@ const Tokens = z.number().int().positive().optional().catch(undefined);
 const Card = z.object({
   id: z.string().min(1).max(200),
   owned_by: z.string().optional().catch(undefined),
-  /** vLLM's. A LoRA adapter has none, and names its base as `parent`. */
+  /** The context size in vLLM. A LoRA adapter has none, and names its base model as `parent`. */
   max_model_len: Tokens,
   parent: z.string().optional().catch(undefined),
-  /** OpenRouter's and Groq's. */
+  /** The context size in OpenRouter and in Groq. */
   context_length: Tokens,
   context_window: Tokens,
-  /** llama-server's, per slot. */
+  /** The context size of each slot in llama-server. */
   meta: z.object({ n_ctx: Tokens }).optional().catch(undefined),
 });
 type Card = z.infer<typeof Card>;

@@ -5,7 +5,7 @@ import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { ServedError } from '../http-engine/http-client.ts';
 import type { ChunkStream } from './upstream-chunks.ts';
 
-/** Efforts and budgets on a server whose template and tokens the agent does not see. */
+/** Applies a request's reasoning effort and reasoning token budget on a server whose template and tokens the agent does not see. */
 
 type Start = (request: GenerationRequest) => ChunkStream;
 
@@ -31,7 +31,7 @@ function atFirstAccepted(request: GenerationRequest, start: Start, efforts: read
 /**
  * Counts each event of the reasoning as a token. Beyond the budget, a second request without reasoning gets the answer.
  *
- * @param levels the first attempt has the nearest of these
+ * @param levels the efforts that the model is expected to have; the one nearest to the request's is tried first
  */
 export function controlledChunks(request: GenerationRequest, start: Start, levels: readonly EffortLevel[] = COMMON_LEVELS): ChunkStream {
   const { reasoningBudget: budget, thinking } = request;

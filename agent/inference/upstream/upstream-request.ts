@@ -83,7 +83,7 @@ export function callableTools({ tools, choice }: ToolUse): object[] {
 function toolsOf(toolUse: ToolUse | undefined, kind: ServerKind): object {
   if (toolUse === undefined || toolUse.choice === 'none') return {};
   const { choice, parallel } = toolUse;
-  // llama-server takes a named choice for `auto`.
+  // llama-server treats the choice of a named tool as `auto`. It gets only that tool, and `required`.
   const named = (name: string): unknown => (kind === 'llama-server' ? 'required' : { type: 'function', function: { name } });
   return {
     tools: callableTools(toolUse),

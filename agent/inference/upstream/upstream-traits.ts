@@ -16,7 +16,7 @@ export interface UpstreamTraits {
 
 export const UNKNOWN_TRAITS: UpstreamTraits = { kind: 'other', contextSize: undefined, takesImages: true, canReason: true };
 
-/** The server's own paths are beside `/v1`. */
+/** The URL without its `/v1`, below which a server has the routes that are not part of OpenAI's API. */
 export function rootOf(url: string): string {
   return url.replace(/\/v1\/*$/, '');
 }

@@ -45,7 +45,7 @@ export async function writeCheckpoint<B>(path: string, { device, identity, buffe
   }
 }
 
-/** Fills the buffers and returns the number of steps that are done. After an error the buffers hold anything. */
+/** Fills the buffers and returns the number of steps that are done. After an error the buffers' contents are undefined. */
 export async function restoreCheckpoint<B>(
   path: string,
   { device, identity, buffers }: KernelState<B>,

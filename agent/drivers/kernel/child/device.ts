@@ -30,7 +30,7 @@ export interface KernelDevice<B = unknown> {
   compile(program: KernelProgram): Promise<Kernel<B>>;
   /** A buffer of zeros. */
   allocate(bytes: number): Promise<B>;
-  /** At most `TRANSFER_BYTES` at a time. */
+  /** `write` and `read` transfer at most `TRANSFER_BYTES` in one call. */
   write(buffer: B, offset: number, bytes: Uint8Array): Promise<void>;
   read(buffer: B, offset: number, into: Uint8Array): Promise<void>;
 }
@@ -48,12 +48,12 @@ export interface Scalar {
 export interface KernelProgram {
   readonly language: KernelLanguage;
   readonly source: string;
-  /** Only WGSL has a default. */
+  /** The name of the kernel function. Only WGSL has a default. */
   readonly entry?: string | undefined;
   readonly workgroups: Size3;
   readonly block: Size3;
   readonly sharedBytes: number;
-  /** Besides the input and the output. */
+  /** The number of buffers besides the input and the output. */
   readonly namedBuffers: number;
   readonly scalars: readonly Scalar[];
 }

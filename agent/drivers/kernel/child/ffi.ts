@@ -8,7 +8,7 @@ import { KernelError, type KernelErrorCode, messageOf, NotInstalled } from './ke
 
 export const koffi = loadKoffi();
 
-/** Calls run on stacks that koffi allocates, and compilers recurse deeply. It must be set before the first library is loaded. */
+/** The stack size for native calls. It is large because compilers recurse deeply, and must be set before a library is loaded. */
 const STACK_BYTES = 16 * 1024 * 1024;
 koffi.config({ ...koffi.config(), sync_stack_size: STACK_BYTES, async_stack_size: STACK_BYTES });
 

@@ -45,7 +45,7 @@ export async function download<B>(
   }
 }
 
-/** All parts share their memory. */
+/** Yields the parts in which a buffer is transferred. They share one array, so each is valid only until the next. */
 function* partsOf(bytes: number): Generator<readonly [offset: number, part: Uint8Array]> {
   const size = paddedSize(bytes);
   const memory = new Uint8Array(Math.min(TRANSFER_BYTES, size));

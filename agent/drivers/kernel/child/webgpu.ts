@@ -6,14 +6,14 @@ import { KernelError, messageOf, outOfGpuMemory, SPLIT_INTO_STEPS } from './kern
 
 /** The WebGPU back end, with Dawn. */
 
-const MAX_MESSAGES = 100;
+const MAX_COMPILER_MESSAGES = 100;
 
 interface Dawn {
   readonly create: (flags: string[]) => GPU;
   readonly globals: typeof globalThis;
 }
 
-/** Keeps them from being garbage collected, which would crash the process at the next use of a device. */
+/** Keeps Dawn's instances from being garbage collected, which would crash the process at the next use of a device. */
 const instances: GPU[] = [];
 
 export async function loadWebGpu(url: string): Promise<Backend> {
@@ -65,7 +65,7 @@ async function openDevice(globals: Dawn['globals'], adapter: GPUAdapter, { log, 
     },
     async write(buffer, offset, bytes) {
       queue.writeBuffer(buffer, offset, bytes);
-      // Dawn holds a copy of the bytes until then.
+      // Dawn holds a copy of the bytes until the queued write is done.
       await queue.onSubmittedWorkDone();
     },
     async read(buffer, offset, into) {
@@ -87,7 +87,7 @@ async function compileShader(device: GPUDevice, code: string, log: DeviceOptions
   device.pushErrorScope('validation');
   const shader = device.createShaderModule({ code });
   const { messages } = await shader.getCompilationInfo();
-  for (const { lineNum, linePos, type, message } of messages.slice(0, MAX_MESSAGES))
+  for (const { lineNum, linePos, type, message } of messages.slice(0, MAX_COMPILER_MESSAGES))
     log(oneLine(`${lineNum}:${linePos}: ${type}: ${message}`));
   const error = messages.find(({ type }) => type === 'error');
   if (error !== undefined) throw new KernelError('KERNEL_SOURCE', `the shader has an error in line ${error.lineNum}: ${error.message}`);

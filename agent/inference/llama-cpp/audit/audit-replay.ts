@@ -23,11 +23,14 @@ export interface ReplayOptions {
 
 /** A share of the probability mass that is too small to affect a draw. */
 const NEGLIGIBLE = 1e-7;
-/** If the grammar rejected the author's draw but not this machine's, that draw is among so many top tokens, or beside this machine's. */
-const REFUSED = 64;
+/**
+ * The audited device may have first sampled a token that the grammar rejected. The audit looks for it among this many top tokens, and next
+ * to the token that this machine sampled.
+ */
+const REJECTED_TOP_TOKENS = 64;
 
 /** The number of end tokens that are considered, the likeliest first. */
-const MAX_ENDS = 8;
+const MAX_END_TOKENS = 8;
 
 /** Checks a completion position by position, including the position after its last token. */
 export interface Replay {
@@ -47,12 +50,12 @@ export function createReplay(
   { tokens: prompt, place }: PromptTokens,
 ): Replay {
   const { sampling } = request;
-  const ofAnswer = grammarOf(request, place);
+  const answerGrammar = grammarOf(request, place);
   const text = createAnswerText({ loaded, request, place });
-  let grammar = text.thinking ? undefined : ofAnswer;
+  let grammar = text.thinking ? undefined : answerGrammar;
   const history = new PenaltyHistory(sampling, prompt);
   // A grammar treats an end token that only the chat template knows as text, so it may have rejected the drawn end and allowed another.
-  const isAnyEndGood = ofAnswer === undefined || [...text.stopTokens].every((token) => loaded.model.isEogToken(token as Token));
+  const isAnyEndGood = answerGrammar === undefined || [...text.stopTokens].every((token) => loaded.model.isEogToken(token as Token));
   let position = 0;
   let stopped = false;
 
@@ -81,24 +84,24 @@ export function createReplay(
     if (raw === undefined) return drawn === null || grammar?.allows(drawn) === false ? FAR : 0;
     const sorted = candidatesOf(raw, sampling, history.counts);
     // Several tokens may be acceptable: a model has more than one end token, and only those may follow a complete JSON object.
-    const good = sorted.filter((candidate) => wanted(candidate.token)).slice(0, MAX_ENDS);
+    const good = sorted.filter((candidate) => wanted(candidate.token)).slice(0, MAX_END_TOKENS);
     return Math.min(FAR, ...good.map(({ token }) => gapTo(token, drawn, sorted)));
   }
 
   function gapTo(token: number, drawn: number | null, sorted: readonly Candidate[]): number {
-    const held = grammar;
+    const activeGrammar = grammar;
     const [first, second] = drawsOf(request, position);
-    if (held === undefined) return deviationOf(sorted, token, sampling, first);
-    if (!held.allows(token)) return FAR;
+    if (activeGrammar === undefined) return deviationOf(sorted, token, sampling, first);
+    if (!activeGrammar.allows(token)) return FAR;
     const masked = deviationOf(allowedOf(sorted, token), token, sampling, sampling.logprobs === undefined ? second : first);
     if (sampling.logprobs !== undefined || sampling.temperature === 0) return masked;
     // The engine first draws without the grammar, and draws again with it if the grammar rejects the token.
-    const isRefused = (other: Candidate): boolean => !held.allows(other.token);
+    const isRefused = (other: Candidate): boolean => !activeGrammar.allows(other.token);
     const fromRefused = (): number => {
-      const refused = [...sorted.slice(0, REFUSED).filter(isRefused), ...besideDraw(sorted, drawn, sampling, isRefused)];
+      const refused = [...sorted.slice(0, REJECTED_TOP_TOKENS).filter(isRefused), ...besideDraw(sorted, drawn, sampling, isRefused)];
       return Math.min(FAR, ...refused.map((other) => deviationOf(sorted, other.token, sampling, first)));
     };
-    const again = drawn !== null && !held.allows(drawn) ? 0 : fromRefused();
+    const again = drawn !== null && !activeGrammar.allows(drawn) ? 0 : fromRefused();
     return Math.min(deviationOf(sorted, token, sampling, first), Math.max(again, masked));
   }
 
@@ -112,7 +115,7 @@ export function createReplay(
       if (gap < FAR) grammar?.accept(token);
       history.push(token);
       stopped ||= text.push(token).stopped;
-      grammar = text.thinking ? undefined : ofAnswer;
+      grammar = text.thinking ? undefined : answerGrammar;
       position += 1;
       return gap;
     },

@@ -14,7 +14,7 @@ import type { Prediction, Row, Sequence } from '../sequence.ts';
  * auditor measures the rounding noise of that position.
  */
 
-/** The fixed tolerances, in logits, for a different summation order: at one position, and in the likelihoods after the last token. */
+/** The fixed tolerances in logits: `place` for the token at one position, and `likelihoods` for those after the last token. */
 interface Rounding {
   readonly place: number;
   readonly likelihoods: number;
@@ -39,17 +39,18 @@ const CACHE_ROUNDING: Readonly<Record<KvCacheType, Rounding>> = {
 };
 
 /** The tolerance as a multiple of the measured noise. The likelihoods need as much: the likeliest token's error shifts all of them. */
-const PER_NOISE = 5;
+const NOISE_FACTOR = 5;
 /** Noise never explains a larger deviation, in logits. */
 const MAX_EXPLAINED = 1;
 /** The coordinator accepts a smaller gap anyway, so its noise is not measured. */
-const ACCEPTED = 0.005;
-/** The smallest batch that takes the other path through attention. */
-const TILED = ALIKE + 1;
+const ACCEPTED_GAP = 0.005;
+/** The smallest batch for which llama.cpp uses its tiled attention kernel, which rounds differently. */
+const TILED_ROWS = ALIKE + 1;
 const READ = { result: 'distribution', sampler: { temperature: 1, topK: 40, topP: 1, minP: 0 } } as const;
 
 export interface RoundingOptions {
   readonly loaded: LoadedModel;
+  /** Schedules the engine's batches. */
   readonly rounds: GenerationRounds;
   readonly cancelled: AbortSignal;
 }
@@ -68,14 +69,14 @@ export async function unexplained(
   const { kvCache = 'f16', contextSize } = loaded.options;
   const ofWeights = ROUNDING.get(loaded.model.fileInsights.dominantTensorType) ?? TO_EIGHT_BITS;
   const gaps = deviations.map((deviation) => Math.max(0, deviation - ofWeights[kind] - CACHE_ROUNDING[kvCache][kind]));
-  if (contextSize <= TILED) return gaps;
+  if (contextSize <= TILED_ROWS) return gaps;
   // One unexplained deviation decides the audit. The last tokens are checked first, because earlier tokens may come from a device that was
   // lost.
   for (const [index, deviation] of [...deviations.entries()].reverse()) {
-    if ((gaps[index] ?? 0) <= ACCEPTED) continue;
+    if ((gaps[index] ?? 0) <= ACCEPTED_GAP) continue;
     if (deviation > MAX_EXPLAINED || cancelled.aborted) break;
     const noise = await noiseAfter(sequence.length - deviations.length + index + 1, sequence, rounds, cancelled);
-    if (deviation > PER_NOISE * noise) break;
+    if (deviation > NOISE_FACTOR * noise) break;
     gaps[index] = 0;
   }
   return gaps;
@@ -86,7 +87,7 @@ export async function unexplained(
  * and again in small ones. It is 0 for an engine that computes both alike. The sequence keeps its tokens.
  */
 async function noiseAfter(length: number, sequence: Sequence, rounds: GenerationRounds, cancelled: AbortSignal): Promise<number> {
-  const from = Math.max(0, length - TILED);
+  const from = Math.max(0, length - TILED_ROWS);
   const at = length - 1 - from;
   const rows = sequence.tokens.slice(from).map((token, n): Row => (n === at ? { token, read: READ } : { token }));
   async function compute(all: readonly Row[], atOnce: number): Promise<Distribution> {
@@ -99,8 +100,8 @@ async function noiseAfter(length: number, sequence: Sequence, rounds: Generation
     return results[at]?.distribution ?? new Map();
   }
   // A row does not depend on later ones, so any token can fill the batch.
-  const filled = Array.from({ length: TILED }, (_, n) => rows[n] ?? { token: 0 as Token });
-  return noiseBetween(await compute(filled, TILED), await compute(rows, TILED / 2));
+  const filled = Array.from({ length: TILED_ROWS }, (_, n) => rows[n] ?? { token: 0 as Token });
+  return noiseBetween(await compute(filled, TILED_ROWS), await compute(rows, TILED_ROWS / 2));
 }
 
 /** The standard deviation of the differences in logits, over the tokens that both distributions have. */

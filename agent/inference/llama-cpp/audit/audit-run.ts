@@ -28,6 +28,7 @@ export interface AuditOptions extends ReplayOptions {
   /** Tokenizes the prompt, and checks that it fits the context together with the completion. @throws Failure */
   readonly promptOf: (request: GenerationRequest) => Promise<MarkedPrompt>;
   readonly cancelled: AbortSignal;
+  /** Schedules the engine's batches. */
   readonly rounds: GenerationRounds;
   /** Adds to the number of input tokens. */
   readonly count: (tokens: number) => void;
@@ -56,7 +57,7 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
   const { kvCache = 'f16' } = loaded.options;
   // Cache types differ by more than an altered token does, so a comparison across them would prove nothing.
   if (kvCache !== (given.kvCache ?? 'f16')) throw new Failure('UNSUPPORTED', `this replica has another KV cache type, ${kvCache}`);
-  // The two ways to compute attention round differently, and an honest author must not get a strike for that.
+  // The two ways to compute attention round differently, and the audited device must not get a strike for that.
   if (!loaded.model.flashAttentionSupported && given.hasNewAttention !== true)
     throw new Failure('UNSUPPORTED', 'this replica uses flash attention for the model, and the audited replica did not');
   const task = withKnownTokens(given, loaded);

@@ -9,9 +9,9 @@ import { type Distribution, type Filters, isDrawnById, logitChanges } from '../.
 /** A deviation that no rounding difference can explain. */
 export const FAR = 100;
 /** The number of candidates by which a filter's cutoff may differ on another machine. */
-const EDGE = 3;
+const CUTOFF_SLACK = 3;
 /** The smallest positive float32. */
-const LEAST = 2 ** -149;
+const MIN_PROBABILITY = 2 ** -149;
 
 export interface Candidate {
   readonly token: number;
@@ -26,7 +26,7 @@ export function candidatesOf(raw: Distribution, filters: Filters, counts: Readon
     const change = changes.get(token) ?? 0;
     // A token whose probability underflowed may be the only one that a grammar allows. With a positive bias it is dropped, because its true
     // logit is unknown.
-    if (probability > 0 || change <= 0) found.push({ token, logit: Math.log(Math.max(probability, LEAST)) + change });
+    if (probability > 0 || change <= 0) found.push({ token, logit: Math.log(Math.max(probability, MIN_PROBABILITY)) + change });
   }
   return found.sort((a, b) => b.logit - a.logit || a.token - b.token);
 }
@@ -86,7 +86,7 @@ function endsOf(sorted: readonly Candidate[], { topK = 0, topP, minP = 0 }: Filt
   const ends = [{ end: usual, cost: 0 }];
   const massCost = (kept: number): number => Math.abs(logOdds((masses[kept - 1] ?? sum) / sum) - logOdds(topP)) / 2;
   const floorCost = (index: number): number => Math.abs((sorted[index]?.logit ?? 0) - floor) / 2;
-  for (let end = Math.max(1, usual - EDGE); end <= Math.min(max, usual + EDGE); end++) {
+  for (let end = Math.max(1, usual - CUTOFF_SLACK); end <= Math.min(max, usual + CUTOFF_SLACK); end++) {
     if (end < usual) ends.push({ end, cost: Math.min(topP < 1 ? massCost(end) : FAR, minP > 0 ? floorCost(end) : FAR) });
     if (end > usual) ends.push({ end, cost: Math.max(byMass < end ? massCost(end - 1) : 0, byFloor < end ? floorCost(end - 1) : 0) });
   }

@@ -1,7 +1,10 @@
-/** The most rows of a round with drafts. Each needs memory for its logits, and longer drafts gain little. */
+/**
+ * The most rows (tokens) in a round, which here is one batch of the engine for all streams (running completions). Each row needs memory for
+ * its logits, and longer drafts gain little.
+ */
 const MAX_ROWS = 32;
 export const MAX_DRAFT = MAX_ROWS - 1;
-/** There are few lengths, because each must be measured, and kernels compute rows in tiles of 2 and 4. */
+/** The draft lengths to choose from. They are few, because each must be measured, and kernels compute rows in tiles of 2 and 4. */
 const LENGTHS = [1, 3, 5, 7, 11, 15, 23, MAX_DRAFT];
 /** The batches that load all kernels for drafts on a GPU, which has one for each number of rows up to 8, and one for more. */
 export const WARM_UP_DRAFT_ROWS = LENGTHS.map((length) => length + 1).filter((rows) => rows <= 12);
@@ -10,9 +13,9 @@ const MIN_GAIN = 1.1;
 /** No stream is expected to become slower than by this factor for the drafts of others. */
 const MAX_SLOWDOWN = 1.25;
 /** A cost is the minimum of this many recent ones: other load only adds time, and the first batch of a size allocates memory. */
-const RECENT = 3;
+const RECENT_SAMPLES = 3;
 /** A cost that has not been measured for this many rounds is forgotten, because streams grow longer and the machine's load changes. */
-const FORGET_AFTER = 256;
+const FORGET_AFTER_ROUNDS = 256;
 
 /** What a stream could verify in its next batch. */
 export interface DraftOffer {
@@ -62,11 +65,11 @@ export class DraftPlanner {
     const costs: Costs = this.#costs.get(streams) ?? { plainMs: [], drafted: new Map() };
     this.#costs.set(streams, costs);
     this.#round += 1;
-    for (const [old, { round }] of costs.drafted) if (this.#round - round > FORGET_AFTER) costs.drafted.delete(old);
-    if (length === 0) costs.plainMs = [...costs.plainMs, ms].slice(-RECENT);
+    for (const [old, { round }] of costs.drafted) if (this.#round - round > FORGET_AFTER_ROUNDS) costs.drafted.delete(old);
+    if (length === 0) costs.plainMs = [...costs.plainMs, ms].slice(-RECENT_SAMPLES);
     const plainMs = Math.min(...costs.plainMs);
     if (length === 0 || plainMs === 0 || plainMs === Infinity) return;
-    const ratios = [...(costs.drafted.get(length)?.ratios ?? []), ms / plainMs].slice(-RECENT);
+    const ratios = [...(costs.drafted.get(length)?.ratios ?? []), ms / plainMs].slice(-RECENT_SAMPLES);
     costs.drafted.set(length, { ratios, round: this.#round });
   }
 
@@ -81,7 +84,7 @@ export class DraftPlanner {
     if (above !== undefined) return below.cost + ((above.cost - below.cost) * (rows - below.rows)) / (above.rows - below.rows);
     // Guesses beyond the measurements are low, so that the length is tried. One token shows most cheaply whether rows cost anything.
     if (below.rows === 1) return length === 1 ? 1 : Math.sqrt(rows);
-    // The cost grows as a power of the rows, which the second row overstates.
+    // Assume that the cost grows as a power of the rows. A measurement of only two rows overstates the exponent.
     const exponent = Math.min(Math.log(below.cost) / Math.log(below.rows), below.rows === 2 ? 0.5 : 1);
     return below.cost * (rows / below.rows) ** exponent;
   }

@@ -53,7 +53,7 @@ export class Drafter {
    */
   readonly #ofMatches = [0.4, 0.75, 0.9, 0.97].map((guess) => new Acceptance(guess));
   readonly #ofForced = new Acceptance(0.9);
-  /** The rest of the last forced tokens, while the completion follows them. */
+  /** The remaining tokens of the text that the grammar last required, for as long as the completion follows them. */
   #forced: Token[] = [];
 
   constructor(options: DrafterOptions) {

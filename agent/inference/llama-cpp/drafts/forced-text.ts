@@ -4,7 +4,7 @@ import type { ModelText } from '../loaded-model.ts';
 import type { GrammarState } from '../sequence.ts';
 
 /** Bounds the time of one look ahead. The rest of a longer text is found when the completion has come closer. */
-const MAX_BYTES = 128;
+const MAX_LOOKAHEAD_BYTES = 128;
 /** The pieces that may be one byte long. */
 const SHORT_PIECE = /^(.|<0x..>)$/s;
 
@@ -31,22 +31,22 @@ function byteTokensOf(vocabulary: Vocabulary): ReadonlyMap<number, Token> {
  */
 export class ForcedText {
   readonly #vocabulary: Vocabulary;
-  /** Undefined once the completion has taken another path, which a grammar with rules for whole tokens permits. */
-  #scout: GrammarState | undefined;
-  /** The bytes by which the scout is ahead. */
+  /** The second grammar state. Undefined once the completion has taken another path, which rules for whole tokens permit. */
+  #lookahead: GrammarState | undefined;
+  /** The bytes by which `#lookahead` is ahead of the completion. */
   readonly #ahead: number[] = [];
-  /** The scout stands before a choice, or at the end of the grammar. */
+  /** `#lookahead` has reached a choice between bytes, or the end of the grammar. */
   #isAtChoice = false;
 
   constructor(vocabulary: Vocabulary, grammar: GrammarState) {
     this.#vocabulary = vocabulary;
-    this.#scout = grammar.fresh();
+    this.#lookahead = grammar.fresh();
   }
 
   /** The forced text as the tokenizer would write it. The model may choose other tokens. */
   predict(): Token[] {
-    while (!this.#isAtChoice && this.#ahead.length < MAX_BYTES) this.#isAtChoice = !this.#advance();
-    if (this.#scout === undefined || this.#ahead.length === 0) return [];
+    while (!this.#isAtChoice && this.#ahead.length < MAX_LOOKAHEAD_BYTES) this.#isAtChoice = !this.#advance();
+    if (this.#lookahead === undefined || this.#ahead.length === 0) return [];
     const { model } = this.#vocabulary;
     const text = Buffer.from(this.#ahead).toString();
     // SentencePiece puts a space before a text, which the library removes only if it does not look for control tokens.
@@ -60,21 +60,21 @@ export class ForcedText {
     for (const byte of this.#vocabulary.bytesOf(token)) {
       const expected = this.#ahead.shift();
       if (expected === undefined) this.#accept(byteTokensOf(this.#vocabulary).get(byte));
-      else if (expected !== byte) this.#scout = undefined;
+      else if (expected !== byte) this.#lookahead = undefined;
     }
   }
 
   #accept(token: Token | undefined): void {
     this.#isAtChoice = false;
-    if (token !== undefined && this.#scout?.allows(token) === true) this.#scout.accept(token);
-    else this.#scout = undefined;
+    if (token !== undefined && this.#lookahead?.allows(token) === true) this.#lookahead.accept(token);
+    else this.#lookahead = undefined;
   }
 
-  /** Advances the scout by one byte, if the grammar allows only that byte. */
+  /** Advances `#lookahead` by one byte, if the grammar allows only that byte. */
   #advance(): boolean {
     let only: [byte: number, token: Token] | undefined;
     for (const candidate of byteTokensOf(this.#vocabulary)) {
-      if (this.#scout?.allows(candidate[1]) !== true) continue;
+      if (this.#lookahead?.allows(candidate[1]) !== true) continue;
       if (only !== undefined) return false;
       only = candidate;
     }

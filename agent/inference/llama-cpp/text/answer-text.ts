@@ -12,7 +12,7 @@ import { nativeFor } from './prompt.ts';
 import { ReasoningBudget } from './reasoning-budget.ts';
 import { createTextDecoder, REPLACEMENT } from './text-decoder.ts';
 
-/** Converts a completion's tokens to the reported text. The author and the auditor must get the same text, even in different releases. */
+/** Converts a completion's tokens to the reported text. A device and its auditor must get the same text, even in different releases. */
 export interface AnswerText extends Pick<ShownText, 'thinking' | 'end'> {
   push(token: number): ReturnType<ShownText['push']>;
   /** Whether `thinking` can ever be true. */
@@ -61,7 +61,7 @@ export function createAnswerText({ loaded: { model, template, bytesOf }, request
       : new ReasoningBudget(request.reasoningBudget, model.tokenize(native.chat.closingText(request), true), request.grammar !== undefined);
   return {
     budget,
-    // A native grammar covers the reasoning too, so the sampler never leaves it.
+    // With the model's own chat template, the grammar covers the reasoning too, so the sampler need not suspend it.
     get thinking() {
       return native === null && shown.thinking;
     },

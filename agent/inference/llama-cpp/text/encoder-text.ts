@@ -18,7 +18,7 @@ interface InputOptions {
   readonly pause: () => Promise<void>;
 }
 
-/** The converter writes the default instruction into the template. */
+/** Matches the default instruction, which the conversion to GGUF writes into a reranker's template. */
 const INSTRUCTION = /(?<=<Instruct>: ).*/;
 
 type JoinPair = EncoderText['join'];
@@ -31,7 +31,7 @@ export function enclosingTokens({ tokens, vocabularyType }: LlamaModel): { begin
   return { begin: tokens.shouldPrependBosToken ? listOf(tokens.bos) : [], end: appends ? listOf(tokens.eos) : [] };
 }
 
-/** It tokenizes without blocking other work, and no further than the context needs. @throws Failure */
+/** The tokenizer of an embedding or reranking model. It yields to other work, and stops at the context's size. @throws Failure */
 export function encoderTextOf(options: InputOptions): EncoderText {
   const { loaded, settings, pause } = options;
   const { model, tokenizer } = loaded;

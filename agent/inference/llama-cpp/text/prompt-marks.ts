@@ -16,11 +16,14 @@ export interface MarkedPrompt extends PromptTokens {
   systemLength(): Promise<number>;
 }
 
-/** As in llama-server: the length of an empty reasoning block, for prompts whose template is unknown. */
+/**
+ * A prompt's tail is its last tokens that the chat's next request does not repeat. If the template is unknown, the tail is assumed to be an
+ * empty reasoning block, as in llama-server.
+ */
 const USUAL_TAIL = 4;
 /** A template that changes more has moved a part of the request, such as the tools, whose length differs between requests. */
 const MAX_TAIL = 32;
-const KEPT_TAILS = 16;
+const MAX_CACHED_TAILS = 16;
 /** No real message is likely to begin with this character. */
 const USER: ChatMessage = { role: 'user', content: '\u2042' };
 const ANSWER: ChatMessage = { role: 'assistant', content: 'probeAnswer' };
@@ -44,7 +47,7 @@ export function withMarks(
     // The last token is computed again for a regenerated reply, which needs its logits.
     const lost = Math.max(1, first.length - commonLength(first, await sample(request, [USER, ANSWER, USER])));
     const tail = lost > MAX_TAIL ? USUAL_TAIL : lost;
-    evictOldest(tails.set(key, tail), KEPT_TAILS);
+    evictOldest(tails.set(key, tail), MAX_CACHED_TAILS);
     return tail;
   }
 

@@ -13,11 +13,11 @@ import { tokensOf, type WrittenPrompt } from './written-prompt.ts';
 export interface ChatTemplate extends GenericTemplate {
   /** Null if there is no template, or only the library can render it. */
   readonly native: NativeTemplate | null;
-  /** Like `native`, in the request's revision, or the template that replaces it. */
+  /** Like `native`, but follows the request's `chatRevision`, and uses the request's own `template` if it has one. */
   readonly nativeOf: (request: PromptRequest) => NativeTemplate | null;
 }
 
-/** For requests with `nativeTemplate`. */
+/** The model's own Jinja template, rendered by the agent instead of node-llama-cpp, for requests with `nativeTemplate`. */
 export interface NativeTemplate extends Pick<GenericTemplate, 'stopTokens' | 'stopTexts'>, Pick<ThinkingTemplate, 'marks'> {
   readonly chat: ModelChat;
   /** @throws whatever the template raises about the messages */
@@ -26,6 +26,7 @@ export interface NativeTemplate extends Pick<GenericTemplate, 'stopTokens' | 'st
 
 export interface PromptTokens {
   readonly tokens: Token[];
+  /** Whether the prompt ends inside the model's reasoning, after it, or before the model has chosen. */
   readonly place: ReasoningState;
 }
 

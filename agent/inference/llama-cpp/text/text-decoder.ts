@@ -8,7 +8,7 @@ export const REPLACEMENT = '\uFFFD';
 
 /** An unfinished sequence has at most three bytes, so it always lies within this many tokens. */
 const TAIL = 4;
-const COMPACT_AT = 32;
+const MAX_PENDING_TOKENS = 32;
 
 export interface TextDecoder {
   /** Returns the text that this token completes, which may be empty in the middle of a character. */
@@ -51,7 +51,7 @@ export function createTextDecoder(
         return settled;
       }
       const settled = settle(text, text.length - 1);
-      if (pending.length >= COMPACT_AT) {
+      if (pending.length >= MAX_PENDING_TOKENS) {
         // Otherwise a long run of invalid bytes would be decoded from its start again for each token.
         pending = pending.slice(-TAIL);
         before = [];

@@ -13,9 +13,9 @@ export type PromptPart = TextPart | { readonly token: Token };
 type TextPart = { readonly text: string; readonly special: boolean; readonly option: 'trimLeadingSpace' | undefined };
 
 /** The UTF-16 units that are tokenized between two yields to the event loop. The engine takes about a millisecond for a few thousand. */
-const AT_ONCE = 8_192;
-const USUAL_BYTES = 4;
-const CONTROL = 3;
+const UNITS_PER_YIELD = 8_192;
+const USUAL_BYTES_PER_TOKEN = 4;
+const CONTROL_TOKEN_TYPE = 3;
 
 /** Where a text may be split: between two words, or after a line. A text without such a place is tokenized in one piece. */
 const CUT = /[A-Za-z](?= [A-Za-z])|\S\n(?=[A-Za-z\u0400-\u052f\u3041-\u9fff\uac00-\ud7a3])/g;
@@ -67,8 +67,8 @@ export class Tokenizer {
         `The ${name} has ${about}${count} tokens and the model's context holds ${contextSize}${name === 'prompt' ? ', including the completion' : ''}.`,
         count,
       );
-    const least = size > AT_ONCE ? this.#leastOf(parts) : 0;
-    if (least > room) throw tooLong(Math.max(least, Math.round(size / USUAL_BYTES)), 'about ');
+    const least = size > UNITS_PER_YIELD ? this.#leastOf(parts) : 0;
+    if (least > room) throw tooLong(Math.max(least, Math.round(size / USUAL_BYTES_PER_TOKEN)), 'about ');
     const tokens: Token[] = [];
     let read = 0;
     let pausedAt = 0;
@@ -78,7 +78,7 @@ export class Tokenizer {
         continue;
       }
       for (const [n, text] of this.#piecesOf(part).entries()) {
-        if (read - pausedAt >= AT_ONCE) {
+        if (read - pausedAt >= UNITS_PER_YIELD) {
           if (tokens.length > room) throw tooLong(Math.round((tokens.length / read) * size), 'about ');
           pausedAt = read;
           await pause();
@@ -99,7 +99,7 @@ export class Tokenizer {
       if (tokens.length >= room) break;
       const more = this.#tokensOf(part, text, n);
       tokens = side === 'start' ? more.concat(tokens) : tokens.concat(more);
-      if (text.length >= AT_ONCE) await pause();
+      if (text.length >= UNITS_PER_YIELD) await pause();
     }
     return cutTokens(tokens, room, side);
   }
@@ -125,11 +125,11 @@ export class Tokenizer {
 
   #piecesOf({ text, special }: TextPart): string[] {
     const { isCuttable, isCuttableWithNames } = this.#vocabulary;
-    if (text.length <= AT_ONCE || !(special ? isCuttableWithNames : isCuttable)) return [text];
+    if (text.length <= UNITS_PER_YIELD || !(special ? isCuttableWithNames : isCuttable)) return [text];
     const pieces: string[] = [];
     let from = 0;
-    while (text.length - from > AT_ONCE) {
-      CUT.lastIndex = from + AT_ONCE;
+    while (text.length - from > UNITS_PER_YIELD) {
+      CUT.lastIndex = from + UNITS_PER_YIELD;
       const found = CUT.exec(text);
       if (found === null) break;
       const to = found.index + found[0].length;
@@ -156,7 +156,7 @@ export function controlTokensOf(model: LlamaModel): Map<string, number> {
   const known = model.fileInfo.metadata.tokenizer?.ggml;
   const controls = new Map<string, number>();
   for (const [token, piece] of known?.tokens.entries() ?? [])
-    if (Number(known?.token_type?.[token]) === CONTROL) controls.set(piece, token);
+    if (Number(known?.token_type?.[token]) === CONTROL_TOKEN_TYPE) controls.set(piece, token);
   return controls;
 }
 
@@ -184,7 +184,7 @@ function vocabularyOf(model: LlamaModel): Vocabulary {
     if (own.length > letters) letters = Math.max(letters, text.replaceAll(/[^A-Za-z]/g, '').length);
     if (!ACROSS.test(text)) continue;
     isCuttableWithNames = false;
-    isCuttable &&= Number(known.token_type?.[token]) === CONTROL;
+    isCuttable &&= Number(known.token_type?.[token]) === CONTROL_TOKEN_TYPE;
   }
   return { bytes, letters, isCuttable, isCuttableWithNames };
 }

@@ -37,7 +37,10 @@ export interface Head {
   drain(): Promise<void>;
 }
 
-/** The last stage. It runs the same generations and tasks as a whole model, on sequences that span all stages. */
+/**
+ * Creates the head: the last stage of a model that is split over a ring of machines. It runs the same generations and tasks as a whole
+ * model, on sequences that span all stages.
+ */
 export function createHead(head: HeadOptions): Head {
   const { host, lib, options, hasAllLayers, heartbeatMs } = head;
   const send = (message: FromHost): void => head.send(message);
@@ -47,7 +50,7 @@ export function createHead(head: HeadOptions): Head {
   const loaded = splitModel(head, pipeline, evaluating, () => generations.running);
   const generations: Generations = new Generations({ host, loaded, evaluating, send });
 
-  // Waiting for other machines is no hang of this engine. The route has a deadline of its own.
+  // Report progress while the head waits for other stages, so that it does not count as hung. That wait has its own deadline.
   (function reportWaiting(): void {
     if (generations.running > 0 && pipeline.isWaitingForRing) evaluating.batch();
     host.scheduler.after(heartbeatMs, reportWaiting);
@@ -78,9 +81,9 @@ function splitModel(head: HeadOptions, pipeline: HeadPipeline, evaluating: Evalu
   const { sequences, contextSize } = options;
   const sampler = new NativeSampler(lib, slice.vocabulary);
   const planner = new DraftPlanner();
-  const freeLanes = Array.from({ length: sequences }, (_, id) => new PipelineSequence(id));
+  const freeSequences = Array.from({ length: sequences }, (_, id) => new PipelineSequence(id));
   const unsupported = (): Promise<never> => Promise.reject(new Error('a split model only generates text'));
-  /** Set while the work of a round begins, which submits its tokens before it first waits. */
+  /** The scheduling of the work that `take` is starting. That work submits its tokens before its first `await`. */
   let current: Scheduling | undefined;
   const scheduling = (): Scheduling => {
     if (current === undefined) throw new Error('tokens were submitted outside of a round');
@@ -97,7 +100,7 @@ function splitModel(head: HeadOptions, pipeline: HeadPipeline, evaluating: Evalu
         current = undefined;
       }
     };
-    // A frame with a draft has no room for other streams, so there are none when streams have to share batches.
+    // A batch with a draft has no room for other completions, so drafts are off when there are more completions than stages.
     const takeDraft: GenerationRounds['takeDraft'] = async (offer, work) => {
       if (running() > pipeline.stages) return take(1, () => work(0));
       const length = planner.lengthFor([offer], running() > 1);
@@ -115,7 +118,7 @@ function splitModel(head: HeadOptions, pipeline: HeadPipeline, evaluating: Evalu
     options,
     roundsFor,
     openSequence() {
-      const lane = freeLanes.shift();
+      const lane = freeSequences.shift();
       if (lane === undefined) throw new Error('no sequence is free');
       return stageSequence({
         pipeline,
@@ -124,7 +127,7 @@ function splitModel(head: HeadOptions, pipeline: HeadPipeline, evaluating: Evalu
         isRecurrent: slice.cache.isRecurrent,
         hasCheckpoints: slice.cache.needsCheckpoints(contextSize),
         scheduling,
-        onDispose: () => freeLanes.push(lane),
+        onDispose: () => freeSequences.push(lane),
       });
     },
     grammar: (source) => sampler.grammar(source),

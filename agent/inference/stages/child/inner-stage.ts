@@ -9,8 +9,9 @@ export interface RingOutlet {
 }
 
 /**
- * Runs a stage before the head: returns the function that takes its frames, and computes each batch once it is complete. After a bad frame
- * it drops the rest of that route, because its caches no longer match those of the other stages.
+ * Runs any stage of a split model but the last. Returns the function that takes the previous stage's frames, and computes each complete
+ * batch. A route is a numbered period in which the stages are unchanged and lose no frame. After a bad frame it drops the rest of that
+ * route, because its caches no longer match those of the other stages.
  */
 export function serveFrames(
   slice: Pick<LoadedSlice, 'shape' | 'forward'> & { readonly cache: { clear(): void } },

@@ -26,7 +26,7 @@ export interface SliceOptions extends Pick<LoadOptions, 'modelPath' | 'contextSi
   readonly busy?: Int32Array;
 }
 
-/** A slice with all layers takes tokens, and any other takes rows. */
+/** A slice with all layers takes tokens. Any other takes rows: one vector of hidden state per token. */
 export type SliceBatch = RowBatch | { readonly segments: readonly Segment[]; readonly tokens: readonly number[] };
 
 /** The layers of one stage in libllama, with their caches. */
@@ -113,7 +113,7 @@ export class LoadedSlice {
     return output;
   }
 
-  /** Computes a batch on the head, with the logits of the rows at these indices. @throws BadFrame */
+  /** Computes a batch on the head (the last stage), and keeps the logits of the rows at these indices. @throws BadFrame */
   finish(batch: SliceBatch, outputs: readonly number[]): void {
     const { view } = this.#batch.outputs;
     view.fill(0);
@@ -128,7 +128,7 @@ export class LoadedSlice {
     return new Float32Array(koffi.view(address, this.#lib.vocabularySize(this.vocabulary) * Float32Array.BYTES_PER_ELEMENT));
   }
 
-  /** Up to the number that the slice was loaded with. */
+  /** Sets the number of CPU threads, up to the number that the slice was loaded with. */
   useThreads(threads: number): void {
     const used = Math.max(1, Math.min(threads, this.#options.threads));
     this.#lib.setThreads(this.#context, used, used);

@@ -27,7 +27,7 @@ function report(what: MonitorReport): void {
 }
 
 setInterval(() => {
-  // The main thread notices the end of its input, unless the engine hangs.
+  // Exit if the parent has died. The main thread would notice that by the end of its input, but not while the engine hangs.
   if (process.ppid !== parent) process.kill(process.pid, 'SIGKILL');
   report({ type: 'heartbeat', isBusy: Atomics.load(busy, 0) === 1 });
 }, heartbeatMs);

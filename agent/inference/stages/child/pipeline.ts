@@ -22,7 +22,8 @@ import type { SliceCache } from './slice-cache.ts';
 import { TokenHistory } from './token-history.ts';
 
 /**
- * The head's scheduler. It sends batches around the ring of stages, and computes its own layers when they come back.
+ * The scheduler of the head, the last stage of a split model. It sends batches around the ring of stages, and computes its own layers when
+ * they come back. A route is a period in which the ring is unchanged and loses no frame.
  *
  *   held ──reroute()──► routed ──hold(), a bad frame, or no frame in time──► held
  *
@@ -32,7 +33,7 @@ import { TokenHistory } from './token-history.ts';
  */
 
 /** Low-priority work gets at least one in this many batches. */
-const SHARE = 16;
+const LOW_PRIORITY_PERIOD = 16;
 
 export interface PipelineOptions extends RingOutlet {
   readonly host: Pick<Host, 'clock' | 'scheduler'>;
@@ -59,7 +60,7 @@ export interface Outputs {
   read(row: number, logits: Float32Array): void;
 }
 
-/** One sequence of all stages. */
+/** The tokens of one conversation, which all stages cache under the same id. This file calls it a lane. */
 export class PipelineSequence {
   readonly id: number;
   readonly history = new TokenHistory();
@@ -82,7 +83,7 @@ interface Request extends Scheduling {
   readonly reject: (reason: unknown) => void;
 }
 
-interface Flight {
+interface BatchInFlight {
   readonly segments: readonly Segment[];
   /** For each segment, the request that waits for its logits. */
   readonly readers: readonly (Request | undefined)[];
@@ -102,11 +103,11 @@ export class HeadPipeline {
   #route: Route | undefined;
   /** The waiting requests, in the order in which they get their next batch. */
   #waiting: Request[] = [];
-  #flights: Flight[] = [];
-  /** Called whenever flights have ended. */
-  #onLanded: (() => void)[] = [];
+  #flights: BatchInFlight[] = [];
+  /** Called whenever batches in flight were computed or abandoned. */
+  #onBatchesEnded: (() => void)[] = [];
   #isScheduled = false;
-  #passedBy = 0;
+  #lowPrioritySkips = 0;
 
   constructor(options: PipelineOptions) {
     this.#options = options;
@@ -147,7 +148,7 @@ export class HeadPipeline {
       // The head's cache tells how far the stages can go back, once it has seen the same batches.
       const mustWait = (): boolean =>
         length > 0 && this.#flights.some(({ segments }) => segments.some(({ sequence }) => sequence === lane.id));
-      while (mustWait()) await new Promise<void>((resolve) => void this.#onLanded.push(resolve));
+      while (mustWait()) await new Promise<void>((resolve) => void this.#onBatchesEnded.push(resolve));
       lane.sent = this.#options.slice.cache.reachable(lane.id, length);
     }
     lane.history.truncate(length);
@@ -194,7 +195,7 @@ export class HeadPipeline {
     for (const lane of this.#lanes) lane.sent = 0;
     this.#waiting = [...this.#flights.flatMap(({ readers }) => readers.filter((request) => request !== undefined)), ...this.#waiting];
     this.#flights = [];
-    this.#landed();
+    this.#batchesEnded();
     this.poll();
   }
 
@@ -214,8 +215,8 @@ export class HeadPipeline {
     this.#options.routeFailed(failure);
   }
 
-  #landed(): void {
-    for (const resolve of this.#onLanded.splice(0)) resolve();
+  #batchesEnded(): void {
+    for (const resolve of this.#onBatchesEnded.splice(0)) resolve();
   }
 
   /** Returns whether it did anything. Sending comes first, so that the other stages have work while the head computes. */
@@ -237,7 +238,7 @@ export class HeadPipeline {
     const rows = rowCountOf([...this.#flights.flatMap((flight) => flight.segments), ...segments]);
     if (this.#flights.length > 0 && rows * slice.shape.width * Float32Array.BYTES_PER_ELEMENT > MAX_BYTES_IN_FLIGHT) return false;
 
-    this.#passedBy = requests.some(({ canWait }) => canWait) ? 0 : this.#passedBy + 1;
+    this.#lowPrioritySkips = requests.some(({ canWait }) => canWait) ? 0 : this.#lowPrioritySkips + 1;
     this.#waiting = this.#waiting.filter((request) => !requests.includes(request));
     const tokens: Token[] = [];
     const readers = requests.map((request) => {
@@ -260,7 +261,7 @@ export class HeadPipeline {
   /** The oldest request, joined by other streams if it is a stream itself. Streams are spread over as many batches as there are stages. */
   #nextRequests(stages: number): Request[] {
     const urgent = this.#waiting.filter(({ canWait }) => !canWait);
-    const eligible = urgent.length === 0 || this.#passedBy >= SHARE ? this.#waiting : urgent;
+    const eligible = urgent.length === 0 || this.#lowPrioritySkips >= LOW_PRIORITY_PERIOD ? this.#waiting : urgent;
     const [first] = eligible;
     const isStream = (request: Request): boolean => !request.alone && segmentOf(request).rows === 1;
     if (first === undefined || !isStream(first)) return eligible.slice(0, 1);
@@ -294,7 +295,7 @@ export class HeadPipeline {
     }
     // Frames that arrived during the batch have not been read yet.
     ring?.deadline.feed();
-    this.#landed();
+    this.#batchesEnded();
     return true;
   }
 }

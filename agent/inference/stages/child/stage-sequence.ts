@@ -15,6 +15,7 @@ import type { PipelineSequence, Outputs, HeadPipeline, Scheduling } from './pipe
 
 export interface StageSequenceOptions {
   readonly pipeline: HeadPipeline;
+  /** The pipeline's state of this sequence. */
   readonly lane: PipelineSequence;
   readonly sampler: NativeSampler;
   readonly isRecurrent: boolean;
@@ -24,7 +25,7 @@ export interface StageSequenceOptions {
   readonly onDispose: () => void;
 }
 
-/** A sequence whose cache is spread over the stages. The logits are sampled on the head, right after their batch. */
+/** A sequence whose cache is spread over the stages of a split model. The last stage samples the logits right after their batch. */
 export function stageSequence({
   pipeline,
   lane,

@@ -50,7 +50,7 @@ let slice: LoadedSlice | undefined;
 let head: Head | undefined;
 let onFrame: ((frame: Uint8Array) => void) | undefined;
 
-/** On Linux, node-llama-cpp first tries its binary in another process, which the sandbox forbids. This process may crash as well. */
+/** Imports the last stage's code. It disables node-llama-cpp's test of its binary, which needs a process that the sandbox forbids. */
 function importHead(): Promise<typeof import('./head.ts')> {
   const source = 'export const testBindingBinary = async () => true;';
   registerHooks({
@@ -64,7 +64,7 @@ async function load(options: LoadOptions, setup: StageSetup): Promise<void> {
   const { layers, modelLayers, libraries, backEnds, memoryBytes, allowedBytes, heartbeatMs } = setup;
   const busy = new Int32Array(new SharedArrayBuffer(4));
   const workerData: MonitorData = { busy, heartbeatMs, allowedBytes };
-  // With streams of its own, because the process's would make standard output non-blocking.
+  // The thread gets its own streams, because sharing those of the process would make standard output non-blocking.
   new Worker(new URL('./monitor.main.ts', import.meta.url), { workerData, execArgv: ['--no-warnings'], stdout: true, stderr: true }).on(
     'error',
     onDefect,

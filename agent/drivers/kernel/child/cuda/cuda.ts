@@ -24,7 +24,7 @@ const JIT_LOG_BYTES = 16 * 1024;
 const POINTER_BYTES = 8;
 const SCALAR_BYTES = 4;
 /** The position of the step's number among the parameters. */
-const STEP = 2;
+const STEP_PARAMETER_INDEX = 2;
 
 export function loadCuda(): Backend {
   const cu = loadDriverApi();
@@ -175,7 +175,7 @@ async function compile(cu: DriverApi, device: number, program: KernelProgram, lo
         let result: number = RESULT.success;
         for (let step = first; step < first + count && result === RESULT.success; step++) {
           // The driver copies the values during the call.
-          values.writeUInt32LE(step, STEP * POINTER_BYTES);
+          values.writeUInt32LE(step, STEP_PARAMETER_INDEX * POINTER_BYTES);
           result = cu.cuLaunchKernel(kernel, ...workgroups, ...block, sharedBytes, null, table, null);
         }
         // A launch also reports the fault of an earlier one, which the wait reports again.

@@ -52,7 +52,7 @@ export async function compileCuda(source: string, capability: number, log: Devic
     return bytes;
   };
 
-  // On another thread, so that the memory watch runs meanwhile.
+  // The compiler runs on another thread, so that this one can keep checking the process's memory limit.
   const compile = promisify(library.func('int nvrtcCompileProgram(void *, int, const char **)').async) as (
     ...args: unknown[]
   ) => Promise<number>;

@@ -11,8 +11,8 @@ const STATUS_COMPLETED = 4;
 const COMMAND_ERROR = { timeout: 2, outOfMemory: 8 } as const;
 const THREADGROUP_MEMORY_UNIT = 16;
 /** The argument slots of the step's number and of the first named buffer. */
-const STEP = 2;
-const FIRST_NAMED = 3;
+const STEP_SLOT = 2;
+const FIRST_NAMED_SLOT = 3;
 
 export interface MetalBuffer {
   readonly object: Handle;
@@ -140,11 +140,11 @@ function compile(objc: ObjC, device: Handle, program: KernelProgram, log: Device
           const setBytes = (bytes: Uint8Array, slot: number): void => send['setBytes:length:atIndex:'](encoder, bytes, bytes.length, slot);
           send['setComputePipelineState:'](encoder, pipeline);
           for (const [slot, buffer] of [input, output].entries()) setBuffer(buffer, slot);
-          for (const [n, buffer] of named.entries()) setBuffer(buffer, FIRST_NAMED + n);
-          for (const [n, bytes] of scalars.entries()) setBytes(bytes, FIRST_NAMED + named.length + n);
+          for (const [n, buffer] of named.entries()) setBuffer(buffer, FIRST_NAMED_SLOT + n);
+          for (const [n, bytes] of scalars.entries()) setBytes(bytes, FIRST_NAMED_SLOT + named.length + n);
           if (sharedBytes > 0) send['setThreadgroupMemoryLength:atIndex:'](encoder, sharedBytes, 0);
           for (let step = first; step < first + count; step++) {
-            setBytes(scalarBytes({ type: 'u32', value: step }), STEP);
+            setBytes(scalarBytes({ type: 'u32', value: step }), STEP_SLOT);
             send['dispatchThreadgroups:threadsPerThreadgroup:'](encoder, workgroups, block);
           }
         }),

@@ -33,7 +33,7 @@ interface MtlSize {
 
 export const mtlSize = ([width, height, depth]: Size3): MtlSize => ({ width, height, depth });
 
-/** By selector. The first parameter is the receiver. */
+/** One method for each selector. The first parameter is the receiver. */
 interface Messages {
   count(array: Handle): Count;
   'objectAtIndex:'(array: Handle, index: Count): Id;
@@ -125,7 +125,7 @@ export function loadObjC(libraries: MetalLibraries = SYSTEM): ObjC {
   const objc = loadLibrary('the Objective-C runtime', [libraries.objc]);
   // This loads Foundation too.
   const metal = loadLibrary('Metal', [libraries.metal]);
-  // Apple requires it for `MTLCreateSystemDefaultDevice`. koffi unloads a library whose handle is garbage collected.
+  // `MTLCreateSystemDefaultDevice` needs Core Graphics. The handle is kept, because koffi unloads a garbage-collected library.
   loaded.push(loadLibrary('Core Graphics', [libraries.coreGraphics]));
   const selectorOf = objc.func('void *sel_registerName(const char *)') as (name: string) => Id;
   const classOf = objc.func('void *objc_getClass(const char *)') as (name: string) => Id;
