@@ -23,7 +23,7 @@ interface Pending {
   readonly answers: IncomingCall['answer'][];
 }
 
-const DONE: Outcome = { type: 'reply', value: '' };
+const EMPTY_REPLY: Outcome = { type: 'reply', value: '' };
 
 const hashOf = (...parts: readonly string[]): string =>
   Buffer.from(sha256(Buffer.from(JSON.stringify(parts)))).toString('base64url', 0, 18);
@@ -65,7 +65,7 @@ export class CallAdmission {
     const found = unknown.length + apiKeys.length === 0 ? null : await args.services.store.findCalls(changes.owner, unknown, apiKeys);
     const stored = new Map(found?.calls.map((row) => [row.key, row]));
     const revoked = new Set<string | undefined>(found?.revoked);
-    /** After one call has found no room, no later one may overtake it. */
+    /** The entities for which a call has found no room. No later call may overtake that one. */
     const full = new Set<string>();
     for (const { arrival, key } of arrivals) {
       // A turn that runs again may compute another payload for the same ask.
@@ -133,6 +133,6 @@ export class CallAdmission {
       return mailboxes.push(to, { name: message, payload, asJson: from === null, turnId, row: null, settle });
     }
     mailboxes.pushStored(changes.add({ ...UNTRIED, kind: to.kind, id: to.id, message, payload }));
-    settle(DONE);
+    settle(EMPTY_REPLY);
   }
 }

@@ -14,8 +14,8 @@ import {
 type Timer = EntityName & { readonly timer: string };
 
 /**
- * What the current round will commit. The actor changes its memory at once, and tells others only after the commit. If that fails, the
- * actor restarts from the store.
+ * What the DeploymentActor will commit at the end of its current round of work. The actor changes its memory at once, and tells others only
+ * after the commit. If that fails, the actor restarts from the store.
  */
 export class Changes {
   /** With the versions and limits of this round, and the size after the last commit. */
@@ -28,7 +28,7 @@ export class Changes {
   #commits = 0;
   #lastNumber: number;
   #seconds = 0;
-  #pending = nothing();
+  #pending = noChanges();
 
   constructor(store: Pick<DeploymentMethods, 'commitDeployment'>, row: DeploymentRow, owner: Ownership) {
     this.#store = store;
@@ -112,7 +112,7 @@ export class Changes {
   /** @throws what the store throws; the outcome is unknown then */
   async commit(): Promise<void> {
     const { hasVersions, hasLimits, turns, entities, messages, removed, timers, deleted, ended, calls, callbacks } = this.#pending;
-    this.#pending = nothing();
+    this.#pending = noChanges();
     // Even a turn that stores nothing is committed, so that a coordinator which has lost the deployment answers no read.
     const rows = entities.length + messages.size + removed.length + timers.size + deleted.length + ended.length + calls.length;
     if (hasVersions || hasLimits || rows > 0) {
@@ -140,7 +140,7 @@ export class Changes {
   }
 }
 
-function nothing() {
+function noChanges() {
   return {
     hasVersions: false,
     hasLimits: false,

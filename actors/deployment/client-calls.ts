@@ -7,7 +7,7 @@ import type { DeploymentParts } from './deployment-parts.ts';
 import type { CallOrder, CallResult } from './deployment.protocol.ts';
 
 /** An answer has to fit into one message between coordinators. */
-const ANSWER_LENGTH = 2 * MIB;
+const MAX_ANSWER_LENGTH = 2 * MIB;
 
 /** The name under which entities of this kind are stored. @throws GridError NOT_FOUND, CONFLICT */
 function requireKind(row: DeploymentRow, name: string): string {
@@ -46,7 +46,7 @@ export function takeCalls(
     const first = [];
     let length = 0;
     for (const result of results) {
-      if (result === undefined || length > ANSWER_LENGTH) break;
+      if (result === undefined || length > MAX_ANSWER_LENGTH) break;
       first.push(result);
       length += result.type === 'reply' ? result.value.length : JSON.stringify(result).length;
     }

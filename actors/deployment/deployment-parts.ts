@@ -24,6 +24,6 @@ export interface DeploymentParts {
   readonly changes: Changes;
   readonly mailboxes: Mailboxes;
   readonly streams: Streams;
-  /** Asks for another round. */
+  /** Makes the actor process its pending timers, reports and calls. */
   readonly wake: () => void;
 }

@@ -147,7 +147,7 @@ export class DeploymentService {
     await this.routes(id).remove(undefined, REMOVAL);
   }
 
-  /** Queues the messages that are set aside again, in their order. */
+  /** Queues the messages that were set aside after repeated crashes again, in their order. */
   async retryAll(of: DeploymentName): Promise<Retried> {
     const route = this.routes((await this.find(of)).id);
     const total = { retried: 0, left: 0 };

@@ -11,7 +11,7 @@ import { shownPayload } from './shown-payload.ts';
 
 /** What the API shows of a deployment: its rows, and the mailboxes and workers that only its actor knows. */
 
-const SHOWN = 100;
+const MAX_SHOWN_MESSAGES = 100;
 const LOG_CHUNKS = 200;
 
 export interface ViewSource {
@@ -68,9 +68,9 @@ export async function readEntity(source: ViewSource, of: DeploymentName, given: 
   const { deployment, entity } = await source.deployments.locate(of, given);
   const [stored, [{ queued, first } = { queued: 0, first: [] }], timers, setAside] = await Promise.all([
     store.findEntity(deployment, entity),
-    source.deployments.routes(deployment).mailboxes({ entities: [entity], shown: SHOWN }, ASK),
-    store.deploymentMessages(deployment, { which: 'timers', entity, limit: SHOWN }),
-    store.deploymentMessages(deployment, { which: 'set-aside', entity, limit: SHOWN }),
+    source.deployments.routes(deployment).mailboxes({ entities: [entity], shown: MAX_SHOWN_MESSAGES }, ASK),
+    store.deploymentMessages(deployment, { which: 'timers', entity, limit: MAX_SHOWN_MESSAGES }),
+    store.deploymentMessages(deployment, { which: 'set-aside', entity, limit: MAX_SHOWN_MESSAGES }),
   ]);
   if (stored === null && queued + setAside.length === 0) {
     throw new GridError('NOT_FOUND', `${of.name} has no entity ${nameOf(entity)}`, {
@@ -103,7 +103,7 @@ export async function readEntity(source: ViewSource, of: DeploymentName, given: 
 
 export async function listSetAside({ services, deployments }: ViewSource, of: DeploymentName, after: number): Promise<SetAsideMessage[]> {
   const { id } = await deployments.find(of);
-  return (await services.store.deploymentMessages(id, { which: 'set-aside', after, limit: SHOWN })).map(setAsideOf);
+  return (await services.store.deploymentMessages(id, { which: 'set-aside', after, limit: MAX_SHOWN_MESSAGES })).map(setAsideOf);
 }
 
 /** Without `after`, the end of the log. With `only`, the lines that begin with the label of that entity. */

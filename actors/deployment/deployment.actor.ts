@@ -21,9 +21,18 @@ import { withVersion } from './versions.ts';
 const TICK_MS = 100;
 const UPKEEP_MS = 60_000;
 /** How long an idempotency key is remembered. */
-const KEY_MS = 24 * 3_600_000;
-const PRUNED_AT_ONCE = 5_000;
-const GONE = { tenant: '', versions: null, lastNumber: 0, turns: 0, seconds: 0, entities: 0, stateBytes: 0, limits: DEFAULT_LIMITS };
+const KEEP_KEY_MS = 24 * 3_600_000;
+const KEYS_PRUNED_AT_ONCE = 5_000;
+const MISSING_DEPLOYMENT = {
+  tenant: '',
+  versions: null,
+  lastNumber: 0,
+  turns: 0,
+  seconds: 0,
+  entities: 0,
+  stateBytes: 0,
+  limits: DEFAULT_LIMITS,
+};
 
 /**
  * One deployment (decision 0063). It works in rounds, and whatever arrives during a round shares the next one:
@@ -39,7 +48,7 @@ export const deploymentActor = defineActor({
     const { services, id, epoch } = args;
     const owner = { id, epoch, stamp: [context.random(), context.random()].map((n) => n.toString(36).slice(2)).join('') };
     const row = await services.retrying(() => services.store.claimDeployment(owner));
-    const changes = new Changes(services.store, row ?? { ...GONE, id, name: id }, owner);
+    const changes = new Changes(services.store, row ?? { ...MISSING_DEPLOYMENT, id, name: id }, owner);
     let isAwake = false;
     const wake = (): void => void (isAwake ||= context.self.work() === 'accepted');
     const parts: DeploymentParts = { context, args, changes, mailboxes: new Mailboxes(context.clock), streams: new Streams(context), wake };
@@ -188,8 +197,8 @@ class Deployment {
   #upkeep(): void {
     const { args, changes, context, wake } = this.#parts;
     const prune = async (): Promise<void> => {
-      const before = (args.services.retentionTime?.() ?? context.clock.wall()) - KEY_MS;
-      while ((await args.services.store.pruneCalls(args.id, before, PRUNED_AT_ONCE)) === PRUNED_AT_ONCE);
+      const before = (args.services.retentionTime?.() ?? context.clock.wall()) - KEEP_KEY_MS;
+      while ((await args.services.store.pruneCalls(args.id, before, KEYS_PRUNED_AT_ONCE)) === KEYS_PRUNED_AT_ONCE);
     };
     context.pipe(prune(), (result) => {
       if (!result.ok) args.services.log.warn({ deployment: args.id, error: result.error }, 'old idempotency keys could not be deleted');

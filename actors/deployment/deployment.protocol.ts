@@ -22,7 +22,7 @@ export interface CallOrder extends EntityName {
   readonly keyId?: string | undefined;
 }
 
-/** Asks for the parts of the call with this key: those of `run` from the index `from`, or all parts of a later run. */
+/** Asks for the streamed values (parts) of the call with this key: those of `run` from the index `from`, or all parts of a later run. */
 export interface PartsOrder extends EntityName {
   readonly key: string;
   readonly run: string | null;
@@ -62,10 +62,10 @@ export const DeploymentProtocol = protocol('deployment', {
   parts: ask<PartsOrder, PartsPage>(),
   /** Adds a version, which takes over once a worker has loaded it. */
   deploy: ask<VersionOrder>(),
-  /** Resolves when all its rows and jobs are gone. */
+  /** Resolves when all the deployment's rows and jobs are gone. */
   remove: ask(),
   removeEntity: ask<EntityName>(),
-  /** Queues a message that was set aside again, or discards it. */
+  /** Queues a message that was set aside after repeated crashes again, or discards it. */
   resolve: ask<{ readonly number: number; readonly action: 'retry' | 'discard' }>(),
   /** Queues a page of such messages again. `next` is null after the last page. */
   retryPage: ask<RetryPosition, Retried & { readonly next: RetryPosition | null }>(),
@@ -76,7 +76,7 @@ export const DeploymentProtocol = protocol('deployment', {
     { readonly entities: readonly EntityName[]; readonly shown: number },
     readonly { readonly queued: number; readonly first: readonly QueuedMessage[] }[]
   >(),
-  /** From itself: runs one round. */
+  /** From itself: processes the pending timers, reports and calls. */
   work: tell(),
 });
 export type DeploymentRef = Ref<typeof DeploymentProtocol>;

@@ -16,8 +16,8 @@ export interface FollowedCall extends Pick<PartsOrder, 'kind' | 'id' | 'key'> {
 }
 
 /**
- * Makes a call, and passes on the parts of its turn meanwhile. If it returns a reply, the parts since the last `restart` are exactly those
- * of the committed turn, or there are none.
+ * Makes a call, and passes on the values that its turn streams (parts) meanwhile. If it returns a reply, the parts since the last `restart`
+ * are exactly those of the committed turn, or there are none.
  */
 export async function followParts(deployments: DeploymentService, of: DeploymentName, call: FollowedCall): Promise<CallOutcomes> {
   const { kind, id, key, position, listener, signal } = call;

@@ -12,7 +12,8 @@ import { crashOf, defectOf, type Turns } from './turns.ts';
 import { type ShardResult, WorkerJob } from './worker-job.ts';
 
 /**
- * One worker of a deployment, and the entities that it has.
+ * A lane is one worker of a deployment, with the entities that it has. A batch has one step for each entity, and a turn is open if it
+ * continues after the batch's report. A tag identifies the state of an entity in the worker's memory.
  *
  *   starting ──its worker has loaded the module──▶ free ──a batch──▶ busy ──report──▶ free
  *   busy ──its worker has ended──▶ starting
@@ -57,7 +58,7 @@ export class WorkerLane {
   #sent: readonly (ActiveEntity | null)[] = [];
   #worker: string | null = null;
   /** The entities that a batch may begin. It shrinks to what the worker had time for, so that other lanes get the rest. */
-  #width = MAX_STEPS;
+  #maxNewEntities = MAX_STEPS;
 
   constructor(parts: DeploymentParts, turns: Turns, version: VersionRow) {
     this.#parts = parts;
@@ -127,7 +128,7 @@ export class WorkerLane {
     const chosen: ActiveEntity[] = [];
     for (const entity of candidates) {
       if (entity.isSuspect) return chosen.length === 0 && running === 0 ? [entity] : chosen;
-      if (chosen.length >= Math.min(this.#width, MAX_STEPS - running)) break;
+      if (chosen.length >= Math.min(this.#maxNewEntities, MAX_STEPS - running)) break;
       chosen.push(entity);
     }
     return chosen;
@@ -171,7 +172,7 @@ export class WorkerLane {
       entity.readyAt = readyAt;
     }
     const skipped = steps.filter((step) => step === 'skipped').length;
-    this.#width = skipped > 0 ? Math.max(1, steps.length - skipped) : Math.min(MAX_STEPS, this.#width * 2);
+    this.#maxNewEntities = skipped > 0 ? Math.max(1, steps.length - skipped) : Math.min(MAX_STEPS, this.#maxNewEntities * 2);
     this.#sent = [];
     this.#enter('free');
   }

@@ -17,7 +17,7 @@ const DEFAULT_WORKERS = 4;
 const PATIENCE_MS = 500;
 /** A machine reports its own start time, so it must not delay further workers for ever. */
 const MAX_START_MS = 30_000;
-/** More than are kept. Jobs that were never submitted would otherwise stay in memory. */
+/** The most closed jobs that are tracked, which is more than the store keeps. Jobs that were never submitted would otherwise pile up. */
 const REMEMBERED_JOBS = 200;
 const START_BACKOFF = { minMs: 250, maxMs: 30_000 };
 /** A new version is given up after this many failures of machines in a row. */
@@ -27,7 +27,7 @@ const RETIRED_GRACE_MS = 5_000;
 
 const failedTrial = (why: string): string => `it failed its trial (--skip-trial deploys it anyway): ${why}`;
 
-/** Starts and closes the workers of a deployment, and gives them the entities that are ready. */
+/** Starts and closes the lanes of a deployment, each of which is one worker, and gives them the entities that are ready. */
 export class Lanes {
   readonly #parts: DeploymentParts;
   readonly #turns: Turns;
@@ -39,7 +39,7 @@ export class Lanes {
   #startMs = 0;
   /** The sum of the waits beyond `PATIENCE_MS` since a worker was last idle or started, and when it was last updated. */
   #delay = { ms: 0, at: 0 };
-  /** The version that has passed its trial, and now needs a fresh worker. */
+  /** The version that has passed its trial on stored states, and now needs a fresh worker. */
   #tried: string | null = null;
   #tidying: Promise<unknown> = Promise.resolve();
 
@@ -89,7 +89,7 @@ export class Lanes {
     if (current !== undefined && this.#needsAnother(current)) this.#open(current);
   }
 
-  /** The entity is warm in no lane, except in `kept`. */
+  /** Forgets that any worker but that of `kept` has the entity in its memory. */
   forget(name: string, kept?: WorkerLane): void {
     for (const lane of this.#lanes) if (lane !== kept) lane.warm.delete(name);
   }
@@ -227,7 +227,7 @@ export class Lanes {
     this.#parts.wake();
   }
 
-  /** Also ends the jobs of earlier owners. If that fails, the next call or the jobs' idle timeout ends them. */
+  /** Also ends the jobs that earlier coordinators left. If that fails, the next call or the jobs' idle timeout ends them. */
   #tidy(after: Promise<void>): void {
     const { services, id } = this.#parts.args;
     const isUsed = (job: string): boolean => [...this.#lanes].some((lane) => lane.job.id === job);

@@ -7,8 +7,8 @@ import type { EntityName, MessageRow } from '#store/deployments.ts';
 /**
  * The entities that have messages, and those messages. An idle entity is not here, and no entity's state is.
  *
- *   idle ──a message──▶ ready ──a lane takes it──▶ sent ──report──▶ idle, or ready for its next messages
- *   sent ──report: its turn goes on──▶ open ──its lane asks again──▶ sent
+ *   idle ──a message──▶ ready ──a worker takes it──▶ sent ──report──▶ idle, or ready for its next messages
+ *   sent ──report: its turn goes on──▶ open ──its worker is asked again──▶ sent
  *   sent, open ──its worker is lost──▶ ready
  */
 
@@ -32,7 +32,7 @@ export interface ActiveEntity extends EntityName {
   /** `kind/id`, for maps and for messages to users. */
   readonly name: string;
   readonly queue: Message[];
-  /** The first messages of the queue, which a worker has. */
+  /** How many messages at the start of the queue a worker has. */
   inFlight: number;
   /** Monotonic, ms. In the future during the backoff after a crash. */
   readyAt: number;

@@ -1,6 +1,6 @@
 const MAX_LENGTH = 10_000;
 
-/** A payload as text for people. A structured clone comes from a machine and is never deserialized here, so this is its worker's preview. */
+/** A payload as text for people. A structured clone (`~DATA PREVIEW`) is untrusted and never deserialized here, so its preview is shown. */
 export function shownPayload(payload: string): string {
   if (!payload.startsWith('~')) return payload.slice(0, MAX_LENGTH);
   const start = payload.indexOf(' ') + 1;

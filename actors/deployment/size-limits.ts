@@ -4,7 +4,7 @@ import type { DeploymentParts } from './deployment-parts.ts';
 import type { ActiveEntity } from './mailboxes.ts';
 import { storesEntity } from './turns.ts';
 
-/** The entities whose turns would make the deployment grow beyond a limit, each with the reason. It reads only when that is possible. */
+/** The entities whose turns would make the deployment grow beyond a limit, each with the reason. Reads the store only near a limit. */
 export async function beyondSizeLimits(
   { args, changes }: DeploymentParts,
   reported: readonly { readonly entity: ActiveEntity; readonly progress: Progress }[],
@@ -13,7 +13,7 @@ export async function beyondSizeLimits(
   const maxEntities = limits.entities ?? Infinity;
   const maxBytes = limits.bytes ?? Infinity;
   let { entities, stateBytes } = changes.row;
-  // Those of other lanes come first, and were accepted already.
+  // The changes that other workers reported for this commit come first, and were accepted already.
   const stored = [
     ...changes.entities.flatMap(({ kind, id, state, creates }) => (creates ? { kind, id, size: state?.length, entity: null } : [])),
     ...reported.flatMap(({ entity, progress }) => {

@@ -8,33 +8,34 @@ import type { RetryPosition } from './deployment.protocol.ts';
 import { nameOf } from './mailboxes.ts';
 
 /**
- * Moves stored messages into the mailboxes: those that were queued before a restart, timers that are due, and those that were set aside.
+ * Moves stored messages into the mailboxes: those that were queued before a restart, timers that are due, and those that were set aside
+ * after repeated crashes.
  */
 
-const PAGE = 1_000;
+const PAGE_MESSAGES = 1_000;
 /** Unlike the mailboxes, messages that were set aside have no limit on their total size. */
 const SET_ASIDE_PAGE = 200;
 
 export async function loadMailboxes({ args, changes, mailboxes }: DeploymentParts): Promise<void> {
   for (let after = 0; ;) {
-    const rows = await args.services.store.deploymentMessages(changes.owner, { which: 'queued', after, limit: PAGE });
+    const rows = await args.services.store.deploymentMessages(changes.owner, { which: 'queued', after, limit: PAGE_MESSAGES });
     for (const row of rows) mailboxes.pushStored(row);
-    if (rows.length < PAGE) return;
+    if (rows.length < PAGE_MESSAGES) return;
     after = rows.at(-1)?.number ?? after;
   }
 }
 
-/** Call it before the turns of a round are applied, which may cancel these timers. */
+/** Call it before reported turns are applied, which may cancel these timers. */
 export async function fireTimers({ args, changes, context, mailboxes }: DeploymentParts): Promise<void> {
-  if (changes.nextDueAt > context.clock.wall() || !mailboxes.hasRoom(0.5, PAGE, 0)) return;
-  const rows = await args.services.store.deploymentMessages(changes.owner, { which: 'timers', limit: PAGE });
+  if (changes.nextDueAt > context.clock.wall() || !mailboxes.hasRoom(0.5, PAGE_MESSAGES, 0)) return;
+  const rows = await args.services.store.deploymentMessages(changes.owner, { which: 'timers', limit: PAGE_MESSAGES });
   const at = context.clock.wall();
   const due = rows.filter(({ dueAt }) => dueAt !== null && dueAt <= at);
   for (const row of due) {
     changes.remove(row);
     mailboxes.pushStored(changes.add({ ...row, dueAt: null }));
   }
-  changes.nextDueAt = due.length === PAGE ? 0 : (rows[due.length]?.dueAt ?? Infinity);
+  changes.nextDueAt = due.length === PAGE_MESSAGES ? 0 : (rows[due.length]?.dueAt ?? Infinity);
 }
 
 /** A message that is retried keeps its number, and so the keys of its turn's asks. */

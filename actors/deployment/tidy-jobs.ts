@@ -21,7 +21,7 @@ export interface ClosedJob {
   readonly at: number;
 }
 
-/** Cancels the deployment's jobs that no lane uses, and returns them, newest first. */
+/** Cancels the deployment's jobs that no worker uses, and returns them, newest first. */
 async function endUnused({ args }: DeploymentParts, isUsed: (job: string) => boolean): Promise<string[]> {
   const unused = (await args.services.store.deploymentJobs(args.id)).filter((job) => !isUsed(job.id));
   for (const job of unused.filter(({ isOpen }) => isOpen)) {
@@ -43,7 +43,7 @@ export async function tidyJobs(parts: DeploymentParts, isUsed: (job: string) => 
   const { services, bytesPerJob = BYTES_PER_JOB } = parts.args;
   const { store, objects } = services;
   let total = 0;
-  // The size of an earlier owner's job is unknown.
+  // The size of a job from before this actor's start is unknown.
   const ids = (await endUnused(parts, isUsed)).filter((id, n) => {
     total += closed.get(id)?.bytes ?? bytesPerJob;
     return n >= KEPT_JOBS || total > KEPT_FULL_JOBS * bytesPerJob;

@@ -6,7 +6,7 @@ import type { DeploymentParts } from './deployment-parts.ts';
 /** The trial samples this many of each kind's oldest states and as many of its newest, as far as they fit into one page. */
 const SAMPLED_AT_EACH_END = 10;
 
-/** What the next version is tried on. Kinds that the current version has already dropped do not count. It reads beside the rounds. */
+/** The stored states and message names on which a new version is tested. Kinds that the current version has dropped are left out. */
 export async function trialOf({ args, changes }: DeploymentParts): Promise<Trial> {
   const { store } = args.services;
   const kinds = currentVersion(changes.row)?.kinds ?? [];

@@ -60,7 +60,7 @@ function answerOf(result: CallResult): Outcome {
   return { type: 'refusal', code: result.code === 'BUSY' ? 'MAILBOX_FULL' : 'ACTOR_CLOSED', message: result.message };
 }
 
-/** Applies the turns that workers report to the mailboxes, and to the round's commit. */
+/** Applies the turns that workers report to the mailboxes, and to the next commit. */
 export class Turns {
   readonly #parts: DeploymentParts;
   readonly #admission: CallAdmission;

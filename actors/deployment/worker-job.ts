@@ -15,8 +15,9 @@ import { partitionOf } from '#store/rules/partition.ts';
 import type { DeploymentParts } from './deployment-parts.ts';
 import { parseReport } from './parse-report.ts';
 
-const WAIT_MS = 10_000;
+const CALL_WAIT_MS = 10_000;
 const RETRY_MS = 200;
+/** Makes the job take calls, which are not stored. `emptyInput` is a batch without work, with which a worker's lease starts. */
 const CALLS = { emptyInput: '{"steps":[]}' };
 /** The worker enforces the limit of a turn. The shard's own limit ends a worker whose event loop is blocked. */
 const SHARD_GRACE_SECONDS = 2;
@@ -46,7 +47,7 @@ function jobIdIn(partition: number, random: () => number): string {
   }
 }
 
-/** The open job of one worker of a deployment, which gets one call at a time. */
+/** The job that runs one worker of a deployment, which gets one call at a time. */
 export class WorkerJob {
   readonly id: string;
   shards = 0;
@@ -83,7 +84,7 @@ export class WorkerJob {
       const isInline = input.length <= MAX_LEASE_BYTES;
       const shard = isInline ? { inputBase64: input.toString('base64') } : { input: await this.#retrying(() => this.#store(input)) };
       for (;;) {
-        const call = { id: String(number), shard, waitMs: WAIT_MS };
+        const call = { id: String(number), shard, waitMs: CALL_WAIT_MS };
         const { result, stored, shards } = await this.#retrying(() => jobs.call(this.id, call, this.#by));
         this.shards = shards;
         if (result === undefined) continue;
@@ -124,7 +125,7 @@ export class WorkerJob {
   async #store(bytes: Uint8Array): Promise<ObjectRef> {
     const { context, args } = this.#parts;
     const input = { sha256: sha256Hex(bytes), size: bytes.length };
-    // First, so that a sweep does not delete the bytes.
+    // The grant comes first, so that a sweep does not delete the bytes.
     await args.services.store.grantObjects(this.#by.tenant, [input], context.clock.wall());
     await args.services.objects.put(bytes, input);
     if (this.objects.at(-1) !== input.sha256) this.objects.push(input.sha256);
@@ -145,7 +146,7 @@ export class WorkerJob {
     if (bytes.length !== output.size) throw new GridError('OBJECT_MISSING', 'the report of a worker is missing or incomplete');
     const report = parseReport(bytes);
     if (report === null) return { type: 'failed', reason: 'the report of its worker is invalid: it does not match the schema', ...ran };
-    // Only now, because a machine could name any object as its output.
+    // The object is noted for deletion only after these checks, because a machine could name any object as its output.
     if (isStored && output.size > INLINE_LIMIT) this.objects.push(output.sha256);
     return { type: 'report', report, ...ran };
   }

@@ -5,7 +5,7 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import { FeedProtocol, type FeedRef } from './feed.protocol.ts';
 
 /** Other coordinators are notified about each device at most this often: under load it changes with every command and vote. */
-const DEVICE_MS = 250;
+const DEVICE_UPDATE_MS = 250;
 
 /** A job's watchers may be connected to any coordinator, so all coordinators are notified. */
 export const feedRelayActor = defineActor({
@@ -33,7 +33,7 @@ export const feedRelayActor = defineActor({
       device(device) {
         local.device(device);
         if (cluster.others('feed', FeedProtocol).size === 0) return;
-        if (devices.size === 0) context.after(DEVICE_MS, tellDevices);
+        if (devices.size === 0) context.after(DEVICE_UPDATE_MS, tellDevices);
         devices.set(device.id, device);
       },
     };

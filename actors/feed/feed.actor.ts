@@ -4,7 +4,7 @@ import { defineActor } from '#runtime/actor/actor.ts';
 import { FeedProtocol } from './feed.protocol.ts';
 
 /** A device's tile in the web UI is updated at most this often. */
-const DEVICE_MS = 500;
+const DEVICE_UPDATE_MS = 500;
 
 /** Where the feed is sent; the gateway decides who may see which part. */
 export interface Audience {
@@ -32,7 +32,7 @@ export const feedActor = defineActor({
       },
       gone: (ids) => audience.jobsGone(ids),
       device(device) {
-        if (devices.size === 0) context.after(DEVICE_MS, tellDevices);
+        if (devices.size === 0) context.after(DEVICE_UPDATE_MS, tellDevices);
         devices.set(device.id, device);
       },
     };

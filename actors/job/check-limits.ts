@@ -30,7 +30,7 @@ export async function checkPriority(store: JobLimitMethods, priority: number, pe
   }
 }
 
-/** A new job is lowered instead of refused, so that schedules, deployments and retries keep working when a limit is set. */
+/** The note for a job whose priority was lowered to its submitter's limit. A refusal would break schedules, deployments and retries. */
 export function loweredPriorityText({ spec, submittedBy, priority = spec.priority }: JobRow): string | undefined {
   if (priority >= spec.priority) return undefined;
   return `${spec.priority === 0 ? NOTE : ''}it got priority ${priority} instead of ${spec.priority}, because an admin has limited ${submittedBy} to that`;

@@ -2,7 +2,7 @@ import type { EarlierRun, JobSpec } from '#contract/jobs/job-spec.ts';
 
 /** The inherited results of a retry that were computed with other files or limits than its own. */
 
-/** Undefined if the votes of the job `castIn` are about the files and limits of `spec`. */
+/** The files of `castIn`, the job in which an inherited vote was cast. Undefined if its files and limits are those of this spec. */
 export function earlierRunOf({ earlierRuns }: JobSpec, castIn: string): EarlierRun | undefined {
   return earlierRuns?.find(({ job }) => job === castIn);
 }

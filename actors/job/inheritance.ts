@@ -24,7 +24,7 @@ export interface ProvenResult extends InheritedShard {
 /**
  * Yields the results of a finished job that another job may keep, in windows. The results of a sealed job were reviewed. In any other job
  * only a full count of equal votes is safe without a review. The vote of a device that was revoked since would not count in a new manifest.
- * An entered result stays in the job that has its mark.
+ * A result of an attempt that someone entered with `corpgrid exec` is not inherited, because only its own job records that.
  */
 export async function* inheritableResults(source: EvidenceSource, job: JobRow): AsyncGenerator<ProvenResult[]> {
   const [manifest, revoked] = await Promise.all([source.store.findManifest(job.id), revokedDevices(source.store)]);

@@ -3,10 +3,10 @@ import type { Context } from '#runtime/actor/actor.ts';
 
 import type { JobProtocol } from './job.protocol.ts';
 
-/** A count waits this long for further changes, or this many times as long as the last one took. */
+/** A recount waits `ms` for further changes, or `times` as long as the last count took, but at most `maxMs`. */
 const DELAY = { ms: 250, times: 20, maxMs: 30_000 };
 
-/** Keeps a copy of the store's sums of a job's interruptions. It reads nothing until an attempt has been disturbed. */
+/** Keeps a copy of the store's sums of a job's interruptions. It reads nothing until an attempt is disturbed: suspended, copied or lost. */
 export class InterruptionCounter {
   sums: JobInterruptions | null;
   readonly #context: Context<typeof JobProtocol>;

@@ -117,7 +117,7 @@ export interface AttemptReport {
   readonly isRoutine?: boolean;
 }
 
-/** Placement asks for the release of attempts: `spare` copies that give way, or a suspended group that should `move`. */
+/** Placement asks for the release of attempts: `spare` copies that give way, or suspended ones whose shard should `move`. */
 export interface AttemptRecall {
   readonly job: string;
   readonly fences: readonly Fence[];

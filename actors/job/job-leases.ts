@@ -11,7 +11,7 @@ const GRACE_MS = 10_000;
 
 /**
  * Records a job's new leases, and settles those that it inherited: the leases that may still vote when its actor starts. Each one's device
- * is still computing, or has lost the work, or has cast a vote that a database failover lost, and resends it when it is recalled.
+ * is still computing, or has lost the work, or has cast a vote that a database failover lost, and resends it when `recall` asks for it.
  */
 export class JobLeases {
   readonly #parts: JobParts;

@@ -28,7 +28,7 @@ export class JobLifecycle {
   readonly startIfReady: () => void;
   readonly #parts: JobParts;
   readonly #onEnded: () => void;
-  /** The job is a session that waits for its last files, and gets no further attempt. */
+  /** The job is an interactive session that waits for its last files, and gets no further attempt. */
   #isEnding = false;
 
   constructor(parts: JobParts, onEnded: () => void) {

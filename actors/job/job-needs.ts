@@ -100,8 +100,8 @@ export async function withInputs(places: { store: NeedsStore; objects: Objects }
   if (source === null) throw new Error(`job ${outputsOf} is gone`);
   const from = source.spec.merge ? mapShardCount(source.spec) : 0;
   const inputs: ObjectRef[] = [];
-  for (let index = from; index < from + outputCount(source.spec); index += WINDOW) {
-    const range = { from: index, to: index + WINDOW };
+  for (let index = from; index < from + outputCount(source.spec); index += WINDOW_SHARDS) {
+    const range = { from: index, to: index + WINDOW_SHARDS };
     const [shards, inline] = await Promise.all([store.shardsOf(outputsOf, range), smallOutputs(store, source, range)]);
     for (const { output, index: shard } of shards) {
       if (output === null) throw new Error(`shard ${shard} of job ${outputsOf} has no output`);
@@ -109,14 +109,14 @@ export async function withInputs(places: { store: NeedsStore; objects: Objects }
     }
     const outputs = shards.flatMap(({ output }) => output ?? []);
     await store.grantObjects(source.tenant, outputs, at);
-    await keep(places.objects, outputs, inline);
+    await storeSmallOutputs(places.objects, outputs, inline);
   }
   const extract = source.spec.outputs !== undefined && spec.kind === 'process';
   return { ...spec, needs: needsOf(spec), shards: { inputs, ...(extract && { extract }) } };
 }
 
 /** Stores small outputs, which exist only in their votes, as objects, so that they can be inputs. */
-async function keep(objects: Objects, outputs: readonly ObjectRef[], inline: ReadonlyMap<string, Uint8Array>): Promise<void> {
+async function storeSmallOutputs(objects: Objects, outputs: readonly ObjectRef[], inline: ReadonlyMap<string, Uint8Array>): Promise<void> {
   const small = outputs.filter(({ sha256, size }) => size <= INLINE_LIMIT && inline.has(sha256));
   for (let n = 0; n < small.length; n += PUTS_AT_ONCE) {
     await Promise.all(
@@ -128,5 +128,5 @@ async function keep(objects: Objects, outputs: readonly ObjectRef[], inline: Rea
   }
 }
 
-const WINDOW = 2_000;
+const WINDOW_SHARDS = 2_000;
 const PUTS_AT_ONCE = 16;

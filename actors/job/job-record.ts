@@ -20,7 +20,7 @@ import type { JobProtocol, JobPace } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
 
 /** The live feed is notified about a job at most this often. */
-const FEED_MS = 100;
+const FEED_INTERVAL_MS = 100;
 /** With more shard changes than this in one interval, clients read a new snapshot instead. */
 const MAX_CHANGES = 20_000;
 const NOTE_FIGURES_MS = 60_000;
@@ -42,7 +42,7 @@ export class JobRecord {
   votes: number;
   /** The number of shards that a trusted device decided. Known once the job is sealed. */
   byTrusted: number | undefined;
-  /** The job is not sealed before the rulings on its doubted failures are stored. */
+  /** Failures that may be their machine's fault await a stored ruling. The job is not sealed until then. */
   awaitsRulings = false;
   shards: ShardTable;
   progress: JobProgress;
@@ -109,7 +109,7 @@ export class JobRecord {
     if (pace.losing && this.row.warning?.includes(LOSING) !== true) this.warn('losing', losingWarning(this.row.spec, pace.losing));
   }
 
-  /** What the client of an open job shows of its interruptions. Clients print each new line, so figures change rarely until it `isIdle`. */
+  /** Notes for a client that appends shards. It prints each new line, so their numbers change rarely unless the job `isIdle`. */
   notes(isIdle: boolean): { notes?: string[] } {
     const text = this.interruptions.sums && interruptionsText(this.interruptions.sums);
     const losing = (this.row.warning ?? '').split('\n').flatMap((line) => (line.includes(LOSING) ? `warning: ${line}` : []));
@@ -145,7 +145,7 @@ export class JobRecord {
     const count = shardCount(this.row.spec);
     this.shards = new ShardTable(new Uint8Array(count).fill(SHARD_STATES.indexOf('pending')));
     this.progress = new JobProgress();
-    // The gap makes clients read a new snapshot.
+    // A gap in the sequence numbers makes clients read a new snapshot.
     this.#seq += 1;
   }
 
@@ -162,11 +162,11 @@ export class JobRecord {
     return { life: this.#incarnation, seq: this.#seq, summary: this.summary(), states: Uint8Array.from(this.shards.states) };
   }
 
-  /** Notifies the feed within FEED_MS. */
+  /** Notifies the feed within FEED_INTERVAL_MS. */
   publish(): void {
     if (this.#isFlushQueued) return;
     this.#isFlushQueued = true;
-    this.#options.context.after(FEED_MS, () => this.flush());
+    this.#options.context.after(FEED_INTERVAL_MS, () => this.flush());
   }
 
   /** Notifies the feed now. */

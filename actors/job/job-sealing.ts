@@ -96,7 +96,7 @@ export function createJobSealing(
       onProgress(`writes its results to ${out}`);
       const order = { out, prune, signal, onProgress, now: () => context.clock.wall() };
       const { warnings = [] } = await services.retrying(() => exportResults(services, job.row, order));
-      // `seal` has named the shards without a match.
+      // `seal` has named the shards in which no file matched the declared outputs.
       for (const [n, text] of warnings.entries()) if (!text.endsWith(NO_MATCH)) job.warn(`bucket ${n}`, text);
       await job.warningsStored;
       return failed && { ...failed, reason: `${failed.reason}; the results of the other shards are in ${out}` };
@@ -111,7 +111,7 @@ export function createJobSealing(
   }
 
   async function seal(): Promise<void> {
-    // An open job was closed without shards, so there is nothing to sign.
+    // The client closed the job without appending a shard, so there is nothing to sign.
     if (job.shards.states.length === 0) return void (await job.move(['running'], 'done'));
     const evidence = await review();
     if (evidence === null) return;

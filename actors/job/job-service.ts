@@ -60,7 +60,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     };
   }
 
-  /** Asks the actor of an open job, which has the latest state. The job may end before it replies. */
+  /** Asks the actor of an unfinished job, which has the latest state. The job may end before it replies. */
   async function live<T>(id: string, question: (job: JobRef) => Promise<T>): Promise<T | null> {
     const ref = await jobs.find(id, ASK);
     return ref === null ? null : question(ref).catch(() => null);

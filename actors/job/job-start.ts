@@ -94,7 +94,7 @@ export function createJobStart({
     }
     if (awaitedUrls(job.row.spec).length > 0) {
       pollMs = RELIST_MS;
-      // A coordinator that was killed has left its reservation.
+      // A coordinator that was killed has left its reservation of storage.
       await services.store.discardUploads(job.row.tenant, job.row.id);
       if (!(await job.move(['queued'], 'queued', 'reads its inputs from a bucket'))) return;
     }

@@ -69,7 +69,7 @@ function handlersOf(
     disturbed: () => job.interruptions.changed(true),
     quorum: () => quorum,
     attempt(event) {
-      // An agent must not escape the count of failures by claiming that its attempt was entered.
+      // An agent must not escape the count of failures by claiming that someone entered its attempt with `corpgrid exec`.
       const isUnfounded = event.reason === ENTERED && !wasEntered(job.row, event.index, event.fence);
       if (event.index >= job.shards.states.length) return;
       if (isUnfounded) shards.attempt({ ...event, event: 'failed' });

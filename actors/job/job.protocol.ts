@@ -43,7 +43,7 @@ export interface JobPace extends Pick<Plan, 'suspended' | 'atLeastMs'> {
   readonly losing?: Readonly<{ index: number; times: number; lostMs: number; madeRoom?: boolean | undefined }> | undefined;
 }
 
-/** The requests of an open job's client. A `tenant` of null matches any. */
+/** A request of the client of an open job, which gets its shards while it runs. A `tenant` of null matches any. */
 export interface AppendOrder {
   readonly tenant: string | null;
   /** With consecutive indexes. */
@@ -105,7 +105,7 @@ export const JobProtocol = protocol('job', {
   report: tell<AttemptReport[]>(),
   recall: tell<AttemptRecall>(),
   paced: tell<JobPace>(),
-  /** From the ShardActor: it has committed a suspension, an adoption, or the end of an attempt without a vote. */
+  /** From the ShardActor: it has committed a suspension, the return of a lost attempt, or the end of an attempt without a vote. */
   disturbed: tell(),
   /** From the QuorumActor: votes that are durable and count, and the results that they decided. */
   decided: tell<{
@@ -116,7 +116,7 @@ export const JobProtocol = protocol('job', {
   }>(),
   /** From the ShardActor: too many attempts failed. In a job that continues on failure, the store already has the shard as failed. */
   shardFailed: tell<FailedShard>(),
-  /** From the ShardActor: it has committed a failure as doubted. */
+  /** From the ShardActor: it has committed a failure that may be its machine's fault. */
   doubted: tell<FailedAttempt>(),
   /** The job cannot succeed because of this shard, whether or not it continues on failure. */
   abort: tell<FailedShard>(),
@@ -130,7 +130,7 @@ export const JobProtocol = protocol('job', {
   reopened: tell<{ index: number; lost?: boolean; fence?: Fence }>(),
   /** Another job has ended, which may be a dependency of this one. */
   jobEnded: tell<string>(),
-  /** The store has this mark. */
+  /** Someone has entered this attempt with `corpgrid exec`, which the store has already recorded. */
   entered: ask<EnteredAttempt>(),
   control: ask<'pause' | 'resume' | 'cancel', JobSummary>(),
   suspend: ask<void, SuspendedJob>(),

@@ -16,7 +16,7 @@ import { grown } from '#runtime/grown-bytes.ts';
  *   running ──every shard has a result or has failed──▶ sealing ──manifest signed──▶ failed
  *   queued, running, paused ──a user──▶ cancelled
  *
- * An open job is not sealed before its client has closed it (open/open-job.ts).
+ * A job whose client appends shards is not sealed before its client has closed it (open/open-job.ts).
  *
  * Persisted: the state, each shard's state and accepted output. Everything here is recomputed from them on activation.
  */

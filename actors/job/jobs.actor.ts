@@ -20,12 +20,13 @@ export interface JobsArgs extends Omit<JobArgs, 'services' | 'job' | 'epoch' | '
   readonly owned?: ReadonlyMap<number, number> | undefined;
 }
 
-/** The interval for polling the store for open jobs: a notification may be lost, and a failover may reopen a job. */
+/** The interval for polling the store for unfinished jobs: a notification may be lost, and a failover may reopen a job. */
 const POLL_MS = 5_000;
 
 /**
- * Supervises one JobActor per open job in this coordinator's partitions. The store decides which jobs are open (store/open-work.ts). It is
- * read when partitions are gained, after a database outage, and every few seconds; notifications only shorten the delay.
+ * Supervises one JobActor per open (unfinished) job in this coordinator's partitions. The store decides which jobs are open
+ * (store/open-work.ts). It is read when partitions are gained, after a database outage, and every few seconds; notifications only shorten
+ * the delay.
  */
 export const jobsActor = defineActor({
   protocol: JobsProtocol,

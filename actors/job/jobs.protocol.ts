@@ -38,7 +38,7 @@ import type { LogRequest } from './views/read-logs.ts';
 
 /** All jobs of this coordinator's partitions. It starts JobActors and routes their messages, and never waits. */
 export const JobsProtocol = protocol('jobs', {
-  /** The job is in the store and open. */
+  /** The job is in the store and unfinished. */
   created: tell<string>(),
   leased: tell<PlacedLease[]>(),
   vote: tell<IncomingVote>(),
@@ -58,7 +58,7 @@ export const JobsProtocol = protocol('jobs', {
   gained: ask<ReadonlyMap<number, number>>(),
   /** This coordinator no longer owns these partitions. Resolves when their jobs have stopped and have no pending writes. */
   released: ask<readonly number[]>(),
-  /** The actor of an open job. */
+  /** The actor of an unfinished job. */
   find: ask<string, JobRef | null>(),
 });
 export type JobsRef = Ref<typeof JobsProtocol>;
@@ -74,7 +74,7 @@ export interface Submitter {
   readonly keyId?: string;
 }
 
-/** The requests of an open job's client (docs/reference/open-jobs.md). Each can be repeated. */
+/** The requests of a client that appends shards to a running job (docs/reference/open-jobs.md). Each can be repeated. */
 export interface OpenJobService {
   append(job: string, append: Append, by: Submitter): Promise<Appended>;
   /** Runs an input in a worker of a job with `open.calls`. @throws GridError CONFLICT if the job has ended; BUSY */
@@ -111,7 +111,7 @@ export interface JobService extends OpenJobService {
   setPriority(job: string, priority: number, tenant: string | null): Promise<JobSummary>;
   /** Stops the shard's attempts without counting a failure, so that it is leased again. CONFLICT if it has none. */
   restartShard(job: string, index: number, tenant: string | null): Promise<void>;
-  /** Deletes a finished job with all its data. CONFLICT while it is open, or while an open job needs it. */
+  /** Deletes a finished job with all its data. CONFLICT while it is unfinished, or while an unfinished job needs it. */
   remove(job: string, tenant: string | null): Promise<void>;
   summary(job: string, tenant: string | null): Promise<JobSummary>;
   /** The summary and the state of every shard. For progress alone, the summary is cheaper. */
@@ -121,10 +121,10 @@ export interface JobService extends OpenJobService {
   shardReports(job: string, range: { readonly from: number; readonly to: number }, tenant: string | null): Promise<ShardReport[]>;
   /** Resolves when the logs and usage that a running job has received are in the store. Never rejects for a job that has ended. */
   storeReports(id: string): Promise<void>;
-  /** Resolves when the mark is durable. The caller has checked the tenant. */
+  /** Stores that someone has entered the attempt with `corpgrid exec`. The caller has checked the tenant. */
   markEntered(id: string, mark: EnteredAttempt): Promise<void>;
   logs(job: string, request: LogRequest, tenant: string | null): Promise<LogPage>;
-  /** What the job's commands have missed so far. */
+  /** What the sandboxes have observed of the job's commands so far, such as files that they did not find. */
   watchRecord(job: string, tenant: string | null): Promise<JobWatchRecord>;
   /** The latest events of the job's shards, newest first. */
   history(job: string, query: HistoryQuery, tenant: string | null): Promise<HistoryEntry[]>;

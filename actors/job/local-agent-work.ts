@@ -11,8 +11,8 @@ import { GridError } from '#runtime/errors.ts';
 type Grid = Pick<Services<'listDevices'>, 'store' | 'localAgent'>;
 
 /**
- * Records whether only admins have chosen what the job runs. An open job with that mark takes shards from no other key, so it gets the mark
- * only where the local agent needs it.
+ * Records whether only admins have chosen what the job runs. With `byAdmin`, only an admin's key may append shards, so a job that takes
+ * appended shards gets it only where the local agent needs it.
  */
 export async function withAuthor({ localAgent }: Grid, given: JobSpec, tenant: string, isByAdmin: boolean): Promise<JobSpec> {
   const { byAdmin: _earlier, ...spec } = given;

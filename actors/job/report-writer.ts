@@ -8,7 +8,10 @@ import type { NewAttemptReport } from '#store/attempt-reports.ts';
 /** Reports wait this long for others, so that short attempts share a transaction. */
 const GATHER_MS = 100;
 const RETRY_MS = 1_000;
-/** While the database is slow or unavailable, log chunks beyond this are dropped, and then records. Readers see the gap. */
+/**
+ * While the database is slow or unavailable, log chunks beyond this are dropped, and then the reports' `record` fields. Readers see the
+ * gap.
+ */
 const MAX_WAITING_BYTES = 64 * 1024 * 1024;
 const BATCH_BYTES = 8 * 1024 * 1024;
 /** What a report costs besides its logs and its record. */
@@ -40,7 +43,7 @@ export function createReportWriter({ services, now, after, pipe }: ReportWriterO
   let isFailing = false;
   let last = Promise.resolve(true);
 
-  /** Removes the failed files that a device has named but not uploaded. */
+  /** Removes the output files of failed attempts that a device has named but not uploaded. */
   async function withUploadedFiles(reports: readonly NewAttemptReport[]): Promise<NewAttemptReport[]> {
     const unproven = new Set(reports.filter(({ failedFiles }) => failedFiles !== undefined));
     for (const [id, ofJob] of Map.groupBy(unproven, ({ job }) => job)) {

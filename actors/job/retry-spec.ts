@@ -88,7 +88,7 @@ function tableOf({ shards }: JobSpec): EarlierRun['table'] {
   return 'table' in shards ? shards.table.object : undefined;
 }
 
-/** Adds the results of `job` that stand under `spec`, and records each job that computed some of them with other files or limits. */
+/** Adds the results of `job` that remain valid under `spec`, and records each job that computed some of them with other files or limits. */
 export async function withInheritance(services: Services, job: JobRow, spec: JobSpec, at: number): Promise<Inheritance> {
   const before = job.spec;
   // Results are inherited only together with the environment that computed them.

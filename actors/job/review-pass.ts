@@ -14,7 +14,7 @@ import { inheritedIndexes } from './evidence/proving-votes.ts';
 import { type EvidenceSource, readEvidence } from './evidence/read-evidence.ts';
 
 /** A review reads evidence and may reopen many shards. */
-const REVIEW_MS = 600_000;
+const REVIEW_TIMEOUT_MS = 600_000;
 
 export interface ReviewScope {
   readonly store: EvidenceSource['store'] & Pick<Store, 'noteDecided'>;
@@ -52,10 +52,11 @@ function asResult(result: ReviewResult | 'not plain'): ReviewResult {
   return result;
 }
 
+/** `plain`: assume that a fixed number of equal votes decided every shard, so that the leaves need not say how each was decided. */
 async function pass(scope: ReviewScope, plain: boolean): Promise<ReviewResult | 'not plain'> {
   const { store, objects, job, epoch, quorum, lastWord, onReopened } = scope;
   const tree = new GrowingTree(sha256);
-  const leaves = plain ? await quorum.leaves(undefined, { timeoutMs: REVIEW_MS }) : null;
+  const leaves = plain ? await quorum.leaves(undefined, { timeoutMs: REVIEW_TIMEOUT_MS }) : null;
   const revoked = job.spec.retryOf === undefined && job.spec.cache !== true ? null : await revokedDevices(store);
   const reopened: number[] = [];
   let staleMerge = false;
@@ -73,7 +74,7 @@ async function pass(scope: ReviewScope, plain: boolean): Promise<ReviewResult | 
         const reason = `its inherited result is from ${discredited.device}, which was revoked since: \`corpgrid retry ${job.id} --failed\` runs it again`;
         return { type: 'lost', index: discredited.index, reason };
       }
-      const answer = await quorum.review({ ...ownResults(evidence), lastWord, again: !first }, { timeoutMs: REVIEW_MS });
+      const answer = await quorum.review({ ...ownResults(evidence), lastWord, again: !first }, { timeoutMs: REVIEW_TIMEOUT_MS });
       first = false;
       onReopened(answer.reopened);
       const [lost] = answer.lost;

@@ -15,10 +15,10 @@ export function isMadeFrom(recorded: JobSpec, sent: JobSpec): boolean {
   const asSent = sent.builtEnvironment === undefined ? { ...recorded, builtEnvironment: undefined } : recorded;
   // The grid may have removed the file times, and may decide otherwise at a repeat.
   const times = recorded.fileTimes && sent.fileTimes ? {} : { fileTimes: undefined };
-  return isDeepStrictEqual(asKept({ ...asSent, ...times }), asKept({ ...spec, ...times }));
+  return isDeepStrictEqual(withoutAddedFields({ ...asSent, ...times }), withoutAddedFields({ ...spec, ...times }));
 }
 
-function asKept(spec: JobSpec): unknown {
+function withoutAddedFields(spec: JobSpec): unknown {
   const added = {
     tenant: undefined,
     environmentBuild: undefined,

@@ -80,7 +80,7 @@ async function checkShardValues(spec: JobSpec, objects: Services['objects']): Pr
 }
 
 /** Checks that the job's dependencies exist and can still succeed, and takes the number of its inputs and its pools from them. */
-async function counted(store: Services['store'], spec: JobSpec, tenant: string): Promise<JobSpec> {
+async function withDependenciesChecked(store: Services['store'], spec: JobSpec, tenant: string): Promise<JobSpec> {
   const path = (id: string): string => {
     const field = (['from', 'needs'] as const).find((name) => spec[name]?.includes(id));
     return field === undefined ? 'shards.outputsOf' : `${field}[${spec[field]?.indexOf(id)}]`;
@@ -153,7 +153,7 @@ export function createSubmissionService(
   ): Promise<JobSummary> {
     const { id } = submission;
     const tenant = tenantOf(submission.spec, by);
-    const sent = await counted(store, await withAuthor(services, submission.spec, tenant, isByAdmin), tenant);
+    const sent = await withDependenciesChecked(store, await withAuthor(services, submission.spec, tenant, isByAdmin), tenant);
     const checked = await admitSpec(services, sent, { tenant, uploader: by.tenant }, clock.wall());
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
     // A retry has already decided on file times, before it inherited results.
@@ -204,7 +204,7 @@ export function createSubmissionService(
       }
       const wanted = withChanges({ ...(await specAgain(store, row)), tenant }, changes);
       const usable = await withUsableFileTimes({ store, placement, at: clock.wall() }, wanted, tenant);
-      // The comparison of rows reads the new table, and the join the new times. The tenant must own both.
+      // `withInheritance` reads the new table, and `withJoinedTimes` the new file times. The tenant must own both.
       const hasOtherTimes = usable.fileTimes?.sha256 !== row.spec.fileTimes?.sha256;
       if (changes.table !== undefined || hasOtherTimes)
         await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(usable), clock.wall());

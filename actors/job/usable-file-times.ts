@@ -33,7 +33,7 @@ export async function canSetFileTimes({ store, placement, at }: Grid, job: JobSp
   const earlier = devices.filter(({ capabilities }) => capabilities?.features?.includes(FILE_TIMES) !== true);
   if (earlier.length > 0 && earlier.length === devices.length) return false;
   if (earlier.every(({ lastSeenAt }) => at - (lastSeenAt ?? at) > RETIRED_AFTER_MS)) return true;
-  // Placement only asks whether there is a list.
+  // Placement only asks whether there is a list of file times, so a placeholder will do.
   const spec = { ...job, fileTimes: job.fileTimes ?? { sha256: '', size: 0 } };
   // Under `maxError` any device may be needed for an audit.
   return maxErrorOf(spec) === null && (await placement.ableDevices({ spec, tenant }, SLOW_ASK)) >= quorumOf(spec);

@@ -36,7 +36,7 @@ export function voteHandlers(
    * Device messages that no actor accepted. Usually the job has ended, and the message is refused. A failover may have rolled back the
    * job's end; when its actor starts, devices repeat their unanswered messages. They also do so when an actor's mailbox was full.
    */
-  function late(id: string, refuse: (job: JobRow | null) => Promise<void>): void {
+  function handleLate(id: string, refuse: (job: JobRow | null) => Promise<void>): void {
     async function isOpen(): Promise<boolean> {
       const job = await services.retrying(() => services.store.findJob(id));
       if (job !== null && !isFinal(job.state)) return true;
@@ -54,12 +54,12 @@ export function voteHandlers(
 
   function toQuorum(id: string, tell: (quorum: QuorumRef) => Admission, refuse: (job: JobRow | null) => Promise<void>): void {
     const job = find(id);
-    if (job === undefined) return late(id, refuse);
+    if (job === undefined) return handleLate(id, refuse);
     const known = quorums.get(job);
     if (known !== undefined && tell(known) === 'accepted') return;
     context.pipe(job.quorum(undefined, JOB_START), (result) => {
       if (result.ok) quorums.set(job, result.value);
-      if (!result.ok || tell(result.value) !== 'accepted') late(id, refuse);
+      if (!result.ok || tell(result.value) !== 'accepted') handleLate(id, refuse);
     });
   }
 
@@ -92,8 +92,8 @@ export function voteHandlers(
     vote.from.voteSettled({ fence: message.fence, outcome: 'refused', reason });
   }
 
-  /** The job has ended, so their position in their batch is no longer needed. */
-  function singly({ message, ...rest }: IncomingVotes): IncomingVote[] {
+  /** Splits a batch into single votes. The job has ended, so their positions in the batch are no longer needed. */
+  function splitBatch({ message, ...rest }: IncomingVotes): IncomingVote[] {
     const { job, signature } = message;
     return message.votes.map((vote) => ({ ...rest, message: { type: 'vote', job, signature, ...vote } }));
   }
@@ -107,7 +107,7 @@ export function voteHandlers(
       ),
     votes(votes) {
       const refuse = async (job: JobRow | null): Promise<void> =>
-        void (await Promise.all(singly(votes).map((one) => refuseVote(one, job))));
+        void (await Promise.all(splitBatch(votes).map((one) => refuseVote(one, job))));
       toQuorum(votes.message.job, (quorum) => quorum.votes(votes), refuse);
     },
     offer(offer) {

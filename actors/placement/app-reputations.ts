@@ -9,7 +9,7 @@ import type { PlaceableJob } from './job-order.ts';
 import type { AttemptOutcome } from './placement.protocol.ts';
 import { NEW_DEVICE_CREDIBILITY } from './score.ts';
 
-/** The record of each device with each app (module) of the open jobs: credibility, quarantine and backoff. */
+/** The record of each device with each app (module) of the running jobs: credibility, quarantine and backoff. */
 export class AppReputations {
   readonly backoff = new HostBackoff();
   readonly exclusions = new Exclusions();

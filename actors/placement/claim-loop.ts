@@ -39,23 +39,21 @@ const TRANSITIONS: Record<LoopState, Partial<Record<LoopEvent, LoopState>>> = {
 };
 
 /** The most shards that one transaction claims. */
-const BATCH = 1_000;
+const MAX_CLAIMED_SHARDS = 1_000;
 /** With capacity for this many shards, a claim does not wait to be batched. */
 const UNBATCHED_CLAIM_SIZE = 500;
 /** After a claim, further claims wait this long to be batched, unless there is capacity for very many. */
 const BATCH_MS = 10;
-/**
- * While work exceeds capacity, they wait as long as the claim took, up to this limit: a batch for one machine costs one message each way.
- */
+/** While work exceeds capacity, the wait is as long as the last claim took, up to this limit. Larger batches need fewer messages. */
 const CROWDED_BATCH_MS = 50;
 /** A round that only examines the queues is followed by a rest of this many times its duration. */
-const REST = 4;
+const REST_FACTOR = 4;
 /** The interval of a full scan, so that a lost wake-up cannot block anything. */
 const RESCAN_MS = 1_000;
 /** The most shards of one job that a probe reads, and that one review makes room for. */
 const PROBED_SHARDS = 256;
 /** Stands for the id of a shard that is not stored yet. */
-const NEW_SHARD = -1;
+const UNSTORED_SHARD_ID = -1;
 
 export interface ClaimArgs {
   readonly services: Services<'claim' | 'appendLeased'>;
@@ -66,7 +64,7 @@ export interface ClaimArgs {
 
 /** Runs the rounds of placement.state.ts: one claim at a time, and another while there may be more to place. */
 export class ClaimLoop {
-  /** The memory of stored models in MiB, by name. Null unless a job that calls models is open. */
+  /** The memory of stored models in MiB, by name. Null unless a job that calls models is running. */
   storedModels: ReadonlyMap<string, number> | null = null;
   readonly reviewer: Reviewer;
   readonly #context: PlacementContext;
@@ -136,9 +134,16 @@ export class ClaimLoop {
     placement.wanting(id);
     const draws = this.#draws(at);
     if (draws.length === 0 || draws.some(({ jobs }) => jobs.some((other) => other !== id))) return answer(false);
-    // The job has no other shard that could be skipped, so its vote is no reason for another claim.
+    // The job has no other shard that this claim could skip, so the vote on this shard need not start another claim.
     placement.aside.seesAll = true;
-    const candidate = { shardId: NEW_SHARD, job: id, partition: partitionOf(id), index: shard.index, wanted: 1, priority: job.priority };
+    const candidate = {
+      shardId: UNSTORED_SHARD_ID,
+      job: id,
+      partition: partitionOf(id),
+      index: shard.index,
+      wanted: 1,
+      priority: job.priority,
+    };
     const claim = async ({ place }: ClaimRequest): Promise<readonly Lease[]> => {
       const [assigned] = place([{ ...candidate, barred: [] }], new Map());
       const lease =
@@ -192,7 +197,7 @@ export class ClaimLoop {
     if (placement.hasMoreToSee()) self.turnEnded();
     if (!placement.ahead.isActive) return;
     this.reclaim();
-    this.#batchUntil = clock.now() + REST * (clock.now() - startedAt);
+    this.#batchUntil = clock.now() + REST_FACTOR * (clock.now() - startedAt);
   }
 
   /** Returns whether a probe has started, after which the review follows. */
@@ -246,7 +251,7 @@ export class ClaimLoop {
 
   #draws(at: number): Draw[] {
     if (this.storedModels !== null) assignModelHosts([...this.#placement.nodes.values()], this.storedModels);
-    return this.#placement.draws(BATCH, at);
+    return this.#placement.draws(MAX_CLAIMED_SHARDS, at);
   }
 
   #claimDrawn(
@@ -266,7 +271,7 @@ export class ClaimLoop {
     let seen: readonly Candidate[] = [];
     const request = this.#requestOf(draws, at, (candidates, rooms) => {
       seen = candidates;
-      const options = { at, random: () => context.random(), limit: BATCH, rooms };
+      const options = { at, random: () => context.random(), limit: MAX_CLAIMED_SHARDS, rooms };
       const assignments = copies ? placement.placeCopies(candidates, copies, options) : placement.place(candidates, options);
       for (const { device } of assignments) charged.add(device);
       // Sent before the commit, because a model may ask for the memory meanwhile.
@@ -289,12 +294,12 @@ export class ClaimLoop {
       if (!result.ok) return services.log.warn({ error: result.error }, 'claim failed');
       this.reclaim();
       for (const recall of placement.copies.takeRecalls()) this.#args.jobs().recall(recall);
-      // Now it is known which jobs have nothing to place. On a busy grid no later round may be empty.
+      // Copies are claimed now, while it is known which jobs have nothing to place. A busy grid may never have a round without draws.
       if (copies === undefined && !this.#isUrgent) this.#claimCopies();
       // Capacity or shards that arrived meanwhile may be what the jobs just set aside were waiting for.
       if (state === 'missedChanges') placement.retrySetAside();
       else if (state === 'missedCapacity') placement.aside.retryStuck();
-      // The loop ends, because jobs that yielded nothing are left out of the next round.
+      // The loop ends, because jobs that got no lease are left out of the next round.
       this.proceed();
     });
   }

@@ -43,14 +43,14 @@ export interface Demand {
   readonly memoryMiB: number;
   /** Present if the job adapts its memory: the recent peaks on this coordinator's machines, and the reservation that follows from them. */
   measured?: { readonly peaksMiB: readonly number[]; readonly reservedMiB: number } | undefined;
-  /** `memoryMiB` is the own limit of one shard. */
+  /** Set if this demand is for one shard whose memory limit, `memoryMiB`, is stored with the shard and reserved in full. */
   readonly hasOwnLimit?: true;
   readonly diskMiB: number;
-  /** The least that the job's bundles and environment take in an agent's caches. */
+  /** The least disk space that the job's bundles and environment take in an agent's caches. */
   readonly cachedMiB?: number;
-  /** What the own input of the job's largest shard takes. */
+  /** The size of the largest input that belongs to a single shard. */
   readonly inputMiB?: number;
-  /** An object is too large for agents up to data format 3. For an open job that becomes known only with the shard that has it. */
+  /** An input is too large for agents up to data format 3. If a client appends the shards, this is set when such a shard is refused. */
   needsChunks?: boolean;
   /**
    * The operating systems on which agents of version 0.1.0 would get the job's inputs wrong. A system is added at the first lease to such
@@ -82,7 +82,7 @@ export interface Demand {
   readonly isSession?: boolean;
   /** Only the worker of the last shard has the state that the next one needs. */
   readonly followsWorker?: boolean;
-  /** The job's attempts may be leases of workers. */
+  /** An attempt of the job may keep its worker to serve further calls. */
   readonly takesCalls?: boolean;
   /** One for each platform; empty without an environment. */
   readonly environments: readonly Pick<BuiltEnvironment, 'id' | 'platform' | 'layout'>[];
@@ -98,18 +98,18 @@ export interface Demand {
   /** Null unless the job is a kernel. */
   readonly kernel: KernelNeeds | null;
   readonly continuesOnFailure: boolean;
-  /** The end of an attempt may let another one start. */
+  /** The job has `maxParallel`, so the end of one attempt may let another one start. */
   readonly hasParallelLimit: boolean;
   /** Attempts may wait in a device's queue. False with credentials, GPUs or counted resources, which are granted with the lease. */
   readonly mayQueue: boolean;
   /** A caller or another job waits for each result. */
   readonly isAwaited: boolean;
   /**
-   * The job's attempts may be interrupted to make room for other work. A connection may not survive that, so work with effects needs
-   * retries.
+   * The job's attempts may be interrupted to make room for other work. A connection may not survive that, so a job with side effects is
+   * interrupted only if it allows retries.
    */
   readonly mayInterrupt: boolean;
-  /** The time between its checkpoints; 0 without any. */
+  /** The time between the job's checkpoints; 0 without any. */
   readonly checkpointMs: number;
 }
 

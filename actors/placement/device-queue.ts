@@ -8,13 +8,14 @@ import type { PlaceableJob } from './job-order.ts';
 /** A queue holds about this much work for each slot. */
 const QUEUE_MS = 1_000;
 /** Nothing is queued behind attempts that take longer. */
-const LONG_MS = 2_000;
-const MAX_PER_SLOT = 256;
+const MAX_MEAN_RUN_MS = 2_000;
+const MAX_WAITING_PER_SLOT = 256;
 const MAX_WAITING = 2_048;
 /** A queue holds at most this many attempts for each one that has succeeded, because the first shards may be unusually short. */
-const PER_SAMPLE = 4;
-/** The mean covers at least this many attempts per slot, and this much time. */
-const WINDOW = { rounds: 8, ms: 2_000 };
+const MAX_WAITING_PER_RESULT = 4;
+/** The mean run time covers at least this many attempts per slot, and this much time. */
+const WINDOW_ATTEMPTS = 8;
+const WINDOW_MS = 2_000;
 
 export interface QueueEntry {
   readonly fence: Fence;
@@ -38,7 +39,7 @@ export class DeviceQueue {
   slots = 0;
   /** Oldest first. */
   readonly waiting = new Set<QueueEntry>();
-  /** The attempts that the agent may not have started, and was not asked for yet. */
+  /** The attempts that the agent may not have started, and has not been asked to give back. */
   readonly reclaimable = new Set<QueueEntry>();
   /** Monotonic, ms. */
   readonly #now: () => number;
@@ -62,9 +63,9 @@ export class DeviceQueue {
 
   /** How many attempts should wait behind this many slots. */
   depth(slots: number): number {
-    if (this.#meanMs > LONG_MS || this.isStalled) return 0;
-    const perSlot = Math.min(MAX_PER_SLOT, Math.max(1, Math.round(QUEUE_MS / this.#meanMs)));
-    return Math.min(slots * perSlot, Math.ceil(PER_SAMPLE * this.#results), MAX_WAITING);
+    if (this.#meanMs > MAX_MEAN_RUN_MS || this.isStalled) return 0;
+    const perSlot = Math.min(MAX_WAITING_PER_SLOT, Math.max(1, Math.round(QUEUE_MS / this.#meanMs)));
+    return Math.min(slots * perSlot, Math.ceil(MAX_WAITING_PER_RESULT * this.#results), MAX_WAITING);
   }
 
   /** How many attempts to add now. A queue is refilled when it is half empty, so that its attempts arrive in batches. */
@@ -74,15 +75,15 @@ export class DeviceQueue {
   }
 
   add(entry: QueueEntry): void {
-    this.#count();
+    this.#addHeldTime();
     if (entry.claim === null) this.waiting.add(entry);
     else this.slots += 1;
   }
 
   /** Returns whether the entry's resources are free. If not, the entry had none, or they went to the next attempt. */
   remove(entry: QueueEntry, hasResult: boolean): boolean {
-    this.#count();
-    if (hasResult) this.#measure();
+    this.#addHeldTime();
+    if (hasResult) this.#countResult();
     this.reclaimable.delete(entry);
     if (this.waiting.delete(entry)) return false;
     const [next] = this.waiting;
@@ -95,23 +96,23 @@ export class DeviceQueue {
     return false;
   }
 
-  /** Notes that the agent is asked for these attempts. */
+  /** Notes that the agent is asked to give back these attempts. */
   reclaim(entries: readonly QueueEntry[] = [...this.reclaimable]): { readonly device: string; readonly fences: Fence[] } {
     for (const entry of entries) this.reclaimable.delete(entry);
     return { device: this.node.device, fences: entries.map(({ fence }) => fence) };
   }
 
-  #count(): void {
+  #addHeldTime(): void {
     const now = this.#now();
     this.#heldMs += this.slots * (now - this.#changedAt);
     this.#changedAt = now;
   }
 
-  #measure(): void {
+  #countResult(): void {
     this.#resultAt = this.#changedAt;
     this.#results += 1;
     this.#meanMs = this.#heldMs / this.#results;
-    if (this.#results < 2 * WINDOW.rounds * this.slots || this.#heldMs < 2 * WINDOW.ms * this.slots) return;
+    if (this.#results < 2 * WINDOW_ATTEMPTS * this.slots || this.#heldMs < 2 * WINDOW_MS * this.slots) return;
     this.#results /= 2;
     this.#heldMs /= 2;
   }

@@ -8,7 +8,7 @@ import type { Demand } from './demand.ts';
 import type { FleetNode } from './fleet-node.ts';
 import type { OwnerBar, ShardBars } from './hard-filters.ts';
 
-interface Elsewhere {
+interface PresentDevice {
   readonly device: string;
   readonly kinds: readonly JobKind[];
   readonly classes: MachineClasses;
@@ -26,15 +26,15 @@ export class DeviceRecord {
   #principals: ReadonlyMap<string, string> = new Map();
   /** All devices except revoked ones. */
   #enrolled: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities' | 'pools'>[] = [];
-  /** The sources of the temporary devices that are connected here. */
+  /** For each temporary device that is connected here: its source, which is the principal that it shares with others. */
   readonly sources = new Map<string, string>();
   /** Voters that the last read lacked, because they are new or have retired. The next read asks for them. */
   readonly #asked = new Set<string>();
   #listed: ReadonlySet<string> = new Set();
   #rules = NO_RULES;
-  #elsewhere: readonly Elsewhere[] = [];
+  #elsewhere: readonly PresentDevice[] = [];
 
-  /** Replaces the snapshot. `devices` are all devices of the grid, and `voters` those of `takeAsked`. */
+  /** Replaces the snapshot. `devices` are all devices of the grid, and `voters` are those that `takeAsked` has returned. */
   read(
     devices: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities' | 'principal' | 'pools'>[],
     rules: PoolRules = NO_RULES,
@@ -65,8 +65,8 @@ export class DeviceRecord {
   }
 
   /**
-   * Keeps the votes of one owner apart if the job demands that, and those of one source of temporary devices in every verified job.
-   * A device that the last read lacked may have any owner, so the shard waits for the next.
+   * Keeps the votes of one owner apart if the job demands that, and those of one source of temporary devices in every verified job. A
+   * device that the last read lacked may have any owner, so the shard waits for the next read.
    */
   ownerBar({ needsDistinctOwners, isVerified }: Demand, devices: Iterable<string>): OwnerBar | undefined {
     if (!needsDistinctOwners && (isVerified !== true || this.sources.size === 0)) return undefined;

@@ -43,7 +43,10 @@ export class DeviceSessions {
     return this.#live.get(device)?.sessionEpoch === sessionEpoch ? this.#nodes.get(device) : undefined;
   }
 
-  /** Notifies the machines with models or GPUs, where a load or the estimate of other programs' use may depend on the claims of shards. */
+  /**
+   * Notifies the machines with models or GPUs, where a model load or the estimate of other programs' use may depend on the claims of
+   * shards.
+   */
   claimsChanged(devices: Iterable<string>): void {
     for (const device of devices) {
       const node = this.#nodes.get(device);

@@ -9,14 +9,14 @@ import type { LeaseAhead } from './lease-ahead.ts';
 import { lanesOf } from './sharing/line.ts';
 
 /** The most jobs of one lane that a round examines. */
-const JOBS_PER_DRAW = 64;
+const MAX_JOBS_PER_LANE = 64;
 /**
  * How many jobs one round may fail to place, divided equally among the lanes; each was checked against all nodes. The rest wait for the
  * next round.
  */
-const MISSES_PER_DRAW = 512;
+const MAX_MISSES_PER_ROUND = 512;
 /** How many shards beyond the free slots a round examines for each lane: some may not fit, and must not leave capacity unused. */
-const SPARE = 8;
+const EXTRA_SHARDS_PER_LANE = 8;
 
 export interface DrawOptions {
   /** The free slots. */
@@ -30,8 +30,9 @@ export interface DrawOptions {
 
 export interface Drawn extends Pick<DrawOptions, 'room'> {
   readonly forSlots: readonly Draw[];
+  /** The draws for jobs that can queue attempts on a machine, or take room from a queue, a leased worker or a spare copy. */
   readonly forQueues: readonly Draw[];
-  /** The machines whose queues may take the shards, or yield to them. */
+  /** The machines that may queue the drawn shards, or whose queues, leased workers or spare copies may give way to them. */
   readonly queueing: ReadonlySet<FleetNode>;
 }
 
@@ -41,7 +42,7 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
   const resuming = fleet.reservations.awaitingQuota();
   const asking = [...fleet.jobs.values()].filter((job) => !aside.has(job.job) && quotas.isWorthAsking(job) && !resuming.has(job));
   const lanes = lanesOf(shares, asking, (job) => job);
-  const misses = Math.max(1, Math.floor(MISSES_PER_DRAW / lanes.length));
+  const misses = Math.max(1, Math.floor(MAX_MISSES_PER_ROUND / lanes.length));
   const withRoom: string[][] = [];
   const forQueues: Draw[] = [];
   const queueing = new Set<FleetNode>();
@@ -50,24 +51,24 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
 
   for (const lane of lanes) {
     const jobs: string[] = [];
-    const rivals: string[] = [];
+    const jobsTakingRoom: string[] = [];
     let seen = 0;
     let missed = 0;
-    let yielding = 1;
+    let yieldedSlots = 1;
     for (const job of lane) {
-      if (seen - missed === JOBS_PER_DRAW || missed === misses) break;
+      if (seen - missed === MAX_JOBS_PER_LANE || missed === misses) break;
       seen += 1;
       const hasRoom = room > 0 && anyRoom(job);
       const wanted = ahead.wanted(job, at);
       const nodes = wanted.length > 0 ? wanted.map(({ queue }) => queue.node) : hasRoom ? [] : ahead.yieldingTo(job, at);
       const spares = sparesFor(job);
-      yielding = Math.min(limit, Math.max(yielding, spares.length));
+      yieldedSlots = Math.min(limit, Math.max(yieldedSlots, spares.length));
       for (const node of [...nodes, ...spares]) queueing.add(node);
       if (wanted.length > 0) {
         const attempts = wanted.reduce((sum, queue) => sum + queue.room, hasRoom ? room : 0);
         forQueues.push({ jobs: [job.job], limit: Math.min(limit, attempts) + 1 });
       } else if (hasRoom) jobs.push(job.job);
-      else if (nodes.length + spares.length > 0) rivals.push(job.job);
+      else if (nodes.length + spares.length > 0) jobsTakingRoom.push(job.job);
       else {
         missed += 1;
         aside.markStuck(job.job);
@@ -75,12 +76,12 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
     }
     // The shards that wait for a counted resource must not fill the draw of the person's other jobs.
     withRoom.push(...Map.groupBy(jobs, (job) => JSON.stringify(fleet.jobs.get(job)?.demand.uses)).values());
-    if (rivals.length > 0) forQueues.push({ jobs: rivals, limit: yielding });
+    if (jobsTakingRoom.length > 0) forQueues.push({ jobs: jobsTakingRoom, limit: yieldedSlots });
     if (missed === seen && seen < lane.length) aside.isThrough = false;
   }
 
   aside.seesAll = withRoom.length > 0 && fleet.held.vacated === 0 && fleet.allHaveSlots();
-  const perLane = Math.min(room, Math.ceil(limit / withRoom.length)) + SPARE + Math.min(fleet.failed.size, limit);
+  const perLane = Math.min(room, Math.ceil(limit / withRoom.length)) + EXTRA_SHARDS_PER_LANE + Math.min(fleet.failed.size, limit);
   return { room, forSlots: withRoom.map((jobs) => ({ jobs, limit: perLane })), forQueues, queueing };
 }
 

@@ -1,9 +1,9 @@
 import type { Exclusion } from './placement.protocol.ts';
 
-/** The owner of a job repeats its exclusion, so that a lost message has no lasting effect. */
+/** An exclusion expires after this time unless its JobActor repeats it, so that a lost message has no lasting effect. */
 const VALID_MS = 30_000;
 
-/** The machines that the owners of jobs exclude because of their failures (decision 0095). */
+/** The machines that each job avoids because its attempts have failed there (decision 0095). */
 export class Exclusions {
   /** `pardoned` has the end of each pause that an admin has lifted. A further failure starts another pause. */
   readonly #ofJobs = new Map<string, Exclusion & { readonly receivedAt: number; readonly pardoned: Map<string, number> }>();
@@ -29,7 +29,7 @@ export class Exclusions {
     exclusion?.pardoned.set(device, exclusion.paused.get(device) ?? 0);
   }
 
-  /** The devices that may not check the failures of this shard. */
+  /** The devices that may not retry this shard: those that failed it and, if the job says so, those without a result for the job. */
   barred(job: string, index: number, connected: ReadonlyMap<string, unknown>): readonly string[] {
     const exclusion = this.#ofJobs.get(job);
     const failedOn = exclusion?.failedOn.get(index) ?? [];

@@ -8,7 +8,7 @@ import type { PlacementState } from './placement.state.ts';
 import { RoomFinder } from './sharing/find-room.ts';
 import { comesFirst } from './sharing/line.ts';
 
-/** Counts the connected devices by the reason that keeps each from a shard. Null if the job is not open here. */
+/** Counts the connected devices by the reason that keeps each from a shard. Null if this coordinator is not placing the job. */
 export function explainBlocks(placement: PlacementState, question: BlocksQuestion, at: number): Blocks | null {
   const { job: id, shard, machineClass } = question;
   const job = placement.jobs.get(id);

@@ -1,7 +1,7 @@
 import type { Demand } from './demand.ts';
 
 /**
- * Records which machines failed a shard, while its job is open. A machine with a full disk fails at once, is then the only one with free
+ * Records which machines failed a shard, while its job runs. A machine with a full disk fails at once, is then the only one with free
  * capacity, and would use up the job's failure limit in seconds. So it is barred from the shard while other machines may run it: for a
  * minute, doubling with each further failure, up to an hour.
  *
@@ -21,7 +21,7 @@ export class FailedShards {
   add(job: string, index: number, device: string, at: number): void {
     const shard = this.#track(job, index);
     if (shard === undefined) return;
-    const pauseMs = Math.min(LONGEST_MS, shard.pauses.get(device)?.nextMs ?? FIRST_MS);
+    const pauseMs = Math.min(MAX_PAUSE_MS, shard.pauses.get(device)?.nextMs ?? FIRST_PAUSE_MS);
     shard.pauses.set(device, { until: at + pauseMs, nextMs: pauseMs * 2 });
   }
 
@@ -31,7 +31,7 @@ export class FailedShards {
     if (shard !== undefined) shard.large = demand;
   }
 
-  /** The demand that `addLarge` has recorded for this shard, or with null the largest of the job. */
+  /** The demand that `addLarge` has recorded for this shard. If `index` is null, the job's recorded demand with the largest inputs. */
   large(job: string, index: number | null): Demand | undefined {
     const shards = this.#jobs.get(job);
     if (index !== null) return shards?.get(index)?.large;
@@ -39,19 +39,19 @@ export class FailedShards {
     return [...(shards?.values() ?? [])].flatMap(({ large }) => large ?? []).sort((a, b) => sizeOf(b) - sizeOf(a))[0];
   }
 
-  /** The devices that do not get the shard in this placement. `othersMay`: another device may run it, busy or not. */
-  bar(job: string, index: number, at: number, othersMay: (than: ReadonlySet<string>) => boolean): ReadonlySet<string> {
+  /** The devices that do not get the shard in this round. `othersMay`: another device may run it, busy or not. */
+  bar(job: string, index: number, at: number, othersMay: (excluded: ReadonlySet<string>) => boolean): ReadonlySet<string> {
     const shard = this.#jobs.get(job)?.get(index);
     if (shard === undefined) return NOBODY;
-    const pausing = pausingFrom(shard, at);
+    const pausing = pausedDevices(shard, at);
     shard.othersMay = pausing.size > 0 && othersMay(pausing);
     return shard.othersMay ? pausing : NOBODY;
   }
 
-  /** The devices that are barred from the shard, as the last placement decided. */
+  /** The devices that are barred from the shard, as the last round decided. */
   barred(job: string, index: number, at: number): ReadonlySet<string> {
     const shard = this.#jobs.get(job)?.get(index);
-    return shard?.othersMay === true ? pausingFrom(shard, at) : NOBODY;
+    return shard?.othersMay === true ? pausedDevices(shard, at) : NOBODY;
   }
 
   done(job: string, index: number): void {
@@ -66,7 +66,7 @@ export class FailedShards {
   #track(job: string, index: number): FailedShard | undefined {
     const shards = this.#jobs.get(job) ?? new Map<number, FailedShard>();
     this.#jobs.set(job, shards);
-    if (!shards.has(index) && this.#size < REMEMBERED) {
+    if (!shards.has(index) && this.#size < MAX_TRACKED_SHARDS) {
       shards.set(index, { pauses: new Map(), othersMay: false });
       this.#size += 1;
     }
@@ -81,12 +81,12 @@ interface FailedShard {
   large?: Demand;
 }
 
-function pausingFrom({ pauses }: FailedShard, at: number): ReadonlySet<string> {
+function pausedDevices({ pauses }: FailedShard, at: number): ReadonlySet<string> {
   return new Set([...pauses].flatMap(([device, { until }]) => (at < until ? device : [])));
 }
 
-const FIRST_MS = 60_000;
-const LONGEST_MS = 3_600_000;
+const FIRST_PAUSE_MS = 60_000;
+const MAX_PAUSE_MS = 3_600_000;
 /** The most shards that are tracked. Beyond that, a machine may fail the same shard repeatedly. */
-const REMEMBERED = 100_000;
+const MAX_TRACKED_SHARDS = 100_000;
 const NOBODY: ReadonlySet<string> = new Set();

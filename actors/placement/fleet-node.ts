@@ -215,15 +215,15 @@ export function freeCores(node: FleetNode): number {
   return Math.min(node.cores, node.ceilings.cores) - node.ledger.cores;
 }
 
-/** The part of an automatic reservation with which an attempt may start beside displaced ones. */
-const LEAST_RESERVED = 0.75;
+/** Beside displaced attempts, an attempt without a given memory limit may start with this fraction of its usual memory. */
+const MIN_RESERVED_FRACTION = 0.75;
 
-/** The memory that an attempt reserves on this machine. Displaced attempts keep a little, which must not cost another suspension. */
+/** The memory that an attempt reserves here. It shrinks beside displaced attempts, so that what they keep forces no further suspension. */
 export function reservedOn(node: FleetNode, { measured, memoryMiB }: Demand): number {
   if (node.sharesMemory !== true || measured === undefined) return memoryMiB;
   const { reservedMiB, peaksMiB } = measured;
   if (!node.hasDisplaced || peaksMiB.length > 0) return reservedMiB;
-  return Math.min(reservedMiB, Math.max(freeMemoryMiB(node), Math.ceil(LEAST_RESERVED * reservedMiB)));
+  return Math.min(reservedMiB, Math.max(freeMemoryMiB(node), Math.ceil(MIN_RESERVED_FRACTION * reservedMiB)));
 }
 
 export function freeMemoryMiB({ ledger, memoryMiB, ceilings }: FleetNode): number {
@@ -234,7 +234,7 @@ export function freeVramMiB({ use, totalMiB }: NodeGpu): number {
   return Math.max(0, Math.floor(freeMiB(use, totalMiB)));
 }
 
-/** An idle GPU still holds memory for its driver and its screen: less than this, and less than this part of all that it has. */
+/** An idle GPU still holds memory for its driver and its screen: less than `maxMiB`, and less than `maxPart` of its total. */
 const IDLE_USE = { maxMiB: 1024, maxPart: 1 / 8 };
 
 /** Whether a job may reserve the whole GPU. */

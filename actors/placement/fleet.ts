@@ -16,7 +16,7 @@ import { Reservations } from './sharing/reservations.ts';
 import { Shares } from './sharing/shares.ts';
 import { WAIT_MS, Waits, type WaitTimes } from './sharing/waits.ts';
 
-/** How many votes may be unrecorded while their machines take new work: enough for a few commits. */
+/** How many attempts may have vacated their slots with a vote that is not stored yet: enough for a few commits. */
 export const MAX_VACATED = 2_000;
 
 /** What placement knows, and where each job finds capacity. It is not persisted; sessions and jobs report again after a restart. */
@@ -32,7 +32,7 @@ export class Fleet {
   readonly aside = new SetAside();
   /** For jobs with persistent workers: the machines that got an attempt, or with `followsWorker` the one that voted last. */
   readonly workers = new WeakMap<PlaceableJob, WeakSet<FleetNode>>();
-  /** See `Preferences`. */
+  /** A moving average of the cores that GPU attempts request per GPU. */
   coresPerGpu = 8;
   readonly held: LeaseTable;
   readonly reservations: Reservations;
@@ -135,20 +135,20 @@ export class Fleet {
     }
     const bars = { owners, large, ...barsOf(candidate, job, (device) => this.siteOf(device), beginning) };
     for (const device of this.reputations.exclusions.barred(job.job, candidate.index, this.nodes)) bars.devices.add(device);
-    const failed = this.failed.bar(job.job, candidate.index, at, (than) => this.#othersMayRun(job, bars, than, at));
+    const failed = this.failed.bar(job.job, candidate.index, at, (excluded) => this.#othersMayRun(job, bars, excluded, at));
     for (const device of failed) bars.devices.add(device);
     return { candidate, job, placed: 0, bars };
   }
 
-  #othersMayRun(job: PlaceableJob, bars: ShardBars, than: ReadonlySet<string>, at: number): boolean {
+  #othersMayRun(job: PlaceableJob, bars: ShardBars, excluded: ReadonlySet<string>, at: number): boolean {
     for (const node of this.nodes.values()) {
-      if (than.has(node.device) || shardBlock(node, bars) !== null || !hasRoomAlone(node, job.demand)) continue;
+      if (excluded.has(node.device) || shardBlock(node, bars) !== null || !hasRoomAlone(node, job.demand)) continue;
       if (this.reputations.block(node, job, at) === null) return true;
     }
     return false;
   }
 
-  /** The classes in which a new shard may start, if the job's shards must stay in one class. */
+  /** The machine classes in which a new shard may start, if the job's shards must stay in one class. */
   beginning(job: PlaceableJob, at: number): ShardBars['alike'] {
     if (job.demand.classBy === null) return undefined;
     return this.record.beginning(job.demand, this.able(job, at), this.nodes);

@@ -11,8 +11,8 @@ function sumByKey<K>(maps: readonly (ReadonlyMap<K, number> | undefined)[]): Map
   return sums;
 }
 
-/** What blocks a job on the devices of all coordinators; null if no coordinator has it open. */
-function together(answers: readonly (Blocks | null)[]): Blocks | null {
+/** What blocks a job on the devices of all coordinators; null if no coordinator is placing the job. */
+function mergeBlocks(answers: readonly (Blocks | null)[]): Blocks | null {
   const all = answers.filter((blocks) => blocks !== null);
   if (all.length === 0) return null;
   const obstacles = all.map((blocks) => blocks.obstacles).filter((list) => list !== undefined);
@@ -74,6 +74,6 @@ export function gridPlacement(cluster: GridCluster, local: PlacementRef): GridPl
         suspended: a.suspended + b.suspended,
         continuing: a.continuing + b.continuing,
       })),
-    blocks: async (of) => together(await ask((placement) => placement.blocks(of, FORWARDED_ASK))),
+    blocks: async (of) => mergeBlocks(await ask((placement) => placement.blocks(of, FORWARDED_ASK))),
   };
 }

@@ -24,7 +24,7 @@ import {
 } from './fleet-node.ts';
 import { crowdsOutModel } from './model-room.ts';
 
-/** The record of a device with one app. */
+/** The record of a device with one app (module). */
 export interface Reputation {
   readonly quarantined: boolean;
   /** The device gets no work of this app before this wall-clock time, in milliseconds. */
@@ -139,7 +139,7 @@ export function isBlockedByModels(node: FleetNode, demand: Demand): boolean {
   return node.ledger.models.length > 0 && roomBlock(node, demand) !== null && roomBlock(withoutModels(node), demand) === null;
 }
 
-/** The owners that work or have voted on a shard. */
+/** The principals whose devices work or have voted on a shard. */
 export interface OwnerBar {
   add(device: string): void;
   blocks(node: Pick<FleetNode, 'device' | 'trusted'>): 'sameOwner' | 'sameSource' | null;

@@ -13,10 +13,10 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
  * that fails everywhere reaches its shards' own failure limit first.
  */
 const FREE_FAILURES = 2;
-const FIRST_MS = 1_000;
-const LONGEST_MS = { job: 300_000, app: 60_000 };
+const FIRST_PAUSE_MS = 1_000;
+const MAX_PAUSE_MS = { job: 300_000, app: 60_000 };
 /** The most device-job and device-app pairs that are tracked; the oldest are dropped first. */
-const REMEMBERED = 100_000;
+const MAX_TRACKED_PAIRS = 100_000;
 
 /** The properties of a job that backoff depends on. */
 export interface BackoffJob {
@@ -45,12 +45,12 @@ export class HostBackoff {
   readonly #failures = new Map<string, Failures>();
 
   /**
-   * `isOurs`: the machine could not get an object from the grid. Then each job counts as different work: the cause may be one job's object,
-   * or a machine that cannot reach the store and would fail every tenant's jobs.
+   * `isUnserved`: the machine could not get an object from the grid. Each job then counts as different work: the cause may be one job's
+   * object, or a machine that cannot reach the store and would fail every tenant's jobs.
    */
-  failed(device: string, { job, app, work }: BackoffJob, at: number, isOurs = false): void {
+  failed(device: string, { job, app, work }: BackoffJob, at: number, isUnserved = false): void {
     this.#add({ device, app, job }, at, work);
-    const what = isOurs ? `unserved ${job}` : work;
+    const what = isUnserved ? `unserved ${job}` : work;
     const works = this.#failures.get(keyOf(device, app))?.works;
     if (works === undefined || works.size > FREE_FAILURES || !works.has(what)) this.#add({ device, app, job: null }, at, what);
   }
@@ -84,13 +84,13 @@ export class HostBackoff {
     const before = this.#failures.get(key);
     if (before !== undefined && at < before.until) return;
     const count = (before?.count ?? 0) + 1;
-    const longestMs = of.job === null ? LONGEST_MS.app : LONGEST_MS.job;
-    const pauseMs = count <= FREE_FAILURES ? 0 : backoffMs(count - FREE_FAILURES, { minMs: FIRST_MS, maxMs: longestMs });
+    const longestMs = of.job === null ? MAX_PAUSE_MS.app : MAX_PAUSE_MS.job;
+    const pauseMs = count <= FREE_FAILURES ? 0 : backoffMs(count - FREE_FAILURES, { minMs: FIRST_PAUSE_MS, maxMs: longestMs });
     const works = new Set(before?.works);
     if (works.size <= FREE_FAILURES) works.add(work);
     this.#failures.delete(key);
     this.#failures.set(key, { ...of, count, until: at + pauseMs, works });
-    evictOldest(this.#failures, REMEMBERED);
+    evictOldest(this.#failures, MAX_TRACKED_PAIRS);
   }
 }
 

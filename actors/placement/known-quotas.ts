@@ -15,7 +15,7 @@ export class KnownQuotas {
   /** The quotas whose use may have fallen since the last claim. */
   readonly #freed = new Set<string>();
   readonly #needs = new WeakMap<PlaceableJob, readonly QuotaNeed[]>();
-  /** The number of the last `take`, by counted resource and party. */
+  /** The sequence number of the last `take`, by counted resource and party. */
   readonly #takenAt = new Map<string, number>();
   #takes = 0;
   #resuming: (QuotaNeed & { readonly until: number })[] = [];
@@ -83,8 +83,8 @@ export class KnownQuotas {
   }
 
   /**
-   * The job is next. If it lacks only counted resources, later jobs get none of them until the next claim, because those that need less
-   * would otherwise take each unit that becomes free.
+   * Call this for the first job in line that is over a quota. If it lacks only counted resources, later jobs get none of them until the
+   * next claim, because jobs that need less would otherwise take each unit that becomes free.
    */
   keepFor(job: PlaceableJob): void {
     const lacking = this.#exhausted(job).map((need) => ({ ...need, limit: 0, used: 0, ...this.#levels.get(need.key) }));

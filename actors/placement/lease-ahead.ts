@@ -14,15 +14,15 @@ import { personOf, usageOf } from './sharing/shares.ts';
 
 /** Attempts that were taken back for an idle machine need this long to reach it. No more are taken meanwhile. */
 const MOVE_MS = 250;
-/** The last shards of a job fill its queues evenly, in steps of this part of their depth. */
-const LEVELS = 8;
+/** The last shards of a job fill its queues evenly, in this many steps up to their full depth. */
+const FILL_STEPS = 8;
 
 export interface Reclaim {
   readonly device: string;
   readonly fences: readonly Fence[];
 }
 
-/** A queue during one placement. `slots` includes those that the placement has just assigned. */
+/** A queue during one round. `slots` includes those that the round has just assigned, and `room` is how many more attempts it takes. */
 interface Filling {
   readonly queue: DeviceQueue;
   readonly slots: number;
@@ -38,7 +38,7 @@ interface Filling {
  */
 export class LeaseAhead {
   readonly #fleet: Fleet;
-  /** For each job that had shards left over in a placement since the last rescan: the first of them. */
+  /** For each job that had shards left over in a round since the last rescan: the first of them. */
   readonly #waiting = new Map<string, ShardRequest>();
   readonly #movedAt = new WeakMap<PlaceableJob, number>();
 
@@ -88,21 +88,21 @@ export class LeaseAhead {
     for (const [job, [first]] of byJob) if (first !== undefined) this.#waiting.set(job.job, first);
     for (const [job, ofJob] of byJob) {
       const fillings = this.#fillings(job, at, ({ node }) => assigned.get(`${job.job} ${node.device}`)?.length ?? 0);
-      level(fillings, ofJob);
+      evenOutRooms(fillings, ofJob);
       const last = new Map<string | null, Filling>();
       for (const request of fillings.length === 0 ? [] : ofJob) {
         // A shard with its own memory limit would inherit a slot with too little memory.
         if (request.candidate.memoryMiB !== undefined) continue;
         const takes = ({ queue, room }: Filling): boolean => room > 0 && shardBlock(queue.node, request.bars) === null;
         while (request.placed < request.candidate.wanted && placed.length < limit && !this.#fleet.quotas.isOverQuota(job)) {
-          // Neighbouring shards stay together. The machine of a further vote is drawn for that shard alone.
-          const place = fillingOf(request.candidate, request.placed);
-          const before = place === null ? undefined : last.get(place);
+          // Neighbouring shards stay together. The machine of a further vote is chosen at random for that shard alone.
+          const fillingKey = fillingOf(request.candidate, request.placed);
+          const before = fillingKey === null ? undefined : last.get(fillingKey);
           const open = before !== undefined && takes(before) ? [before] : fillings.filter(takes);
           const filling = open[open.length === 1 ? 0 : Math.floor(random() * open.length)];
           if (filling === undefined) break;
           const { node } = filling.queue;
-          last.set(place, filling);
+          last.set(fillingKey, filling);
           filling.room -= 1;
           addAttempt(request, node);
           this.#fleet.quotas.take(job);
@@ -126,7 +126,7 @@ export class LeaseAhead {
       const mayStay = this.#mayQueue(job, at);
       const leaving = queues.filter((queue) => queue.isStalled || !mayStay(queue.node));
       if (leaving.length > 0) return leaving.map((queue) => queue.reclaim());
-      return fleet.aside.isExhausted(id) || fleet.quotas.isOverQuota(job) ? this.#forIdle(job, queues, at) : [];
+      return fleet.aside.isExhausted(id) || fleet.quotas.isOverQuota(job) ? this.#reclaimForIdleSlots(job, queues, at) : [];
     });
   }
 
@@ -142,7 +142,7 @@ export class LeaseAhead {
   }
 
   /** Takes the newer half of the longest queues, until every idle slot that may run those shards has one. */
-  #forIdle(job: PlaceableJob, queues: readonly DeviceQueue[], at: number): Reclaim[] {
+  #reclaimForIdleSlots(job: PlaceableJob, queues: readonly DeviceQueue[], at: number): Reclaim[] {
     const now = this.#fleet.now();
     if (now - (this.#movedAt.get(job) ?? Number.NEGATIVE_INFINITY) < MOVE_MS) return [];
     const idle = this.#fleet.withRoom(job, at);
@@ -177,7 +177,7 @@ export class LeaseAhead {
   #mayQueue(job: PlaceableJob, at: number): (node: FleetNode) => boolean {
     const mayKeep = this.#mayKeep(job, at);
     // Other programs may have taken the memory or the disk since the running attempts were leased.
-    return (node) => roomBlock(afterOne(node, job.demand), job.demand) === null && mayKeep(node);
+    return (node) => roomBlock(afterOneAttemptEnds(node, job.demand), job.demand) === null && mayKeep(node);
   }
 
   #mayKeep(job: PlaceableJob, at: number): (node: FleetNode) => boolean {
@@ -196,7 +196,7 @@ export class LeaseAhead {
   #isOwed(node: FleetNode, job: PlaceableJob): boolean {
     const lenders = this.#fleet.reservations.lendersOn(node);
     const ahead = lenders.filter((lender) => !lendsTo(lender, job) && (lender.job === job || this.#outranks(lender.job, job)));
-    return ahead.length > 0 && !leavesRoom(afterOne(node, job.demand), job.demand, ahead);
+    return ahead.length > 0 && !leavesRoom(afterOneAttemptEnds(node, job.demand), job.demand, ahead);
   }
 
   /** Whether `job` would get a slot that `holder` frees. */
@@ -210,15 +210,17 @@ export class LeaseAhead {
 }
 
 /** The machine once one attempt of this kind has ended. */
-function afterOne(node: FleetNode, demand: Demand): FleetNode {
+function afterOneAttemptEnds(node: FleetNode, demand: Demand): FleetNode {
   return without(node, [{ ...demand, memoryMiB: reservedOn(node, demand), gpus: [] }], 1);
 }
 
-/** Lowers the rooms to the lowest level that takes all requests, so that the emptiest queues get them. */
-function level(fillings: readonly Filling[], requests: readonly ShardRequest[]): void {
+/** Lowers each queue's `room` to the lowest common fill level that takes all requests, so that the emptiest queues get them. */
+function evenOutRooms(fillings: readonly Filling[], requests: readonly ShardRequest[]): void {
   const wanted = requests.reduce((sum, { candidate, placed }) => sum + candidate.wanted - placed, 0);
-  for (let step = 1; step < LEVELS; step++) {
-    const rooms = fillings.map(({ queue, slots }) => Math.max(0, Math.floor((queue.depth(slots) * step) / LEVELS) - queue.waiting.size));
+  for (let step = 1; step < FILL_STEPS; step++) {
+    const rooms = fillings.map(({ queue, slots }) =>
+      Math.max(0, Math.floor((queue.depth(slots) * step) / FILL_STEPS) - queue.waiting.size),
+    );
     if (rooms.reduce((sum, room) => sum + room, 0) < wanted) continue;
     for (const [n, filling] of fillings.entries()) filling.room = rooms[n] ?? 0;
     return;

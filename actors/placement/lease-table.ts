@@ -20,10 +20,10 @@ import type { ShardRequest } from './shard-request.ts';
 import { NO_USAGE, type Shares, usageOf } from './sharing/shares.ts';
 import type { WaitTimes } from './sharing/waits.ts';
 
-/** After an attempt has lent its room, it runs this many times the duration of the loan before it lends again. */
-const AFTER_LOAN = 4;
+/** An attempt that has lent its slot to another job then runs for this many times the loan's duration before it lends again. */
+const RUN_TO_LOAN_RATIO = 4;
 
-/** The leases of the machines that are connected here, and what each is charged to its machine and its owner. lease.ts has their states. */
+/** The leases on this coordinator's machines, and what each adds to its machine's ledger and the shares. lease.ts has their states. */
 export class LeaseTable {
   /** By job and device. An empty queue stays until `dropEmptyQueues`, because it has measured the job's run time. */
   readonly queues = new Map<string, Map<string, DeviceQueue>>();
@@ -37,7 +37,7 @@ export class LeaseTable {
   readonly #leases = new Map<string, LeaseEntry>();
   readonly #ofDevices = new Map<string, Set<LeaseEntry>>();
   readonly #ofJobs = new Map<string, Set<LeaseEntry>>();
-  /** By shard: the run time of its released attempts. A shard that starts again and again must not stay young. */
+  /** By shard: the run time of its released attempts. Only short runs are released, so counting this time prevents endless restarts. */
   readonly #lostMs = new WeakMap<PlaceableJob, Map<number, number>>();
   #vacated = 0;
 
@@ -130,7 +130,7 @@ export class LeaseTable {
   }
 
   /**
-   * Adds an attempt of an earlier session, whose slot is already counted. Its other resources are charged now or when its job opens.
+   * Adds an attempt of an earlier session, whose slot is already counted. Its other resources are charged now or when its job is known.
    * Nothing is queued behind it, because a session may bring more attempts than it has slots.
    */
   adopt(attempt: PlacedAttempt, node: FleetNode, open: PlaceableJob | undefined): void {
@@ -139,7 +139,7 @@ export class LeaseTable {
     if (open !== undefined) this.#charge(lease, open);
   }
 
-  /** Charges the attempts that were waiting for this job to open, and returns their devices. */
+  /** Charges the attempts that were waiting for placement to learn of this job, and returns their devices. */
   opened(job: PlaceableJob): string[] {
     const waited = [...(this.#ofJobs.get(job.job) ?? [])].filter(({ open, vacated }) => open === null && !vacated);
     for (const lease of waited) this.#charge(lease, job);
@@ -173,7 +173,7 @@ export class LeaseTable {
     const { node, open, claim, displaced } = lease;
     if (displaced === undefined) return;
     const now = this.#now();
-    if (displaced.cause === 'loan') lease.lendsAt = now + AFTER_LOAN * (now - displaced.since);
+    if (displaced.cause === 'loan') lease.lendsAt = now + RUN_TO_LOAN_RATIO * (now - displaced.since);
     lease.ranMs = ranMsOf(lease, now);
     lease.startedAt = now;
     lease.displaced = undefined;
@@ -245,7 +245,7 @@ export class LeaseTable {
     return lease;
   }
 
-  /** Drops the attempts of a machine whose session has ended, so that their owners are no longer charged. */
+  /** Drops the attempts of a machine whose session has ended, so that they no longer count towards any share. */
   forget(node: FleetNode): void {
     for (const { fence } of this.#allOn(node)) this.end(fence);
     for (const ofJob of this.queues.values()) ofJob.delete(node.device);
@@ -269,11 +269,11 @@ export class LeaseTable {
 
   #hold(
     { fence, job, index, gpus, memory, ranMs = this.#times.young }: PlacedAttempt,
-    place: Pick<LeaseEntry, 'node' | 'open' | 'claim' | 'bars' | 'stake' | 'borrowed'>,
+    holding: Pick<LeaseEntry, 'node' | 'open' | 'claim' | 'bars' | 'stake' | 'borrowed'>,
   ): LeaseEntry {
     // A failover that lost commits may issue a fence again.
     this.end(fence);
-    const lease: LeaseEntry = { fence, job, index, gpus, memory, ranMs, startedAt: this.#now(), ...place, vacated: false };
+    const lease: LeaseEntry = { fence, job, index, gpus, memory, ranMs, startedAt: this.#now(), ...holding, vacated: false };
     this.#leases.set(fenceText(fence), lease);
     addTo(this.#ofDevices, lease.node.device, lease);
     addTo(this.#ofJobs, job, lease);
@@ -342,7 +342,7 @@ function memoryOn(node: FleetNode, demand: Demand): PlacedAttempt['memory'] {
   return (demand.measured ?? demand.hasOwnLimit) && { limitMiB: demand.memoryMiB, reservedMiB: reservedOn(node, demand) };
 }
 
-/** An adopted or inherited claim takes the size that the attempt's agent counts. */
+/** Resizes a claim from an earlier session, or from the previous attempt in a queue, to the memory that the agent reserves. */
 function asAgentCounts({ node, memory }: LeaseEntry, claim: ResourceClaim): ResourceClaim {
   return memory === undefined
     ? claim

@@ -37,7 +37,7 @@ export interface Provisional extends Pick<PlacedAttempt, 'memory'> {
  *              running, displaced ──▶ leaving     other work needs its memory or its GPUs
  */
 export interface LeaseEntry extends QueueEntry, Pick<PlacedAttempt, 'job' | 'index' | 'gpus'> {
-  /** Null until the job is opened, which is when its demand becomes known. */
+  /** The attempt's job. Null until placement has learned of that job and its demand. */
   open: PlaceableJob | null;
   readonly node: FleetNode;
   queue?: DeviceQueue | undefined;
@@ -45,24 +45,24 @@ export interface LeaseEntry extends QueueEntry, Pick<PlacedAttempt, 'job' | 'ind
   vacated: boolean;
   displaced?: Displacement | undefined;
   isLeaving?: true;
-  /** When it started or last resumed, and how long its shard had run before, including attempts that were released for room. */
+  /** When the attempt started or last resumed, and how long its shard had run before, including attempts that were released for room. */
   startedAt: number;
   ranMs: number;
   borrowed?: readonly Borrowing[] | undefined;
-  /** How often room was made for its resumption. */
+  /** How often room was made for the attempt to resume. */
   grants?: number;
-  /** When its last checkpoint was stored. */
+  /** When the attempt's last checkpoint was stored. */
   savedAt?: number;
-  /** The earliest time of its next loan. */
+  /** The earliest time at which the attempt may again be suspended to lend its slot. */
   lendsAt?: number;
   usedMiB?: number | undefined;
 }
 
-/** An attempt has started in room that this job had been waiting for `since` then, while something else blocked the job. */
+/** Records that an attempt has started in room that was kept for `job`, which had waited from `since` on but could not use it yet. */
 export interface Borrowing {
   readonly job: PlaceableJob;
   readonly since: number;
-  /** The job came before the attempt's own. */
+  /** `job` was ahead of the attempt's own job in the line. */
   readonly wasAhead: boolean;
 }
 
@@ -72,7 +72,7 @@ export interface Displacement {
   until: number;
   /** The memory that the attempt reserves while it runs. */
   memoryMiB: number;
-  /** `quota`: it gave up its place in its tenant's quota. `loan`: its owner is below their share until the loan ends. */
+  /** `quota`: other work needed the attempt's part of the tenant's quota. `loan`: the attempt briefly lends a slot that is its by share. */
   readonly cause?: 'quota' | 'loan' | undefined;
   /** The job whose next call may use the room again. */
   lingersFor?: PlaceableJob | undefined;
@@ -89,10 +89,10 @@ export function ranMsOf({ ranMs, startedAt, displaced }: LeaseEntry, now: number
   return ranMs + (displaced?.since ?? now) - startedAt;
 }
 
-/** The measured memory of an attempt may be this much out of date. */
+/** The measured memory of an attempt is multiplied by this, because the measurement may be out of date. */
 const USE_MARGIN = 1.2;
 
-/** The memory that the attempt reserves while it is displaced and cannot grow. A small surplus would not be worth idle cores. */
+/** The memory that a displaced attempt keeps: its measured use with a margin if that frees at least half, and otherwise all of it. */
 export function keptMiB({ claim, displaced, usedMiB = Infinity }: ChargedLease): number {
   const { memoryMiB } = displaced ?? claim;
   return USE_MARGIN * usedMiB <= memoryMiB / 2 ? Math.ceil(USE_MARGIN * usedMiB) : memoryMiB;

@@ -102,7 +102,7 @@ export const placementActor = defineActor({
           const isLowered = job.priority < (placement.jobs.get(row.id) ?? job).priority;
           loop.reviewer.paused.delete(row.id);
           sessions.claimsChanged(placement.openJob(job));
-          // Jobs that were set aside may now outrank its queues.
+          // Jobs that were set aside may now outrank this job's queued attempts.
           if (isLowered) loop.rescan();
           loop.scheduleRescan();
           loop.claim();

@@ -39,9 +39,9 @@ export interface Exclusion {
   readonly job: string;
   /** By device: the end of its pause. Wall clock, ms. */
   readonly paused: ReadonlyMap<string, number>;
-  /** By shard: the devices of its doubted failures. */
+  /** By shard: the devices on which it has failed, and which may be at fault for that. */
   readonly failedOn: ReadonlyMap<number, readonly string[]>;
-  /** The shards that only the `proven` devices may run, which have a result of the job. */
+  /** The shards that only the `proven` devices may run. Those devices have completed a shard of the job. */
   readonly forProven: readonly number[];
   readonly proven: readonly string[];
 }
@@ -66,7 +66,7 @@ export interface Blocks {
   readonly overQuota: boolean;
   /** Attempts per job, without displaced ones, on the suitable devices that are busy. A coordinator of data format 1 omits it. */
   readonly holders?: ReadonlyMap<string, number>;
-  /** Words for the models whose memory would let a shard start. */
+  /** Descriptions of the loaded models whose memory would let a shard start. */
   readonly models?: readonly string[];
   /** By system: the idle devices that could take a shard if the job named their system. */
   readonly idleSystems?: ReadonlyMap<string, number>;
@@ -137,25 +137,25 @@ export const PlacementProtocol = protocol('placement', {
   /** A job is running. Sent again after its actor restarts, and when its priority changes. */
   open: tell<OpenedJob>(),
   closed: tell<string>(),
-  /** Suspends the attempts of a job that has been paused, until it is open again. */
+  /** Suspends the attempts of a job that has been paused, until the next `open`. */
   suspendJob: ask<OpenedJob, { suspended: number; continuing: number }>(),
   /** Who uses this coordinator's machines. */
   shares: ask<void, SharesReport>(),
   jobUsage: ask<void, ReadonlyMap<string, JobUsage>>(),
   outlook: tell<Outlook>(),
   exclude: tell<Exclusion>(),
-  /** The device has returned with attempts of the job. It gets no further ones until they are `adopted`. */
+  /** The device has reconnected with attempts of the job. It gets no more until the job has recorded them and sent `adopted`. */
   returned: tell<{ job: string; device: string }>(),
   adopted: tell<{ job: string; device: string }>(),
   /** A shard of this job may need an attempt. */
   wake: tell<string>(),
   /** Like `wake`, for an attempt that was lost with its device or handed back: the claim does not wait to be batched. */
   lost: tell<string>(),
-  /** Like `wake`, for new shards of an open job, whose client waits: if a slot is free, the claim does not wait to be batched. */
+  /** Like `wake`, for shards that a waiting client has appended: if a slot is free, the claim does not wait to be batched. */
   appended: tell<string>(),
   /**
-   * Stores and leases the next shard of an open job whose other shards have all finished. False unless a round would have leased just that
-   * shard at once, and if the store has refused or failed. The caller then appends it as usual, which is idempotent.
+   * Stores and leases a shard that a client appends to a job whose other shards have all finished. False if a round would not lease just
+   * that shard at once, or if the store has refused or failed. The caller then appends it as usual, which is idempotent.
    */
   appendLeased: ask<SingleAppend, boolean>(),
   /** Sent to itself, behind the queued messages, so that attempts that were lost together are replaced in one claim. */
@@ -179,7 +179,7 @@ export const PlacementProtocol = protocol('placement', {
   ableDevices: ask<Pick<JobRow, 'tenant' | 'spec'>, number>(),
   /** The ids of the connected devices that may run such a job, and would have room if they ran nothing else. */
   suitableDevices: ask<Pick<JobRow, 'tenant' | 'spec'>, string[]>(),
-  /** Null if the job is not open here. */
+  /** Null if this coordinator is not placing the job. */
   blocks: ask<BlocksQuestion, Blocks | null>(),
 });
 export type PlacementContext = Context<typeof PlacementProtocol>;

@@ -75,7 +75,7 @@ export class PlacementState extends Fleet {
     return this.held.opened(job);
   }
 
-  /** Charges the attempts that sessions have brought of a job that is paused or has ended. */
+  /** Charges the attempts of a paused or ended job that devices still held when they connected. */
   chargeClosed(job: PlaceableJob): void {
     this.held.opened(this.held.ofJob(job.job)[0]?.open ?? job);
   }
@@ -124,7 +124,7 @@ export class PlacementState extends Fleet {
     this.quotas.rescan();
   }
 
-  /** Like `retrySetAside`, and forgets what the queues know of other jobs. */
+  /** Like `retrySetAside`, and forgets expired outlooks and exclusions, empty queues, and which jobs had shards left over. */
   rescan(): void {
     this.retrySetAside();
     this.outlooks.expire();
@@ -140,7 +140,7 @@ export class PlacementState extends Fleet {
   }
 
   /** The attempt of this fence has ended: its slot and reserved resources are free. Returns its job, if known. `at`: wall clock, ms. */
-  release(fence: Fence, { outcome, at }: { outcome: AttemptOutcome; at: number } = YIELDED_NOTHING): PlaceableJob | null {
+  release(fence: Fence, { outcome, at }: { outcome: AttemptOutcome; at: number } = NO_OUTCOME): PlaceableJob | null {
     const held = this.held.end(fence);
     if (held === undefined) return null;
     const { node, job, index } = held;
@@ -176,7 +176,7 @@ export class PlacementState extends Fleet {
     if (job?.demand.followsWorker === true) this.workers.set(job, new WeakSet([node]));
   }
 
-  /** Demand reached capacity in the last placement: work waits for slots, not slots for work. */
+  /** Whether the last round had at least as many attempts to place as free slots. */
   isCrowded(): boolean {
     return this.#slots?.isCrowded === true;
   }
@@ -240,12 +240,12 @@ export class PlacementState extends Fleet {
     }
   }
 
-  /** The last placement was of one new shard, which now has this id. */
+  /** The last round placed one new shard, which now has this id. */
   identify(shardId: number): void {
     for (const assigned of this.provisional.splice(0)) this.provisional.push({ ...assigned, shardId });
   }
 
-  /** Turns the last placement's assignments into the given leases, and releases the resources of the rest. */
+  /** Turns the last round's assignments into the given leases, and releases the resources of the rest. */
   settle(leases: readonly Lease[], drawn: readonly Draw[] = [], candidates: readonly Candidate[] = []): void {
     const made = new Map(leases.map((lease) => [`${lease.shardId} ${lease.device}`, lease]));
     for (const assigned of this.provisional.splice(0)) {
@@ -302,5 +302,5 @@ export class PlacementState extends Fleet {
   }
 }
 
-const YIELDED_NOTHING = { outcome: 'none', at: 0 } as const;
+const NO_OUTCOME = { outcome: 'none', at: 0 } as const;
 const NO_BARS: ShardBars = { devices: new Set(), sites: new Set() };

@@ -11,7 +11,7 @@ export interface Preferences {
   readonly environment?: string | undefined;
   /** The machine has started a persistent worker of the job. */
   readonly hasWorker?: boolean;
-  /** See `speedScore`. */
+  /** 0 for a typical server, and 1 less for each doubling of the expected time (`speedScore`). */
   readonly speed?: number;
 }
 
@@ -77,12 +77,12 @@ function gpuCost(node: FleetNode, demand: Demand, coresPerGpu: number): number {
     }
   }
   const cores = freeCores(node) - demand.cores;
-  if (demand.gpus === 0) return free === 0 ? 0 : free + starved(free, cores, coresPerGpu);
+  if (demand.gpus === 0) return free === 0 ? 0 : free + coreShortageCost(free, cores, coresPerGpu);
   const left = Math.max(0, free - taken * demand.gpus);
-  return tightest * 10 + 2 * left + starved(left, cores, coresPerGpu);
+  return tightest * 10 + 2 * left + coreShortageCost(left, cores, coresPerGpu);
 }
 
 /** GPUs that stay free for lack of cores count twice: they are wasted and they take up capacity. */
-function starved(gpus: number, cores: number, coresPerGpu: number): number {
+function coreShortageCost(gpus: number, cores: number, coresPerGpu: number): number {
   return gpus < 0.001 ? 0 : Math.max(0, coresPerGpu - cores / gpus) * gpus * 2;
 }

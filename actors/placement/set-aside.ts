@@ -1,8 +1,8 @@
 import type { Candidate, Draw, Lease } from '#store/claims.ts';
 
 /**
- * Jobs that yield nothing now and are excluded from rounds: `exhausted` until one of their shards needs an attempt, `stuck` (nothing fits
- * now) until capacity is freed. The rescan ends both, so that a lost message cannot block a job.
+ * Jobs that can get no lease now and are excluded from rounds: `exhausted` until one of their shards needs an attempt, `stuck` (nothing
+ * fits now) until capacity is freed. The rescan ends both, so that a lost message cannot block a job.
  */
 export class SetAside {
   readonly #exhausted = new Set<string>();
@@ -10,8 +10,8 @@ export class SetAside {
   readonly #surelyExhausted = new Set<string>();
   readonly #stuck = new Set<string>();
   /**
-   * False if the last round found nothing for some tenant without examining all of its jobs. Stuck jobs then stay set aside until a round
-   * gets through, or each round would start with the same jobs and never reach the later ones.
+   * False if the last round found nothing for some lane without examining all of its jobs. Stuck jobs then stay set aside until a round has
+   * examined the rest, or each round would start with the same jobs and never reach the later ones.
    */
   isThrough = true;
   /**

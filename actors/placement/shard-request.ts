@@ -8,7 +8,7 @@ import type { PlaceableJob } from './job-order.ts';
 export interface ShardRequest {
   readonly candidate: Candidate;
   readonly job: PlaceableJob;
-  /** The attempts that this placement has assigned. */
+  /** The attempts that this round has assigned. */
   placed: number;
   readonly bars: {
     readonly devices: Set<string>;
@@ -19,6 +19,7 @@ export interface ShardRequest {
   };
 }
 
+/** `beginning` has the machine classes in which a new shard of the job may start. */
 export function barsOf(
   candidate: Candidate,
   job: PlaceableJob,
@@ -49,8 +50,8 @@ export function addAttempt(request: ShardRequest, node: FleetNode): void {
 }
 
 /**
- * The key of the machine that a shard's n-th further attempt fills, so that shards on the same machines stay together. Null if the machine
- * is drawn for this shard alone.
+ * A key for the `n`-th attempt that a shard gets in this round. Attempts with equal keys go to one machine until it is full. Null if the
+ * shard has votes, so that its machine is chosen at random for it alone.
  */
 export function fillingOf({ job, barred, again }: Candidate, n: number): string | null {
   return again === true ? null : `${job} ${n} ${barred.join(' ')}`;

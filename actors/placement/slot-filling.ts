@@ -24,16 +24,16 @@ export interface PlaceOptions {
 
 interface DrawnJob {
   readonly job: PlaceableJob;
-  /** The next one is at the end. */
+  /** The job's locked shards in reverse order, so that `pop` returns the next one. */
   readonly candidates: Candidate[];
-  /** The machines that had room when its first shard was placed. */
+  /** The machines that had room when the job's first shard was placed. */
   nodes?: readonly FleetNode[];
   beginning?: ShardBars['alike'];
 }
 
 /**
- * Gives the free slots of one round to shards, in the order of the line. The first attempt of a shard goes to the machine with the best
- * score. Every further attempt goes to a random eligible machine, so that no device can choose whom it votes with.
+ * Gives the free slots of one round to shards, in the order of the line. A shard without votes or barred devices goes to the machine with
+ * the best score. Every other attempt goes to a random eligible machine, so that no device can choose whom it votes with.
  */
 export class SlotFilling {
   readonly assigned: Provisional[] = [];
@@ -51,12 +51,12 @@ export class SlotFilling {
     this.#options = options;
   }
 
-  /** Work waits for slots, not slots for work. */
+  /** Whether the round has at least as many attempts to place as free slots. */
   get isCrowded(): boolean {
     return this.#filling !== null;
   }
 
-  /** Returns false if it was cut short. There are then still free slots, and the next round starts at once. */
+  /** Assigns slots to the candidates. Returns false if it stopped early, which leaves the remaining slots to the next round. */
   fill(candidates: readonly Candidate[], { room, forSlots }: Drawn): boolean {
     const fleet = this.#fleet;
     const { at, limit = Infinity } = this.#options;
@@ -78,7 +78,8 @@ export class SlotFilling {
       drawn.nodes ??= fleet.withRoom(job, at);
       drawn.beginning ??= fleet.beginning(job, at);
       const request = fleet.requestOf(candidate, job, at, drawn.beginning);
-      if (this.assigned.length >= limit || (drawn.nodes.length > 0 && this.#wouldCut(request, limit - this.assigned.length))) return 'stop';
+      if (this.assigned.length >= limit || (drawn.nodes.length > 0 && this.#wouldSplitBatch(request, limit - this.assigned.length)))
+        return 'stop';
       if (drawn.nodes.length > 0) this.#placeShard(request, drawn.nodes);
       if (request.placed < candidate.wanted) this.left.push(request);
       if (request.placed > 0) return lastDrawn.has(candidate) ? 'stop' : 'again';
@@ -118,34 +119,32 @@ export class SlotFilling {
     const isNew = candidate.barred.length === 0 && candidate.again !== true;
     for (let n = 0; n < candidate.wanted; n++) {
       if (this.#fleet.quotas.isOverQuota(job)) return this.#fleet.quotas.keepFor(job);
-      const place = this.#filling === null ? null : fillingOf(candidate, n);
+      const fillingKey = this.#filling === null ? null : fillingOf(candidate, n);
       const chosen = (): FleetNode | undefined => {
         const open = this.#fleet.reservations.openTo(job, nodes);
         return isNew && n === 0 ? bestMachine(open, demand, bars, preferencesOf) : anyMachine(open, demand, bars, random);
       };
-      const node = this.#next(job, place, bars) ?? chosen();
+      const node = this.#machineBeingFilled(job, fillingKey, bars) ?? chosen();
       if (node === undefined) return;
-      if (place !== null) this.#filling?.set(place, node);
+      if (fillingKey !== null) this.#filling?.set(fillingKey, node);
       this.assign(request, node);
     }
   }
 
   /**
-   * The machine that received the last such attempt, while it has capacity and demand exceeds capacity. Every slot is then filled
+   * The machine that received the last attempt with this key, while it has capacity and demand exceeds capacity. Every slot is then filled
    * eventually, and the attempts that a machine gets together are sent, signed and recorded together.
    */
-  #next(job: PlaceableJob, place: string | null, bars: ShardBars): FleetNode | undefined {
-    const node = place === null ? undefined : this.#filling?.get(place);
+  #machineBeingFilled(job: PlaceableJob, fillingKey: string | null, bars: ShardBars): FleetNode | undefined {
+    const node = fillingKey === null ? undefined : this.#filling?.get(fillingKey);
     if (node === undefined || roomBlock(node, job.demand) !== null || shardBlock(node, bars) !== null) return undefined;
     return this.#fleet.reservations.keeps(node, job) ? undefined : node;
   }
 
-  /**
-   * Whether the previous machine is full and the rest of this round would not fill another. The next round starts at once, and fills one.
-   */
-  #wouldCut({ candidate, job, bars }: ShardRequest, left: number): boolean {
-    const place = this.#filling === null ? null : fillingOf(candidate, 0);
-    const last = place === null ? undefined : this.#filling?.get(place);
-    return last !== undefined && left < candidate.wanted * last.slots && this.#next(job, place, bars) === undefined;
+  /** Whether the last machine is full, and the `left` attempts of this round would not fill another. The next round then fills one. */
+  #wouldSplitBatch({ candidate, job, bars }: ShardRequest, left: number): boolean {
+    const fillingKey = this.#filling === null ? null : fillingOf(candidate, 0);
+    const last = fillingKey === null ? undefined : this.#filling?.get(fillingKey);
+    return last !== undefined && left < candidate.wanted * last.slots && this.#machineBeingFilled(job, fillingKey, bars) === undefined;
   }
 }

@@ -12,12 +12,12 @@ import { byUrgency, type PlaceableJob } from './job-order.ts';
 import type { ShardRequest } from './shard-request.ts';
 import { precedence } from './sharing/line.ts';
 
-/** A recall may be lost or refused, so it is repeated after this time. Its machine gets no copy until then. */
+/** A recall asks a job to stop an attempt. It may be lost, so it is repeated after this time. Until then the machine gets no copy. */
 const RECALL_MS = 2_000;
 /** A wish that found no machine is examined again after this time, or with its job's next outlook. */
 const RESCAN_MS = 5_000;
 /** The most machines that are compared for one job's copies. */
-const MAX_COMPARED = 512;
+const MAX_COMPARED_MACHINES = 512;
 
 interface Offer extends MachineEstimate {
   readonly node: FleetNode;
@@ -39,7 +39,7 @@ export class SpareCopies {
   #rescannedAt = -Infinity;
   readonly #fleet: Fleet;
   readonly #recalls: AttemptRecall[] = [];
-  /** When each was last needed for other work. */
+  /** When each spare attempt, and its machine, was last needed for other work. */
   readonly #recalledAt = new WeakMap<ChargedLease | FleetNode, number>();
   readonly #served = new WeakSet<Wish>();
 
@@ -57,7 +57,7 @@ export class SpareCopies {
     return this.#recalls.splice(0);
   }
 
-  /** The spare attempts on this coordinator's machines. */
+  /** The attempts on this coordinator's machines that are spare, because a copy or the original has made more progress. */
   spares(): ChargedLease[] {
     const { outlooks, held } = this.#fleet;
     return outlooks.all().flatMap(({ spares }) => spares.flatMap((fence) => held.working(fence) ?? []).filter(isCharged));
@@ -143,10 +143,10 @@ export class SpareCopies {
     const mayQueue = wishes.some(({ move }) => move?.mayQueue);
     const offerOf = (node: FleetNode, busyMs = 0): Offer => ({ ...fleet.outlooks.machineOf(node, job.job, at), node, busyMs });
     for (const node of fleet.nodes.values()) {
-      if (free.length === MAX_COMPARED) break;
+      if (free.length === MAX_COMPARED_MACHINES) break;
       if (fleet.hasRoom(node, job, at)) {
         if (isSpare(node)) free.push(offerOf(node));
-      } else if (mayQueue && occupied.length < MAX_COMPARED && this.#couldUse(node, job, at)) {
+      } else if (mayQueue && occupied.length < MAX_COMPARED_MACHINES && this.#couldUse(node, job, at)) {
         const outranked = fleet.held
           .on(node)
           .map(({ open }) => open)

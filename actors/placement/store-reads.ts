@@ -10,7 +10,7 @@ import type { PlacementContext } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
 
 /** How often the running jobs are read, in case an `open` or `closed` message was lost. */
-const JOBS_MS = 5_000;
+const JOBS_POLL_MS = 5_000;
 const REFRESH_MS = 10_000;
 
 export type ReadServices = Services<
@@ -53,7 +53,7 @@ export class StoreReads {
     this.policies();
     this.#jobs();
     context.every(MEASURED_MS, () => this.#measureStorage());
-    context.every(JOBS_MS, () => this.#jobs());
+    context.every(JOBS_POLL_MS, () => this.#jobs());
     context.every(REFRESH_MS, () => {
       this.policies();
       this.#reputations();
@@ -62,7 +62,7 @@ export class StoreReads {
     });
   }
 
-  /** Reads what the job's placement depends on. If that fails, `then` is not called, and the job is opened after the next scan. */
+  /** Reads what the job's placement depends on. If that fails, `open` is not called, and the job is opened after the next scan. */
   prepare(job: PlaceableJob, open: () => void): void {
     this.preparing.set(job.job, job);
     const then = (): void => {
@@ -73,7 +73,7 @@ export class StoreReads {
     else next();
   }
 
-  /** A session has brought attempts of these jobs. A paused job does not open, but its attempts hold memory and GPUs. */
+  /** A device has connected with attempts of these jobs. Reads the unknown jobs, because even a paused job's attempts hold resources. */
   adopted(ids: readonly string[]): void {
     for (const id of ids) {
       if (this.#placement.jobs.has(id) || this.#adopted.has(id)) continue;
@@ -85,7 +85,7 @@ export class StoreReads {
     }
   }
 
-  /** The weights and quotas of tenants, and which devices are builders. */
+  /** Reads the weights and quotas of tenants, and which devices are builders. */
   policies(): void {
     const { shares, jobs } = this.#placement;
     this.#read('tenant policies', this.#services.store.tenantPolicies(), (policies) => {
@@ -170,7 +170,7 @@ export class StoreReads {
     });
   }
 
-  /** The stop at a job's end can be lost, and a displaced attempt would then keep its memory and GPUs without ever ending. */
+  /** The stop command at a job's end can be lost, and a displaced attempt would then keep its memory and GPUs without ever ending. */
   #releaseOrphans(open: ReadonlySet<string>): void {
     const { held } = this.#placement;
     const orphans = [...held.displaced.values()].flatMap((leases) => [...leases]).filter(({ job }) => !open.has(job));

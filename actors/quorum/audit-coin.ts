@@ -3,7 +3,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 /** The share of results accepted by reputation that a trusted device checks. */
 export const AUDIT_SHARE = 0.02;
 
-const BLOCK = 64;
+const SHA256_BLOCK_BYTES = 64;
 const encoder = new TextEncoder();
 
 /**
@@ -13,8 +13,8 @@ const encoder = new TextEncoder();
  * It is HMAC-SHA-256 (RFC 2104) over job and shard, with the two pads computed once.
  */
 export function auditCoin(secret: Uint8Array, share: number): (job: string, index: number) => boolean {
-  const key = new Uint8Array(BLOCK);
-  key.set(secret.length > BLOCK ? sha256(secret) : secret);
+  const key = new Uint8Array(SHA256_BLOCK_BYTES);
+  key.set(secret.length > SHA256_BLOCK_BYTES ? sha256(secret) : secret);
   const inner = key.map((byte) => byte ^ 0x36);
   const outer = key.map((byte) => byte ^ 0x5c);
   return (job, index) => {

@@ -18,9 +18,9 @@ export interface Comparing {
 }
 
 /** The number of leases of accepted shards that are remembered, to distinguish a late vote from a forged one. */
-const REMEMBERED = 20_000;
+const MAX_SETTLED_LEASES = 20_000;
 
-/** Votes and leases of a job's shards, as far as the QuorumActor has to remember them. */
+/** The QuorumActor's leases and ballots. A ballot has the votes on one open shard, which is a shard that still takes votes. */
 export class Ballots {
   readonly leases: ReadonlyMap<string, KnownLease>;
   /** Signatures of the votes that count, by fence. */
@@ -162,7 +162,7 @@ export class Ballots {
     for (const fence of this.#fences.get(index) ?? []) this.#settled.add(fence);
     this.#fences.delete(index);
     for (const fence of this.#settled) {
-      if (this.#settled.size <= REMEMBERED) break;
+      if (this.#settled.size <= MAX_SETTLED_LEASES) break;
       this.#settled.delete(fence);
       this.#leases.delete(fence);
       this.cast.delete(fence);

@@ -2,7 +2,7 @@ import { SHARD_STATES, type ShardState } from '#contract/jobs/job-states.ts';
 import { grown } from '#runtime/grown-bytes.ts';
 import type { ShardRow } from '#store/rows.ts';
 
-/** An open shard that was leased. Other open shards need no state. */
+/** A shard that still takes votes (is open), and was leased. Other open shards need no state. */
 export type OpenShard = Pick<ShardRow, 'id' | 'index' | 'coreOnly'>;
 
 const CLOSED: ReadonlySet<ShardState> = new Set(['provisional', 'sealed', 'failed']);
@@ -28,7 +28,7 @@ export class OpenShards {
     if (count !== this.#open.length) this.#open = new Uint8Array(count).fill(1);
   }
 
-  /** An open job has got further shards. */
+  /** The job's client has appended shards. */
   grow(count: number): void {
     this.#open = grown(this.#open, count, 1);
   }

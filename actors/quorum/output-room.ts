@@ -4,7 +4,7 @@ import type { Services } from '#actors/services.ts';
 import { MIB } from '#contract/primitives.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
 
-const MAX_REMEMBERED = 10_000;
+const MAX_TRACKED_JOBS = 10_000;
 
 /** Reports the outputs of a job that do not fit the object store. They wait on their agents, which repeat the offer every minute. */
 export class OutputRoom {
@@ -17,17 +17,17 @@ export class OutputRoom {
     this.#services = services;
   }
 
-  /** For an output that no deletion could make room for. */
+  /** Fails an attempt with an output that no deletion could make room for. */
   refuse({ job, index, fence, output, from }: OutputOffer): void {
     const reason = `its output of ${Math.ceil(output.size / MIB)} MiB exceeds the coordinator's whole disk: write less, or enlarge that disk`;
     this.#owner.attempt({ job, index, fence, event: 'failed', reason });
     from.voteSettled({ fence, outcome: 'refused', reason });
   }
 
-  /** `now` is monotonic, in ms. */
+  /** Reports that an output has to wait for room. `now` is monotonic, in ms. */
   lacking({ job, index, fence, output }: OutputOffer, now: number): void {
     const { log, unstoredOutputs } = this.#services;
-    if (unstoredOutputs !== undefined) evictOldest(unstoredOutputs.set(job, { bytes: output.size, at: now }), MAX_REMEMBERED);
+    if (unstoredOutputs !== undefined) evictOldest(unstoredOutputs.set(job, { bytes: output.size, at: now }), MAX_TRACKED_JOBS);
     this.#owner.outputWaits(fence);
     if (this.#hasWarned) return;
     this.#hasWarned = true;

@@ -91,7 +91,7 @@ export const quorumActor = defineActor({
       });
     }
 
-    /** Calls `judge` once the claims of these shards are known. After a restart, those of an open job are read as its votes arrive. */
+    /** Calls `judge` once the input digests that these votes sign are known. After a restart, those of appended shards are read first. */
     function withClaims(votes: readonly { readonly shard: number }[], judge: () => void): void {
       const indexes = votes.map(({ shard }) => shard);
       if (!claims.lacks(indexes)) return judge();
@@ -128,7 +128,7 @@ export const quorumActor = defineActor({
       failed(index) {
         ballots.close(index);
         ballots.forget(index);
-        // The shard's window can no longer become complete.
+        // The shard's subtree of the job's Merkle tree can no longer become complete.
         leaves.takenBack(index);
       },
       inputs(inputs) {

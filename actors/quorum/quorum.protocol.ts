@@ -46,7 +46,7 @@ export const QuorumProtocol = protocol('quorum', {
   /** Attempts that may vote from now on. Sent before their commands. */
   leased: tell<Pick<AttemptRow, 'fence' | 'shardId' | 'index' | 'device' | 'machineClass'>[]>(),
   inputs: tell<JobInputs>(),
-  /** An open job has these further shards, each with the input digest that its votes sign. Sent before their leases. */
+  /** The job's client has appended these shards, each with the input digest that its votes sign. Sent before their leases. */
   appended: tell<{ readonly first: number; readonly digests: readonly string[] }>(),
   vote: tell<IncomingVote>(),
   votes: tell<IncomingVotes>(),

@@ -27,7 +27,7 @@ export interface BallotVote {
   readonly output: ObjectRef;
   /** The machine's class, for a job that compares only votes of one class. */
   readonly machineClass?: string;
-  /** The sandbox in which a program ran. A program can behave differently in the two, so their votes never count against each other. */
+  /** The sandbox in which a program ran. A program can behave differently in another, so such votes never count against each other. */
   readonly sandbox?: SandboxVersion | undefined;
   /** The output as the comparator reads it. Absent for a job without a comparator. */
   readonly compared?: ComparedVote;

@@ -8,16 +8,16 @@ export interface Machines {
   platform(device: string): string;
   /** All devices of a platform that may run the module. */
   ofPlatform(platform: string): readonly string[];
-  /** Whether peers or a trusted device have confirmed a result of this device. */
+  /** Whether other voters or a trusted device have confirmed a result of this device. */
   wasConfirmed(device: string): boolean;
   /** False for devices whose votes do not count any more. */
   counts(device: string): boolean;
 }
 
-const NOBODY: readonly ReputationUpdate[] = [];
+const NO_UPDATES: readonly ReputationUpdate[] = [];
 
 /**
- * The reputation updates from an accepted shard. Peers that agree gain a little, and those that differ get a strike. If a trusted device
+ * The reputation updates from an accepted shard. Voters that agree gain a little, and those that differ get a strike. If a trusted device
  * has voted, devices that share a wrong result are quarantined, because honest errors do not coincide.
  *
  * If exactly the devices of one platform share the wrong result, its driver or compiler may be at fault, and the whole platform is
@@ -25,7 +25,7 @@ const NOBODY: readonly ReputationUpdate[] = [];
  */
 export function reputationUpdatesOf(ballot: ShardBallot, verdict: BallotVerdict, machines: Machines): readonly ReputationUpdate[] {
   const { leading } = verdict;
-  if (verdict.decision !== 'accept' || leading === null) return NOBODY;
+  if (verdict.decision !== 'accept' || leading === null) return NO_UPDATES;
   // A vote from another machine class or sandbox than the deciding one is not comparable.
   const isAlike = ({ machineClass, sandbox, group }: BallotVote): boolean =>
     ballot.votes.some(
@@ -36,8 +36,8 @@ export function reputationUpdatesOf(ballot: ShardBallot, verdict: BallotVerdict,
         (vote.sandbox === sandbox || vote.group === group),
     );
   const others = ballot.votes.filter((vote) => !vote.core && machines.counts(vote.device) && isAlike(vote));
-  if (verdict.by === 'core') return others.length === 0 ? NOBODY : truth(ballot, leading, others, machines);
-  if (ballot.learned || others.length < 2) return NOBODY;
+  if (verdict.by === 'core') return others.length === 0 ? NO_UPDATES : updatesAfterTrustedVote(ballot, leading, others, machines);
+  if (ballot.learned || others.length < 2) return NO_UPDATES;
   return others.map((vote) =>
     vote.group === leading.group
       ? { device: vote.device, kind: 'agreed' }
@@ -45,7 +45,12 @@ export function reputationUpdatesOf(ballot: ShardBallot, verdict: BallotVerdict,
   );
 }
 
-function truth(ballot: ShardBallot, { group }: Leading, others: readonly BallotVote[], machines: Machines): readonly ReputationUpdate[] {
+function updatesAfterTrustedVote(
+  ballot: ShardBallot,
+  { group }: Leading,
+  others: readonly BallotVote[],
+  machines: Machines,
+): readonly ReputationUpdate[] {
   const reputationUpdates: ReputationUpdate[] = [];
   for (const vote of others) {
     if (vote.group === group) reputationUpdates.push({ device: vote.device, kind: 'audited' });

@@ -10,7 +10,7 @@ import { countedVotes, isContested, review, votesByShard } from './review.ts';
 import type { TrustRegistry } from './trust-registry.ts';
 import { reasonOf } from './unreachable.ts';
 
-/** The number of changes that a review submits at once, below the ledger's capacity. */
+/** The number of changes that a review submits at once, below the capacity of the group commit. */
 const REVIEW_BATCH = 2_000;
 
 /** Judges accepted results again with their voters' current reputation, and withdraws those that are no longer confirmed. */

@@ -19,7 +19,7 @@ export interface JobInputs {
 /** What a vote on each shard must sign: the module and the input digest. */
 export class ShardClaims {
   inputs: JobInputs;
-  /** For an open job: the input digests of the shards that may still get votes. */
+  /** For a job whose client appends shards: the input digests of the shards that may still get votes. */
   readonly appended = new Map<number, string>();
   readonly #rules: ClaimRules;
 

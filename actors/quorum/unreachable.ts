@@ -5,7 +5,7 @@ import { MAX_EXECUTIONS, type ShardBallot } from './quorum.state.ts';
 import type { AppTrust } from './trust-registry.ts';
 
 /** The search for the number of further devices stops here. */
-const MANY = 50;
+const MAX_FURTHER_DEVICES = 50;
 
 /** As `whyUnreachable`, for a shard's votes and their devices' current reputation. */
 export function reasonOf({ votes }: ShardBallot, fleet: Pick<AppTrust, 'credibility' | 'votersText'>, maxError: number): string {
@@ -26,14 +26,14 @@ export function whyUnreachable(opinions: readonly WeightedVote[], maxError: numb
       : `the best belief is ${shown(best.belief)}, by ${opinions.filter((o) => o.group === best.group).length} of ${opinions.length} votes`;
   const asked = `target unreachable: ${reached}; the job asks for ${shown(1 - maxError)}`;
   if (opinions.length >= MAX_EXECUTIONS) return `${asked}. ${MAX_EXECUTIONS} executions found no consensus: a trusted device would decide`;
-  const more = newVoicesFor(opinions, best?.group ?? '', maxError);
+  const more = furtherVotersNeeded(opinions, best?.group ?? '', maxError);
   const others = more === null ? '' : `${more} more ${more === 1 ? 'device' : 'devices'} of other owners, or `;
   return `${asked}. ${others}a trusted device would reach it`;
 }
 
-function newVoicesFor(opinions: readonly WeightedVote[], group: string, maxError: number): number | null {
+function furtherVotersNeeded(opinions: readonly WeightedVote[], group: string, maxError: number): number | null {
   const all = [...opinions];
-  for (let more = 1; more <= MANY; more++) {
+  for (let more = 1; more <= MAX_FURTHER_DEVICES; more++) {
     all.push({ group, principal: `one more, number ${more}`, p: PRIOR_A });
     const best = mostBelieved(all);
     if (best !== null && best.group === group && best.belief >= 1 - maxError) return more;

@@ -56,7 +56,7 @@ export function refusalByHash(message: VoteMessage, stored: ObjectRef | null): s
 export type Verify = (signature: string, message: Uint8Array, publicKey: string) => boolean;
 
 /** The number of cached batch signatures. An agent has few batches in flight. */
-const REMEMBERED = 1_024;
+const MAX_CACHED_SIGNATURES = 1_024;
 
 /** Caches valid signatures, so that the votes of one batch cost one check. */
 export function rememberingVerify(check: Verify = verify): Verify {
@@ -66,7 +66,7 @@ export function rememberingVerify(check: Verify = verify): Verify {
     if (good.has(name)) return true;
     if (!check(signature, message, publicKey)) return false;
     good.add(name);
-    evictOldest(good, REMEMBERED);
+    evictOldest(good, MAX_CACHED_SIGNATURES);
     return true;
   };
 }

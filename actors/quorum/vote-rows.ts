@@ -53,6 +53,7 @@ export function outcomeOf({
 export function reportOf({ message: { job, shard: index, fence, report }, device }: IncomingVote): NewAttemptReport | undefined {
   if (report === undefined) return undefined;
   const { stdoutIsOutput, logs, ...rest } = report;
+  // An empty chunk tells readers of the log that stdout is the vote's output.
   const stdout = stdoutIsOutput === true ? [{ stream: 'stdout' as const, offset: 0, bytes: new Uint8Array() }] : [];
   return { job, index, attempt: fence.seq, device, logs: [...stdout, ...logs], ...rest };
 }

@@ -3,8 +3,8 @@ import type { Store } from '#store/store.ts';
 
 const DAY_MS = 86_400_000;
 /** The number of jobs deleted per transaction, and of deleted jobs' shards per further transaction. */
-const JOBS = 200;
-const SHARDS = 1_000;
+const JOBS_PER_TRANSACTION = 200;
+const SHARDS_PER_TRANSACTION = 1_000;
 
 export interface DeletionOptions {
   readonly store: Pick<Store, 'deleteJobs' | 'finishedJobs' | 'clearDeleted' | 'pruneInferenceRecords' | 'pruneEnvironments'>;
@@ -31,7 +31,7 @@ const NOTHING: DeletedCounts = { jobs: 0, environments: 0, answers: 0, usage: 0,
 /** Deletes what finished before the retention period, and the remains of jobs that were deleted since the last sweep. */
 export async function deleteOldJobs({ store, at, agedAt = at, keepMs, deleted, shouldContinue }: DeletionOptions): Promise<DeletedCounts> {
   const jobs = keepMs === undefined ? 0 : await deleteFinishedBefore({ store, at, deleted, shouldContinue }, agedAt - keepMs);
-  while (await shouldContinue()) if (!(await store.clearDeleted(SHARDS))) break;
+  while (await shouldContinue()) if (!(await store.clearDeleted(SHARDS_PER_TRANSACTION))) break;
   if (keepMs === undefined || !(await shouldContinue())) return { ...NOTHING, jobs };
   const environments = await store.pruneEnvironments(agedAt - keepMs, false);
   return { jobs, environments, ...(await store.pruneInferenceRecords(oldest(agedAt, keepMs), false)) };
@@ -40,10 +40,10 @@ export async function deleteOldJobs({ store, at, agedAt = at, keepMs, deleted, s
 async function deleteFinishedBefore({ store, at, deleted, shouldContinue }: DeletionOptions, finishedBefore: number): Promise<number> {
   let jobs = 0;
   while (await shouldContinue()) {
-    const gone = await store.deleteJobs({ finishedBefore, limit: JOBS }, at);
+    const gone = await store.deleteJobs({ finishedBefore, limit: JOBS_PER_TRANSACTION }, at);
     jobs += gone.length;
     if (gone.length > 0) deleted?.(gone);
-    if (gone.length < JOBS) break;
+    if (gone.length < JOBS_PER_TRANSACTION) break;
   }
   return jobs;
 }

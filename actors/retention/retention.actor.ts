@@ -39,7 +39,7 @@ export const CHECK_INTERVAL_MS = 60_000;
 const CLOCK_SAMPLE_MS = 5_000;
 export const EVERY_MS = 6 * 3_600_000;
 /** The delay after a failed sweep. */
-const AGAIN_MS = 600_000;
+const RETRY_MS = 600_000;
 /** The sweeping coordinator renews its claim before every batch; one that is silent for this long is considered dead. */
 const HOLD_MS = 600_000;
 const KEEP_EVENTS_MS = 365 * 86_400_000;
@@ -65,7 +65,7 @@ export const retentionActor = defineActor({
           const at = context.clock.wall();
           return store.takeSweep(holder, { at, until: at + HOLD_MS, early });
         };
-        return (await hold()) ? await held(hold) : null;
+        return (await hold()) ? await sweepWhileHolding(hold) : null;
       } finally {
         busy = false;
       }
@@ -76,8 +76,8 @@ export const retentionActor = defineActor({
       return previewSweep({ store, objects, at: context.clock.wall(), agedAt: clockWatch.retentionTime(), keepMs });
     }
 
-    async function held(shouldContinue: () => Promise<boolean>): Promise<SweepReport> {
-      let next = AGAIN_MS;
+    async function sweepWhileHolding(shouldContinue: () => Promise<boolean>): Promise<SweepReport> {
+      let next = RETRY_MS;
       const agedAt = clockWatch.retentionTime();
       try {
         const report = await sweep({

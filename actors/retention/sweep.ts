@@ -12,9 +12,9 @@ import { deleteOldJobs, previewOldJobs, type DeletionOptions } from './delete-ol
 export const UNWANTED_MS = 48 * 3_600_000;
 /** When the disk is short, an interrupted upload can be resumed only for this long. */
 const RESUMABLE_MS = 3_600_000;
-/** Finding them requires a scan of everything that refers to objects. */
+/** How many unused objects one query finds. Each query scans everything that refers to objects. */
 const FOUND_AT_ONCE = 100_000;
-/** Each portion repeats that scan, and a request for one of its objects waits until all of its bytes are deleted. */
+/** How many objects are deleted together. Each batch repeats that scan, and blocks requests for its objects until it is done. */
 const SWEPT_AT_ONCE = 2_000;
 const ADOPTED_AT_ONCE = 1_000;
 const DELETES_AT_ONCE = 16;

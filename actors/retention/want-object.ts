@@ -4,7 +4,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import type { Store } from '#store/store.ts';
 
-interface Places {
+interface ObjectStores {
   readonly store: Pick<Store, 'recordObjects'>;
   readonly objects: Objects;
 }
@@ -13,20 +13,20 @@ interface Places {
  * The stored object with this name, or null. The sweep then spares it for two days, within which the caller must store a durable reference
  * to it. The row is written before the store is checked: see `store/objects.ts`.
  */
-export async function wantObject({ store, objects }: Places, ref: ObjectRef, at: number): Promise<ObjectRef | null> {
+export async function wantObject({ store, objects }: ObjectStores, ref: ObjectRef, at: number): Promise<ObjectRef | null> {
   await store.recordObjects([ref], at);
   return objects.head(ref.sha256);
 }
 
 /** Stores bytes and marks the object as in use. */
-export async function keepBytes({ store, objects }: Places, bytes: Uint8Array, at: number): Promise<ObjectRef> {
+export async function keepBytes({ store, objects }: ObjectStores, bytes: Uint8Array, at: number): Promise<ObjectRef> {
   const ref = { sha256: sha256Hex(bytes), size: bytes.length };
   await store.recordObjects([ref], at);
   return objects.put(bytes, ref);
 }
 
 /** As `keepBytes`, for a stream. `read` is called twice: to hash the bytes, and to store them. */
-export async function keepStream({ store, objects }: Places, read: () => AsyncIterable<Uint8Array>, at: number): Promise<ObjectRef> {
+export async function keepStream({ store, objects }: ObjectStores, read: () => AsyncIterable<Uint8Array>, at: number): Promise<ObjectRef> {
   const hash = createHash('sha256');
   let size = 0;
   for await (const chunk of read()) {

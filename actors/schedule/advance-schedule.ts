@@ -22,7 +22,7 @@ import { type Advancing, jobIdOf, trimRuns } from './schedule-runs.ts';
  * Each transition is one conditional write, so only one coordinator makes it. A new `reason` is sent as a notice.
  */
 
-/** A time that is further back is missed, and a run that has not started by then is reported. */
+/** A due time that is longer ago than this is missed, and a run that has not started by then is reported. */
 const LATE_MS = 300_000;
 
 /** Makes one transition. Returns the new row, or null if there was none to make or another coordinator has made it. */

@@ -16,11 +16,11 @@ export interface Advancing {
   /** The service must apply the admission checks of a client's submission. */
   readonly jobs: Pick<JobService, 'submit' | 'control' | 'remove'>;
   readonly now: number;
-  /** As in `Services`. Runs that a jump of the clock has started do not replace earlier ones. */
+  /** The wall clock without its recent jumps, so that runs that a jump has started do not replace earlier ones. */
   readonly retentionTime?: (() => number) | undefined;
 }
 
-const PAGE = 200;
+const PAGE_JOBS = 200;
 /** The runs that one trim deletes at most, so that it does not delay other schedules. */
 const TRIM_BATCH = 50;
 const STEPS = Array.from({ length: MAX_JOBS }, (_, n) => n);
@@ -42,11 +42,11 @@ export async function latestRuns(
   // Runs from a clock that was ahead would stay the newest.
   let before: Pick<ListedJob, 'id' | 'submittedAt'> | undefined = { id: jobIdOf(row, 0, 0), submittedAt: until + MAX_SKEW_MS };
   while (runs.size <= count) {
-    const page = await store.listJobs({ tenant: row.tenant, schedule: row.name, limit: PAGE, before }, now);
+    const page = await store.listJobs({ tenant: row.tenant, schedule: row.name, limit: PAGE_JOBS, before }, now);
     const dueOf = (job: ListedJob): number => job.outline.schedule?.dueAt ?? 0;
     const own = page.filter((job) => STEPS.some((n) => rewinds.some((times) => jobIdOf(row, dueOf(job), n, times) === job.id)));
     for (const job of own) runs.set(dueOf(job), [...(runs.get(dueOf(job)) ?? []), job]);
-    if (own.length < PAGE) break;
+    if (own.length < PAGE_JOBS) break;
     before = page.at(-1);
   }
   return [...runs].sort(([a], [b]) => b - a).slice(0, count);

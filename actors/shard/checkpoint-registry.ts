@@ -9,11 +9,11 @@ import type { JobRow } from '#store/rows.ts';
 /** The lifetime of a checkpoint's upload URL. */
 const UPLOAD_TTL_SECONDS = 900;
 /** Checkpoints allowed beyond the job's interval, for the last one before a drain and for clock differences. */
-const SPARE = 3;
+const EXTRA_CHECKPOINTS = 3;
 /** Each suspension permits one more checkpoint, but no more often than this. */
 const SUSPENSIONS_APART_MS = 5_000;
 /** The maximum number of queued messages per attempt. A correct agent has one offer or one upload in flight. */
-const MAX_WAITING = 4;
+const MAX_WAITING_MESSAGES = 4;
 /** An attempt is ended after this many refused checkpoints, which counts as a failure of its device. */
 export const MAX_REFUSALS = 8;
 
@@ -48,7 +48,7 @@ export interface CheckpointRegistry {
   readonly refusals: number;
 }
 
-interface Placed extends ObjectRef {
+interface OfferedCheckpoint extends ObjectRef {
   /** No other row refers to the object. */
   readonly own: boolean;
   readonly steps: number;
@@ -59,24 +59,24 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
   const { limits, checkpoint: rule } = job.spec;
   const max = Math.min(maxCheckpointBytes(limits), SINGLE_UPLOAD_LIMIT);
   const area = JSON.stringify(['attempt', job.id, fenceText(fence)]);
-  /** Undefined if unknown: the attempt is older than this registry. */
+  /** The hash of the checkpoint from which the attempt resumed; null for none, and undefined if the attempt is older than this registry. */
   let from: string | null | undefined;
-  let open: Placed | null = null;
-  let kept: Placed | null = null;
-  let leaves = 0;
+  let open: OfferedCheckpoint | null = null;
+  let kept: OfferedCheckpoint | null = null;
+  let grantedUploads = 0;
   let suspendedAt = -Infinity;
   let waiting = 0;
   let refusals = 0;
   const serially = oneAtATime();
 
   /** Moves the attempt's upload into the store. False if there is none of this size. */
-  async function promote({ sha256, size }: Placed): Promise<boolean> {
+  async function promote({ sha256, size }: OfferedCheckpoint): Promise<boolean> {
     const staged = await objects.headStaged(area, sha256);
     if (staged !== null) await objects.promoteStaged(area, [sha256]);
     return staged?.size === size;
   }
 
-  async function drop(placed: Placed | null): Promise<void> {
+  async function drop(placed: OfferedCheckpoint | null): Promise<void> {
     if (placed?.own === true) await store.dropOwnObject(placed.sha256, () => objects.delete(placed.sha256));
   }
 
@@ -86,9 +86,9 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
     // A new session repeats the last offer.
     const isKnown = open?.sha256 === checkpoint.sha256 && open.size === checkpoint.size;
     if (!isKnown) {
-      const allowed = SPARE + (at - startedAt) / ((rule?.everySeconds ?? 1) * 1_000);
-      if (leaves >= allowed) return `${leaves} came before it; the job asks for one every ${rule?.everySeconds} s`;
-      leaves += 1;
+      const allowed = EXTRA_CHECKPOINTS + (at - startedAt) / ((rule?.everySeconds ?? 1) * 1_000);
+      if (grantedUploads >= allowed) return `${grantedUploads} came before it; the job asks for one every ${rule?.everySeconds} s`;
+      grantedUploads += 1;
       const before = open;
       const own = await store.recordOwnObject(checkpoint);
       if (!own) await store.recordObjects([checkpoint], at);
@@ -120,7 +120,7 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
     return null;
   }
 
-  async function noGood({ index, device }: CheckpointEvent, { checkpoint, reason }: CheckpointMessage) {
+  async function dropUnusable({ index, device }: CheckpointEvent, { checkpoint, reason }: CheckpointMessage) {
     if (from !== undefined && from !== checkpoint.sha256) return 'the attempt was not asked to resume from it';
     from = null;
     log.warn(
@@ -134,7 +134,7 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
   function handleEvent(event: CheckpointEvent, at: number): Promise<string | null> {
     const { message } = event;
     if (message.event === 'offered') return offered(event, message, at);
-    return message.event === 'stored' ? stored(event, message, at) : noGood(event, message);
+    return message.event === 'stored' ? stored(event, message, at) : dropUnusable(event, message);
   }
 
   return {
@@ -142,11 +142,11 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
     suspended(at) {
       if (at - suspendedAt >= SUSPENSIONS_APART_MS) {
         suspendedAt = at;
-        leaves = Math.max(0, leaves - 1);
+        grantedUploads = Math.max(0, grantedUploads - 1);
       }
     },
     async take(event, at) {
-      if (waiting >= MAX_WAITING) {
+      if (waiting >= MAX_WAITING_MESSAGES) {
         refusals += 1;
         return 'the agent sent too many checkpoint messages without waiting for the replies';
       }

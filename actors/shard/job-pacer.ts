@@ -17,7 +17,7 @@ import type { LiveAttempts } from './live-attempts.ts';
 import type { ShardProtocol } from './shard.protocol.ts';
 import { type LiveAttempt, progressMs, ranMs, shifted, suspendedMs } from './shard.state.ts';
 
-/** A review follows each event within the shorter time. Without events, reviews become rarer as the attempts get older. */
+/** The attempts are reviewed within `soonMs` of an event. Otherwise the interval grows with their age, from `minMs` to `maxMs`. */
 export const REVIEW = { soonMs: 500, minMs: 1_000, maxMs: 5 * MINUTE_MS };
 /** A shard keeps losing its progress if it has lost this much, this often. */
 const LOSING = { ms: 3_000, times: 2 };
@@ -31,12 +31,12 @@ export interface PacerArgs extends EndArgs {
 }
 
 interface Effects {
-  /** The attempt has had its time. Another one is leased, and this one may still vote. */
+  /** The attempt has exceeded its deadline. Another one is leased, and this one may still vote. */
   suspect(attempt: LiveAttempt): void;
   release(attempt: LiveAttempt, reason: string): void;
 }
 
-/** What has happened to an open shard. It is not stored, so a restarted job learns it again. */
+/** What has happened to an unfinished shard. It is not stored, so a restarted job learns it again. */
 interface ShardPast {
   /** The progress of its best checkpoint. */
   savedMs: number;
@@ -52,14 +52,14 @@ interface ShardPast {
 export class JobPacer {
   /** The agent enforces the time limit. This one covers an agent that sends heartbeats but never reports a result. */
   readonly deadlineMs: number;
-  /** See `JobView.adopted`. */
+  /** The groups (an attempt with its copies) that have gained the attempt of a reconnected device since the last review. */
   readonly enlarged = new Set<number>();
   readonly #context: Context<typeof ShardProtocol>;
   readonly #args: PacerArgs;
   readonly #attempts: LiveAttempts;
   readonly #effects: Effects;
   readonly #samples = new Map<string, number[]>();
-  /** The run times of the votes on open shards. */
+  /** The run times of the votes on unfinished shards. */
   readonly #votes = new Map<number, { readonly device: string; readonly ms: number }[]>();
   readonly #pasts = new Map<number, ShardPast>();
   #wasPaused = false;
@@ -93,7 +93,7 @@ export class JobPacer {
     past.savedMs = Math.max(past.savedMs, progressMs(attempt, this.#context.clock.now()));
   }
 
-  /** The wait counts neither towards the deadline nor as a sample, and a copy of the attempt would not help. */
+  /** The attempt's output waits for room in the store. That time counts neither towards its deadline nor as a sample, and needs no copy. */
   outputWaits(attempt: LiveAttempt): void {
     attempt.unstoredMs = ranMs(attempt.clock, this.#context.clock.now());
   }
@@ -107,7 +107,7 @@ export class JobPacer {
     ]);
   }
 
-  /** The attempt ends without a result or a failure. If it is only silent, it may still be `adopted`. */
+  /** The attempt ends without a result or a failure. If it is only silent, its device may still return with it (`adopted`). */
   interrupted(attempt: LiveAttempt): void {
     const now = this.#context.clock.now();
     const { index, fence } = attempt;
@@ -174,7 +174,9 @@ export class JobPacer {
     if (deadlineInMs < Infinity) this.#schedule(Math.min(intervalMs, Math.ceil(deadlineInMs)), false);
   }
 
-  /** A session is neither copied nor moved. If its lost machine returns, the attempt that its user has worked in last continues. */
+  /**
+   * An interactive session is neither copied nor moved. If its lost machine returns, the attempt that its user worked in last continues.
+   */
   #keepOne(): void {
     const attempts = this.#attempts.all().toSorted((a, b) => a.fence.seq - b.fence.seq);
     const leased = attempts.filter(({ state, stored }) => state === 'leased' && stored !== undefined);
@@ -199,7 +201,7 @@ export class JobPacer {
     this.#publish(plan, attempts, { validMs, waiting });
   }
 
-  /** A shard that has outlasted two machines needs clearly more, or it would start on each new machine of the same lifetime. */
+  /** The lifetime that a machine must have left. After two losses a shard needs a tenth more, or it would restart on equal machines. */
   #neededMs(typicalMs: number | null, attempts: readonly PlannedAttempt[]): number {
     const { job, openShards } = this.#args;
     if (job.spec.checkpoint !== undefined && !isVerified(job.spec)) return 0;

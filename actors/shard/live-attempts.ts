@@ -28,7 +28,7 @@ export class LiveAttempts {
     return this.#byShard.get(index) ?? [];
   }
 
-  /** The other members of its group. */
+  /** The other attempts of this attempt's group, which is an original with its copies. */
   copiesOf({ index, fence, stored }: LiveAttempt): LiveAttempt[] {
     return this.of(index).filter((other) => other.fence !== fence && stored !== undefined && other.stored?.group === stored.group);
   }

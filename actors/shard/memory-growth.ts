@@ -13,7 +13,7 @@ import type { AttemptEnd, EndArgs } from './end-committer.ts';
 import type { ShardProtocol } from './shard.protocol.ts';
 import type { EndState, LiveAttempt } from './shard.state.ts';
 
-/** A grown shard waits at least this long for a large machine that may only be restarting. */
+/** A shard whose memory limit was raised waits at least this long for a large machine that may only be restarting. */
 const ABSENCE_MS = 4 * 60_000;
 const CHECK_MS = 30_000;
 /** A higher limit does not change a heap size that the job sets. */
@@ -77,7 +77,7 @@ export function createMemoryGrowth(context: Context<typeof ShardProtocol>, args:
     }
   }
 
-  // Shards may have grown before a restart.
+  // Limits may have been raised before a restart.
   if (adaptsMemory(job.spec)) scheduleCheck();
 
   return {

@@ -37,7 +37,7 @@ export class ShardAttempts {
   readonly #args: AttemptsArgs;
   /** The fence numbers of the attempts whose release waits for a checkpoint. The session of a stopping agent may end meanwhile. */
   readonly #releasing = new Set<number>();
-  /** The expiries that wait for RETURN_MS, by fence number. */
+  /** By fence number: the timers that delay the expiry of an interactive session's attempt, in case its machine returns. */
   readonly #expiries = new Map<number, Timer>();
   readonly #growth: ReturnType<typeof createMemoryGrowth>;
   readonly #commitEnd: ReturnType<typeof createEndCommitter>;

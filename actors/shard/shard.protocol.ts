@@ -21,7 +21,7 @@ export const ShardProtocol = protocol('shard', {
   stopShard: tell<number>(),
   /** Stops and releases the shard's live attempts, and replies with their number. */
   restart: ask<number, number>(),
-  /** Asks the live attempts of a session for their result, and replies whether there are any. */
+  /** Asks the live attempts of an interactive session for their result, and replies whether there are any. */
   endSession: ask<void, boolean>(),
   /** The leased attempts. */
   running: ask<void, { index: number; device: string }[]>(),

@@ -16,8 +16,8 @@ import type { ReportedSuspension } from '#actors/services/scheduling/estimates.t
  *   suspect, expired ──its device returns──▶ leased    the attempt is adopted
  *   leased, suspect, expired ──vote──▶ voted       decided by the QuorumActor
  *
- * Every transition except `voted` is committed through the ledger, which also requests the replacement. The store ignores a transition of
- * an attempt that has already ended, so a repeated event is harmless. A leased attempt is running or suspended.
+ * Every transition except `voted` is committed through the group commit, which also requests the replacement. The store ignores a
+ * transition of an attempt that has already ended, so a repeated event is harmless. A leased attempt is running or suspended.
  */
 export interface LiveAttempt {
   readonly index: number;
@@ -27,7 +27,7 @@ export interface LiveAttempt {
   readonly sessionEpoch?: number | undefined;
   readonly hasUser: boolean;
   state: 'leased' | 'suspect';
-  /** Unknown for an adopted attempt until the store has answered. */
+  /** Missing until the store has answered, if a reconnected device reported the attempt. An attempt and its copies share a `group`. */
   stored?: { readonly shardId: number; readonly device: string; readonly group: number } | undefined;
   /** The progress of the checkpoint from which the attempt resumed, in ms. */
   savedMs: number;
@@ -47,7 +47,7 @@ export interface LiveAttempt {
 export interface AttemptClock {
   /** When the attempt started, resumed or was suspended. */
   readonly since: number;
-  /** The sums until then. */
+  /** The run time and the suspended time before `since`. */
   readonly ranMs: number;
   readonly suspendedMs: number;
   readonly suspension?: ReportedSuspension | undefined;

@@ -13,7 +13,7 @@ import type { KnownKeys } from './known-keys.ts';
 import { TenantProtocol, type Principal } from './tenant.protocol.ts';
 
 /** Limits the pending lookups, so that guessed keys cannot fill the memory. */
-const MAX_WAITING = 10_000;
+const MAX_WAITING_LOOKUPS = 10_000;
 /** The maximum number of keys in one query. */
 const KEYS_AT_ONCE = 1_000;
 
@@ -57,7 +57,7 @@ export const tenantActor = defineActor({
     function lookUp(hash: string, reply: Reply<Principal | null>): void {
       const replies = waiting.get(hash);
       if (replies !== undefined) return void replies.push(reply);
-      if (waiting.size >= MAX_WAITING)
+      if (waiting.size >= MAX_WAITING_LOOKUPS)
         return reply.reject(new GridError('BUSY', 'too many keys are being looked up', { fix: 'try again' }));
       waiting.set(hash, [reply]);
       if (!isPolling) poll();

@@ -39,7 +39,7 @@ function inputsOf(spec: JobSpec, index: number, outputs: readonly ObjectRef[]): 
   return ref === undefined ? [] : [ref];
 }
 
-/** The arguments, followed by the values of a grid or an array that reach the program in another way. */
+/** The arguments, followed by the values of a parameter grid or an array that reach the program in another way. */
 function signedArguments(spec: JobSpec, index: number): string[] {
   const args = argumentsOf(spec, index);
   const hasOtherValues = 'array' in spec.shards || ('grid' in spec.shards && settingsOf(spec) !== null);
@@ -51,7 +51,7 @@ function signedArguments(spec: JobSpec, index: number): string[] {
 export function inputDigest(spec: JobSpec, index: number, outputs: readonly ObjectRef[]): string {
   // The vote also signs the shard's index, so the hash of the table determines the row.
   const table = 'table' in spec.shards && !isMergeShard(spec, index) ? [spec.shards.table.object] : [];
-  // The times are no part of the settings, whose hash identifies the command for reputation and for `cache`.
+  // The file times are no part of the settings, whose hash identifies the command for reputation and for `cache`.
   const shared = [settingsOf(spec) ?? [], spec.fileTimes ?? [], spec.received?.times?.own ?? []].flat();
   const inputs = [...inputsOf(spec, index, outputs), ...table, ...shared].map(({ sha256 }) => sha256);
   return inputDigestOf({ args: signedArguments(spec, index), inputs, framed: isMergeShard(spec, index) }, sha256);
@@ -66,7 +66,7 @@ const MESSAGE_BYTES = 5 * 1024 ** 2;
 /** The size of the signed URL of an input that is not inline. */
 const ADDRESS_BYTES = 1_024;
 /** Inputs of a merge shard that are read and signed at once. */
-const PORTION = 500;
+const MERGE_INPUTS_AT_ONCE = 500;
 
 type Input = Pick<AttemptSpec, 'input' | 'inputList'>;
 
@@ -85,10 +85,10 @@ async function mergedInput(outputs: readonly ObjectRef[], tools: CommandTools, r
 }
 
 async function* bodiesOf(outputs: readonly ObjectRef[], { objects, smallOutputs }: CommandTools): AsyncGenerator<Body[]> {
-  for (let from = 0; from < outputs.length; from += PORTION) {
-    const small = await smallOutputs({ from, to: from + PORTION });
+  for (let from = 0; from < outputs.length; from += MERGE_INPUTS_AT_ONCE) {
+    const small = await smallOutputs({ from, to: from + MERGE_INPUTS_AT_ONCE });
     yield Promise.all(
-      outputs.slice(from, from + PORTION).map(async (ref) => {
+      outputs.slice(from, from + MERGE_INPUTS_AT_ONCE).map(async (ref) => {
         const bytes = small.get(ref.sha256);
         return bytes === undefined ? addressedBody(ref, objects) : { ...ref, bytes };
       }),
@@ -113,8 +113,8 @@ function mergedInputFor(lease: Lease, digest: string, outputs: readonly ObjectRe
 
 /** Signed URLs are reused for this long. They stay valid for days afterwards. */
 const SIGN_AGAIN_MS = 3_600_000;
-/** The shards of an open job may name any number of bundles. */
-const MAX_REMEMBERED = 1_024;
+/** The cache is bounded, because the shards that a client appends may name any number of bundles. */
+const MAX_CACHE_ENTRIES = 1_024;
 
 /** Returns the recent or pending value of this name, or else makes it. */
 export type Remembered<T> = (name: string, make: () => Promise<T>) => Promise<T>;
@@ -130,7 +130,7 @@ export function rememberSigned<T>(now: () => number, keepMs = SIGN_AGAIN_MS): Re
     if (known !== undefined && now() - known.at < keepMs) return known.made;
     const made = make();
     signed.set(name, { at: now(), made });
-    evictOldest(signed, MAX_REMEMBERED);
+    evictOldest(signed, MAX_CACHE_ENTRIES);
     // A failure must not stay in the cache.
     made.catch(() => signed.delete(name));
     return made;
@@ -220,7 +220,7 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
   };
 }
 
-/** Gives the command of an open job the input and the bundles of its shard. */
+/** Adds the input and the bundles of a shard that a client has appended to the shard's command. */
 export async function withAppended(command: AttemptSpec, shard: AppendedShard | undefined, tools: CommandTools): Promise<AttemptSpec> {
   const { process } = command;
   if (shard === undefined || process === undefined) throw new Error(`job ${command.job} has no input for shard ${command.shard}`);

@@ -28,7 +28,7 @@ function mayContinue(checkpoint: CheckpointRow, device: string, { job, trusted }
   return maxErrorOf(job.spec) === null ? quorumOf(job.spec) === 1 : trusted(checkpoint.device);
 }
 
-/** The newest saved files of a session: the files that its failed program left, or else its last checkpoint. */
+/** The newest saved files of an interactive session: the files that its failed program left, or else its last checkpoint. */
 export async function lastSavedFiles(store: CheckpointSource['store'], job: string): Promise<ObjectRef | undefined> {
   const [checkpoints, reports] = await Promise.all([store.checkpointsOf(job, 0), store.attemptReports(job, { from: 0, to: 1 })]);
   const [saved] = checkpoints.toSorted((a, b) => b.at - a.at);

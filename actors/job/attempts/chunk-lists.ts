@@ -8,7 +8,7 @@ import type { JobRow } from '#store/rows.ts';
 
 import { addressedBody, type CommandTools } from './attempt-spec.ts';
 
-/** Adds the chunk lists of the command's largest objects. Only what all shards need gets a grant, and so may come from peers. */
+/** Adds the chunk lists of the command's largest objects. Only those that all shards need get a signed grant to read from peers. */
 export async function withChunkLists(
   services: Services<'chunkListsOf'>,
   { id, tenant, spec }: JobRow,
@@ -16,7 +16,7 @@ export async function withChunkLists(
   tools: CommandTools,
 ): Promise<AttemptSpec> {
   const { shared, own } = objectsOfAttempt(command);
-  // A range of a pack has no list.
+  // A byte range of a larger object has no chunk list.
   const large = [...shared, ...own].filter(({ size, get }) => size > CHUNKED_ABOVE_BYTES && get?.headers['range'] === undefined);
   if (large.length === 0) return command;
 

@@ -2,13 +2,13 @@ import { ASK } from '#actors/ask-deadlines.ts';
 
 import type { JobParts } from '../job-parts.ts';
 
-const EVERY_MS = 1_000;
+const ASK_INTERVAL_MS = 1_000;
 /** The last report or the result of an attempt that has just ended may still be on its way. */
 const SETTLE_MS = 5_000;
-/** For the upload of the outputs. */
+/** The longest wait for the upload of the session's outputs. */
 const DELIVERY_MS = 30 * 60_000;
 
-/** Asks the agent of a session for its result until the job has ended. Calls `giveUp` if no agent has the session, or none delivers. */
+/** Asks the agent of an interactive session for its result until the job ends. Calls `giveUp` if no agent has it, or none delivers. */
 export function endSession({ context, args, job, shards }: JobParts, giveUp: () => void): void {
   const since = context.clock.now();
   let heldAt = since;
@@ -25,7 +25,7 @@ export function endSession({ context, args, job, shards }: JobParts, giveUp: () 
       const now = context.clock.now();
       if (!result.ok || result.value || job.shards.isComplete) heldAt = now;
       if (now - heldAt >= SETTLE_MS || now - since >= DELIVERY_MS) giveUp();
-      else context.after(EVERY_MS, ask);
+      else context.after(ASK_INTERVAL_MS, ask);
     });
   }
   ask();

@@ -21,7 +21,7 @@ export function inlineBody(bytes: Uint8Array): Body {
 
 /**
  * The input bytes of a table row. Agents send the headers of a signed request as they are, so even those of data format 1 can fetch a part
- * of a pack too.
+ * of a pack, an object that joins many small files.
  */
 export async function rowBody(spec: JobSpec, { data }: TableRow, address: Address): Promise<Body | null> {
   const pack = data && 'table' in spec.shards ? spec.shards.table.packs[data.pack] : undefined;

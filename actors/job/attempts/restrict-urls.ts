@@ -6,7 +6,7 @@ import { restrictTo } from '#runtime/objects/signed-url.ts';
 /** The attempts of a batch share most of their URLs and have one device, so each URL's last form is kept. */
 const last = new WeakMap<SignedRequest, { readonly reader: string; readonly request: SignedRequest }>();
 
-/** Restricts every download in the command. Commands share parts, so nothing is changed in place. */
+/** Ties every download URL in the command to this device and job. Commands share parts, so nothing is changed in place. */
 export function restrictUrls(command: AttemptSpec, device: string): AttemptSpec {
   const reader = readerOf(device, command.job);
 

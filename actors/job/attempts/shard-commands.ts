@@ -25,10 +25,10 @@ import { smallOutputs } from '../small-outputs.ts';
 import { TableRows } from './table-rows.ts';
 import { affectedSystems, countFiles } from '../legacy/linked-inputs.ts';
 
-/** A change of the tenant's cache time reaches the attempts of an open job after this time. */
-const TERMS_MS = 60_000;
+/** A change of the tenant's cache time reaches the attempts of a running job after this time. */
+const TERMS_CACHE_MS = 60_000;
 /** Attempts that start within this time share one read of the pools. */
-const RULES_MS = 1_000;
+const POOL_RULES_CACHE_MS = 1_000;
 
 export interface ShardCommandsArgs {
   readonly services: JobServices;
@@ -41,7 +41,7 @@ export interface ShardCommandsArgs {
 
 /** Makes the commands of one job's attempts, and knows what each of its shards works on. */
 export interface ShardCommands {
-  /** The shard of an open job needs `appended`. @throws GridError OBJECT_MISSING if the shard table is lost; AccessWithdrawn */
+  /** A shard that a client has appended needs `appended`. @throws GridError OBJECT_MISSING if the shard table is lost; AccessWithdrawn */
   commandOf(lease: Lease, appended?: AppendedShard): Promise<AttemptSpec>;
   /** Never rejects: an input that cannot be read is empty. */
   inputOf(index: number): Promise<ShardInput>;
@@ -65,7 +65,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     return found;
   }
   const grant = createAccessGranter(services, clock);
-  const terms = rememberSigned<DataTerms>(() => clock.now(), TERMS_MS);
+  const terms = rememberSigned<DataTerms>(() => clock.now(), TERMS_CACHE_MS);
   const toolsWith = (presignGet: Objects['presignGet'], isRevocable: boolean): CommandTools => ({
     objects: { ...objects, presignGet },
     isRevocable,
@@ -80,7 +80,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
   const presignGet: Objects['presignGet'] = (ref, ttlSeconds) => objects.presignGet(ref, ttlSeconds);
   const direct = toolsWith(presignGet, false);
   const revocable = toolsWith(objects.presignRevocable ?? presignGet, true);
-  const rules = rememberSigned<PoolRules>(() => clock.now(), RULES_MS);
+  const rules = rememberSigned<PoolRules>(() => clock.now(), POOL_RULES_CACHE_MS);
 
   /** Revocable URLs cost a request to the coordinator with S3, and a merge's list for each device. A grid without pools needs neither. */
   async function toolsFor(isMerge: boolean): Promise<CommandTools> {
@@ -90,6 +90,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
   }
 
   const counts = rememberSigned<number>(() => clock.now());
+  /** The operating systems on which an agent of version 0.1.0 would provide these inputs as symbolic links or read-only files. */
   async function systemsThatLink({ bundles, worker, file, fileSet }: ProcessSpec): Promise<string[]> {
     // The own files of a worker's shard are not in its working directory, and the grid's speech worker follows links.
     const linked = job().spec.workerGroup === undefined ? bundles.slice(0, worker?.sharedBundles).filter(({ readOnly }) => readOnly) : [];

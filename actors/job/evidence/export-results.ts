@@ -17,7 +17,7 @@ import type { JobRow } from '#store/rows.ts';
 import type { JobStoreMethods } from '../job.store.ts';
 import { ShardReports } from '../views/shard-reports.ts';
 
-const MAX_NAMED = 5;
+const MAX_NAMED_LEFTOVERS = 5;
 const CHECKED_AT_ONCE = 16;
 
 export interface Export extends BucketOptions, ExportOrder {
@@ -100,9 +100,9 @@ export function exportResults(
       }
     }
     const left = pruned === undefined ? (await firstUnchanged(writer, leftovers)).map(({ key }) => key.slice(prefix.length)) : [];
-    const more = left.length > MAX_NAMED ? ' and more' : '';
+    const more = left.length > MAX_NAMED_LEFTOVERS ? ' and more' : '';
     if (left.length > 0)
-      warnings.push(`${out} still holds files of earlier jobs: ${left.slice(0, MAX_NAMED).join(', ')}${more}. ${advice}`);
+      warnings.push(`${out} still holds files of earlier jobs: ${left.slice(0, MAX_NAMED_LEFTOVERS).join(', ')}${more}. ${advice}`);
     return { ...written, ...(pruned !== undefined && { pruned }), ...(warnings.length > 0 && { warnings }) };
   });
 }
@@ -110,7 +110,7 @@ export function exportResults(
 /** Enough leftovers for a warning. One that cannot be checked counts as present, because the job's own results are complete. */
 async function firstUnchanged(writer: PrefixWriter, rows: readonly BucketWrite[]): Promise<BucketWrite[]> {
   const found: BucketWrite[] = [];
-  for (let at = 0; at < rows.length && found.length <= MAX_NAMED; at += CHECKED_AT_ONCE) {
+  for (let at = 0; at < rows.length && found.length <= MAX_NAMED_LEFTOVERS; at += CHECKED_AT_ONCE) {
     const part = rows.slice(at, at + CHECKED_AT_ONCE);
     found.push(...(await writer.unchanged(part).catch((error: unknown) => (error instanceof BucketError ? part : Promise.reject(error)))));
   }

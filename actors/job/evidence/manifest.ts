@@ -26,10 +26,10 @@ import { signedSpecOf } from '../earlier-runs.ts';
 import { originOf } from './proving-votes.ts';
 import { inputDigest, isMergeShard, moduleOf } from '../attempts/attempt-spec.ts';
 
-/** Evidence of some shards of a job, or of all. Rows may come in any order. */
+/** The stored rows from which the receipts of some or all of a job's shards are made. Rows may come in any order. */
 export interface Evidence {
   readonly job: JobRow;
-  /** The outputs of the map shards in order. Needed only with the merge shard. */
+  /** The outputs of all shards but the merge shard, in order. They are the merge shard's input, and are needed only for its leaf. */
   readonly mapOutputs: readonly ObjectRef[];
   readonly shards: readonly ShardRow[];
   readonly votes: readonly VoteRow[];
@@ -37,9 +37,9 @@ export interface Evidence {
   readonly publicKeys: ReadonlyMap<string, string>;
   /** The earlier keys of devices that have changed theirs, oldest first. */
   readonly formerKeys?: ReadonlyMap<string, readonly string[]>;
-  /** The result group of each vote, by the text of its fence. Only for a job with a comparator, where outputs differ in their bytes. */
+  /** For a job with a comparator, which may find different bytes equal: by each vote's fence, the hash that represents its result. */
   readonly groups?: ReadonlyMap<string, string>;
-  /** The input digest of each shard. Only for an open job, whose spec does not determine it. */
+  /** The input digest of each shard. Only for a job whose client appends shards, because its spec does not list their inputs. */
   readonly inputDigests?: ReadonlyMap<number, string>;
 }
 
@@ -48,7 +48,7 @@ export function resultOf({ fence, output }: Pick<VoteRow, 'fence' | 'output'>, g
   return groups?.get(fenceText(fence)) ?? output.sha256;
 }
 
-/** One leaf per shard that has a result, in shard order. A function of rows that never change after sealing, so leaves need not be stored. */
+/** The leaves of the job's Merkle tree: one per shard with a result, in order. They are not stored, because sealed rows never change. */
 export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
   const { job, mapOutputs, shards, votes, groups } = evidence;
   const counted = votes.filter(({ refusal }) => refusal === null);
@@ -62,7 +62,7 @@ export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
     const [first] = agreeing;
     const stored = evidence.inputDigests?.get(shard.index) ?? first?.signed?.inputDigest;
     const digest = stored ?? inputDigest(signedSpecOf(job.spec, first?.job ?? job.id), shard.index, mapOutputs);
-    const sealed = agreeing.map((v) => {
+    const leafVotes = agreeing.map((v) => {
       const publicKey = keyOf(evidence, v, digest);
       return {
         device: v.device,
@@ -75,12 +75,12 @@ export function leavesOf(evidence: Evidence): ReceiptLeaf[] {
         ...(v.machineClass === undefined ? {} : { machineClass: v.machineClass }),
       };
     });
-    const leaf = leafOf(shard.index, output, sealed, shard.decided);
+    const leaf = leafOf(shard.index, output, leafVotes, shard.decided);
     return first === undefined || first.job === job.id ? leaf : { ...leaf, ...originOf(job.id, first) };
   });
 }
 
-/** What the job's tree holds for each of these shards, in their order. `leaves` are those of the shards that have a result. */
+/** The Merkle leaf hash of each of these shards, in their order. A shard without an entry in `leaves` gets the hash of an empty leaf. */
 export function leafHashesOf(shards: readonly Pick<ShardRow, 'index'>[], leaves: readonly ReceiptLeaf[]): Uint8Array[] {
   const byShard = new Map(leaves.map((leaf) => [leaf.shard, leaf]));
   return shards.map(({ index }) => {
@@ -121,7 +121,9 @@ export function isMergeStale({ id, spec }: Pick<JobRow, 'id' | 'spec'>, leaf: Re
 export interface Sealed {
   /** Merkle root over the leaves of all shards. */
   readonly root: Uint8Array;
-  /** A fixed quorum decided all results, so the receipts omit how each was decided, as in the first receipt format. */
+  /**
+   * True if a fixed number of equal votes decided every result. The manifest then has version 1, whose receipts omit how each was decided.
+   */
   readonly plain: boolean;
 }
 
@@ -130,12 +132,12 @@ export interface Sealed {
  * to compare.
  */
 export function comparedOutputs(leaf: ReceiptLeaf, votes: readonly VoteRow[]): Record<string, string> | undefined {
-  const names = new Set(leaf.votes.flatMap(({ output }) => output?.sha256 ?? []));
-  if (names.size === 0) return undefined;
-  names.add(leaf.output.sha256);
+  const hashes = new Set(leaf.votes.flatMap(({ output }) => output?.sha256 ?? []));
+  if (hashes.size === 0) return undefined;
+  hashes.add(leaf.output.sha256);
   return Object.fromEntries(
     votes.flatMap(({ index, output, bytes, refusal }) =>
-      index === leaf.shard && refusal === null && bytes !== null && names.has(output.sha256)
+      index === leaf.shard && refusal === null && bytes !== null && hashes.has(output.sha256)
         ? [[output.sha256, Buffer.from(bytes).toString('base64')] as const]
         : [],
     ),

@@ -13,11 +13,11 @@ import { readEvidence } from './read-evidence.ts';
 import type { SealedLog } from './sealed-log.ts';
 
 /** The number of leaves in cached trees, at 64 bytes each. The most recently used tree is kept whatever its size. */
-const REMEMBERED = 1_000_000;
+const MAX_CACHED_LEAVES = 1_000_000;
 
 type Source = Pick<Services, 'store' | 'objects'>;
 
-interface Remembered {
+interface CachedProofs {
   readonly leaves: number;
   readonly tree: Promise<ProvingTree>;
   /** Null: the job is not in the log. */
@@ -32,7 +32,7 @@ export class Receipts {
   readonly #source: Source;
   readonly #log: Pick<SealedLog, 'entry'>;
   /** Keyed by the manifest's signature, the most recently used last. */
-  readonly #remembered = new Map<string, Remembered>();
+  readonly #remembered = new Map<string, CachedProofs>();
 
   constructor(source: Source, log: Pick<SealedLog, 'entry'>) {
     this.#source = source;
@@ -51,7 +51,7 @@ export class Receipts {
   async *of(job: JobRow, row: ManifestRow, index: number | null): AsyncGenerator<readonly Receipt[]> {
     if (index !== null && index >= shardCount(job.spec)) return;
     const manifest = Manifest.parse(JSON.parse(row.body));
-    const remembered = this.#recall(job, row);
+    const remembered = this.#proofsOf(job, row);
     const [tree, log] = await Promise.all([remembered.tree, remembered.log]);
     const only = index === null ? undefined : { from: index, to: index + 1 };
     for await (const evidence of readEvidence(this.#source, job, only)) {
@@ -66,29 +66,29 @@ export class Receipts {
     }
   }
 
-  #recall(job: JobRow, row: ManifestRow): Remembered {
+  #proofsOf(job: JobRow, row: ManifestRow): CachedProofs {
     const { signature } = row;
     const known = this.#remembered.get(signature);
-    const entry = known ?? { leaves: shardCount(job.spec), tree: this.#grow(job), log: this.#log.entry(row) };
+    const entry = known ?? { leaves: shardCount(job.spec), tree: this.#buildTree(job), log: this.#log.entry(row) };
     this.#remembered.delete(signature);
     this.#remembered.set(signature, entry);
     if (known === undefined) {
       // A failed read must not stay in the cache.
       for (const read of [entry.tree, entry.log]) read.catch(() => this.#remembered.delete(signature));
-      this.#forget();
+      this.#evict();
     }
     return entry;
   }
 
-  #forget(): void {
+  #evict(): void {
     let leaves = 0;
     for (const [signature, entry] of [...this.#remembered].reverse()) {
       leaves += entry.leaves;
-      if (leaves > REMEMBERED && leaves > entry.leaves) this.#remembered.delete(signature);
+      if (leaves > MAX_CACHED_LEAVES && leaves > entry.leaves) this.#remembered.delete(signature);
     }
   }
 
-  async #grow(job: JobRow): Promise<ProvingTree> {
+  async #buildTree(job: JobRow): Promise<ProvingTree> {
     const tree = new ProvingTree(shardCount(job.spec), sha256);
     for await (const evidence of readEvidence(this.#source, job)) {
       for (const hash of leafHashesOf(evidence.shards, leavesOf(evidence))) tree.push(hash);

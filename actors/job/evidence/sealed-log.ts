@@ -9,7 +9,7 @@ import { sha256 } from '#runtime/identity/digest.ts';
 import type { ManifestRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-/** How many windows are read at once. Hashing them blocks the thread for a few milliseconds. */
+/** How many windows (fixed-size runs of manifests) are read at once. Hashing them blocks the thread for a few milliseconds. */
 const WINDOWS_AT_ONCE = 4;
 
 interface SealedLogSource extends Pick<Services, 'key'> {
@@ -17,7 +17,7 @@ interface SealedLogSource extends Pick<Services, 'key'> {
 }
 
 /** The log of manifests at one size. */
-interface Grown {
+interface LogSnapshot {
   readonly size: number;
   /** Roots of its windows; the last one may not be full. */
   readonly windows: readonly Uint8Array[];
@@ -55,15 +55,15 @@ export class SealedLog {
    * @throws GridError CONFLICT if the log is smaller
    */
   async growth(from: number, at: number): Promise<LogGrowth> {
-    const grown = await this.#read(null);
-    if (from > grown.size) {
-      throw new GridError('CONFLICT', `the log has ${grown.size} manifests, not ${from}`, {
+    const snapshot = await this.#read(null);
+    if (from > snapshot.size) {
+      throw new GridError('CONFLICT', `the log has ${snapshot.size} manifests, not ${from}`, {
         path: 'from',
         fix: `either this is another grid, or its log was truncated: ${SHORTENED_LOG_FIX}`,
       });
     }
-    const log = this.#sign(grown, at);
-    return { from, log, proof: (await this.#consistency(from, grown)).map(toHex) };
+    const log = this.#sign(snapshot, at);
+    return { from, log, proof: (await this.#consistency(from, snapshot)).map(toHex) };
   }
 
   /**
@@ -72,20 +72,20 @@ export class SealedLog {
   async entry({ job, sealedAt }: Pick<ManifestRow, 'job' | 'sealedAt'>): Promise<LogProof | null> {
     const position = await this.#source.store.logPosition(job);
     if (position === null) return null;
-    const grown = await this.#read(position + 1);
+    const snapshot = await this.#read(position + 1);
     const window = Math.floor(position / this.#window);
-    const leaves = await this.#leaves(window, grown);
-    const proof = [...inclusionProof(leaves, position % this.#window, sha256), ...inclusionProof(grown.windows, window, sha256)];
-    return { position, log: this.#sign(grown, sealedAt), proof: proof.map(toHex) };
+    const leaves = await this.#leaves(window, snapshot);
+    const proof = [...inclusionProof(leaves, position % this.#window, sha256), ...inclusionProof(snapshot.windows, window, sha256)];
+    return { position, log: this.#sign(snapshot, sealedAt), proof: proof.map(toHex) };
   }
 
-  #sign({ size, windows }: Grown, at: number): SignedHead {
+  #sign({ size, windows }: LogSnapshot, at: number): SignedHead {
     if (size === 0) throw new GridError('NOT_FOUND', 'the transparency log is empty, because no job is done yet');
     return signHead({ size, root: merkleRoot(windows, sha256) }, { key: this.#source.key, at });
   }
 
   /** Reads the first `size` manifests, or all. */
-  async #read(size: number | null): Promise<Grown> {
+  async #read(size: number | null): Promise<LogSnapshot> {
     const full = this.#full;
     const atOnce = WINDOWS_AT_ONCE * this.#window;
     for (;;) {
@@ -103,17 +103,17 @@ export class SealedLog {
     }
   }
 
-  #leaves(window: number, { size }: Grown): Promise<readonly Uint8Array[]> {
+  #leaves(window: number, { size }: LogSnapshot): Promise<readonly Uint8Array[]> {
     const from = window * this.#window;
     return this.#source.store.manifestLog(from, Math.min(size, from + this.#window));
   }
 
-  async #consistency(from: number, grown: Grown): Promise<readonly Uint8Array[]> {
-    if (from === grown.size) return [];
+  async #consistency(from: number, snapshot: LogSnapshot): Promise<readonly Uint8Array[]> {
+    if (from === snapshot.size) return [];
     const window = Math.floor(from / this.#window);
     const inside = from % this.#window;
-    if (inside === 0) return consistencyProof(grown.windows, window, sha256);
-    const leaves = await this.#leaves(window, grown);
-    return [...consistencyProof(leaves, inside, sha256, window === 0), ...inclusionProof(grown.windows, window, sha256)];
+    if (inside === 0) return consistencyProof(snapshot.windows, window, sha256);
+    const leaves = await this.#leaves(window, snapshot);
+    return [...consistencyProof(leaves, inside, sha256, window === 0), ...inclusionProof(snapshot.windows, window, sha256)];
   }
 }

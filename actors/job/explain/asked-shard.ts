@@ -7,14 +7,14 @@ import type { Store } from '#store/store.ts';
 import type { JobOutline } from './job-outline.ts';
 
 /** The number of shards that are read to find a waiting one. */
-const WINDOW = 2_000;
+const SEARCHED_SHARDS = 2_000;
 
-/** A shard that had an attempt and needs another. Undefined if there is none near the first open shard. */
+/** A shard that had an attempt and needs another. Undefined if there is none near the first leased or voting shard. */
 export async function shardAwaitingRetry(store: Pick<Store, 'shardStates' | 'shardsOf'>, job: string): Promise<ShardRow | undefined> {
   const open = new Set([SHARD_STATES.indexOf('leased'), SHARD_STATES.indexOf('voting')]);
   const from = (await store.shardStates(job)).findIndex((code) => open.has(code));
   if (from < 0) return undefined;
-  const shards = await store.shardsOf(job, { from, to: from + WINDOW });
+  const shards = await store.shardsOf(job, { from, to: from + SEARCHED_SHARDS });
   return shards.find(({ state, wanted }) => wanted > 0 && open.has(SHARD_STATES.indexOf(state)));
 }
 

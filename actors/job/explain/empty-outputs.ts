@@ -13,8 +13,8 @@ import { TableRows } from '../attempts/table-rows.ts';
 
 /** Names the shards that succeeded without an output file, as a converter does that refuses its document and exits with 0. */
 
-const MAX_NAMED = 5;
-const PAGE = 10_000;
+const MAX_NAMED_SHARDS = 5;
+const PAGE_SHARDS = 10_000;
 const QUOTED = { lines: 2, length: 200 };
 
 /** The last lines of the latest attempt that wrote any, as a clause to append. Empty if there are none. */
@@ -29,28 +29,28 @@ export async function stderrClause(store: Pick<Store, 'readLogs'>, job: string, 
   return text === '' ? '' : `, stderr "${text.replaceAll(/[\p{Cc}\p{Cf}]/gu, ' ')}"`;
 }
 
-interface Places {
+interface Stores {
   readonly store: Pick<Store, 'shardsOf' | 'readLogs'>;
   readonly objects: Objects;
 }
 
 /** The coordinator checks this, so that it also covers reused results, the steps of a pipeline and agents of any version. */
-export async function emptyOutputWarning({ store, objects }: Places, { id, spec }: JobRow): Promise<string | null> {
+export async function emptyOutputWarning({ store, objects }: Stores, { id, spec }: JobRow): Promise<string | null> {
   if (spec.outputs === undefined || spec.open !== undefined) return null;
   if (isSession(spec) && spec.outputs.includes('.')) return null;
   const count = mapShardCount(spec);
   const empty: number[] = [];
-  for (let from = 0; from < count; from += PAGE) {
-    const shards = await store.shardsOf(id, { from, to: Math.min(count, from + PAGE) });
+  for (let from = 0; from < count; from += PAGE_SHARDS) {
+    const shards = await store.shardsOf(id, { from, to: Math.min(count, from + PAGE_SHARDS) });
     for (const { index, output } of shards) if (output !== null && isEmptyFileSet(output)) empty.push(index);
   }
   if (empty.length === 0) return null;
   const rows = 'table' in spec.shards ? new TableRows(objects, spec.shards.table) : null;
   const named: string[] = [];
-  for (const shard of empty.slice(0, MAX_NAMED)) {
+  for (const shard of empty.slice(0, MAX_NAMED_SHARDS)) {
     const input = shardInputOf(spec, shard, rows && (await rows.row(shard)));
     named.push(shardLabel({ shard, input }) + (await stderrClause(store, id, shard)));
   }
-  if (empty.length > MAX_NAMED) named.push(`all: corpgrid results ${shortId(id)} --table -`);
+  if (empty.length > MAX_NAMED_SHARDS) named.push(`all: corpgrid results ${shortId(id)} --table -`);
   return `in ${empty.length === 1 ? '1 shard' : `${empty.length} shards`} ${NO_MATCH}: ${named.join('; ')}`;
 }

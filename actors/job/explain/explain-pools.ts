@@ -13,7 +13,7 @@ export interface PoolFacts {
   readonly devices: readonly Device[];
 }
 
-const MAX_NAMED = 3;
+const MAX_NAMED_POOLS = 3;
 
 /** The text of the reason `pool`. It continues "N devices". */
 export function outsideText({ rules, scope, devices }: PoolFacts): string {
@@ -36,7 +36,7 @@ export function poolLack({ rules, scope, devices }: PoolFacts, reasons: Readonly
   const limiting = limitingPools(rules, scope);
   if (limiting === undefined && inside.length === enrolled.length) return null;
   const closed = limiting?.map((pool) => whyClosed(rules, pool, scope.tenant)) ?? [null];
-  if (!closed.includes(null)) return closed.slice(0, MAX_NAMED).join('; ');
+  if (!closed.includes(null)) return closed.slice(0, MAX_NAMED_POOLS).join('; ');
   const where = insideText(rules, scope);
   if (inside.length === 0) return `there is no device ${where}`;
   if (reasons.has('builder') && !inside.some(({ builder }) => builder)) return `there is no builder ${where}`;

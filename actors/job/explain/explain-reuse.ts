@@ -12,7 +12,7 @@ import { MAX_EARLIER_JOBS, unusableBecause } from '../reuse.ts';
 
 type Source = Pick<Services<'findJob' | 'finishedJobsOf' | 'listJobs'>, 'store' | 'objects'>;
 
-/** How many of its owner's jobs before this one are searched for one of its name. */
+/** How many of the submitter's earlier jobs are searched for one with the same name. */
 const SEARCHED_JOBS = 200;
 const MAX_NAMED_FILES = 3;
 

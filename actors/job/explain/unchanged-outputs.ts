@@ -16,16 +16,16 @@ import { smallOutputs } from '../small-outputs.ts';
 /** The job ends only after this check, which may read two listings for each shard. */
 const MAX_CHECKED_SHARDS = 1_000;
 
-interface Places {
+interface Stores {
   readonly store: VoteSource & Pick<Store, 'shardsOf'>;
   readonly objects: Objects;
 }
 
 /**
- * The warning for the first shard whose declared output may be stale because its files had equal times, or null. The coordinator checks
- * this, because results of agents up to data format 3 and reused results need it too.
+ * The warning for the first shard whose declared output may be stale because its files had equal modification times, or null. The
+ * coordinator checks this, because results of agents up to data format 3 and reused results need it too.
  */
-export async function unchangedOutputWarning({ store, objects }: Places, job: JobRow): Promise<string | null> {
+export async function unchangedOutputWarning({ store, objects }: Stores, job: JobRow): Promise<string | null> {
   const { spec } = job;
   const { shards, fileTimes, received } = spec;
   const isOwnReceived = received?.each !== undefined || 'inputs' in shards;

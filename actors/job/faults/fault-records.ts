@@ -19,7 +19,7 @@ import type { FailedAttempt } from '../job-events.ts';
 export type Doubt = FailedAttempt & DoubtedFailure;
 export type ShardOnDevice = Pick<FailedAttempt, 'index' | 'device'>;
 
-/** A job's doubted and overruled failures, and the records of its machines. */
+/** A job's failures that may be their machine's fault (doubted) or were found to be (overruled), and each machine's record. */
 export class FaultRecords {
   readonly machines = new Map<string, MachineRecord>();
   /** By fence number. */
@@ -36,7 +36,7 @@ export class FaultRecords {
     for (const attempt of failures) {
       const doubt = this.add(attempt);
       const isCurrent = attempt.at > (lastResults.get(attempt.device) ?? -Infinity);
-      // The tolerated failures before it are not among the evidence.
+      // The stored evidence omits the tolerated failures that came before this one, so they are added here.
       const replay = (machine: MachineRecord): MachineRecord =>
         afterFailure({ ...machine, failures: Math.max(machine.failures, machine.tolerated) }, doubt.lacksProgram, attempt.at);
       if (isCurrent) this.update(attempt.device, replay);

@@ -24,7 +24,7 @@ import { type Doubt, FaultRecords, type ShardOnDevice } from './fault-records.ts
 import { overruledWarnings, UNCHECKED, waitingWarning } from './fault-warnings.ts';
 
 const REVIEW_MS = 2_000;
-/** After a restart, every enrolled machine counts as a witness for this long, because agents reconnect one by one. */
+/** A witness is another machine that can repeat a failed shard. After a restart, all enrolled ones count while they reconnect. */
 const RECONNECT_MS = 20_000;
 /** A job that has waited this long for a witness gets a warning. */
 const WARN_MS = 4_000;
@@ -35,7 +35,7 @@ interface Surroundings {
   readonly running: readonly ShardOnDevice[];
 }
 
-/** Reviews a job's doubted failures with `planFaults`, commits the rulings, and tells placement which machines to avoid. */
+/** Rules on doubted failures, which may be their machine's fault, with `planFaults`. Tells placement which machines to avoid. */
 export class FaultReview {
   readonly #parts: JobParts;
   readonly #records: FaultRecords;
@@ -121,7 +121,7 @@ export class FaultReview {
       return started.has(index) ? 'running' : 'offered';
     };
     for (const device of able) this.#records.update(device, (machine) => machine);
-    // A wait outlasts the failures that it has upheld, so that the next ones do not wait again.
+    // The wait for a witness continues after it has timed out, so that the next failures do not wait again.
     const since = this.#stall !== undefined && now - this.#stall.last < WITNESS_WAIT_MS ? this.#stall.since : now;
     const shards = Array.from(this.#records.byShard(), ([index, failures]) => ({ index, state: stateOf(index), failures }));
     const plan = planFaults({

@@ -1,4 +1,4 @@
-/** The warnings of a job about doubted and overruled failures. */
+/** The warnings of a job about failures that may be a machine's fault, or that were overruled because they are. */
 
 const MAX_NAMED_DEVICES = 10;
 const MAX_NAMED_RANGES = 100;

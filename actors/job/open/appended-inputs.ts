@@ -29,7 +29,7 @@ function bytesOf({ bytes, bundles }: AppendedShard): number {
   return (bytes?.length ?? 0) + ENTRY_BYTES * (1 + bundles.length);
 }
 
-/** The inputs of an open job's shards. New ones stay in memory until their first lease, which then needs no query. */
+/** The inputs of the shards that a client has appended. New ones stay in memory until their first lease, which then needs no query. */
 export class AppendedInputs {
   readonly #store: Pick<AppendMethods, 'appendedShards'>;
   readonly #job: string;

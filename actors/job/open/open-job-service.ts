@@ -32,7 +32,7 @@ const MAX_PARALLEL_READS = 16;
 
 type Source = Pick<Services, 'store' | 'objects'>;
 
-/** Passes the requests of an open job's client to the job's actor. Once the job has ended, the store answers them. */
+/** Passes a client's requests to the actor of an open job, which gets its shards while it runs. After its end, the store answers them. */
 export function createOpenJobService(services: Services, jobs: JobRoutes, clock: Clock): OpenJobService {
   const { store } = services;
 

@@ -19,7 +19,7 @@ interface Waiter extends Pick<FinishedQuery, 'delivered' | 'takesOutcomes'> {
 }
 
 /**
- * The JobActor's side of an open job's client.
+ * Handles the client's requests in the JobActor of an open job, which is a job that gets its shards while it runs.
  *
  *   open ──append──▶ open
  *   open ──close──▶ closed, and from then on like a job with a fixed number of shards
@@ -115,7 +115,7 @@ export class OpenJob {
     for (const waiter of this.#waiters) this.#offer(waiter, false, committed);
   }
 
-  /** A client that waits for each result before it appends the next shard saves a commit. */
+  /** Stores and leases a single shard in one commit if no other is unfinished. Returns false if the caller must append it as usual. */
   async #addLeased([shard, ...others]: readonly AppendedShard[]): Promise<boolean> {
     const { placement, job, epoch } = this.#parts.args;
     if (shard === undefined || others.length > 0 || this.#counts().unfinished > 0) return false;

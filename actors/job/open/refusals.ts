@@ -4,7 +4,9 @@ import type { JobRow } from '#store/rows.ts';
 
 import { isFinal } from '../job.state.ts';
 
-/** Checks that this is an open job of the tenant. A `tenant` of null matches any. @throws GridError NOT_FOUND, CONFLICT */
+/**
+ * Checks that the job takes appended shards (is open), and belongs to `tenant` unless that is null. @throws GridError NOT_FOUND, CONFLICT
+ */
 export function requireOpenJob(id: string, job: JobRow | null, tenant: string | null): JobRow {
   if (job === null || (tenant !== null && job.tenant !== tenant)) {
     throw new GridError('NOT_FOUND', `no job ${id}`, { fix: '`corpgrid jobs` lists them' });
@@ -28,7 +30,9 @@ export function closedRefusal({ id, spec, state, reason }: JobRow): GridError | 
   return new GridError('CONFLICT', `job ${id} is ${condition}`, { fix: 'submit another open job for further shards' });
 }
 
-/** Checks the count of a close. The client of a job with `open.calls` cannot know it. @throws GridError BAD_REQUEST, CONFLICT */
+/**
+ * Checks the shard count given at a close. The client of a job with `open.calls` cannot know it. @throws GridError BAD_REQUEST, CONFLICT
+ */
 export function checkCount({ id, spec }: JobRow, stated: number | undefined, shards: number): void {
   if (stated === shards || (stated === undefined && spec.open?.calls !== undefined)) return;
   if (stated === undefined)

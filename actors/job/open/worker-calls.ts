@@ -14,7 +14,7 @@ import type { OpenJob } from './open-job.ts';
 import { checkAuthor, closedRefusal } from './refusals.ts';
 
 /** A call, or its end, is kept this long for the next request of its client. */
-const KEPT_MS = 60_000;
+const KEEP_CALL_MS = 60_000;
 /** After a machine has run a lease as an ordinary shard, no lease is requested for this long. */
 const WITHOUT_LEASES_MS = 30_000;
 
@@ -33,7 +33,7 @@ interface Attempt {
   isOpen: boolean;
   /** The attempt is being stopped, so a further call would get that failure. */
   isStopped?: true;
-  /** The call that it has not answered, and the number of its latest call. */
+  /** The call that the attempt has not answered, and the number of its latest call. */
   call: Call | null;
   number: number;
   /** The run time of the calls that the attempt has answered. */
@@ -284,7 +284,7 @@ export class WorkerCalls {
     request?.resolve({ shards: job.shards.states.length, ...(end && { end }) });
     call.request = null;
     call.timer?.cancel();
-    if (end === undefined) call.timer = context.after(KEPT_MS, () => this.#forget(call));
+    if (end === undefined) call.timer = context.after(KEEP_CALL_MS, () => this.#forget(call));
     else this.#calls.delete(call.id);
   }
 

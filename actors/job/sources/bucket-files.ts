@@ -23,7 +23,7 @@ import { groupBySize } from './source-shards.ts';
 
 /** Copies the objects that a job names in buckets into the store. An object that is there with the same ETag is not read again. */
 
-/** Smaller objects are joined into packs. */
+/** Smaller objects are joined into packs, each of which is one object in the store. */
 const SMALL_BYTES = MIB;
 const PACK_BYTES = 16 * MIB;
 /** An object counts as at least this size in a pack, which bounds the requests that a restart repeats. */

@@ -5,7 +5,7 @@ import { nullIfNotFound } from '#runtime/errors.ts';
 import type { JobService } from '../jobs.protocol.ts';
 
 /** A job names only its predecessors, so its successors are searched for in two pages of the tenant's job list. */
-const PAGE = 500;
+const PAGE_JOBS = 500;
 /** The jobs of one file are submitted within this time of each other. */
 const SAME_FILE_MS = 60_000;
 const LAST_ID = 'ffffffff-ffff-ffff-ffff-ffffffffffff';
@@ -21,8 +21,8 @@ function before({ from = [], needs = [] }: JobSummary): string[] {
 export async function pipelineOf(jobs: Pick<JobService, 'summary' | 'list'>, job: JobSummary): Promise<JobSummary[]> {
   const { tenant, submittedAt } = job;
   const pages = await Promise.all([
-    jobs.list(tenant, PAGE),
-    jobs.list(tenant, PAGE, { before: { submittedAt: submittedAt + SAME_FILE_MS, id: LAST_ID } }),
+    jobs.list(tenant, PAGE_JOBS),
+    jobs.list(tenant, PAGE_JOBS, { before: { submittedAt: submittedAt + SAME_FILE_MS, id: LAST_ID } }),
   ]);
   const listed = new Map(pages.flat().map((each) => [each.id, each]));
   const after = Map.groupBy(

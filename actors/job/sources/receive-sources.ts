@@ -19,7 +19,7 @@ import { listSourceFiles, type SourceFile } from './source-files.ts';
 import { bytesOf, groupBySize, matchSources, sizeOf, tableOf } from './source-shards.ts';
 import { storeTimes } from './source-times.ts';
 
-/** Gives a job the files of its sources and buckets. As with local files, a match of `each` goes to its own shard, and the rest to all. */
+/** Gives a job the files of its buckets and sources (the jobs in `from`). A match of `each` goes to one shard, other files to all. */
 
 export type Reception = { readonly type: 'received'; readonly spec: JobSpec } | { readonly type: 'broken'; readonly reason: string };
 

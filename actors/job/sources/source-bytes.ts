@@ -22,21 +22,21 @@ export interface StoredEntry {
 }
 
 /** Objects up to this size are read once and kept, until the budget is used. Files in other objects cost a request each. */
-const KEPT = { objectBytes: 16 * MIB, totalBytes: 64 * MIB };
+const CACHE_LIMITS = { objectBytes: 16 * MIB, totalBytes: 64 * MIB };
 /** The store writes each chunk with a system call, so small parts are joined. */
 const CHUNK_BYTES = 256 * 1024;
 
 /** Stores a new object for the job's tenant, and protects it from the sweep until the job's spec names it. */
-type Keep = (source: AsyncIterable<Uint8Array>, size?: number) => Promise<ObjectRef>;
+type StoreObject = (source: AsyncIterable<Uint8Array>, size?: number) => Promise<ObjectRef>;
 
-/** Reads the outputs of a job's sources, and stores the objects that are made from them. Memory use does not depend on their size. */
+/** Reads the outputs of a job's sources (the jobs in `from`), and stores the objects that are made from them, in bounded memory. */
 export class SourceBytes {
   readonly #objects: Objects;
-  readonly #store: Keep;
+  readonly #store: StoreObject;
   readonly #kept = new Map<string, Buffer>();
   #keptBytes = 0;
 
-  constructor(objects: Objects, store: Keep) {
+  constructor(objects: Objects, store: StoreObject) {
     this.#objects = objects;
     this.#store = store;
   }
@@ -67,7 +67,7 @@ export class SourceBytes {
   async *contents({ entry, object, offset }: StoredEntry): AsyncGenerator<Uint8Array> {
     if (entry.type !== 'file' || entry.size === 0) return;
     try {
-      const kept = (await this.#keep(object))?.subarray(offset, offset + entry.size);
+      const kept = (await this.#readCached(object))?.subarray(offset, offset + entry.size);
       const hash = createHash('sha256');
       for await (const chunk of kept ? [kept] : this.stream(object, { first: offset, last: offset + entry.size - 1 })) {
         hash.update(chunk);
@@ -94,9 +94,10 @@ export class SourceBytes {
     );
   }
 
-  async #keep(object: ObjectRef): Promise<Buffer | undefined> {
+  async #readCached(object: ObjectRef): Promise<Buffer | undefined> {
     const known = this.#kept.get(object.sha256);
-    if (known !== undefined || object.size > KEPT.objectBytes || this.#keptBytes + object.size > KEPT.totalBytes) return known;
+    if (known !== undefined || object.size > CACHE_LIMITS.objectBytes || this.#keptBytes + object.size > CACHE_LIMITS.totalBytes)
+      return known;
     const bytes = await this.whole(object);
     this.#kept.set(object.sha256, bytes);
     this.#keptBytes += bytes.length;

@@ -12,7 +12,7 @@ import { provingVotes, type VoteSource } from '../evidence/proving-votes.ts';
 import { outputsIn } from '../small-outputs.ts';
 import { LostOutput, type SourceBytes, type StoredEntry, UnusableSources } from './source-bytes.ts';
 
-/** Lists the output files of a job's sources, and finds the paths that clash. */
+/** Lists the output files of a job's sources (the jobs in `from`), and finds the paths that clash. */
 
 /** The accepted output of one shard of a source. */
 export interface SourceOutput {
@@ -35,6 +35,7 @@ export interface SourceFile extends PlacedFile {
 
 /** Smaller outputs are joined into one object per window. Many exist only in their votes, and an object for each would be slow. */
 const SMALL_OUTPUT_BYTES = 32 * 1024;
+/** The number of shards whose outputs are read at once. */
 const WINDOW = (16 * MIB) / SMALL_OUTPUT_BYTES;
 const CONCURRENT_READS = 16;
 

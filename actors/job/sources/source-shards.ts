@@ -9,7 +9,7 @@ import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 import { type SourceBytes, UnusableSources } from './source-bytes.ts';
 import type { PlacedFile, SourceFile } from './source-files.ts';
 
-/** Makes the shards of `each` from the files of a job's sources. */
+/** Makes the shards of `each` from the files of a job's sources (the jobs in `from`). */
 
 /** The input of one shard: a file, or a folder with the files below it. */
 export interface SourceItem {

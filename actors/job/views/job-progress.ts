@@ -6,7 +6,7 @@ import type { JobPace } from '../job.protocol.ts';
 /** A shorter observation gives an estimate that misleads more than it helps. */
 const MIN_OBSERVED_MS = 2_000;
 /** Shorter shards are leased in batches, so the number of their leases is averaged over this time. */
-const SHORT_MS = 2_000;
+const SHORT_SHARD_MS = 2_000;
 
 interface Observation {
   readonly at: number;
@@ -65,9 +65,9 @@ export class JobProgress {
     const gained = done - start.done;
     if (at - start.at < MIN_OBSERVED_MS || gained <= 0 || running + suspended === 0) return { fraction, secondsLeft: null };
     const shardMs = totalMs / gained;
-    // While shards wait, the job's slots limit its rate, and other jobs may just have taken some. A single one may be the merge.
+    // While shards wait, the job's slots limit its rate, and other jobs may just have taken some. One waiting shard may be the merge.
     const intervalMs =
-      waiting > 1 && running > 0 ? shardMs / (shardMs < SHORT_MS ? Math.max(1, recent) : running) : (at - start.at) / gained;
+      waiting > 1 && running > 0 ? shardMs / (shardMs < SHORT_SHARD_MS ? Math.max(1, recent) : running) : (at - start.at) / gained;
     const byRateMs = (shards - done) * intervalMs;
     const leastMs = (this.#pace?.atLeastMs ?? 0) - (at - (this.#pace?.at ?? at));
     return { fraction, secondsLeft: Math.round((isSuspended ? byRateMs + Math.max(0, leastMs) : Math.max(byRateMs, leastMs)) / 1_000) };
@@ -89,7 +89,7 @@ export class JobProgress {
 
 function observeSlots(start: Observation, at: number, running: number): NonNullable<Observation['slots']> {
   const last = start.slots ?? { at: start.at, running, recent: running, totalMs: 0 };
-  const recent = last.running + (last.recent - last.running) * Math.exp((last.at - at) / SHORT_MS);
+  const recent = last.running + (last.recent - last.running) * Math.exp((last.at - at) / SHORT_SHARD_MS);
   start.slots = { at, running, recent, totalMs: last.totalMs + last.running * (at - last.at) };
   return start.slots;
 }

@@ -8,7 +8,7 @@ import { kernelNeedsOf } from '#contract/jobs/kernels/kernel-needs.ts';
 import { jobScopeOf } from '#contract/pools/job-scope.ts';
 import { programOf } from '#store/program.ts';
 
-/** The reputation page of a job's program. */
+/** The devices' cached reputation for a job's program, which the registry calls a page. */
 export interface JobTrust {
   readonly page: AppTrust;
   /** Switches to the page of the job's final spec. Call it before the first shard is leased. */

@@ -35,7 +35,7 @@ function cursorOf({ order, after }: LogRequest): number | LogPosition | null {
   });
 }
 
-/** Replaces the chunks that stand for an output with the end of that output. The page ends where it becomes too large. */
+/** An empty chunk means that stdout is the shard's output, and is replaced by that output's end. The page ends at its size limit. */
 async function withOutputs({ store, objects }: LogServices, { id, spec }: JobRow, rows: readonly LogRow[]): Promise<LogRow[]> {
   const votes = new Map<number, VoteRow>();
   const marked = rows.filter(({ bytes }) => bytes.length === 0).map(({ index }) => index);

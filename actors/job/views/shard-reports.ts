@@ -20,7 +20,7 @@ import { TableRows } from '../attempts/table-rows.ts';
 /** A client pages through the shards of a job, and each page needs the index of the same table. */
 const MAX_CACHED_TABLES = 8;
 
-type Places = Pick<
+type Stores = Pick<
   Services<keyof VoteSource | 'shardsOf' | 'attemptsOf' | 'listDevices' | 'attemptReports' | 'checkpointsOf'>,
   'store' | 'objects'
 >;
@@ -32,10 +32,10 @@ interface Range {
 
 /** Reads the input, the outcome and the resource usage of shards. */
 export class ShardReports {
-  readonly #services: Places;
+  readonly #services: Stores;
   readonly #tables = new Map<string, TableRows>();
 
-  constructor(services: Places) {
+  constructor(services: Stores) {
     this.#services = services;
   }
 
@@ -77,7 +77,7 @@ interface Known {
   readonly attempts: ReadonlyMap<number, readonly AttemptRow[]>;
   readonly usage: ReadonlyMap<number, AttemptReportRow>;
   readonly names: ReadonlyMap<string, string>;
-  /** The last files of a session. */
+  /** The last files of an interactive session. */
   readonly saved: ObjectRef | undefined;
 }
 

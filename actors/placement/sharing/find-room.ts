@@ -18,7 +18,10 @@ export interface RoomPlan {
   readonly by: Means;
 }
 
-/** How far a search goes. Each includes the recall of borrowers. */
+/**
+ * How room is made. `recall` suspends only borrowers: attempts that started in room that was kept for the waiting work. The other means may
+ * do that too. `loan` briefly suspends one attempt although its party is within its share.
+ */
 export type Means = 'recall' | 'suspend' | 'release' | 'loan';
 
 type Holders = readonly (readonly [PlaceableJob, readonly ChargedLease[]])[];
@@ -46,7 +49,7 @@ export class RoomFinder {
     this.#machines.delete(node);
   }
 
-  /** A plan that recalls borrowers, or else one by the first of `means` that has any. The holder that is last in line gives first. */
+  /** A plan that recalls borrowers, or else uses the first of `means` that works. The job that is last in line gives up room first. */
   find(waiter: Lender, nodes: readonly FleetNode[], means: readonly Means[]): RoomPlan | undefined {
     const { collecting } = this.#fleet.reservations;
     const own = waiter.lease?.node ?? nodes.find((node) => collecting.get(node)?.job === waiter.job);
@@ -177,7 +180,7 @@ export class RoomFinder {
     return ![...held.displaced.values()].some((leases) => [...leases].some(({ open }) => personOf(open) === personOf(job)));
   }
 
-  /** Attempts whose suspension would leave cores or GPUs idle give last. */
+  /** Attempts whose suspension would leave cores or GPUs idle are interrupted last. */
   #givingOrder(a: PlaceableJob, b: PlaceableJob, job: PlaceableJob | undefined): number {
     const { cores = 1, gpus = 0 } = job?.demand ?? {};
     const isLarger = ({ demand }: PlaceableJob): number => Number(demand.cores > cores) + Number(demand.gpus > gpus);

@@ -3,16 +3,16 @@ import type { KnownQuotas } from '../known-quotas.ts';
 import { NO_USAGE, partyOf, personOf, type Shares, type ShareUsage } from './shares.ts';
 
 /** A small shard has one core, no GPU, and at most this much memory. */
-const SMALL_MIB = 4_096;
+const SMALL_SHARD_MIB = 4_096;
 
 /**
- * Whether the job gets one attempt despite the rival's priority, if its party runs nothing. Among colleagues that holds for a small shard or a build.
- * Among one person's jobs it holds only for work that a caller waits for.
+ * Whether the job gets one attempt despite the rival's priority, if its party runs nothing. Between different people that holds for a small
+ * shard or a build. Among one person's jobs it holds only for work that a caller waits for.
  */
 export function isOwedOne(job: PlaceableJob, rival: PlaceableJob): boolean {
   const { cores, gpus, memoryMiB, isAwaited, isBuild } = job.demand;
   if (job.priority < 0 && job.tenant === rival.tenant) return false;
-  return personOf(job) === personOf(rival) ? isAwaited : isBuild || (cores <= 1 && gpus === 0 && memoryMiB <= SMALL_MIB);
+  return personOf(job) === personOf(rival) ? isAwaited : isBuild || (cores <= 1 && gpus === 0 && memoryMiB <= SMALL_SHARD_MIB);
 }
 
 /** Negative if `job` gets a free slot before `rival`, and 0 for equal rights. `lost` is subtracted from the rival's usage. */
@@ -31,7 +31,7 @@ export function comesFirst(shares: Shares, job: PlaceableJob, rival: PlaceableJo
   return (precedence(shares, job, rival) || shares.servedAt(partyOf(job, rival)) - shares.servedAt(partyOf(rival, job))) < 0;
 }
 
-/** Splits work into lanes, within which the order does not depend on shares. Each person has one lane for awaited work, and one for the rest. */
+/** Splits work into lanes, whose order does not depend on shares. A person has two: work that a caller waits for, and other work. */
 export function lanesOf<T>(shares: Shares, items: Iterable<T>, jobOf: (item: T) => PlaceableJob): T[][] {
   const lanes = Map.groupBy(items, (item) => `${jobOf(item).demand.isAwaited} ${personOf(jobOf(item))}`);
   const isServed = ({ job, demand }: PlaceableJob): number => Number(demand.isAwaited && shares.isRunning(job));
@@ -78,7 +78,7 @@ export class Line<T extends { readonly job: PlaceableJob }> {
     return first;
   }
 
-  /** A job for certain pools goes before one that it does not compete with, because the job behind it may compete. */
+  /** A job for certain pools goes before one that it does not compete with, because the next job in that lane may compete. */
   #overtakes(job: PlaceableJob, other: PlaceableJob): boolean {
     const order = this.#quotas?.resourceOrder(job, other) ?? 0;
     if (order !== 0) return order < 0;

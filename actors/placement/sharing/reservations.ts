@@ -12,7 +12,7 @@ import type { Shares } from './shares.ts';
 import type { Waits } from './waits.ts';
 
 /** An attempt that has run for this long is likely to block a reservation for hours. */
-const LONG_MS = 3_600_000;
+const LONG_RUN_MS = 3_600_000;
 
 interface ReservationsArgs {
   readonly shares: Shares;
@@ -24,7 +24,7 @@ interface ReservationsArgs {
 export interface Reservation extends Lender {
   /** Present if the reservation is for one shard with its own memory limit. */
   readonly index?: number | undefined;
-  /** The reserving job would still have fewer GPUs than some holder. */
+  /** The reserving job would still have fewer GPUs than the party of some running attempt. */
   readonly isBelowShare?: boolean;
   /** When the reservation is examined again. Monotonic, ms. */
   until: number;
@@ -33,7 +33,7 @@ export interface Reservation extends Lender {
 /**
  * The free resources that machines keep for waiting work. Without that, small shards would refill every slot, and a large job or a
  * displaced attempt would starve. Other work gets what is free beyond that, and may borrow the rest while something else blocks the waiting
- * work.
+ * work, which is therefore called a lender.
  */
 export class Reservations {
   /** The large job for which each machine collects resources. Work that comes before that job may take them. */
@@ -52,7 +52,7 @@ export class Reservations {
     this.#now = now;
   }
 
-  /** Returns whether any has ended. */
+  /** Ends the reservations for which `isOver` is true, and returns whether there were any. */
   dropWhere(isOver: (reservation: Reservation, node: FleetNode) => boolean): boolean {
     const before = this.collecting.size + this.granted.size;
     for (const ofNodes of [this.collecting, this.granted])
@@ -90,13 +90,13 @@ export class Reservations {
 
   /** All work that waits for this machine. */
   lendersOn(node: FleetNode): Lender[] {
-    if (!this.#isInvolved(node)) return [];
+    if (!this.#hasWaitingWork(node)) return [];
     return [this.granted.get(node) ?? [], this.collecting.get(node) ?? [], this.displacedOn(node)].flat();
   }
 
   /** Whether one more attempt of the job would take what the machine keeps for other work. */
   keeps(node: FleetNode, job: PlaceableJob): boolean {
-    if (!this.#isInvolved(node)) return false;
+    if (!this.#hasWaitingWork(node)) return false;
     const granted = this.granted.get(node);
     const reservation = granted ?? this.collecting.get(node);
     if (reservation !== undefined && !leavesRoom(node, job.demand, [reservation])) {
@@ -131,27 +131,27 @@ export class Reservations {
     return this.collecting.size + this.granted.size + this.#leases.displaced.size === 0;
   }
 
-  #isInvolved(node: FleetNode): boolean {
+  #hasWaitingWork(node: FleetNode): boolean {
     return !this.#isEmpty && (this.collecting.has(node) || this.granted.has(node) || this.#leases.displaced.has(node));
   }
 
-  /** Work holds nothing while it lacks quota, or memory that no running attempt will free. */
+  /** Whether the lender keeps its room from the job. It does not while it lacks quota, or memory that no running attempt will free. */
   #holdsAgainst(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
-    if (lendsTo(lender, job) || this.#passes(node, lender, job)) return false;
+    if (lendsTo(lender, job) || this.#comesBefore(node, lender, job)) return false;
     if (lender.lease?.displaced?.cause === 'quota' && !this.#shares.allows(lender.job.tenant)) return false;
     if (!this.#leases.displaced.has(node) || lender.job === job || fits(node, lender)) return true;
     return fits(viewWithout(withoutModels(node), [], this.#runningOn(node)), lender);
   }
 
   /** Whether the job comes before the lender. GPUs cannot be borrowed, so a reservation of several has its own rules (decision 0096). */
-  #passes(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
+  #comesBefore(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
     const precedes = precedence(this.#shares, lender.job, job) > 0;
     const differsInPriority = job.tenant === lender.job.tenant && job.priority !== lender.job.priority;
     if (lender.demand.gpus < 2 || job.demand.gpus === 0 || differsInPriority) return precedes;
     if (precedes && (this.collecting.get(node)?.isBelowShare !== true || this.#shares.against(job, lender.job) === 0)) return true;
     const wait = this.#waits.of(job.job);
     if (job.demand.gpus > 1 || wait?.followsPause !== true || wait.hasLeased || this.#shares.isRunning(job.job)) return false;
-    const recent = this.#runningOn(node).filter((lease) => ranMsOf(lease, this.#now()) < LONG_MS);
+    const recent = this.#runningOn(node).filter((lease) => ranMsOf(lease, this.#now()) < LONG_RUN_MS);
     return !fits(viewWithout(node, [], recent), lender);
   }
 

@@ -10,12 +10,12 @@ import type { Reservation } from './reservations.ts';
 import { mayTake } from './rights.ts';
 import { NO_USAGE, personOf } from './shares.ts';
 
-/** A reservation stays on its machine for this long, and then for as long again as the job has waited. */
-const FIRST_HOLD_MS = 60_000;
+/** The machine of a reservation is chosen again after this time, or after as long as the job has waited if that is longer. */
+const MIN_HOLD_MS = 60_000;
 
 /**
- * The machine would have capacity if no attempts ran there, and the demand exceeds one slot's share of it. A smaller job gets the next free
- * slot without a reservation, unless models must leave for it.
+ * Whether a reservation helps: the machine would have capacity if no attempts ran there, and the demand exceeds one slot's share of it. A
+ * smaller job gets the next free slot without a reservation, unless models must leave for it.
  */
 export function couldServe(node: FleetNode, demand: Demand): boolean {
   if (isBlockedByModels(node, demand)) return true;
@@ -26,7 +26,7 @@ export function couldServe(node: FleetNode, demand: Demand): boolean {
   return hasRoomAlone(withoutModels(node), demand);
 }
 
-/** Reserves the machine among `able` that is likely to have room first. A person has one reservation for each kind of work on the same machines. */
+/** Reserves the machine in `able` that should have room first. Among them a person has one reservation with GPUs, and one without. */
 export function reserve(fleet: Fleet, { job, demand, since, index }: Omit<Reservation, 'until'>, able: readonly FleetNode[]): void {
   const { collecting } = fleet.reservations;
   const now = fleet.now();
@@ -40,7 +40,7 @@ export function reserve(fleet: Fleet, { job, demand, since, index }: Omit<Reserv
   if (!yields(held) || (held?.job === job && held.index === index && now < held.until)) return;
   const open = able.filter((node) => yields(collecting.get(node)) && couldServe(node, demand));
   const unreserved = open.filter((node) => node === current || !collecting.has(node));
-  // A move gives up what has been collected, so it must promise much.
+  // Changing the machine gives up the resources that were kept so far, so another machine must halve the wait.
   const costOf = (node: FleetNode): number => blockedMs(fleet, node, { job, demand }) * (node === current ? 0.5 : 1);
   const [best] = (unreserved.length > 0 ? unreserved : open).map((node) => ({ node, ms: costOf(node) })).sort((a, b) => a.ms - b.ms);
   if (best === undefined) return;
@@ -48,7 +48,7 @@ export function reserve(fleet: Fleet, { job, demand, since, index }: Omit<Reserv
   for (const [node, other] of collecting) if (node === current || other.job === job) collecting.delete(node);
   const hasMore = ({ open: holder }: ChargedLease): boolean => holder.demand.gpus > 0 && mayTake(fleet.shares, job, holder, NO_USAGE);
   const isBelowShare = demand.gpus > 1 && able.some((node) => fleet.held.on(node).some(hasMore));
-  collecting.set(best.node, { job, demand, index, isBelowShare, since: collectedSince, until: now + Math.max(FIRST_HOLD_MS, now - since) });
+  collecting.set(best.node, { job, demand, index, isBelowShare, since: collectedSince, until: now + Math.max(MIN_HOLD_MS, now - since) });
 }
 
 /** The sum of the times that the attempts in the way are expected to need. An attempt that has run for long is likely to continue. */

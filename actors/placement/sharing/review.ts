@@ -12,7 +12,7 @@ import { type Lender, mayTake } from './rights.ts';
 import { usageOf } from './shares.ts';
 import type { Wait } from './waits.ts';
 
-/** The most jobs of one shape that a review serves. The others follow in the next. */
+/** The most jobs of one shape (the same person, priority and demand) that a review serves. The others follow in the next review. */
 const JOBS_PER_SHAPE = 16;
 /** A job must start this soon after its room is free. */
 const GRANT_MS = 10_000;
@@ -31,7 +31,7 @@ interface WaitingJob {
   readonly wait: Wait;
   /** The number of the job's shards that have found room in this review. */
   served: number;
-  /** The machines that may run its further shards. */
+  /** The machines that may run the job's further shards. */
   able?: readonly FleetNode[];
 }
 
@@ -97,7 +97,7 @@ export class SharingReview {
 
   #waitingJobs(): WaitingJob[] {
     const waiting = [...this.#fleet.waits.all()].filter(({ found }) => found !== undefined);
-    const kindOf = ({ job, shape, found }: Wait): string => (found !== undefined && isSpecial(found.first) ? job.job : shape);
+    const kindOf = ({ job, shape, found }: Wait): string => (found !== undefined && hasOwnRestrictions(found.first) ? job.job : shape);
     const chosen = [...Map.groupBy(waiting, kindOf).values()].flatMap((alike) =>
       alike.sort((a, b) => byUrgency(a.job, b.job)).slice(0, JOBS_PER_SHAPE),
     );
@@ -133,8 +133,8 @@ export class SharingReview {
       return true;
     }
     if (item.served === 1 && !fleet.quotas.isOverQuota(job)) reserve(fleet, waiter, able);
-    if (!isSpecial(request) && able.length > 0) this.#failedShapes.add(wait.shape);
-    return isSpecial(request) && item.served === 1;
+    if (!hasOwnRestrictions(request) && able.length > 0) this.#failedShapes.add(wait.shape);
+    return hasOwnRestrictions(request) && item.served === 1;
   }
 
   /** Whether the machine has room for the shard, or is still freeing the room that was granted to it. */
@@ -155,7 +155,7 @@ export class SharingReview {
     const hasQuota = displaced.cause !== 'quota' || shares.allows(job.tenant);
     const needsRoom = !hasQuota || !fits(node, waiter);
     if (needsRoom) {
-      // Three parties that compete for different machines could take room in a circle, so each further time takes longer.
+      // Three parties that compete for different machines could take room in a circle, so the wait grows with each resumption.
       const isDue = displaced.cause === 'loan' ? isLoanOver : this.#isPast(since + times.room * (4 ** (lease.grants ?? 0) - 1));
       const plan = isDue ? this.#find(waiter, [node]) : undefined;
       if (plan === undefined ? !(isDue && this.#mayExceedQuota(node, waiter)) : !this.#mayApply(plan, job)) return;
@@ -167,7 +167,7 @@ export class SharingReview {
     this.#touch(node);
   }
 
-  /** The attempt has a right to a colleague's place in the quota, but the colleague runs on other machines. */
+  /** Whether the attempt may resume above its tenant's quota, because it outranks a job that uses that quota on other machines. */
   #mayExceedQuota(node: FleetNode, waiter: Lender): boolean {
     const { jobs, shares, times } = this.#fleet;
     const { job, since } = waiter;
@@ -219,6 +219,6 @@ export class SharingReview {
 }
 
 /** Whether the shard can use fewer machines than the others of its shape. */
-function isSpecial({ bars }: ShardRequest): boolean {
+function hasOwnRestrictions({ bars }: ShardRequest): boolean {
   return bars.large !== undefined || bars.devices.size > 0;
 }

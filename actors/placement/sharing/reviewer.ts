@@ -9,16 +9,16 @@ import { fits } from './reservations.ts';
 import { SharingReview } from './review.ts';
 import type { Wait } from './waits.ts';
 
-/** The most jobs of one probe. Each costs a statement. */
-const MAX_PROBED = 32;
+/** The most jobs of one probe. Each costs an SQL statement. */
+const MAX_PROBED_JOBS = 32;
 /** A review is followed by a rest of at least this many times its duration. */
-const REST = 20;
+const REST_FACTOR = 20;
 /**
  * Coordinators make room one after another, each in the first half of a period of this many reviews. The others then learn the new shares.
  */
 const REVIEWS_PER_PERIOD = 4;
 /** A coordinator that has not reported for this long counts as having no machines. */
-const REPORT_MS = 10_000;
+const REPORT_VALID_MS = 10_000;
 
 /** Decides when a review runs, and sends its orders to the machines. */
 export class Reviewer {
@@ -57,7 +57,7 @@ export class Reviewer {
       ofShape.map((wait, nth) => ({ wait, nth })),
     );
     ranked.sort((a, b) => a.wait.probes - b.wait.probes || a.nth - b.nth || a.wait.probeAt - b.wait.probeAt);
-    return ranked.slice(0, MAX_PROBED).map(({ wait }) => wait);
+    return ranked.slice(0, MAX_PROBED_JOBS).map(({ wait }) => wait);
   }
 
   review(confirmed: readonly Wait[]): void {
@@ -81,13 +81,13 @@ export class Reviewer {
     if (review.changed.size > 0 || hasEndedAny) placement.aside.retryStuck();
     // The store has by now learned of the suspensions, which may have freed quota.
     for (const { job } of granted.values()) placement.wanting(job.job);
-    this.#restMs = REST * (clock.now() - startedAt);
+    this.#restMs = REST_FACTOR * (clock.now() - startedAt);
     let nextAt = review.changed.size > 0 ? 0 : review.nextAt;
     for (const { probes, probeAt } of placement.waits.all()) if (probes === 0) nextAt = Math.min(nextAt, probeAt);
     if (nextAt < Infinity) this.#schedule(nextAt);
   }
 
-  /** Displaces the attempts of a paused job. They resume once the job is open again. */
+  /** Displaces the attempts of a paused job. They resume once the job runs again. */
   suspendJob(job: string): { suspended: number; continuing: number } {
     const { held } = this.#placement;
     const all = held.ofJob(job);
@@ -126,13 +126,13 @@ export class Reviewer {
     const { shares, jobs, held, now } = this.#placement;
     const apply = (): void => shares.setRemote([...this.#reports.values()].flatMap(({ groups }) => groups));
     for (const [name, { at }] of this.#reports) {
-      if (others.has(name) && now() - at < REPORT_MS) continue;
+      if (others.has(name) && now() - at < REPORT_VALID_MS) continue;
       this.#reports.delete(name);
       apply();
     }
     if (jobs.size + held.displaced.size < 2) return;
     for (const [name, other] of others) {
-      this.#context.pipe(other.shares(undefined, { timeoutMs: REPORT_MS / 2 }), (report) => {
+      this.#context.pipe(other.shares(undefined, { timeoutMs: REPORT_VALID_MS / 2 }), (report) => {
         if (report.ok) this.#reports.set(name, { ...report.value, at: now() });
         apply();
       });

@@ -8,7 +8,7 @@ import { type ChargedLease, ranMsOf } from '../lease.ts';
 import { isOwedOne, precedence } from './line.ts';
 import { type Shares, type ShareUsage, usageOf } from './shares.ts';
 
-/** Who may take room from whom (decision 0096). In each rule, `lost` is all that the holder's party would lose. */
+/** Who may take room from whom (decision 0096). `holder` is the job that has the room, and `lost` is all that its party would lose. */
 
 /** Why the job's attempts on this machine are never interrupted for other work; null if they may be. */
 export function interruptionBar(node: FleetNode, { mayInterrupt, isSession }: Demand): Obstacle | null {
@@ -18,7 +18,7 @@ export function interruptionBar(node: FleetNode, { mayInterrupt, isSession }: De
   return mayInterrupt ? null : 'effects';
 }
 
-/** Whether a release would lose little: the attempt is young, has a current checkpoint, or its job has accepted that. */
+/** Whether the attempt may be released: it has run for less than `youngMs`, has a recent checkpoint, or has a negative priority. */
 export function mayRelease(lease: ChargedLease, now: number, youngMs: number): boolean {
   const { open, savedAt, displaced } = lease;
   if (open.priority < 0 || ranMsOf(lease, now) < youngMs) return true;
@@ -37,14 +37,14 @@ export function mayTake(shares: Shares, job: PlaceableJob, holder: PlaceableJob,
   return left > 0 && shares.against(job, holder, usageOf(job.demand)) <= left;
 }
 
-/** Whether the job may briefly take the holder's last attempt, which is larger than its own first one, or which delays a caller. */
+/** Whether a job whose party runs nothing may briefly take even the holder's last slot: it needs fewer cores, or a caller waits for it. */
 export function mayTakeOnLoan(shares: Shares, job: PlaceableJob, holder: PlaceableJob): boolean {
   if (job.job === holder.job || shares.against(job, holder) > 0 || !isOwedOne(job, holder)) return false;
   const { takesCalls, isBuild, isAwaited, mayInterrupt, cores } = job.demand;
   return takesCalls === true || isBuild || (mayInterrupt && (isAwaited || cores < holder.demand.cores));
 }
 
-/** Work that waits for one machine: a job that has reserved it, or an attempt that was displaced there. */
+/** A job that has reserved a machine, or an attempt that was displaced there. It lends the room kept for it until it can start. */
 export interface Lender {
   readonly job: PlaceableJob;
   /** The resources that the waiting work needs. */
@@ -60,7 +60,7 @@ export function mayBorrow(node: FleetNode, { demand }: PlaceableJob, { job: { de
   return demand.cores < large.cores || (demand.cores <= Math.min(1, large.cores) && (large.gpus > 0 || demand.memoryMiB < large.memoryMiB));
 }
 
-/** Whether the attempt started in the lender's room, and must give it back even if that leaves its owner below their share. */
+/** Whether the attempt started in the lender's room, and must give it back even if that leaves its party below its share. */
 export function mustGiveBack(
   shares: Shares,
   { job, since, lease }: Lender,
@@ -71,6 +71,6 @@ export function mustGiveBack(
   const borrowing = borrowed?.find((one) => one.job === job && one.since === since);
   if (borrowing === undefined) return false;
   if (lease === undefined) return borrowing.wasAhead || precedence(shares, job, open) <= 0;
-  // The borrower could displace the resumed attempt again, unless that attempt's owner stays ahead.
+  // The borrower could displace the resumed attempt again, unless that attempt's party stays ahead.
   return open.demand.cores < job.demand.cores && precedence(shares, job, open, lost) <= 0;
 }

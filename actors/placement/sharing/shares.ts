@@ -28,7 +28,7 @@ export function addUsage(sum: ShareUsage, usage: ShareUsage = NO_USAGE, times: 1
   return sum;
 }
 
-/** What one running attempt counts. */
+/** What one running attempt adds to a share. */
 export function usageOf({ cores, gpus, measured, memoryMiB: limitMiB }: Demand, memoryMiB = measured?.reservedMiB ?? limitMiB): ShareUsage {
   return { slots: 1, cores, memoryMiB, gpus };
 }
@@ -53,14 +53,14 @@ export interface Stake {
   readonly usage: ShareUsage;
 }
 
-/** A new string would be hashed again in every lookup. */
-const PERSONS = new WeakMap<object, string>();
+/** Caches each job's key for its person, because a newly built string would be hashed again in every Map lookup. */
+const PERSON_KEYS = new WeakMap<object, string>();
 
 export function personOf(job: Pick<PlaceableJob, 'tenant' | 'person'>): string {
-  const known = PERSONS.get(job);
+  const known = PERSON_KEYS.get(job);
   if (known !== undefined) return known;
   const person = `${job.tenant}\n${job.person}`;
-  PERSONS.set(job, person);
+  PERSON_KEYS.set(job, person);
   return person;
 }
 
@@ -175,8 +175,8 @@ export class Shares {
     }
     const share =
       job.demand.gpus > 0 && rival.demand.gpus > 0
-        ? part(used.gpus, total.gpus)
-        : Math.max(part(used.slots, total.slots), part(used.cores, total.cores), part(used.memoryMiB, total.memoryMiB));
+        ? fractionOf(used.gpus, total.gpus)
+        : Math.max(fractionOf(used.slots, total.slots), fractionOf(used.cores, total.cores), fractionOf(used.memoryMiB, total.memoryMiB));
     return share / (this.#policies.get(party)?.weight ?? 1);
   }
 
@@ -216,6 +216,6 @@ function capacityOf({ slots, cores, memoryMiB, gpus }: FleetNode): ShareUsage {
   return { slots, cores, memoryMiB, gpus: gpus.length };
 }
 
-function part(used: number, all: number): number {
+function fractionOf(used: number, all: number): number {
   return all === 0 ? 0 : Math.max(0, used) / all;
 }

@@ -4,9 +4,9 @@ import type { PlaceableJob } from '../job-order.ts';
 import type { ShardRequest } from '../shard-request.ts';
 import { personOf } from './shares.ts';
 
-const PAUSE_MS = 600_000;
+const SUBMISSION_PAUSE_MS = 600_000;
 
-/** The times of sharing, in ms. */
+/** The delays that govern when running work makes room for waiting work, in ms. */
 export const WAIT_MS = {
   /** The delay from a change to the review that follows it. */
   review: 1_000,
@@ -20,8 +20,9 @@ export const WAIT_MS = {
   displaced: 3_000,
   /** The room of a call stays free for this long, because another call is likely. */
   linger: 10_000,
-  /** How long a holder may stay below its share for someone's first shard. */
+  /** How long a party may stay below its share because it lends a slot to another party's first shard. */
   loan: 120_000,
+  /** An attempt that has run for less than this may be released to make room. */
   young: YOUNG_MS,
 };
 export type WaitTimes = typeof WAIT_MS;
@@ -33,7 +34,7 @@ export interface Wait {
   shape: string;
   /** Null while nothing is thought to wait. */
   since: number | null;
-  /** What the last probe found, if anything. Its last shard stands for all but the first, which often needs a special machine. */
+  /** The shards that the last probe found. `last` represents all but `first`, which often can use only certain machines. */
   found?: { readonly first: ShardRequest; readonly last: ShardRequest; readonly count: number } | undefined;
   probeAt: number;
   /** The probes since the job last changed. Their intervals grow. */
@@ -41,11 +42,13 @@ export interface Wait {
   hasLeased: boolean;
   /** The job's submitter had submitted nothing for a while, so the job is probably not part of a series. */
   readonly followsPause: boolean;
-  /** How often room was made in vain since its last lease. */
+  /** How often room was made in vain since the job's last lease. */
   unused: number;
 }
 
-/** Only the store knows whether a job has a shard to place, and a full grid makes no claims. A probe is a claim that leases nothing. */
+/**
+ * Tracks which jobs wait. Only the store knows whether a job has a shard to place, and a full grid makes no claims. Probes ask it instead.
+ */
 export class Waits {
   readonly #ofJobs = new Map<string, Wait>();
   /** By person. Wall clock, ms. */
@@ -68,7 +71,7 @@ export class Waits {
 
   open(job: PlaceableJob): void {
     const before = this.#submittedAt.get(personOf(job)) ?? -Infinity;
-    const followsPause = job.submittedAt - before >= PAUSE_MS;
+    const followsPause = job.submittedAt - before >= SUBMISSION_PAUSE_MS;
     this.#submittedAt.set(personOf(job), Math.max(before, job.submittedAt));
     const wait = this.of(job.job) ?? {
       job,

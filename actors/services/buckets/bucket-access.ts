@@ -48,7 +48,7 @@ export async function withBucket<T>(
   return use(bucket).finally(() => bucket.close());
 }
 
-/** Refuses a job whose buckets are closed to its tenant. The place of the results is tried too, because the job first needs it at its end. */
+/** Refuses a job whose buckets are closed to its tenant. It also probes the output prefix, which the job would first use at its end. */
 export async function checkBuckets(services: BucketServices, tenant: string, spec: JobSpec): Promise<void> {
   for (const name of new Set(awaitedUrls(spec).map((url) => splitBucketUrl(url).bucket))) await accessTo(services, tenant, name);
   const url = spec.buckets?.out;

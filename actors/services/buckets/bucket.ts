@@ -68,7 +68,7 @@ export class Bucket {
     return `s3://${this.access.name}/${key}`;
   }
 
-  /** Fails unless the keys may list this prefix. Without that right, S3 does not tell whether a key exists. */
+  /** Fails unless the credentials may list this prefix. Without that right, S3 does not tell whether a key exists. */
   async probe(Prefix: string): Promise<void> {
     await this.#request(Prefix, (Bucket, http) => this.#s3.listObjectsV2({ Bucket, Prefix, MaxKeys: 1 }, http));
   }

@@ -16,7 +16,7 @@ export async function findInput(bucket: Bucket, key: string): Promise<BucketObje
     (object?.size ?? 0) > 0
       ? []
       : await filesAmong(bucket, bucket.list(isPrefix ? key : `${key}/`), () => true).catch(
-          // The keys may be allowed to read an object, but not to list.
+          // The credentials may be allowed to read an object, but not to list.
           (error: unknown) => (object !== null && error instanceof BucketError && error.code === 'FORBIDDEN' ? [] : Promise.reject(error)),
         );
   const found = object === null || below.length > 0 ? below : await filesAmong(bucket, [object], () => true);

@@ -44,7 +44,7 @@ export class PrefixWriter {
     this.#place = { tenant: bucket.access.tenant, endpoint: bucket.access.endpoint, bucket: bucket.access.name };
   }
 
-  /** Finds a foreign object before anything is written. @throws BucketError */
+  /** Checks, before any write, that no path holds an object that the grid did not write. @throws BucketError */
   async check(paths: readonly string[]): Promise<void> {
     await mapBounded(paths, CONCURRENT_REQUESTS, (path) => this.#replaceable(this.#prefix + path));
   }

@@ -13,7 +13,7 @@ import { BucketError } from './bucket-error.ts';
 export interface BucketAccess extends BucketCredentials {
   readonly tenant: string;
   readonly name: string;
-  /** The nearest scope that the endpoint's addresses may have. */
+  /** The most local kind of address (public, private or local) that the endpoint may resolve to. */
   readonly scope: AddressScope;
 }
 

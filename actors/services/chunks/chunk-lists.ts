@@ -15,17 +15,17 @@ import type { Store } from '#store/store.ts';
  * object without a list is transferred whole.
  */
 
-interface Places<Methods extends keyof Store> {
+interface ListStores<Methods extends keyof Store> {
   readonly store: Pick<Store, Methods>;
   readonly objects: Objects;
 }
 
-/** An object that shares a fifth of these chunks with a new one is found with a probability of 97%. */
+/** How many of an object's chunks are indexed. An object that shares a fifth of its chunks with a new one is then found in 97% of cases. */
 const STORED_SAMPLES = 16;
 
 /** Finds the stored chunk lists of these objects, keyed by the hash of the object that each list describes. */
 export async function listsOf(
-  { store }: Pick<Places<'chunkListsOf'>, 'store'>,
+  { store }: Pick<ListStores<'chunkListsOf'>, 'store'>,
   owner: string,
   hashes: readonly string[],
 ): Promise<ReadonlyMap<string, ObjectRef>> {
@@ -44,7 +44,7 @@ export async function readList(objects: Pick<Objects, 'open'>, { object, list }:
 
 /** Stores the list of a stored object, which the caller has verified. A list that the owner already has stays. */
 export async function saveList(
-  services: Places<'recordObjects' | 'saveChunkList'>,
+  services: ListStores<'recordObjects' | 'saveChunkList'>,
   owner: string,
   object: ObjectRef,
   list: ChunkList,
@@ -58,7 +58,7 @@ export async function saveList(
  * it is known: without it, S3 takes at most 78 GiB.
  */
 export async function keepListed(
-  services: Places<'recordObjects' | 'grantObjects' | 'saveChunkList'>,
+  services: ListStores<'recordObjects' | 'grantObjects' | 'saveChunkList'>,
   tenant: string,
   source: AsyncIterable<Uint8Array>,
   at: number,

@@ -20,7 +20,7 @@ import type { DeviceRow, JobRow } from '#store/rows.ts';
 /** Which build a job's request needs. All functions are pure. */
 
 const BUILD_LIMITS = { memoryMiB: 2048, timeoutSeconds: 2 * 3600, outputMiB: 1024 ** 2, scratchMiB: 2 * 1024 ** 2 };
-/** For the builder's system and its agent. */
+/** The memory that a build leaves to the builder's operating system and agent. */
 const BUILDER_RESERVE_MIB = 1024;
 
 /**
@@ -97,7 +97,7 @@ export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: 
     run: ['corpgrid-build'],
     shards: { count: 1 },
     limits: { ...BUILD_LIMITS, memoryMiB: buildMemoryMiB(jobs, buildersFor(build, isNative, devices)) },
-    // The install scripts of such a job must not run in the grade `own` either.
+    // The install scripts of such a job must not run in the reduced sandbox of grade `own` either.
     ...(demandsSandbox(jobs[0]) && { resources: { sandbox: 'limited' } }),
     priority: Math.max(...jobs.map(({ priority }) => priority)),
     constraints: {

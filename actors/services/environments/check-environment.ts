@@ -23,7 +23,7 @@ export function storedArchive(objects: Pick<ObjectReader, 'open'>, { sha256, siz
   };
 }
 
-/** Null if it has no valid one: a submitter may have made the archive, so its lock can be any text. */
+/** The environment's package lock, or null if it is invalid. A submitter may have made the archive, so the lock can be any text. */
 export async function storedLock(objects: Pick<ObjectReader, 'open'>, { archive }: BuiltEnvironment): Promise<EnvironmentLock | null> {
   const { lock = '' } = await readManifest(storedArchive(objects, archive));
   return EnvironmentLock.safeParse(parseJson(lock)).data ?? null;

@@ -27,14 +27,14 @@ export interface EnvironmentService {
    * @throws GridError NOT_FOUND; CONFLICT if the job has no environment
    */
   lockOfJob(job: string, tenant: string | null): Promise<EnvironmentLock>;
-  /** Cancels its build if that is still running. Jobs that already have the environment keep it. */
+  /** Deletes the environment, and cancels its build if that is still running. Jobs that already have the environment keep it. */
   remove(id: string, tenant: string | null): Promise<void>;
 }
 
 export function createEnvironmentService(services: Services, jobs: Pick<JobService, 'control'>, clock: Clock): EnvironmentService {
   const { store, objects } = services;
 
-  /** Null if its build has failed. A build that no job waits for any more is settled here. */
+  /** Null if the environment's build has failed. A build that no job waits for any more is settled here. */
   async function summaryOf(row: EnvironmentRow): Promise<EnvironmentSummary | null> {
     if (row.built !== null) return { ...row, state: 'ready' };
     const build = await store.findJob(row.build);

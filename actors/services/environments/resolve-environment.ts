@@ -65,7 +65,7 @@ interface Found {
 }
 
 /** One stale row is normal. Further stale rows appear only if other jobs keep leaving them, and then the next poll tries again. */
-const MAX_CLAIMS = 3;
+const MAX_CLAIM_TRIES = 3;
 
 export function lacksEnvironment({ environment, builtEnvironment }: JobSpec): boolean {
   return environment !== undefined && builtEnvironment === undefined;
@@ -91,7 +91,7 @@ export async function resolveEnvironment(resolver: Resolver, job: Asker): Promis
   return forms.length > 1 ? resolveForms(resolver, job, request, forms) : resolveForm(resolver, job, request, forms[0]?.platform);
 }
 
-/** The job goes without a platform whose build fails, with a warning. It fails if all builds do. */
+/** Resolves each form, the environment for one platform. A failed build drops its platform with a warning; if all fail, the job does. */
 async function resolveForms(
   resolver: Resolver,
   job: Asker,
@@ -187,7 +187,7 @@ async function claim(resolver: Resolver, job: Asker, order: BuildOrder, replaced
   const { request, platform } = order;
   const newBuild = async (): Promise<JobSpec> => buildSpec(order, [job.spec, ...replaced], await devicesOf(resolver, job));
   const wanted = { id: environmentId(scope, order), tenant: job.tenant, name: environmentName(request), platform };
-  for (let n = 0; n < MAX_CLAIMS; n++) {
+  for (let n = 0; n < MAX_CLAIM_TRIES; n++) {
     const row = await store.claimEnvironment({ ...wanted, build: buildJobId(`${job.id} ${at} ${random()}`) }, at);
     const environmentBuild = { environment: row.id, job: row.build };
     const found = row.built === null ? await joinBuild(resolver, job, newBuild, row) : await reuse(resolver, row);
@@ -195,10 +195,13 @@ async function claim(resolver: Resolver, job: Asker, order: BuildOrder, replaced
     if (found !== null) return ready(resolver, job.spec, environmentBuild, found);
     await store.deleteEnvironment(row.id, row.build);
   }
-  throw new Error(`the environment ${wanted.id} was replaced ${MAX_CLAIMS} times in a row`);
+  throw new Error(`the environment ${wanted.id} was replaced ${MAX_CLAIM_TRIES} times in a row`);
 }
 
-/** Null if its builder was revoked, or if the archive is lost, as after the import of a database without its objects. */
+/**
+ * The cached environment. Null if its builder was revoked, or if the archive is lost, as after the import of a database without its
+ * objects.
+ */
 async function reuse({ services, at }: Resolver, { tenant, built, builder }: EnvironmentRow): Promise<Found | null> {
   if (built === null || (builder !== null && (await isRevoked(services.store, builder)))) return null;
   await services.store.grantObjects(tenant, [built.archive], at);

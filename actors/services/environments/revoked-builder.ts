@@ -12,7 +12,7 @@ export async function findRevokedBuilder(
   return undefined;
 }
 
-/** Why an open job must end: its results so far were computed in an environment that a revoked device built. Null if it may go on. */
+/** Why an unfinished job must end: its results so far were computed in an environment that a revoked device built. Null if it may go on. */
 export async function revokedBuilder(store: Pick<BuildServices['store'], 'findDevice'>, { id, spec }: JobRow): Promise<string | null> {
   const builder = await findRevokedBuilder(store, spec);
   if (builder === undefined) return null;

@@ -9,8 +9,9 @@ import { chunkedUploadUrl, UPLOAD_TTL_SECONDS } from '../chunks/upload-token.ts'
 import { claimObjects, type OwnershipServices } from './claim-objects.ts';
 
 /**
- * Knowing a hash proves nothing, so an object that a device names as its result counts only after a staged upload. The proof is shared by
- * the jobs of one tenant with the same pools. The tenant's ownership would not do: it includes the data of the tenant's other pools.
+ * Knowing a hash does not prove having the bytes, so an object that a device names as its result counts only after a staged upload. The
+ * proof is shared by the jobs of one tenant with the same pools. The tenant's ownership would not do: it includes the data of the tenant's
+ * other pools.
  */
 
 /** Stands in for a tenant, in the staging area and among the owners of an object. No tenant has a name of this form. */

@@ -82,7 +82,7 @@ export class PoolService {
     return (await this.list(null)).find((pool) => pool.name === name) ?? null;
   }
 
-  /** An empty list ends the binding. The caller checks the pools, before it changes anything else of the tenant. */
+  /** Limits the tenant to these pools; an empty list lifts the limit. The caller checks the pools before it changes the tenant. */
   async bind(tenant: string, pools: readonly string[]): Promise<void> {
     await this.#args.store.bindTenant(tenant, pools);
     await this.#apply();

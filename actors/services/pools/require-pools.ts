@@ -9,7 +9,7 @@ export function noSuchPool(name: string, path: string): GridError {
 }
 
 /**
- * Checks the pools that an admin gives to a device, token, tenant or model. One that it has already may stay, even if it was deleted.
+ * Checks the pools that an admin gives to a device, token, tenant or model. A pool in `before` may stay, even if it was deleted.
  *
  * @throws GridError NOT_FOUND
  */
@@ -24,7 +24,7 @@ export async function requirePools(
   if (missing !== undefined) throw noSuchPool(missing, 'pools');
 }
 
-const MAX_NAMED = 5;
+const MAX_NAMED_MEMBERS = 5;
 
 /**
  * Devices and enrolment tokens keep the name of a deleted pool, so a new pool of that name would give them its tenants' data at once.
@@ -42,8 +42,8 @@ export async function requireNoFormerMembers(
     ...tokens.filter(({ pools }) => pools?.includes(pool)).map(({ name }) => `the token ${name}`),
   ];
   if (admitted.has(pool) || members.length === 0) return;
-  const more = members.length > MAX_NAMED ? ` and ${members.length - MAX_NAMED} more` : '';
-  throw new GridError('CONFLICT', `a deleted pool ${pool} still has members: ${members.slice(0, MAX_NAMED).join(', ')}${more}`, {
+  const more = members.length > MAX_NAMED_MEMBERS ? ` and ${members.length - MAX_NAMED_MEMBERS} more` : '';
+  throw new GridError('CONFLICT', `a deleted pool ${pool} still has members: ${members.slice(0, MAX_NAMED_MEMBERS).join(', ')}${more}`, {
     path: 'restore',
     fix: `add --restore to take them back, or choose another name. \`corpgrid pools remove ${pool} DEVICE\` takes a device out`,
   });

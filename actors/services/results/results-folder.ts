@@ -21,7 +21,7 @@ type Job = Pick<JobSummary, 'id' | 'shards' | 'hasMerge'>;
 type File = Omit<FileEntry, 'type'>;
 type Accepted = ShardReport & { readonly output: ObjectRef };
 
-interface Places {
+interface FolderIo {
   /** Must verify what it reads (`withVerifiedReads`). */
   readonly objects: Pick<Objects, 'open'>;
   reports(range: { readonly from: number; readonly to: number }): Promise<readonly ShardReport[]>;
@@ -43,16 +43,16 @@ export class ResultsFolder {
   /** After `plan`: the number of accepted shards in which no file matched the declared outputs. */
   emptyShards = 0;
   readonly #job: Job;
-  readonly #places: Places;
+  readonly #io: FolderIo;
   #collides: (name: string) => boolean = () => false;
 
-  constructor(job: Job, places: Places) {
+  constructor(job: Job, io: FolderIo) {
     this.#job = job;
-    this.#places = places;
+    this.#io = io;
   }
 
-  /** Returns the names of the accepted outputs. Call it first if the job declares outputs: the place of each depends on all others. */
-  async plan(place: 'an archive' | 'an export', maxFiles = MAX_FILES): Promise<string[]> {
+  /** Returns the names of the accepted outputs. Call it first if the job declares outputs: the path of each depends on all others. */
+  async plan(destination: 'an archive' | 'an export', maxFiles = MAX_FILES): Promise<string[]> {
     const stdouts: string[] = [];
     const declared: { shard: number; path: string }[] = [];
     const list = async (report: Accepted): Promise<void> => {
@@ -61,7 +61,7 @@ export class ResultsFolder {
       const files = await this.#readFiles(report, (listed) => listed);
       if (files.length === 0) this.emptyShards += 1;
       if (declared.length + files.length > maxFiles)
-        throw new GridError('BAD_REQUEST', `${place} holds at most ${maxFiles} output files`, {
+        throw new GridError('BAD_REQUEST', `${destination} holds at most ${maxFiles} output files`, {
           fix: 'use `corpgrid results` with a folder',
         });
       for (const { path } of files) declared.push({ shard, path });
@@ -71,7 +71,7 @@ export class ResultsFolder {
       declared.map(({ path }) => path),
       foldedName,
     );
-    return [...stdouts, ...declared.map(({ shard, path }) => this.#placeOf(shard, path))];
+    return [...stdouts, ...declared.map(({ shard, path }) => this.#pathOf(shard, path))];
   }
 
   /** Adds the outputs, and then shards.json. */
@@ -79,7 +79,7 @@ export class ResultsFolder {
     return this.addRecord(layout.RECORDS.shards, jsonArray(this.#addOutputs(withFailed)));
   }
 
-  /** A record is spooled, because its size must be known first. */
+  /** Adds a generated file, such as shards.json. It is spooled, because its size must be known first. */
   async addRecord(path: string, parts: AsyncIterable<string | Uint8Array> | Iterable<string>): Promise<void> {
     const spool = new Spool();
     const hash = createHash('sha256');
@@ -94,7 +94,7 @@ export class ResultsFolder {
     }
   }
 
-  #placeOf(shard: number, path: string): string {
+  #pathOf(shard: number, path: string): string {
     return this.#collides(path) ? `${layout.shardName(shard)}/${path}` : path;
   }
 
@@ -104,7 +104,7 @@ export class ResultsFolder {
 
   async *#pages(): AsyncGenerator<readonly ShardReport[]> {
     for (let from = 0; from < this.#job.shards; from += MAX_SHARD_REPORTS)
-      yield await this.#places.reports({ from, to: from + MAX_SHARD_REPORTS });
+      yield await this.#io.reports({ from, to: from + MAX_SHARD_REPORTS });
   }
 
   /** Adds the outputs, and yields the elements of shards.json. */
@@ -117,8 +117,7 @@ export class ResultsFolder {
         if (!isAccepted(report)) {
           this.missing.push(report.shard);
           if (withFailed) files = await this.#addFailed(report);
-        } else if (report.outputPatterns !== undefined)
-          files = await this.#addDeclared(report, (path) => this.#placeOf(report.shard, path));
+        } else if (report.outputPatterns !== undefined) files = await this.#addDeclared(report, (path) => this.#pathOf(report.shard, path));
         else {
           stdout = this.#stdoutOf(report.shard);
           this.stdouts.push(stdout);
@@ -141,11 +140,11 @@ export class ResultsFolder {
     return isUsable ? this.#addDeclared(failed, (path) => layout.failedName(report.shard, path)) : undefined;
   }
 
-  #addDeclared(report: Accepted, placeOf: (path: string) => string): Promise<layout.SavedFile[]> {
+  #addDeclared(report: Accepted, pathOf: (path: string) => string): Promise<layout.SavedFile[]> {
     return this.#readFiles(report, async (files, reader) => {
       const saved: layout.SavedFile[] = [];
       for (const file of files) {
-        const savedAs = placeOf(file.path);
+        const savedAs = pathOf(file.path);
         await this.#add({ ...file, path: savedAs }, reader.contents(file));
         saved.push({ ...file, savedAs });
       }
@@ -175,7 +174,7 @@ export class ResultsFolder {
       if (sha256Hex(bytes) !== output.sha256) throw new GridError('HASH_MISMATCH', `the stored output of shard ${shard} is damaged`);
       return yield bytes;
     }
-    const opened = await this.#places.objects.open(output.sha256);
+    const opened = await this.#io.objects.open(output.sha256);
     if (opened === null)
       throw new GridError('OBJECT_MISSING', `the output of shard ${shard} is missing from the store`, {
         fix: `\`corpgrid results\` saves the others in a folder, and ${layout.lostOutputFix(this.#job.id)}`,
@@ -193,7 +192,7 @@ export class ResultsFolder {
       }
       if (written !== size) throw new GridError('HASH_MISMATCH', `${path} does not have the size that its devices signed`);
     }
-    return this.#places.add(file, checked());
+    return this.#io.add(file, checked());
   }
 }
 

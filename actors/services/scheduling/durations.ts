@@ -1,5 +1,5 @@
 /** A device's time is the median of this many of its last shards. */
-const SAMPLES = 5;
+const SAMPLES_PER_DEVICE = 5;
 /** Shorter times consist mostly of queues and transfers, and say little about a machine. */
 const MIN_MEASURED_MS = 5_000;
 /** An attempt is overdue after this many times its expected time. */
@@ -16,12 +16,12 @@ export interface Durations {
 }
 
 export function withSample(samples: readonly number[] | undefined, ms: number): number[] {
-  return [...(samples?.slice(1 - SAMPLES) ?? []), ms];
+  return [...(samples?.slice(1 - SAMPLES_PER_DEVICE) ?? []), ms];
 }
 
 /**
- * Each device counts once, however many results it has returned, and so do the overdue devices that have returned none. A minority that
- * answers without computing therefore cannot make the other devices look slow.
+ * Estimates a job's shard times. Each device counts once, however many results it has returned, and so do the overdue devices that have
+ * returned none. A minority that answers without computing therefore cannot make the other devices look slow.
  */
 export function durationsOf(samples: Samples, running: readonly { readonly device: string; readonly progressMs: number }[]): Durations {
   const times = Array.from(samples, ([device, own]) => [device, lowerMedian(own)] as const);

@@ -7,12 +7,12 @@ import { isMeteredOut, isWantedBack, type Vitals } from '#contract/agent/vitals.
 
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
-/** How long a user who has returned may well stay. */
+/** The assumed worst case for how long a user stays at a machine. */
 export const WORKING_DAY_MS = 8 * HOUR_MS;
 /** An attempt with less unsaved work than this may lose it to make room. */
 export const YOUNG_MS = 5 * MINUTE_MS;
-/** A desk's user adds this share to the time of long work. */
-const PRESENCE = 0.3;
+/** On a machine with a user, suspensions are expected to lengthen long work by this fraction. */
+const USER_DELAY_FRACTION = 0.3;
 
 export interface MachineEstimate {
   /** The machine's time for a shard of the job, divided by the typical machine's. */
@@ -21,7 +21,7 @@ export interface MachineEstimate {
   readonly isTrusted?: boolean;
   /** The time until the machine has room. */
   readonly busyMs?: number;
-  /** The next period outside its hours. */
+  /** The next period outside the hours in which the machine may work. */
   readonly closing?: { readonly inMs: number; readonly forMs: number } | undefined;
 }
 
@@ -31,7 +31,7 @@ export function hasUser({ owner }: Pick<Vitals, 'owner'>): boolean {
 
 /** @param at wall clock */
 export function machineOf(vitals: Vitals, slowness: number, at: number): MachineEstimate {
-  // Work that outlasts a machine starts again elsewhere.
+  // A machine that shuts down at `endsAt` counts as closed for as long as it has left, because that much work would be repeated.
   const { endsAt, closes = endsAt === undefined ? undefined : { at: endsAt, until: endsAt + (endsAt - at) } } = vitals;
   const closing = closes && { inMs: closes.at - at, forMs: Math.max(0, closes.until - closes.at) };
   return { slowness, hasUser: hasUser(vitals), closing };
@@ -41,7 +41,7 @@ export function machineOf(vitals: Vitals, slowness: number, at: number): Machine
 export function expectedMs(machine: MachineEstimate, workMs: number): number {
   const { slowness, closing, busyMs = 0 } = machine;
   const runMs = workMs * slowness;
-  const userMs = machine.hasUser ? PRESENCE * runMs * Math.min(1, runMs / (WORKING_DAY_MS / 2)) : 0;
+  const userMs = machine.hasUser ? USER_DELAY_FRACTION * runMs * Math.min(1, runMs / (WORKING_DAY_MS / 2)) : 0;
   return busyMs + runMs + userMs + (closing !== undefined && runMs > closing.inMs ? closing.forMs : 0);
 }
 
@@ -67,10 +67,10 @@ export function suspensionOf(vitals: Vitals, at: number, isDisplaced: boolean): 
 }
 
 /**
- * How much longer a suspension will last. It is `likely` to last as long again. A decision that discards no progress prepares for what is
- * `possible`.
+ * How much longer a suspension will last if its end is unknown: `likely` as long again as it has lasted, or in the worst `possible` case a
+ * user's whole working day. Decisions that discard no progress assume the worst case.
  */
-export function waitMs({ isBrief, endsInMs = 0 }: ReportedSuspension, waitedMs: number, outlook: 'likely' | 'possible'): number {
+export function waitMs({ isBrief, endsInMs = 0 }: ReportedSuspension, waitedMs: number, assumption: 'likely' | 'possible'): number {
   if (endsInMs > 0) return endsInMs;
-  return outlook === 'likely' || isBrief === true ? waitedMs : Math.max(waitedMs, WORKING_DAY_MS);
+  return assumption === 'likely' || isBrief === true ? waitedMs : Math.max(waitedMs, WORKING_DAY_MS);
 }

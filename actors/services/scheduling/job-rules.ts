@@ -10,8 +10,8 @@ import { MINUTE_MS } from './estimates.ts';
 /** A lost connection that resumed at once is no suspension that a program could notice. */
 const MIN_NOTICED_MS = 1_000;
 /** Shells and the dynamic loader end with this code if a command or a library is missing. */
-const NOT_FOUND = /^the program ended with exit code 127\b/;
-/** After a longer run, it would cost too much to try a shard on every machine. */
+const EXIT_CODE_127 = /^the program ended with exit code 127\b/;
+/** Exit code 127 means a missing program only within this time. A longer shard would cost too much to try on every machine. */
 const MAX_NOT_FOUND_SECONDS = 10;
 
 interface ReportedFailure {
@@ -20,7 +20,7 @@ interface ReportedFailure {
   readonly seconds?: number | undefined;
 }
 
-/** Callers wait for the job's attempts, so they move at once instead of being suspended. */
+/** Whether callers wait for the job's attempts, which therefore move at once instead of being suspended. */
 export function isInteractive({ deployment, open }: JobSpec): boolean {
   return deployment !== undefined || open?.calls !== undefined;
 }
@@ -36,8 +36,9 @@ export function allowsRepetition(spec: JobSpec): boolean {
 }
 
 /**
- * Whether another machine may check this failure. A job's limits and objects are the same everywhere. Modules and kernels use nothing that
- * is installed on a machine, and placement backs off from their failures unless their job continues.
+ * Whether another machine may repeat the shard to see whether the first machine is at fault. A job's limits and objects are the same
+ * everywhere. Modules and kernels use nothing that is installed on a machine, and placement backs off from their failures unless their job
+ * continues on failure.
  */
 export function mayBeMachineFault(spec: JobSpec, reported: ReportedFailure): boolean {
   const failure = shardFailureOf(reported);
@@ -52,7 +53,7 @@ export function lacksProgram(spec: JobSpec, reported: ReportedFailure): boolean 
   // A file of the job is missing on every machine.
   if (startErrorOf(failure) === 'ENOENT') return !(Array.isArray(spec.run) && /^[^/]+\//.test(spec.run[0] ?? ''));
   // The script may have had its effects before the missing command.
-  return !hasEffects(spec) && NOT_FOUND.test(failure.message) && (reported.seconds ?? 0) <= MAX_NOT_FOUND_SECONDS;
+  return !hasEffects(spec) && EXIT_CODE_127.test(failure.message) && (reported.seconds ?? 0) <= MAX_NOT_FOUND_SECONDS;
 }
 
 /** Whether a suspension may have caused a failure. It makes a program's own timeout pass earlier, by as much as it has lasted. */
@@ -60,7 +61,7 @@ export function followsSuspension(suspendedMs: number, sinceResumedMs: number): 
   return suspendedMs >= MIN_NOTICED_MS && sinceResumedMs <= Math.max(MINUTE_MS, suspendedMs);
 }
 
-/** Bounds each suspension and their sum, so that no device can hold a shard for ever. An attempt may run a seventh of the time. */
+/** Limits each suspension and their sum, so that no device can hold a shard for ever. Each ms of run time allows 6 more in the sum. */
 export function isSuspendedTooLong(currentMs: number, totalMs: number, ranMs: number): boolean {
   return currentMs >= MAX_SUSPENSION_MS || totalMs >= MAX_SUSPENSION_MS + 6 * ranMs;
 }

@@ -11,14 +11,14 @@ import { HOUR_MS, MINUTE_MS } from './estimates.ts';
  */
 
 /** A machine keeps failing at this many doubted failures in a row, and this many of its shards are checked at a time. */
-const FEW = 3;
+const FAILURE_STREAK = 3;
 /** After a result, this many failures in a row are attributed to bad inputs. */
-const TOLERATED = 5;
+const TOLERATED_FAILURES = 5;
 /** A shard that has failed on this many machines goes only to one that has completed a shard. */
 const UNPROVEN_TRIES = 2;
 /** Failures are upheld when no witness has worked on the job for this long. */
 export const WITNESS_WAIT_MS = MINUTE_MS;
-/** The wait of a job that is known to work elsewhere. For a machine that has done nothing but fail, it covers a desk's working day. */
+/** The wait for a proven witness, one that has completed a shard. `failingMs` applies if the doubted machines have only ever failed. */
 const PROVEN_WAIT = { ms: 5 * MINUTE_MS, failingMs: 12 * HOUR_MS };
 const PAUSE = { doubtedMs: 30_000, atFaultMs: 10 * MINUTE_MS, maxMs: HOUR_MS };
 
@@ -37,7 +37,7 @@ export interface MachineRecord {
 export const NEW_MACHINE: MachineRecord = { hasCompleted: false, tolerated: 0, failures: 0 };
 
 export function afterResult({ tolerated }: MachineRecord): MachineRecord {
-  return { hasCompleted: true, tolerated: Math.max(tolerated, TOLERATED), failures: 0 };
+  return { hasCompleted: true, tolerated: Math.max(tolerated, TOLERATED_FAILURES), failures: 0 };
 }
 
 export function afterFailure(machine: MachineRecord, lacksProgram: boolean, at: number): MachineRecord {
@@ -56,7 +56,7 @@ export function onlyFails({ failures, tolerated }: MachineRecord): boolean {
 }
 
 function keepsFailing(machine: MachineRecord): boolean {
-  return machine.failures >= machine.tolerated + (machine.lacksProgram === true ? 1 : FEW);
+  return machine.failures >= machine.tolerated + (machine.lacksProgram === true ? 1 : FAILURE_STREAK);
 }
 
 export function isAtFault(machine: MachineRecord): boolean {
@@ -97,7 +97,7 @@ export interface FaultView<Failure extends DoubtedFailure = DoubtedFailure> {
   readonly working: ReadonlySet<string>;
   readonly quorum: number;
   readonly stopsOnFailure: boolean;
-  /** For how long the plans have been `isStalled`. */
+  /** For how long no witness has been at work (`FaultPlan.isStalled`). */
   readonly stalledMs: number;
 }
 
@@ -126,7 +126,7 @@ export function planFaults<Failure extends DoubtedFailure>(view: FaultView<Failu
   const recordOf = (device: string): MachineRecord => view.machines.get(device) ?? NEW_MACHINE;
   const all = [...new Set([...view.machines.keys(), ...view.able, ...view.working])].filter((device) => !keepsFailing(recordOf(device)));
   const working = all.filter((device) => view.working.has(device));
-  // A job that continues has to wait for its other shards anyway.
+  // A job that continues on failure has to wait for its other shards anyway.
   const isStalled = !view.shards.some(({ state }) => state === 'running') && (view.stopsOnFailure || working.length === 0);
   const witnesses: Witnesses = {
     all: new Set(all),
@@ -152,7 +152,7 @@ export function planFaults<Failure extends DoubtedFailure>(view: FaultView<Failu
       else if (step === 'uphold' || step === 'timeOut') {
         plan.rulings.push({ failure, ruling: 'uphold' });
         plan.hasTimedOut ||= step === 'timeOut';
-      } else if (step !== 'wait' && shard.state === 'deferred' && checked.length < FEW) {
+      } else if (step !== 'wait' && shard.state === 'deferred' && checked.length < FAILURE_STREAK) {
         plan.rulings.push({ failure, ruling: 'check' });
         checks.set(failure.device, [...checked, failure]);
       }

@@ -17,7 +17,7 @@ export interface ResourceClaim {
 export interface MemoryUse {
   shardsMiB: number;
   modelsMiB: number;
-  /** An estimate for other programs (foreign-use.ts). */
+  /** The estimated use by programs outside the grid (foreign-use.ts). */
   foreignMiB: number;
 }
 

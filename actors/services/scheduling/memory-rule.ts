@@ -1,15 +1,15 @@
 import { gib } from '#contract/gib.ts';
 
 /**
- * Who gets a machine's memory. A model's pool applies the rule, the device's ledger evicts by its result, and placement
- * counts on the models that give way to jobs. Running shards give way only to requests.
+ * When a loaded model must give up its memory. The model's pool of replicas applies this rule, the device unloads models by the result, and
+ * placement counts on the memory of models that give way to jobs. Running shards give way only to model requests.
  */
 
 /** The work that needs memory. `batch` stands for all low-priority requests. */
 export type MemoryClaimant = 'request' | 'batch' | 'job';
 
 export interface Urgency {
-  /** Absent if no work is queued for the load. */
+  /** Absent if no work is queued for the model that is to be loaded. */
   readonly claimant?: MemoryClaimant | undefined;
   /** No other machine has the memory, so the load waits for it instead of being refused. */
   readonly waits?: boolean | undefined;
@@ -23,7 +23,7 @@ export type MemoryObstacle = 'turn' | 'other';
 /** For which work a device may unload a model. The model's pool decides this. */
 export interface EvictionTerms {
   readonly givesWayTo: readonly MemoryClaimant[];
-  /** Why its residency does not end. */
+  /** Why the model's residency does not end. */
   readonly fixed?: 'kept loaded' | undefined;
 }
 
@@ -52,12 +52,12 @@ export function residencyMs(loadMs: number): number {
 }
 
 export type Holders = readonly (readonly [name: string, bytes: number])[];
-const MAX_HOLDERS = 5;
+const MAX_NAMED_HOLDERS = 5;
 
-/** Continues a reason. Empty if nothing holds memory. */
+/** A clause that names what holds the memory, to append to a message. Empty if nothing does. */
 export function holdersText(holders: Holders): string {
   const named = holders.filter(([, bytes]) => bytes > 0).sort(([, a], [, b]) => b - a);
-  const rest = named.length > MAX_HOLDERS ? named.splice(MAX_HOLDERS - 1) : [];
+  const rest = named.length > MAX_NAMED_HOLDERS ? named.splice(MAX_NAMED_HOLDERS - 1) : [];
   if (rest.length > 0) named.push([`${rest.length} others`, rest.reduce((sum, [, bytes]) => sum + bytes, 0)]);
   return named.map(([name, bytes], n) => `${n === 0 ? `; ${gib(bytes)} are held` : gib(bytes)} by ${name}`).join(', ');
 }

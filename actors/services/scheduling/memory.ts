@@ -15,6 +15,7 @@ import { allowsRepetition } from './job-rules.ts';
 
 /** A new limit leaves this share of a machine's memory free, because the use by other programs varies. */
 export const HEADROOM = 0.05;
+/** How many of a job's latest memory peaks determine what its next attempts reserve. */
 export const RECENT_PEAKS = 32;
 const STEP_MIB = 64;
 /** A reservation is this many times the peak. A shard is repeated only with at least this many times the limit that it exceeded. */
@@ -38,7 +39,7 @@ function bestOffer(spec: JobSpec, offers: readonly number[]): number {
   return offers.toSorted((a, b) => b - a)[machines - 1] ?? 0;
 }
 
-/** The limit after `exceeded`; null if too few machines offer more. */
+/** The next limit of a shard that has exceeded the limit `exceeded`. Null if too few of the machines' `offers` are clearly larger. */
 export function grownLimit(spec: JobSpec, exceeded: number, offers: readonly number[]): number | null {
   const limit = Math.min(2 * exceeded, bestOffer(spec, offers), MAX_LIMIT_MIB);
   return limit >= MARGIN * exceeded ? limit : null;
@@ -50,7 +51,7 @@ export function revisedLimit(spec: JobSpec, grown: number, offers: readonly numb
   return offer >= (1 - HEADROOM) * grown ? Math.min(grown, offer) : grownLimit(spec, limitBefore(grown), offers);
 }
 
-/** The last doubling of the default below a grown limit. */
+/** The limit that a shard had before it was raised to `grown`: the largest doubling of the default below `grown`. */
 export function limitBefore(grown: number): number {
   return DEFAULT_RUN_MIB * 2 ** (Math.ceil(Math.log2(grown / DEFAULT_RUN_MIB)) - 1);
 }

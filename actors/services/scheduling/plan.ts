@@ -9,21 +9,22 @@ import type { Wish } from './wishes.ts';
  * leads, and the others are spare. A running leader is never stopped on an estimate, because its shard may simply be a long one.
  */
 
-/** A suspension of this length gets a copy. */
+/** An attempt that has been suspended for this long may get a copy on another machine. */
 const COPY_AFTER_MS = 3_000;
-/** No progress is discarded for a shorter suspension. */
+/** After a suspension of this length a shard may move: it starts again on another machine, and loses its unsaved progress. */
 const MOVE_AFTER_MS = 2 * MINUTE_MS;
 /** A suspended shard competes with other jobs for a machine once it has waited this many times the progress that it would lose. */
-const REQUEUE_AFTER = 10;
+const REQUEUE_WAIT_FACTOR = 10;
 /** A copy of a running attempt must be expected to save this share of the remaining time, and this much more. */
-const GAIN = { share: 0.2, ms: 15_000 };
-const MAX_GROUP = 4;
-const MAX_WISHES = 256;
+const MIN_COPY_GAIN = { share: 0.2, ms: 15_000 };
+const MAX_GROUP_SIZE = 4;
+const MAX_WISHES_PER_PLAN = 256;
 
 export interface PlannedAttempt {
   readonly fence: Fence;
   readonly index: number;
   readonly shardId: number;
+  /** Identifies the group: the sequence number of its original attempt's fence. */
   readonly group: number;
   readonly device: string;
   readonly hasUser: boolean;
@@ -39,7 +40,10 @@ export interface JobView {
   readonly waiting: number;
   readonly isVerified: boolean;
   readonly maxParallel: number;
-  /** The groups that an adoption has just enlarged. No quota was checked for that, so only their best member continues. */
+  /**
+   * The groups that have just gained a member, because a device reconnected with an attempt that had been replaced. No quota was checked
+   * for that attempt, so only the best member of such a group continues.
+   */
   readonly adopted: ReadonlySet<number>;
   readonly mayCopy: (index: number) => boolean;
   /** The progress with which another attempt of the shard would start. */
@@ -51,7 +55,7 @@ export interface Plan extends Durations {
   readonly surplus: readonly PlannedAttempt[];
   /** The attempts that give way to other work, those with the least progress first. */
   readonly spares: readonly PlannedAttempt[];
-  /** The shard that would finish last comes first. */
+  /** The requests for copies and moves. That of the shard that would finish last comes first. */
   readonly wishes: readonly Wish[];
   /** The devices that should get none of the waiting shards. */
   readonly tooSlow: readonly string[];
@@ -65,13 +69,13 @@ interface Member extends PlannedAttempt {
   readonly isOverdue: boolean;
   /** The run time that the attempt still needs. */
   readonly leftMs: number;
-  /** The time until its result, if its suspension is as long as is possible. */
+  /** The time until the attempt's result, with the worst-case estimate for the rest of its suspension. */
   readonly finishMs: number;
 }
 
 interface Group {
   readonly leader: Member;
-  /** By progress, the leader first. */
+  /** The attempts in descending order of progress, so the leader is first. */
   members: readonly Member[];
   /** The shard's expected time on the typical machine. */
   readonly workMs: number;
@@ -80,15 +84,15 @@ interface Group {
 export function planJob(view: JobView): Plan {
   const durations = durationsOf(view.samples, view.attempts);
   const groups = [...Map.groupBy(view.attempts, ({ group }) => group).values()].flatMap((own) => groupFrom(own, durations) ?? []);
-  const room = view.maxParallel - view.attempts.length;
-  const surplus = new Set(groups.flatMap((group) => surplusOf(group, view, room > 0)));
+  const attemptsLeft = view.maxParallel - view.attempts.length;
+  const surplus = new Set(groups.flatMap((group) => surplusOf(group, view, attemptsLeft > 0)));
   for (const member of duplicatesOf(groups, view)) surplus.add(member);
   const spares = groups.flatMap(({ members }) => members.filter((one) => !surplus.has(one)).slice(1));
   spares.sort((a, b) => a.progressMs - b.progressMs);
-  // Adopted attempts may exceed `maxParallel`, and waiting shards have the first claim on it.
-  for (const spare of spares.splice(0, Math.max(0, view.waiting - room - surplus.size))) surplus.add(spare);
+  // The attempts of reconnected devices may exceed `maxParallel`. Spare attempts end until the waiting shards fit within it.
+  for (const spare of spares.splice(0, Math.max(0, view.waiting - attemptsLeft - surplus.size))) surplus.add(spare);
   for (const group of groups) group.members = group.members.filter((one) => !surplus.has(one));
-  const hasRoom = room + surplus.size > view.waiting;
+  const hasRoom = attemptsLeft + surplus.size > view.waiting;
   const wishes = groups.flatMap((group) => wishOf(group, view, hasRoom) ?? []).sort((a, b) => b.finishMs - a.finishMs);
   const atLeastMs = groups.reduce((most, { members }) => Math.max(most, Math.min(...members.map(knownFinishMs))), 0);
   const stopped = groups.filter(({ members }) => members.every(isSuspended));
@@ -96,7 +100,7 @@ export function planJob(view: JobView): Plan {
     ...durations,
     surplus: [...surplus],
     spares,
-    wishes: [...new Map(wishes.slice(0, MAX_WISHES).map((wish) => [wish.shardId, wish])).values()],
+    wishes: [...new Map(wishes.slice(0, MAX_WISHES_PER_PLAN).map((wish) => [wish.shardId, wish])).values()],
     tooSlow: view.isVerified ? [] : tooSlowFor(view, groups, durations),
     suspended: new Set(stopped.map(({ leader }) => leader.index)).size,
     atLeastMs: atLeastMs === Infinity ? null : durations.typicalMs === null ? 0 : atLeastMs,
@@ -109,12 +113,12 @@ function isSuspended({ suspension }: PlannedAttempt): boolean {
 
 function knownFinishMs({ suspension, isOverdue, leftMs }: Member): number {
   if (suspension !== undefined) return (suspension.endsInMs ?? Infinity) + leftMs;
-  return isOverdue && leftMs > GAIN.ms ? Infinity : leftMs;
+  return isOverdue && leftMs > MIN_COPY_GAIN.ms ? Infinity : leftMs;
 }
 
-/** Work whose time is unknown or has been exceeded is expected to take as long again. */
+/** Estimates the times of a group. An attempt that is overdue, or has no typical time, is expected to run as long again as it has. */
 function groupFrom(attempts: readonly PlannedAttempt[], { typicalMs, slowness }: Durations): Group | undefined {
-  // A copy on a machine of unknown speed has to be far ahead to lead.
+  // On a machine of unknown speed, the original (`fence.seq === group`) counts its full run time and a copy only half.
   const doneMs = ({ progressMs, device, fence, group }: PlannedAttempt): number =>
     progressMs / (slowness.get(device) ?? (fence.seq === group ? 1 : 2));
   const byProgress = attempts.toSorted((a, b) => doneMs(b) - doneMs(a) || a.fence.seq - b.fence.seq);
@@ -124,12 +128,13 @@ function groupFrom(attempts: readonly PlannedAttempt[], { typicalMs, slowness }:
     const totalMs = workMs * (slowness.get(device) ?? 1);
     const isOverdue = progressMs > OVERDUE * totalMs;
     const leftMs = isOverdue ? progressMs : Math.max(0, totalMs - progressMs);
-    const waits = suspension === undefined ? 0 : waitMs(suspension, suspension.waitedMs, 'possible');
-    return { ...attempt, isOverdue, leftMs, finishMs: waits + expectedMs({ slowness: 1, hasUser }, leftMs) };
+    const expectedWaitMs = suspension === undefined ? 0 : waitMs(suspension, suspension.waitedMs, 'possible');
+    return { ...attempt, isOverdue, leftMs, finishMs: expectedWaitMs + expectedMs({ slowness: 1, hasUser }, leftMs) };
   });
   return members[0] && { leader: members[0], members, workMs };
 }
 
+/** The members that the group no longer needs. `hasRoom`: `maxParallel` allows another attempt. */
 function surplusOf({ leader, members }: Group, view: JobView, hasRoom: boolean): readonly Member[] {
   if (members.length === 1) return [];
   if (view.adopted.has(leader.group) || !view.mayCopy(leader.index)) {
@@ -137,14 +142,14 @@ function surplusOf({ leader, members }: Group, view: JobView, hasRoom: boolean):
     return (byProgress.slice(0, 1).some(isSuspended) ? members.toSorted((a, b) => a.finishMs - b.finishMs) : byProgress).slice(1);
   }
   const latestMs = leader.finishMs + (leader.hasUser && !isSuspended(leader) ? WORKING_DAY_MS : 0);
-  const hopeless = members.slice(1).filter(({ leftMs, progressMs }) => leftMs > latestMs && progressMs <= leader.progressMs);
-  const needsPlace = members.every(isSuspended) && (members.length >= MAX_GROUP || !hasRoom);
-  return hopeless.length === 0 && needsPlace ? members.slice(-1) : hopeless;
+  const tooFarBehind = members.slice(1).filter(({ leftMs, progressMs }) => leftMs > latestMs && progressMs <= leader.progressMs);
+  const needsRoomForCopy = members.every(isSuspended) && (members.length >= MAX_GROUP_SIZE || !hasRoom);
+  return tooFarBehind.length === 0 && needsRoomForCopy ? members.slice(-1) : tooFarBehind;
 }
 
 /**
- * Several attempts of a group run at once after their machines' users have left. The trailing attempts give their machines to shards that
- * have found none.
+ * When suspended attempts resume, several members of a group run at once. Returns those that are behind, at most one for each group that
+ * has long been suspended and needs a machine.
  */
 function duplicatesOf(groups: readonly Group[], { isVerified, mayCopy }: JobView): readonly Member[] {
   const hasWaited = ({ suspension }: Member): boolean => (suspension?.waitedMs ?? 0) >= MOVE_AFTER_MS;
@@ -164,10 +169,10 @@ function wishOf({ members, workMs }: Group, view: JobView, hasRoom: boolean): Wi
   const savedMs = Math.min(view.savedMs(index), progressMs);
   const copyMs = Math.max(0, workMs - savedMs);
   const running = members.filter((one) => !isSuspended(one));
-  if (running.length > 1 || running.some(({ leftMs }) => copyMs >= (1 - GAIN.share) * leftMs - GAIN.ms)) return undefined;
+  if (running.length > 1 || running.some(({ leftMs }) => copyMs >= (1 - MIN_COPY_GAIN.share) * leftMs - MIN_COPY_GAIN.ms)) return undefined;
   const waitedMs = Math.min(...members.map((one) => one.suspension?.waitedMs ?? Infinity));
   const finishMs = Math.min(...members.map((one) => one.finishMs));
-  const mayCopy = waitedMs >= COPY_AFTER_MS && hasRoom && members.length < MAX_GROUP && view.mayCopy(index) && copyMs < finishMs;
+  const mayCopy = waitedMs >= COPY_AFTER_MS && hasRoom && members.length < MAX_GROUP_SIZE && view.mayCopy(index) && copyMs < finishMs;
   const wish = {
     shardId,
     index,
@@ -180,23 +185,23 @@ function wishOf({ members, workMs }: Group, view: JobView, hasRoom: boolean): Wi
   if (running.length > 0 || suspension === undefined || waitedMs < (suspension.endsInMs === undefined ? MOVE_AFTER_MS : COPY_AFTER_MS))
     return mayCopy ? wish : undefined;
   const lossMs = progressMs - savedMs;
-  const waits = waitMs(suspension, waitedMs, 'likely');
+  const expectedWaitMs = waitMs(suspension, waitedMs, 'likely');
   const move = {
-    // The progress may be that of a long shard, and not of a slow machine.
+    // The lost time counts in full, because the shard may be long rather than its machine slow.
     workMs: lossMs + leader.leftMs,
     lossMs,
-    beforeMs: waits + expectedMs({ slowness: 1, hasUser: leader.hasUser }, leader.leftMs),
-    mayQueue: view.waiting === 0 && waits >= REQUEUE_AFTER * lossMs && (suspension.isDisplaced !== true || lossMs < YOUNG_MS),
+    beforeMs: expectedWaitMs + expectedMs({ slowness: 1, hasUser: leader.hasUser }, leader.leftMs),
+    mayQueue:
+      view.waiting === 0 && expectedWaitMs >= REQUEUE_WAIT_FACTOR * lossMs && (suspension.isDisplaced !== true || lossMs < YOUNG_MS),
   };
   return { ...wish, move };
 }
 
-/**
- * The devices that would still be working when the others have finished their shards and all waiting ones. One long shard proves nothing.
- */
+/** The devices that would still run one shard when the others have finished all of them. A single measurement is not enough. */
 function tooSlowFor({ waiting, samples }: JobView, groups: readonly Group[], { slowness }: Durations): string[] {
   const onTime = groups.filter(({ leader }) => !leader.isOverdue && !isSuspended(leader) && (slowness.get(leader.device) ?? 1) < OVERDUE);
   if (onTime.length === 0) return [];
-  const rounds = 2 + waiting / onTime.length;
-  return [...slowness].flatMap(([device, times]) => (times > rounds && (samples.get(device)?.length ?? 0) > 1 ? device : []));
+  // In typical shard times: what the attempts on time need for the waiting shards, plus two for their current ones and a margin.
+  const maxSlowness = 2 + waiting / onTime.length;
+  return [...slowness].flatMap(([device, factor]) => (factor > maxSlowness && (samples.get(device)?.length ?? 0) > 1 ? device : []));
 }

@@ -2,7 +2,7 @@ import type { Fence } from '#contract/primitives.ts';
 
 import { expectedMs, WORKING_DAY_MS, HOUR_MS, type MachineEstimate } from './estimates.ts';
 
-/** A group of attempts that another machine may overtake. Only placement knows whether such a machine exists. */
+/** Asks for a machine that would finish a shard sooner than its group, an attempt with its copies. Only placement knows the machines. */
 export interface Wish {
   readonly shardId: number;
   readonly index: number;
@@ -11,7 +11,7 @@ export interface Wish {
   readonly fences: readonly Fence[];
   /** The time until the group's own result. */
   readonly finishMs: number;
-  /** The work of a copy; null if the group may have none. */
+  /** The run time of a copy on the typical machine; null if the group may have none. */
   readonly copyMs: number | null;
   /** Present if the group is suspended, and may be released for a restart. */
   readonly move?: {
@@ -24,7 +24,7 @@ export interface Wish {
   };
 }
 
-/** What a job's owner tells the placement of every coordinator. */
+/** What a job's ShardActor tells the placement of every coordinator. */
 export interface Outlook {
   readonly job: string;
   /** The next outlook may be lost, so this one expires. */
@@ -41,7 +41,7 @@ export interface Outlook {
   readonly spares: readonly Fence[];
 }
 
-/** The work for which a shard's machine is chosen. Long work prefers servers. */
+/** The run time that is assumed when a shard's machine is chosen. A long one favours machines without a user. */
 export function plannedWorkMs(outlook: Outlook | undefined, index: number): number {
   return Math.max(outlook?.workMs ?? HOUR_MS, outlook?.interrupted.includes(index) === true ? WORKING_DAY_MS : 0);
 }
@@ -61,7 +61,7 @@ export function isWorthCopy(wish: Wish, machine: MachineEstimate): boolean {
   return copyMs !== null && expectedMs(withoutAdvantage(machine), copyMs) < finishMs;
 }
 
-/** On another desk the shard may lose as much again. */
+/** Whether a restart on this machine would finish sooner. If the machine has a user, the shard may lose as much progress again. */
 export function isWorthMove({ move }: Wish, machine: MachineEstimate): boolean {
   return move !== undefined && expectedMs(withoutAdvantage(machine), move.workMs) + (machine.hasUser ? move.lossMs : 0) < move.beforeMs;
 }

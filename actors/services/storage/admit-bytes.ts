@@ -12,7 +12,7 @@ export interface StorageServices {
 
 type Levels = ReadonlyMap<string, StorageLevel>;
 
-/** What one coordinator remembers. */
+/** One coordinator's pending measurements and cached storage levels. */
 interface Meter {
   /** By tenant: the end of its last measurement, and the measurement that is queued behind it. */
   readonly tenants: Map<string, { ended: Promise<unknown>; next?: Promise<TenantStorage> | undefined }>;
@@ -51,7 +51,7 @@ export async function currentLevels(services: StorageServices, at: number, isWan
   return due.length === 0 ? levels : services.store.storageLevels();
 }
 
-/** For frequent requests, which ask the store once a second and after a measurement. Confirm the answer with `admitBytes`. */
+/** The tenants at their quota, from a cache that lasts a second or until a measurement. Confirm the answer with `admitBytes`. */
 export async function fullTenants(services: StorageServices, at: number): Promise<string[]> {
   const meter = meterOf(services);
   if (meter.levels === undefined || Math.abs(at - meter.levels.at) >= MEASURED_MS)
