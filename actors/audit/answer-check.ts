@@ -15,7 +15,7 @@ export interface SeenAnswer {
   /** When that attempt started, in milliseconds since 1970; 0 if unknown. */
   readonly began: number;
   readonly device: string;
-  /** The result of `modelIdentityOf`. */
+  /** The hash that identifies the model's weights and its adapter (`modelIdentityOf`). */
   readonly model: string;
   readonly request: GenerationRequest;
   /** The tokens of all attempts. */
@@ -31,7 +31,7 @@ export interface SeenAnswer {
   /** The context size for prompt and completion together; undefined if unknown. */
   readonly contextSize: number | undefined;
   readonly outcome: 'stop' | 'length';
-  /** Only for a split model. */
+  /** For a split model: each chain of stages that the last attempt has used. */
   readonly routes?: Routes | undefined;
 }
 

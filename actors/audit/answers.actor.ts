@@ -28,10 +28,11 @@ export interface AnswersArgs extends Pick<AuditTools, 'randomId' | 'generate'> {
   readonly services: Services<'clusterSecret' | 'findDevice' | 'listDevices' | 'recordAnswers' | 'recordFinding'>;
   /** The share of completions that another device computes again, in [0, 1]. */
   readonly auditShare?: number | undefined;
+  /** Creates the function that decides, from the grid's secret, whether a completion is sampled for an audit. */
   readonly coin: typeof auditCoin;
 }
 
-/** An audit costs less than half as much as its completion. */
+/** The default of `auditShare`. An audit costs less than half as much as its completion. */
 const AUDIT_SHARE = 0.05;
 const FLUSH_MS = 200;
 

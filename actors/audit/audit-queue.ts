@@ -5,14 +5,14 @@ import { whyNotMore } from './judgement.ts';
 import { tellAsker } from './receipt-writer.ts';
 import { type AuditTools, runAudit } from './run-audit.ts';
 
-/** The limits for running and for waiting audits. Further audits are dropped, which means that the audit share is too high. */
-const AT_ONCE = 2;
-const MAX_WAITING = 256;
+/** When the queue is full, its oldest audit is dropped. That happens only if the audit share is too high. */
+const MAX_RUNNING_AUDITS = 2;
+const MAX_WAITING_AUDITS = 256;
 /** The delay before another audit when no device could recompute the completion. */
-const RESTS_MS = [2_000, 15_000, 60_000];
+const RETRY_DELAYS_MS = [2_000, 15_000, 60_000];
 
 /** A completion that waits for its audit. */
-interface Due {
+interface PendingAudit {
   readonly answer: FinishedAnswer;
   /** How many times no device could recompute the completion. */
   readonly failedTries: number;
@@ -26,33 +26,33 @@ export interface AuditQueue {
 }
 
 export function createAuditQueue(context: Context<typeof AnswersProtocol>, tools: AuditTools): AuditQueue {
-  const waiting: Due[] = [];
+  const waiting: PendingAudit[] = [];
   let delayed = 0;
   let inFlight = 0;
 
-  function enqueue(due: Due): void {
-    if (waiting.length >= MAX_WAITING) waiting.shift();
+  function enqueue(due: PendingAudit): void {
+    if (waiting.length >= MAX_WAITING_AUDITS) waiting.shift();
     waiting.push(due);
-    next();
+    startWaitingAudits();
   }
 
-  function next(): void {
-    while (inFlight < AT_ONCE) {
+  function startWaitingAudits(): void {
+    while (inFlight < MAX_RUNNING_AUDITS) {
       const due = waiting.shift();
       if (due === undefined) return;
       inFlight += 1;
       context.pipe(runAudit(tools, due.answer), (result) => {
         inFlight -= 1;
-        if (!result.ok) notMade(due.answer, result.error);
-        if (!result.ok || result.value === null) rest(due);
-        next();
+        if (!result.ok) logFailure(due.answer, result.error);
+        if (!result.ok || result.value === null) retryLater(due);
+        startWaitingAudits();
       });
     }
   }
 
-  function rest({ answer, failedTries }: Due): void {
-    const ms = RESTS_MS[failedTries];
-    if (ms === undefined || delayed >= MAX_WAITING) return;
+  function retryLater({ answer, failedTries }: PendingAudit): void {
+    const ms = RETRY_DELAYS_MS[failedTries];
+    if (ms === undefined || delayed >= MAX_WAITING_AUDITS) return;
     delayed += 1;
     context.after(ms, () => {
       delayed -= 1;
@@ -60,7 +60,7 @@ export function createAuditQueue(context: Context<typeof AnswersProtocol>, tools
     });
   }
 
-  function notMade(answer: FinishedAnswer, error: unknown): void {
+  function logFailure(answer: FinishedAnswer, error: unknown): void {
     tools.services.log.warn({ error, answer: answer.id }, 'the audit could not be run');
   }
 
@@ -69,7 +69,7 @@ export function createAuditQueue(context: Context<typeof AnswersProtocol>, tools
     runForQuorum(answer) {
       context.pipe(runAudit(tools, answer), (result) => {
         if (result.ok) return tellAsker(answer, result.value?.agree ?? 1, result.value?.why ?? whyNotMore([]));
-        notMade(answer, result.error);
+        logFailure(answer, result.error);
         tellAsker(answer, 1, 'the other auditors could not be asked');
       });
     },

@@ -4,17 +4,17 @@ import type { ReputationUpdate } from '#store/changes.ts';
 
 /**
  * Interprets an audit's logit gaps, and decides the consequences for the devices. docs/internals/inference.md, "Audits", has the figures
- * and their method.
+ * and their method. A gap says how far the auditor's logits would have to differ to yield the token that the author sent.
  */
 
-/** In logits. A larger gap at one position is not a rounding difference. */
+/** The largest allowed gap at one position, in logits. A larger one is not a rounding difference. */
 export const FARTHEST = 0.005;
 /**
  * The limit for the sum of gaps. An honest machine's gaps are tiny, and rare unless the model's distribution is flat; in that case nine of
  * ten positions differed, by 0.0006 each.
  */
-const FARTHEST_SUM = 0.05;
-const FARTHEST_MEAN = 0.001;
+const MAX_GAP_SUM = 0.05;
+const MAX_MEAN_GAP = 0.001;
 
 /** The limit for the likelihoods after the last token. They reveal another model even if it chose the same tokens. */
 export const LIKELIHOODS = 0.02;
@@ -28,7 +28,8 @@ export interface Tolerance {
   readonly likelihoods: number;
 }
 
-export const ALIKE: Tolerance = { farthest: FARTHEST, sum: FARTHEST_SUM, sumOfEach: FARTHEST_MEAN, likelihoods: LIKELIHOODS };
+/** For an author and an auditor with the same engine. */
+export const ALIKE: Tolerance = { farthest: FARTHEST, sum: MAX_GAP_SUM, sumOfEach: MAX_MEAN_GAP, likelihoods: LIKELIHOODS };
 /**
  * For an author and an auditor with different engines, such as a GPU and a CPU, whose floats differ in width and order of summation. An
  * altered token or another model still exceeds it; another quantisation may not.

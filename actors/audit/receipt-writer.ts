@@ -6,7 +6,7 @@ import { mismatchOf, isSignedBy } from './answer-check.ts';
 import type { FinishedAnswer } from './answers.protocol.ts';
 import type { KnownDevices } from './known-devices.ts';
 
-const MAX_ROWS = 1_000;
+const MAX_ROWS_PER_WRITE = 1_000;
 
 /** Checks the signed statements of completions, and stores them in batches. */
 export interface ReceiptWriter {
@@ -24,7 +24,7 @@ interface WriterArgs {
 }
 
 export function createReceiptWriter({ services, clock, devices }: WriterArgs, onStored: (answer: FinishedAnswer) => void): ReceiptWriter {
-  const fresh: FinishedAnswer[] = [];
+  const unchecked: FinishedAnswer[] = [];
   let rows: { readonly row: AnswerRow; readonly answer: FinishedAnswer }[] = [];
   let writing: Promise<void> | null = null;
 
@@ -45,17 +45,17 @@ export function createReceiptWriter({ services, clock, devices }: WriterArgs, on
   }
 
   async function write(): Promise<void> {
-    while (fresh.length > 0) {
-      const [answer] = fresh;
+    while (unchecked.length > 0) {
+      const [answer] = unchecked;
       if (answer === undefined) break;
       const checked = await check(answer);
       if (checked === null) tellAsker(answer, 0, 'it cannot be checked');
       else if ('problem' in checked) await refuse(answer, checked.problem);
       else rows.push({ row: rowOf(answer, checked.publicKey, clock.wall()), answer });
-      fresh.shift();
+      unchecked.shift();
     }
     while (rows.length > 0) {
-      const batch = rows.slice(0, MAX_ROWS);
+      const batch = rows.slice(0, MAX_ROWS_PER_WRITE);
       await services.store.recordAnswers(batch.map(({ row }) => row));
       rows = rows.slice(batch.length);
       for (const { answer } of batch) onStored(answer);
@@ -72,11 +72,11 @@ export function createReceiptWriter({ services, clock, devices }: WriterArgs, on
   }
 
   return {
-    add: (answer) => void fresh.push(answer),
+    add: (answer) => void unchecked.push(answer),
     async writeSoon() {
       writing ??= write().finally(() => (writing = null));
       await writing.catch((error: unknown) =>
-        services.log.warn({ error, waiting: fresh.length + rows.length }, 'completion receipts are not stored yet'),
+        services.log.warn({ error, waiting: unchecked.length + rows.length }, 'completion receipts are not stored yet'),
       );
     },
     async flush() {

@@ -90,8 +90,8 @@ async function withOwners({ services }: AuditTools, { quorum }: FinishedAnswer, 
   if (quorum === undefined) return signedBy;
   const [all, signers] = await Promise.all([services.store.listDevices(), services.store.listDevices(signedBy)]);
   const owners = new Set(signers.flatMap(({ principal }) => (isOwner(principal) || isTemporary(principal) ? principal : [])));
-  const silent = all.filter(({ id, principal, trusted }) => owners.has(principal) && !trusted && !signedBy.includes(id));
-  return [...signedBy, ...silent.map(({ id }) => id)];
+  const ofSameOwners = all.filter(({ id, principal, trusted }) => owners.has(principal) && !trusted && !signedBy.includes(id));
+  return [...signedBy, ...ofSameOwners.map(({ id }) => id)];
 }
 
 /** Asks another device, preferably one with the same engine, which allows a tighter tolerance. Null if no other device can. */
@@ -101,7 +101,7 @@ async function ask(tools: AuditTools, answer: FinishedAnswer, notOn: readonly st
   const gpus = (await tools.devices.find(seen.device, true))?.capabilities?.gpus ?? [];
   const engine = engineOf(receipt.statement.engine, gpus);
   const { replicas } = await pool.report(undefined, SLOW_ASK);
-  const unlike = replicas
+  const withOtherEngine = replicas
     .filter((replica) => replica.state !== 'ready' || replica.engine !== engine || replica.cpuBytes !== undefined)
     .map(({ device }) => device);
   // The tolerance depends on the auditor's replica, which may have been loaded for this audit.
@@ -114,8 +114,11 @@ async function ask(tools: AuditTools, answer: FinishedAnswer, notOn: readonly st
       seen.routes?.[0]?.length === 0 || [...(seen.routes?.flat() ?? []), ...(stages ?? [])].some((one) => one.engine !== engine);
     return toleranceBetween(engine, replica?.engine, isOffloaded || isMixed);
   };
-  const closely = unlike.length === 0 ? null : await compute(tools, answer, { notOn: [...notOn, ...unlike], readyOnly: true }, tolerance);
-  return closely ?? compute(tools, answer, { notOn, readyOnly: answer.quorum === undefined }, tolerance);
+  const fromSameEngine =
+    withOtherEngine.length === 0
+      ? null
+      : await compute(tools, answer, { notOn: [...notOn, ...withOtherEngine], readyOnly: true }, tolerance);
+  return fromSameEngine ?? compute(tools, answer, { notOn, readyOnly: answer.quorum === undefined }, tolerance);
 }
 
 async function compute(
@@ -143,7 +146,7 @@ async function compute(
     // No client waits for an audit, so it never preempts another generation.
     ...(quorum === undefined && { priority: -1 }),
     sink: {
-      // An opinion comes from one device, so the audit restarts after a move.
+      // An opinion comes from one device, so the audit restarts when it moves to another device.
       started() {
         gaps = [];
         prompt = undefined;

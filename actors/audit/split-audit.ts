@@ -5,7 +5,8 @@ import type { ReputationUpdate } from '#store/changes.ts';
 /** What changes in an audit when the author or an auditor is a split replica. All functions are pure. */
 
 /**
- * The stages of each route of an attempt, as the head's DeviceActor gave them. The first route is empty if another coordinator set it up.
+ * The routes (chains of stages) that an attempt has used, as the DeviceActor of its head (the last stage) assigned them. The first route is
+ * empty if another coordinator set it up.
  */
 export type Routes = readonly (readonly RouteStage[])[];
 

@@ -30,7 +30,7 @@ export class AttemptReports {
 
   tokens({ generation: id, sequence, from, tokens, text, logprobs = [], promptTokens }: Report<'tokens'>): void {
     const { phase, deadline, limits, log, work, args, context } = this.#generation;
-    // The last step may share its batch with a long prompt.
+    // A progress report extends the wait for the signature, because the engine's last step may share its batch with a long prompt.
     if (phase.name === 'signing' && phase.attempt.id === id) return deadline.prolong(limits.silenceMs, MAX_SIGNING_MS);
     const attempt = this.#attemptOf(id, sequence);
     if (attempt === undefined) return;

@@ -21,12 +21,12 @@ export class AttemptSpeed {
     this.#startedAt = startedAt;
   }
 
-  /** A task that reads its inputs has delivered its last result. */
+  /** Records when an embedding or rerank task delivered its last result. */
   computed(at: number): void {
     this.#valuesAt = at;
   }
 
-  /** The timing by which the pool routes requests. An agent that holds tokens back only moves time between reading and generating. */
+  /** The timing by which the pool routes requests. `readMs` lasts until the first output, and `writeMs` from there to the last. */
   get timing(): AttemptTiming | undefined {
     if (this.#valuesAt !== null) return { readMs: this.#valuesAt - this.#startedAt, writeMs: 0, tokens: 0 };
     if (this.#first === null || this.#last === null) return undefined;

@@ -16,7 +16,7 @@ type Replica = Pick<GenerationAttempt, 'device' | 'ref' | 'pool'>;
 
 /**
  * Moves a generation between `waiting` and `generating`: finds a replica, starts an attempt on it, and replaces an attempt that is lost or
- * should leave. At most `moves` attempts follow lost ones, and as many follow attempts that were left.
+ * should leave. `limits.moves` bounds the retries after failures, and separately the voluntary moves to another device.
  */
 export class Attempts {
   readonly #generation: Generation;

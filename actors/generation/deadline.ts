@@ -1,6 +1,6 @@
 import type { Timer } from '#runtime/actor/actor.ts';
 
-/** The longest timer interval. No usual timeout is shorter, so one timer serves a whole completion. */
+/** The longest timer interval. The usual timeouts are at least this long, so a new timeout rarely has to reset the timer. */
 const MAX_TIMER_MS = 15_000;
 
 export interface DeadlineOptions {
@@ -12,7 +12,7 @@ export interface DeadlineOptions {
 /** One timeout that can be replaced or extended cheaply. */
 export class Deadline {
   readonly #options: DeadlineOptions;
-  #missed = (): void => {};
+  #onTimeout = (): void => {};
   #until = Infinity;
   /** When the wait began. */
   #since = 0;
@@ -25,7 +25,7 @@ export class Deadline {
 
   /** Replaces the current timeout. It is called for each piece of text, so it keeps a timer that fires early instead of resetting it. */
   within(ms: number, otherwise: () => void): void {
-    this.#missed = otherwise;
+    this.#onTimeout = otherwise;
     this.#since = this.#options.now();
     this.#waitUntil(this.#since + ms);
   }
@@ -55,6 +55,6 @@ export class Deadline {
   #check(): void {
     this.#firesAt = Infinity;
     if (this.#options.now() < this.#until) this.#arm();
-    else this.#missed();
+    else this.#onTimeout();
   }
 }

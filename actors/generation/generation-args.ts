@@ -29,7 +29,7 @@ export interface GenerationArgs {
   readonly pools?: readonly string[] | undefined;
   /** The scopes of the caller's key. An error names no other model. */
   readonly modelScopes?: readonly string[] | undefined;
-  /** For a fallback: the limits of the model that the client named. */
+  /** If this model answers as the fallback of another: the device limits of the model that the client named. */
   readonly deviceLimits?: DeviceLimits | undefined;
   /** The generation ends as soon as a machine could take the work, which is neither done nor charged. */
   readonly isProbe?: boolean;
@@ -54,7 +54,9 @@ export interface GenerationArgs {
   /** Permits speculative decoding on the devices that support it. */
   readonly drafts?: boolean;
   readonly limits?: Partial<GenerationLimits>;
-  /** The dialect's state for resuming the stream on another coordinator. Without it, the generation ends with this coordinator. */
+  /**
+   * The endpoint's serialized state for resuming the stream on another coordinator. Without it, the generation ends with this coordinator.
+   */
   readonly shown?: string;
   /** The id of this coordinator. Other coordinators do not resume the completion while this one is reachable. */
   readonly coordinator?: string;

@@ -8,7 +8,7 @@ import type { WorkFailure } from './generation-work.ts';
 import { isDelivered, type Signing } from './generation.state.ts';
 import type { Generation } from './generation.ts';
 
-/** Ends a generation: records its usage once, makes the sink's last call, and submits the receipt. It owns the last three phases. */
+/** Ends a generation, through `confirming` or `signing` if needed: records its usage once, notifies the sink, and submits the receipt. */
 export class GenerationEnd {
   readonly #generation: Generation;
   readonly #forgetCleanup: () => void;

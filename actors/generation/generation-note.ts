@@ -10,9 +10,9 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';
 
 /**
- * The note that a coordinator leaves with an agent so that its successor can continue the completion: its owner, the output produced before
- * this agent had it, and how it is presented. It comes back from an untrusted machine, so it is signed with the grid key and bound to the
- * attempt and the request.
+ * The note that a coordinator leaves with an agent so that its successor can continue the completion: its tenant and key, the output
+ * produced before this agent had it, and how it is presented. It comes back from an untrusted machine, so it is signed with the grid key
+ * and bound to the attempt and the request.
  */
 const Likelihood = {
   token: z.number(),

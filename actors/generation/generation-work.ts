@@ -169,7 +169,7 @@ const BACKOFF = { minMs: 250, maxMs: Infinity, jitter: 0.5 };
  * The pause before the same replica is tried again: at least what it requested, and otherwise 250 ms, doubled per lost attempt. A jitter of
  * ±50% spreads requests that were refused together.
  *
- * @param random uniform in [0, 1)
+ * @param random a uniform random number in [0, 1)
  */
 export function pauseBefore({ retryAfterMs }: WorkFailure, moves: number, random: number): number {
   const pause = backoffMs(Math.max(1, moves), BACKOFF, () => random);

@@ -9,7 +9,7 @@ import { Generation } from './generation.ts';
 
 /**
  * One open completion; generation.state.ts describes its phases. Nothing is persisted: an agent keeps the log of each open generation with a
- * sealed note, from which the next coordinator starts in `generating`.
+ * signed note (generation-note.ts), from which the next coordinator starts in `generating`.
  */
 export const generationActor = defineActor({
   protocol: GenerationProtocol,

@@ -11,7 +11,7 @@ import type { WorkFailure } from './generation-work.ts';
  *      ▲                   │    ├──last token, before its statement──▶ signing ──statement, or none in time──▶ ended
  *      │                   │    └──last token, with a quorum──▶ confirming ──verdict──▶ ended
  *      └─lost, preempted───┘
- *   generating ──drained, suspect or reclaimed, and another replica is found──▶ generating
+ *   generating ──its device is drained, unreachable or needed by its user, and another replica is found──▶ generating
  *   any but signing ──cancelled, refused, timed out──▶ ended
  *
  * Every attempt resumes at the end of the token log. In `confirming`, the AnswersActor has other devices compute the completion again.

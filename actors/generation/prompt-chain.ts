@@ -1,7 +1,7 @@
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 
-/** Characters that are compared at once. */
-const BLOCK = 128;
+/** Prompts are compared in blocks of this length. */
+const BLOCK_CHARACTERS = 128;
 
 /**
  * The start of a prompt as a chain of hashes: entry i covers the first (i + 1) · 128 characters. Two prompts share a prefix as far as their
@@ -33,7 +33,7 @@ export function promptChain(request: GenerationRequest, tenant = ''): PromptChai
     for (let i = 0; i < text.length; i++) {
       hash = Math.imul(hash ^ text.charCodeAt(i), 0x0100_0193);
       length += 1;
-      if (length % BLOCK === 0) chain.push(hash);
+      if (length % BLOCK_CHARACTERS === 0) chain.push(hash);
     }
   }
   return chain;

@@ -25,7 +25,7 @@ export class ReplicaRequest {
     this.#pool = args.pool;
     const images = request && hasImages(request) && { images: true };
     const size = 'task' in work ? { taskTokens: aboutTokens(work.task) } : { maxTokens: work.request.sampling.maxTokens };
-    // A probe does not queue behind the requests of its key.
+    // A request that only checks the model's availability has a queue key of its own, so it does not wait behind its API key's requests.
     const key = isProbe === true ? `probe ${usage.apiKey}` : usage.apiKey;
     this.#request = { owner, key, scope: { tenant, pools, limits }, prompt, priority, readyOnly, isProbe, ...size, ...images };
     this.#watch = watch;
@@ -46,7 +46,7 @@ export class ReplicaRequest {
     return admission;
   }
 
-  /** Null: the pool has answered, or is gone. */
+  /** Records and watches the pool in whose queue the request waits. Null: the pool has answered, or is gone. */
   queuedIn(pool: ModelPoolRef | null): void {
     this.#queued?.unwatch();
     this.#queued = pool && { pool, unwatch: this.#watch(pool) };

@@ -19,7 +19,7 @@ export const revivedGenerationActor = defineActor({
   mailbox: { capacity: 65_536 },
   async start(context, args: RevivedArgs) {
     const { models, localModels, model, revived, sink } = args;
-    /** The stream's reader is notified, and the device's output has no consumer. */
+    /** Cancels the attempt on the device, reports the error to the stream's reader, and fails the start of this actor. */
     function giveUp(error: GridError): never {
       revived.ref.cancelGeneration(revived.note.attempt);
       sink.failed(error);

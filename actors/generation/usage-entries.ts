@@ -7,7 +7,7 @@ export interface UsedByAnswer extends Omit<UsageRow, 'requests'> {
 }
 
 /** The store's counters have 32 bits. */
-const MAX_TOKENS = 2 ** 30;
+const MAX_TOKENS_PER_ENTRY = 2 ** 30;
 
 /**
  * Usage entries that wait to be written. Completions that end in the same second and differ only in their tokens share an entry, because
@@ -25,15 +25,15 @@ export class UsageEntries {
   add({ outlives, ...answer }: UsedByAnswer): void {
     if (outlives) return void this.#closed.push({ ...answer, requests: 1 });
     const { tenant, apiKey, model, device, outcome, at, promptTokens, completionTokens } = answer;
-    const alike = `${Math.floor(at / 1_000)}\0${tenant}\0${apiKey}\0${device}\0${outcome}\0${model}`;
-    const entry = this.#open.get(alike);
-    if (entry === undefined) return void this.#open.set(alike, { ...answer, requests: 1 });
+    const groupKey = `${Math.floor(at / 1_000)}\0${tenant}\0${apiKey}\0${device}\0${outcome}\0${model}`;
+    const entry = this.#open.get(groupKey);
+    if (entry === undefined) return void this.#open.set(groupKey, { ...answer, requests: 1 });
     entry.requests += 1;
     entry.promptTokens += promptTokens;
     entry.completionTokens += completionTokens;
-    if (Math.max(entry.promptTokens, entry.completionTokens) < MAX_TOKENS) return;
+    if (Math.max(entry.promptTokens, entry.completionTokens) < MAX_TOKENS_PER_ENTRY) return;
     this.#closed.push(entry);
-    this.#open.delete(alike);
+    this.#open.delete(groupKey);
   }
 
   /** The oldest entries, up to `max`. They no longer change, so a caller that is unsure whether they were written can write them again. */
@@ -50,6 +50,7 @@ export class UsageEntries {
 
   /** All entries from position `start` on. As with `first`, they no longer change. */
   from(start: number): readonly UsageRow[] {
+    // Closes the open entries.
     this.first(0);
     return this.#closed.slice(start);
   }

@@ -6,9 +6,9 @@ import { UsageEntries } from './usage-entries.ts';
 import type { UsageJournal } from './usage-journal.ts';
 import { UsageProtocol } from './usage.protocol.ts';
 
-/** Entries wait at most this long. A statement for each completion would cost more than a short completion does. */
+/** Entries wait at most this long. An SQL statement for each completion would cost more than a short completion does. */
 const FLUSH_MS = 200;
-const MAX_BATCH = 1_000;
+const MAX_ENTRIES_PER_WRITE = 1_000;
 
 export interface UsageArgs {
   readonly services: Services<'recordUsage'>;
@@ -18,15 +18,15 @@ export interface UsageArgs {
 /**
  * Writes usage after the completions, many entries to a statement. Entries have ids and count once, however often they are written.
  *
- * Entries that one round could not write, because the database failed or hangs, go to the journal in the next round, and the next run of the
- * coordinator writes them. The actor never waits for the database, so a crash loses two rounds at most.
+ * Entries that one flush could not write, because the database failed or hangs, go to the journal at the next flush, and the next run of
+ * the coordinator writes them. The actor never waits for the database, so a crash loses the entries of two flushes at most.
  */
 export const usageActor = defineActor({
   protocol: UsageProtocol,
   mailbox: { capacity: 65_536 },
   async start(context, { services: { store, log }, journal }: UsageArgs) {
     const entries = new UsageEntries();
-    let planned = false;
+    let isFlushScheduled = false;
     let writing: Promise<void> | null = null;
     let hasFailed = false;
     /** The number of leading entries that are in the journal. */
@@ -38,7 +38,7 @@ export const usageActor = defineActor({
       journalWork = journalWork.then(() => work(journal)).catch((error: unknown) => log.warn({ error }, 'the usage journal failed'));
     }
 
-    function save(): void {
+    function saveToJournal(): void {
       const rows = entries.from(journaled);
       journaled += rows.length;
       if (rows.length > 0) inJournal((open) => open.append(rows));
@@ -47,7 +47,7 @@ export const usageActor = defineActor({
     /** Writes the entries that exist now. */
     async function writeAll(): Promise<void> {
       for (let left = entries.size; left > 0;) {
-        const batch = entries.first(Math.min(left, MAX_BATCH));
+        const batch = entries.first(Math.min(left, MAX_ENTRIES_PER_WRITE));
         await store.recordUsage(batch);
         entries.drop(batch.length);
         left -= batch.length;
@@ -74,21 +74,21 @@ export const usageActor = defineActor({
       return written;
     }
 
-    function plan(): void {
-      if (planned || entries.size === 0) return;
-      planned = true;
+    function scheduleFlush(): void {
+      if (isFlushScheduled || entries.size === 0) return;
+      isFlushScheduled = true;
       context.after(FLUSH_MS, () => {
-        planned = false;
-        if (hasFailed || writing !== null) save();
+        isFlushScheduled = false;
+        if (hasFailed || writing !== null) saveToJournal();
         if (writing === null) void write();
-        plan();
+        scheduleFlush();
       });
     }
 
     context.onStop(async () => {
       // The database may hang until the process is killed.
-      if (hasFailed || writing !== null) save();
-      await write().catch(save);
+      if (hasFailed || writing !== null) saveToJournal();
+      await write().catch(saveToJournal);
       await journalWork;
     });
     inJournal(async (open) => {
@@ -96,12 +96,12 @@ export const usageActor = defineActor({
       journaled = entries.size;
     });
     await journalWork;
-    plan();
+    scheduleFlush();
 
     return {
       record(answer) {
         entries.add(answer);
-        plan();
+        scheduleFlush();
       },
       flush: () =>
         context.answerLater<void>((reply) =>

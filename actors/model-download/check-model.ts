@@ -18,7 +18,7 @@ export interface NamedFile {
 }
 
 /** Most headers take a few MiB. The parser runs on a longer prefix of the file each time it needs more. */
-const PREFIXES = [4 * 1024 ** 2, 16 * 1024 ** 2, 64 * 1024 ** 2, GGUF_LIMITS.headerBytes];
+const PREFIX_LENGTHS = [4 * 1024 ** 2, 16 * 1024 ** 2, 64 * 1024 ** 2, GGUF_LIMITS.headerBytes];
 
 /** The parser asked for bytes beyond the prefix. */
 class NeedsMore extends Error {}
@@ -54,7 +54,7 @@ export async function checkFileStart({ name, file }: NamedFile, available: numbe
 /** Runs a synchronous GGUF parser on the start of a file. */
 export async function readHeader<T>(file: ByteFile, parse: (source: ByteSource) => T, name?: string): Promise<T> {
   if (file.size === 0) throw new GridError('BAD_MODEL', `${name ?? 'the model file'} is empty`, { path: 'file' });
-  for (const length of PREFIXES) {
+  for (const length of PREFIX_LENGTHS) {
     const parsed = await parsePrefix(file, length, parse, name);
     if (parsed !== null) return parsed.value;
   }

@@ -25,7 +25,7 @@ export interface ChoiceInputs extends Pick<PullModel, 'sha256' | 'contextSize'> 
  * Inspects the repository for the preferred engine and calls `use`. If either finds that this engine cannot run the model, the other
  * engine is tried, unless the user has named one.
  *
- * @param use for an encoder, it also gets a sentence that names the engine and the reason
+ * @param use receives the inspected model and, for an embedding or rerank model, a sentence that names the engine and the reason
  * @throws GridError as `inspectSafetensors` and `use`
  */
 export async function withEngine<T>(
@@ -41,8 +41,8 @@ export async function withEngine<T>(
   }
   async function onOnnx(check?: (model: Inspected) => void): Promise<T> {
     const model = await inspectSafetensors(session, { ...wanted, engine: 'onnx' }, place);
-    const isUnstated = model.header.purpose === 'vectors' && !wanted.files.has('modules.json');
-    if (isUnstated && wanted.engine === undefined)
+    const isPoolingUnknown = model.header.purpose === 'vectors' && !wanted.files.has('modules.json');
+    if (isPoolingUnknown && wanted.engine === undefined)
       throw refusal(
         `${wanted.repository} does not state its pooling`,
         'pull the original repository, or add --engine onnx for mean pooling',
@@ -58,15 +58,15 @@ export async function withEngine<T>(
     }
     return use(
       { ...model, convert },
-      `the model runs on ONNX Runtime, on CPUs${isUnstated ? ', with mean pooling and without normalization' : ''}`,
+      `the model runs on ONNX Runtime, on CPUs${isPoolingUnknown ? ', with mean pooling and without normalization' : ''}`,
     );
   }
 
-  const obstacle = obstacleOf(wanted);
+  const obstacle = whyNotOnnx(wanted);
   if (wanted.engine === 'onnx' || weights === undefined) {
     if (obstacle === null)
       return onOnnx().catch((error: unknown) => {
-        const onnx = only(error, 'BAD_MODEL');
+        const onnx = rethrowUnless(error, 'BAD_MODEL');
         if (wanted.engine === 'onnx' || onnx.path !== 'engine') throw onnx;
         return failBoth(noModel(wanted.repository, [...wanted.files.keys()]), onnx);
       });
@@ -81,21 +81,21 @@ export async function withEngine<T>(
   const machines = await wanted.machines();
   const preference = whyPreferLlamaCpp(wanted, machines);
   /** A cancellation or a failed download must not decide the engine. */
-  function only(error: unknown, ...codes: ErrorCode[]): GridError {
+  function rethrowUnless(error: unknown, ...codes: ErrorCode[]): GridError {
     if (!session.signal.aborted && error instanceof GridError && codes.includes(error.code)) return error;
     throw error;
   }
   if (preference === null) {
     return onOnnx((model) => checkMemory(model, wanted, machines)).catch((first: unknown) => {
-      const onnx = only(first, 'BAD_MODEL', 'MODEL_FAILED');
+      const onnx = rethrowUnless(first, 'BAD_MODEL', 'MODEL_FAILED');
       if (onnx.code === 'MODEL_FAILED')
         throw new GridError(onnx.code, onnx.message, { fix: `${onnx.fix ?? 'pull again'}; or try --engine llama.cpp`, cause: onnx });
-      return onLlamaCpp(onnx.message).catch((second: unknown) => failBoth(only(second, 'BAD_MODEL', 'BAD_CONFIGURATION'), onnx));
+      return onLlamaCpp(onnx.message).catch((second: unknown) => failBoth(rethrowUnless(second, 'BAD_MODEL', 'BAD_CONFIGURATION'), onnx));
     });
   }
   return onLlamaCpp(`${preference}; ${ONNX_ADVICE}`).catch((first: unknown) => {
-    const llama = only(first, 'BAD_MODEL', 'BAD_CONFIGURATION');
-    return onOnnx().catch((second: unknown) => failBoth(llama, only(second, 'BAD_MODEL')));
+    const llama = rethrowUnless(first, 'BAD_MODEL', 'BAD_CONFIGURATION');
+    return onOnnx().catch((second: unknown) => failBoth(llama, rethrowUnless(second, 'BAD_MODEL')));
   });
 }
 
@@ -107,7 +107,7 @@ function failBoth({ code, message, path = 'source', fix }: GridError, onnx: Grid
   });
 }
 
-function obstacleOf({ engine, files, quantize }: SafetensorsRepository): string | null {
+function whyNotOnnx({ engine, files, quantize }: SafetensorsRepository): string | null {
   if (engine === 'llama.cpp') return 'the pull asks for llama.cpp';
   if (!files.has(ONNX_FILES.graph)) return `its repository has no ${ONNX_FILES.graph}`;
   if (files.has(`${ONNX_FILES.graph}_data`) || files.has(`${ONNX_FILES.graph}.data`)) return 'its ONNX weights are in a separate file';

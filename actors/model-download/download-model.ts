@@ -14,7 +14,7 @@ export interface ModelDownload {
   readonly url: string;
   /** The expected hash of the file; for a multi-part model, of the joined file. */
   readonly sha256: string | undefined;
-  /** Only a model is checked completely here. The other checks need the base model. */
+  /** Only a model is checked completely here. An adapter or a projector is checked later, against its model. */
   readonly kind: 'model' | 'adapter' | 'projector';
   /** Where the part with this index is downloaded to. */
   readonly partOf: (index: number) => string;

@@ -20,8 +20,8 @@ type Tensor = z.infer<typeof Tensor>;
 const Header = z.record(z.string(), Tensor.nullable().catch(null)).catch({});
 
 /**
- * Whether an ONNX graph has the weights of a safetensors file as 32-bit values. A repository's graph may be quantized, or left from the
- * model that was fine-tuned. It compares the first values of each tensor of the last layer and of the classifier.
+ * Whether an ONNX graph has the weights of a safetensors file as 32-bit values. A repository's graph may be quantized, or still be that of
+ * the base model that was fine-tuned. It compares the first values of each tensor of the last layer and of the classifier.
  */
 export async function hasWeightsOf(graph: ByteFile, safetensors: ByteFile): Promise<boolean> {
   const start = Buffer.from(await headerOf(safetensors));

@@ -53,7 +53,7 @@ export async function inspectRemoteModel(
   }
 }
 
-/** @param step of the converter. The installation of its Python packages continues. */
+/** @param step what the converter was doing. An installation of its Python packages continues after the timeout. */
 function timedOut(step: string | undefined): GridError {
   const what = `the header of the model could not be read within ${TIMEOUT_SECONDS} s`;
   if (step !== undefined)

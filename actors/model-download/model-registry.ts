@@ -94,7 +94,7 @@ export class ModelRegistry {
     return row;
   }
 
-  /** A model starts with its publisher's sampling values, and an adapter with its base's. Values that were set for the name stay. */
+  /** A model starts with its publisher's sampling values, and an adapter with its base's. Values that an admin has already set stay. */
   async #firstSettings(name: string, base: string | undefined, recommended: SamplingDefaults | undefined): Promise<void> {
     if (base === undefined && recommended === undefined) return;
     await this.#configure(name, (all) => {
@@ -136,7 +136,7 @@ export class ModelRegistry {
     this.#models().stored(row);
   }
 
-  /** Has a machine load a pulled model, which starts its trial. If none can, the trial follows the first load. */
+  /** Has a machine load a pulled model, which starts its trial (test requests). If no machine can, the trial follows the first load. */
   async startTrial(name: string): Promise<void> {
     try {
       const { pool } = (await this.#models().find(name, ASK)) ?? {};
@@ -234,7 +234,7 @@ export class ModelRegistry {
     return row;
   }
 
-  /** The connected machines and the recent ones, which may overlap. */
+  /** The connected machines and the recently connected ones. A machine may be listed twice. */
   readonly expectedMachines = async (): Promise<readonly ServingMachine[]> => [
     ...(await this.#models().machines(undefined, ASK)),
     ...recentMachines(await this.#services.store.listDevices(), this.#clock.wall()),

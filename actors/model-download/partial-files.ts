@@ -3,7 +3,7 @@ import path from 'node:path';
 
 /** The files of unfinished pulls. They are named after the model, not the pull, so that a later pull resumes them. */
 
-const EVERYTHING = { force: true, recursive: true };
+const RM_OPTIONS = { force: true, recursive: true };
 
 /** @param index of the file among those that the pull downloads, from 0 */
 export function partialFile(folder: string, model: string, index: number): string {
@@ -18,7 +18,7 @@ export function workFolder(folder: string, model: string): string {
 /** Deletes the partial files of a model. Returns whether there were any. */
 export async function deletePartialFiles(folder: string, model: string): Promise<boolean> {
   const files = (await filesByModel(folder)).get(encodeURIComponent(model)) ?? [];
-  for (const file of files) await rm(file, EVERYTHING);
+  for (const file of files) await rm(file, RM_OPTIONS);
   return files.length > 0;
 }
 
@@ -28,7 +28,7 @@ export async function sweepPartialFiles(folder: string, before: number, inUse: R
   for (const [model, files] of await filesByModel(folder)) {
     if (used.has(model)) continue;
     const stats = await Promise.all(files.filter((file) => file.endsWith('.part')).map((file) => stat(file)));
-    if (stats.every(({ mtimeMs }) => mtimeMs < before)) for (const file of files) await rm(file, EVERYTHING);
+    if (stats.every(({ mtimeMs }) => mtimeMs < before)) for (const file of files) await rm(file, RM_OPTIONS);
   }
 }
 

@@ -103,7 +103,7 @@ function isRunning({ state }: PullReport): boolean {
   return state === 'downloading' || state === 'checking';
 }
 
-/** The error has a `fix` only if the pull has `left` something. */
+/** The error of a cancelled pull. `left` describes what the pull has already stored, and how to complete that. */
 export function cancelled(left?: { readonly outcome: string; readonly fix: string }): GridError {
   if (left === undefined) return new GridError('MODEL_FAILED', 'the pull was cancelled');
   return new GridError('MODEL_FAILED', `the pull was cancelled; ${left.outcome}`, { fix: left.fix });

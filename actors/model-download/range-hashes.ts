@@ -11,7 +11,8 @@ import { readHeader } from './check-model.ts';
 import { objectFile } from './inspect-object.ts';
 
 /**
- * Reads a stored model once, and stores its range table. The same model always gives the same object.
+ * Reads a stored model once, and stores its range table: the positions and hashes of its metadata and tensors, with which an agent
+ * downloads and verifies only some layers. The same model always gives the same object.
  *
  * @throws GridError BAD_MODEL if it is not a sound GGUF file, OBJECT_MISSING if it is not in the store or damaged there
  */

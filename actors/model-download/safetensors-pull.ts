@@ -53,7 +53,7 @@ interface WeightProgress {
   readonly onProgress: (received: number, size: number) => void;
 }
 
-/** The largest known tokenizer.json has 33 MB. */
+/** The limit for all description files (configuration and tokenizer) together. The largest known tokenizer.json has 33 MB. */
 const MAX_DESCRIPTION_BYTES = 256 * MIB;
 const MAX_FILES = 1_024;
 const MAX_HEADER_BYTES = 8 * MIB;
@@ -118,7 +118,7 @@ function checkDescriptions(repository: string, files: readonly [string, Remote][
     refuse(`has more than ${MAX_DESCRIPTION_BYTES / MIB} MiB or ${MAX_FILES} files of configuration`, 'pull a GGUF version of the model');
 }
 
-/** The converter explains an index that is damaged. */
+/** Reads the index of the weight files. Null if it is missing or damaged; the converter reports the damage. */
 function readIndex(folder: string): Promise<unknown> {
   return readFile(path.join(folder, WEIGHT_INDEX), 'utf8')
     .then(JSON.parse)

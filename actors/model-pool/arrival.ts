@@ -25,10 +25,10 @@ export class ReplicaArrival {
 
   /** @param received the bytes downloaded so far; undefined once the replica is loading */
   onProgress(received: number | undefined, now: number): void {
-    const isNext = this.#bytes === null || received === undefined;
+    const isNewPhase = this.#bytes === null || received === undefined;
     if (received !== undefined) this.#received = received;
-    if (!isNext && now - this.#from < WINDOW_MS) return;
-    if (!isNext) this.#rate = this.#rateAt(now);
+    if (!isNewPhase && now - this.#from < WINDOW_MS) return;
+    if (!isNewPhase) this.#rate = this.#rateAt(now);
     this.#from = now;
     this.#bytes = received ?? null;
   }

@@ -5,8 +5,9 @@
  *   steady ──underused for `shrinkAfterMs`──▶ shrink by one ──▶ steady (the next one after the same time)
  *
  * Overloaded: a request has waited too long, or the queue would fill all slots. Underused: the queue is empty, and half of the slots
- * would be free with one replica less. The band between the two, and the two delays, keep replicas from being loaded and unloaded in turns. The
- * first and the last replica are handled elsewhere: the first is loaded on demand, and the last is unloaded after a long idle time.
+ * would be free with one replica less. The band between the two, and the two delays, keep replicas from being loaded and unloaded
+ * repeatedly. The first and the last replica are handled elsewhere: the first is loaded on demand, and the last is unloaded after a long
+ * idle time.
  */
 
 /** A snapshot of a pool's load. Times are in milliseconds. */
@@ -33,7 +34,10 @@ export interface AutoscaleTimes {
   readonly shrinkAfterMs: number;
 }
 
-/** A load takes seconds, and two seconds distinguish a queue from a burst. Unloading is not urgent: it only frees unused memory. */
+/**
+ * A load takes seconds, and two seconds distinguish a lasting queue from a short peak. Unloading is not urgent: it only frees unused
+ * memory.
+ */
 export const TIMES: AutoscaleTimes = { waitMs: 3_000, growAfterMs: 2_000, shrinkAfterMs: 300_000 };
 
 const MAX_UNDERUSED_SHARE = 0.5;

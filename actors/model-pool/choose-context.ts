@@ -26,8 +26,8 @@ export function chooseContext(files: ModelFiles, settings: ModelSettings, connec
 }
 
 /**
- * Applies the rule of `defaultUseOf` to the machines together. A longer context may take more machines, but no more sites; the largest one
- * must cost neither a machine nor a sequence. Undefined if there is no plan.
+ * The context length for a model that is split, by the rule of `defaultUseOf`. A longer context may take more machines, but no more sites.
+ * LARGE_CONTEXT is chosen only if it needs no further machine and keeps all parallel sequences. Undefined if the model cannot be split.
  */
 function splitContext({ header, adapter }: ModelFiles, settings: ModelSettings, machines: readonly StageMachine[]): number | undefined {
   const limited = (context: number): number => Math.min(context, header.contextLength ?? MIN_CONTEXT);
@@ -49,7 +49,10 @@ function splitContext({ header, adapter }: ModelFiles, settings: ModelSettings, 
   return limited(chosen?.context ?? MIN_CONTEXT);
 }
 
-/** The context is stored, so it must not depend on whether a machine's user is present now. The last back end uses main memory. */
+/**
+ * Reduces a machine's memory to the share that a default context may use; the last back end uses main memory. `avoided` is cleared, because
+ * the context is stored and must not depend on whether the machine's user is present now.
+ */
 function withinShares(machine: StageMachine): StageMachine {
   const backends = machine.backends.map((backend, at, all) => ({
     ...backend,

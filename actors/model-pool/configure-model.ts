@@ -14,7 +14,7 @@ import { chooseContext } from './choose-context.ts';
 import { checkLoadable } from './model-need.ts';
 import type { FoundModel, ModelsRef } from './model-pool.protocol.ts';
 
-/** `split` is set by a load, and null ends it. */
+/** `split` is the number of machines over which a load request forces the model to be split. Null removes that setting. */
 type SettingsChange = ConfigureModel & { readonly split?: number | null };
 
 /**

@@ -32,13 +32,13 @@ export class FairQueue<T> {
       queue.splice(queue.findLastIndex((other) => other.priority >= priority) + 1, 0, { item, priority });
       return;
     }
-    this.#lift(key);
+    this.#raiseIdleCounter(key);
     this.#waiting.set(key, [{ item, priority }]);
   }
 
   /** A request of this key is served immediately, because none is waiting. */
   pass(key: string): void {
-    this.#lift(key);
+    this.#raiseIdleCounter(key);
     this.#last = key;
   }
 
@@ -105,7 +105,7 @@ export class FairQueue<T> {
     this.#served.set(key, this.served(key) + tokens);
   }
 
-  #lift(key: string): void {
+  #raiseIdleCounter(key: string): void {
     const waiting = Array.from(this.#waiting.keys(), (other) => this.served(other));
     const level = waiting.length > 0 ? Math.min(...waiting) : this.served(this.#last ?? key);
     // One below the waiting keys, so that this key is served next.

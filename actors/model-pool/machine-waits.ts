@@ -5,17 +5,17 @@ import { canWait, claimantOf, type QueuedRequest } from './request-queues.ts';
 
 /**
  * How long a request waits for a machine that could serve it later. The longest wait ends before the generation's own timeout and that of
- * Node's `fetch`, so that the client gets the reason. A desk's user rarely leaves within minutes.
+ * Node's `fetch`, so that the client gets the reason. The wait for a machine's user to leave is short, because that rarely happens soon.
  */
 const WAITS_MS = { memory: 290_000, heat: 290_000, user: 30_000 };
 type Lack = keyof typeof WAITS_MS;
 
-/** Waiting loads interrupt other work, so they are added one machine at a time. */
+/** A load that waits for memory interrupts other work, so it is started on one more machine only after this time. */
 const NEXT_MACHINE_MS = 5_000;
-/** By then the pool has started another replica, if a connected machine can hold one (autoscale.ts). */
+/** A request that is queued for this long counts as overflow: autoscale.ts would have added a replica by then if a machine had room. */
 const OVERFLOW_MS = 10_000;
-const REFUSED_MS = 60_000;
-const MAX_REFUSALS = 4_096;
+const REFUSAL_REPORT_WINDOW_MS = 60_000;
+const MAX_RECORDED_REFUSALS = 4_096;
 
 /** The requests for which no machine has the model or can load it now. */
 export class MachineWaits {
@@ -44,7 +44,7 @@ export class MachineWaits {
     return context.clock.now() - Math.max(since, ...held.map(({ usedAt }) => usedAt)) < WAITS_MS[lack] ? lack : null;
   }
 
-  /** Has the load wait for its memory on a machine that has refused it. */
+  /** Repeats the load on a machine that has refused it for lack of memory. This time the load waits there until the memory is free. */
   claimMemory(request: Acquirer, exclude: readonly string[]): void {
     const { context, replicas } = this.#parts;
     const held = replicas.lackingMemory(exclude);
@@ -73,14 +73,14 @@ export class MachineWaits {
   }
 
   refused({ scope }: Acquirer): void {
-    if (this.#refused.push({ scope, at: this.#parts.context.clock.now() }) > MAX_REFUSALS) this.#refused.shift();
+    if (this.#refused.push({ scope, at: this.#parts.context.clock.now() }) > MAX_RECORDED_REFUSALS) this.#refused.shift();
   }
 
   get report(): Unserved[] {
     const { context, replicas, splits } = this.#parts;
     const counts = [
       ...this.#lacking().map(({ first: { scope }, count }) => ({ scope, waiting: count })),
-      ...this.#refused.flatMap(({ scope, at }) => (context.clock.now() - at < REFUSED_MS ? { scope, waiting: 0 } : [])),
+      ...this.#refused.flatMap(({ scope, at }) => (context.clock.now() - at < REFUSAL_REPORT_WINDOW_MS ? { scope, waiting: 0 } : [])),
     ];
     const byScope = new Map<string, Unserved>();
     for (const { scope, waiting } of counts) {

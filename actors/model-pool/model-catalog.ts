@@ -46,7 +46,7 @@ interface Entry {
   kind?: ModelKind | undefined;
   /** The devices that offered the model with images, including those that have disconnected since. */
   readonly offering: Set<string>;
-  /** The last trial that its pool has run. */
+  /** The results of the last trial: the test requests that the pool runs after a load. */
   trial?: ModelTrial;
   /** No device had the model at the last check. */
   missed: boolean;
@@ -142,7 +142,7 @@ export class ModelCatalog {
     entry.stored = null;
     this.configured({ name, settings: DEFAULT_SETTINGS });
     // A device that offers its own copy of the file keeps the model available. Otherwise only running completions go on.
-    if (!this.#isHeld(entry)) this.#close(name);
+    if (!this.#isStoredOrOffered(entry)) this.#close(name);
   }
 
   /** Makes the stored models and the settings equal to these rows. */
@@ -157,7 +157,7 @@ export class ModelCatalog {
 
   /** Removes the models that no device has, if that was also the case at the previous check. */
   review(): void {
-    for (const entry of this.#pools.values()) this.#review(entry);
+    for (const entry of this.#pools.values()) this.#removeIfGone(entry);
   }
 
   #storedRows(): StoredModelRow[] {
@@ -168,18 +168,18 @@ export class ModelCatalog {
     for (const { name } of adaptersOf(base, this.#storedRows())) this.#pools.get(name)?.ref.configured(this.settingsOf(name));
   }
 
-  #review(entry: Entry): void {
-    if (this.#isHeld(entry)) return void (entry.missed = false);
+  #removeIfGone(entry: Entry): void {
+    if (this.#isStoredOrOffered(entry)) return void (entry.missed = false);
     this.#context.pipe(entry.ref.report(undefined, ASK), (result) => {
       const { name } = entry.model;
-      if (!result.ok || this.#isHeld(entry) || this.#pools.get(name) !== entry) return;
+      if (!result.ok || this.#isStoredOrOffered(entry) || this.#pools.get(name) !== entry) return;
       const isMissed = result.value.replicas.length === 0;
       if (isMissed && entry.missed) this.#close(name);
       entry.missed = isMissed;
     });
   }
 
-  #isHeld({ stored, model }: Entry): boolean {
+  #isStoredOrOffered({ stored, model }: Entry): boolean {
     return stored !== null || [...this.#offers.values()].some(({ models }) => models.some((offered) => isSame(offered, model)));
   }
 
@@ -191,7 +191,7 @@ export class ModelCatalog {
     const hasOtherProjector = stored !== null && first?.stored?.projector?.sha256 !== stored.projector?.sha256;
     if (first?.model.sha256 === sha256 && !isChanged && !hasOtherProjector) return first;
     const second = secondName(name, sha256);
-    if (first !== undefined && stored === null && this.#isHeld(first))
+    if (first !== undefined && stored === null && this.#isStoredOrOffered(first))
       return this.#pools.get(second) ?? this.#open({ ...wanted, name: second }, null);
     const former = [this.#pools.get(name), this.#pools.get(second)];
     this.#pools.delete(second);

@@ -64,7 +64,7 @@ export class ModelHosts {
     return this.serving.get(device)?.pools ?? [];
   }
 
-  /** The connected devices that may have none of this work. */
+  /** The connected devices that are not permitted to run the work of any of these scopes. */
   outside(scopes: readonly WorkScope[]): string[] {
     return [...this.serving.keys()].filter((device) => !scopes.some((scope) => this.mayHave(device, scope)));
   }
@@ -83,7 +83,7 @@ export class ModelHosts {
     return isUnpooled ? undefined : { rules, pools };
   }
 
-  /** With the fewest sequences that the settings allow. */
+  /** The model's memory with the fewest parallel sequences that the settings allow. */
   get minBytes(): number {
     return minBytesOf(this.#need);
   }
@@ -117,7 +117,8 @@ export class ModelHosts {
   }
 
   /**
-   * Where to load next. Prefers a device that is not avoided, then one whose GPUs hold the model, then one that had it before.
+   * Where to load next. Prefers a device that is not avoided (in use, hot or on battery), then one whose GPUs hold the model, then one that
+   * had it before.
    *
    * @param known the replicas of devices that have, or have had, the file
    * @param fresh the devices that could download it

@@ -94,7 +94,7 @@ export function storedModelNeeds(models: readonly StoredModelRow[], settings: re
   );
 }
 
-/** @throws GridError BAD_REQUEST for a model that has no replicas */
+/** @throws GridError BAD_REQUEST for a speech model, which runs in transcription jobs and has no replicas */
 export function checkLoadable(name: string, stored: Pick<StoredModelRow, 'header'> | null, path: string): void {
   if (stored?.header.purpose !== 'speech') return;
   const fix = `run \`corpgrid transcribe ${name} FILE\``;

@@ -42,7 +42,7 @@ export interface ModelPoolArgs {
 }
 
 /** How often the list of quarantined devices is read again. */
-const REVIEW_MS = 30_000;
+const QUARANTINE_POLL_MS = 30_000;
 
 /** How often the pool decides whether to scale. */
 const SCALE_MS = 1_000;
@@ -79,7 +79,7 @@ export const modelPoolActor = defineActor({
       size.scale();
     });
     context.every(SCALE_MS, () => peers.offload());
-    context.every(REVIEW_MS, review);
+    context.every(QUARANTINE_POLL_MS, review);
     review();
     // Waiting generations must ask again, here or elsewhere.
     context.onStop(() => {

@@ -61,7 +61,7 @@ export interface ServingDevice extends Partial<Membership> {
   readonly limits?: readonly LimitSet[] | undefined;
 }
 
-/** Which devices a planner wants to know about. */
+/** Selects the devices that are considered for the stages of a split model. */
 export interface HostQuery {
   readonly model: string;
   readonly sha256: string;
@@ -159,7 +159,7 @@ export interface PoolReport {
   /** The devices in `fitsOn` whose GPUs would hold the model. */
   readonly fitsGpusOf: readonly string[];
   readonly needsBytes: number | null;
-  /** With the fewest sequences that the settings allow. This and `settings` are left out by coordinators of data format 1. */
+  /** The memory with the fewest sequences that the settings allow. Coordinators of data format 1 omit this and `settings`. */
   readonly minBytes?: number | null;
   readonly settings?: ModelSettings;
   readonly replicas: ReplicaReport[];
@@ -235,7 +235,7 @@ export const ModelPoolProtocol = protocol('model-pool', {
   makeRoom: tell<{ device: string; to?: MemoryClaimant | undefined }>(),
   /** The device withdraws `makeRoom`. */
   mayStay: tell<string>(),
-  /** What a load waits for. */
+  /** From a device: the load waits for memory, and `hold` says what occupies it. */
   lacksMemory: tell<{ device: string; reason: string; hold: MemoryObstacle }>(),
   /** The device's connection is lost, but its session may resume. */
   disconnected: tell<{ device: string; on: boolean }>(),

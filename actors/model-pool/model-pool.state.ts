@@ -26,7 +26,7 @@ export interface Replica {
   /** The number of concurrent completions. */
   capacity: number;
   draining: boolean;
-  /** The replica serves only when no other replica can. */
+  /** Its machine is in use, hot or on battery, so the replica serves only when no other replica can. */
   avoided: boolean;
   /** The replica is surplus, and is unloaded as soon as it is idle. */
   retiring: boolean;
@@ -42,12 +42,12 @@ export type UsualMs = (replica: Replica) => number | undefined;
 /** A replica that failed to load is not tried again before this many milliseconds. */
 export const RETRY_MS = 30_000;
 
-/** The cost of each completion that already runs on a replica, in prompt blocks: sharing a batch slows a request too. */
+/** The cost of each completion that already runs on a replica, in prompt blocks (128 characters): sharing a batch slows a request too. */
 const BLOCKS_PER_GENERATION = 2;
 /** The extra cost of a CPU replica, in prompt blocks: it is chosen only when the GPU replicas have this much more to do. */
 const CPU_PENALTY_BLOCKS = 8 * BLOCKS_PER_GENERATION;
 /** A cost that exceeds any saving from a cached prompt. */
-const LAST_RESORT = 1e9;
+const LAST_RESORT_COST = 1e9;
 
 /**
  * The ready replica with the lowest cost for a prompt: the blocks to compute, the cached blocks to evict, and its running completions. Ties
@@ -65,10 +65,10 @@ export function bestFor<R extends Replica & { readonly warm: WarmPrompts }>(
   for (const r of replicas) {
     if (r.state !== 'ready' || r.draining || r.isYielding === true || r.active >= r.capacity || exclude.includes(r.device)) continue;
     const time = expectedMs?.(r) ?? (r.engine === null ? CPU_PENALTY_BLOCKS : 0) + r.active * BLOCKS_PER_GENERATION + r.warm.cost(prompt);
-    const cost = (isLastResort(r) ? LAST_RESORT : 0) + time;
+    const cost = (isLastResort(r) ? LAST_RESORT_COST : 0) + time;
     const equal = best !== undefined && cost === best.cost;
-    const colder = best !== undefined && (r.warm.cold - best.replica.warm.cold || (r.device < best.replica.device ? 1 : -1)) > 0;
-    if (best === undefined || cost < best.cost || (equal && colder)) best = { replica: r, cost };
+    const winsTie = best !== undefined && (r.warm.cold - best.replica.warm.cold || (r.device < best.replica.device ? 1 : -1)) > 0;
+    if (best === undefined || cost < best.cost || (equal && winsTie)) best = { replica: r, cost };
   }
   return best?.replica;
 }
@@ -101,7 +101,7 @@ export function loadable<R extends Replica>(
 export function retired<R extends Replica>(replicas: Iterable<R>, usualMs: UsualMs): R | undefined {
   const ready = [...replicas].filter((r) => !r.retiring);
   if (ready.length < 2) return undefined;
-  const slowness = (r: R): number => usualMs(r) ?? (r.engine === null ? LAST_RESORT : 0);
+  const slowness = (r: R): number => usualMs(r) ?? (r.engine === null ? LAST_RESORT_COST : 0);
   return ready.sort(
     (a, b) => Number(b.avoided) - Number(a.avoided) || slowness(b) - slowness(a) || a.active - b.active || (a.device < b.device ? 1 : -1),
   )[0];

@@ -18,7 +18,7 @@ export interface ModelsRouterArgs {
 }
 
 /** A model's router is stopped only after two checks in a row find no device with the file: a coordinator may just be slow. */
-const REVIEW_MS = 300_000;
+const ROUTER_CHECK_MS = 300_000;
 /** How often the set of other coordinators is checked for changes. */
 const PEERS_MS = 5_000;
 
@@ -46,7 +46,7 @@ export const modelsRouterActor = defineActor({
     const all = (): ModelsRef[] => [local, ...cluster.others('models', ModelsProtocol).values()];
 
     /** Collects the replies of all coordinators, this one first. One that does not reply is skipped: it will soon be declared dead. */
-    async function gathered<T>(ask: (models: ModelsRef) => Promise<T>): Promise<T[]> {
+    async function askAllCoordinators<T>(ask: (models: ModelsRef) => Promise<T>): Promise<T[]> {
       const [here, ...others] = all();
       if (here === undefined) return [];
       // This one is asked last, because the devices of a silent coordinator move here in the meantime.
@@ -55,7 +55,7 @@ export const modelsRouterActor = defineActor({
     }
 
     async function poolsOf(name: string, sha256: string): Promise<ModelPoolRef[]> {
-      const found = await gathered((models) => models.find(name, FORWARDED_ASK));
+      const found = await askAllCoordinators((models) => models.find(name, FORWARDED_ASK));
       return found.flatMap((one) => (one?.model.sha256 === sha256 ? [one.pool] : []));
     }
 
@@ -66,7 +66,7 @@ export const modelsRouterActor = defineActor({
       const { sha256 } = first.model;
       const same = found.filter((one) => one.model.sha256 === sha256);
       const address = addresses.get(keyOf(first)) ?? open(first);
-      // The best of all coordinators counts. If one up to data format 2 does not say, the pools decide.
+      // The best image support of any coordinator counts. It is unknown if a coordinator up to data format 2 does not report it.
       const images = same.some((one) => one.images === undefined)
         ? undefined
         : IMAGE_INPUTS.find((input) => same.some((one) => one.images === input));
@@ -86,7 +86,7 @@ export const modelsRouterActor = defineActor({
     function lookUp(name: string): Promise<readonly (FoundModel | null)[]> {
       const known = lookups.get(name);
       if (known !== undefined) return known;
-      const asked = gathered((models) => models.find(name, FORWARDED_ASK)).finally(() => {
+      const asked = askAllCoordinators((models) => models.find(name, FORWARDED_ASK)).finally(() => {
         if (lookups.get(name) === asked) lookups.delete(name);
       });
       lookups.set(name, asked);
@@ -104,7 +104,8 @@ export const modelsRouterActor = defineActor({
       });
     }
 
-    const namesEverywhere = (): Promise<(readonly FoundModel[])[]> => gathered((models) => models.names(undefined, FORWARDED_ASK));
+    const namesEverywhere = (): Promise<(readonly FoundModel[])[]> =>
+      askAllCoordinators((models) => models.names(undefined, FORWARDED_ASK));
 
     function joinedByName(everywhere: readonly (readonly FoundModel[])[]): FoundModel[] {
       const byName = Map.groupBy(everywhere.flat(), ({ model }) => model.name);
@@ -118,7 +119,7 @@ export const modelsRouterActor = defineActor({
       peers = now;
     }
 
-    function review(found: readonly FoundModel[]): void {
+    function stopUnusedRouters(found: readonly FoundModel[]): void {
       const held = new Set(found.map(keyOf));
       for (const [key, address] of addresses) {
         const isGone = !held.has(key) && address.missed;
@@ -129,9 +130,9 @@ export const modelsRouterActor = defineActor({
       }
     }
 
-    context.every(REVIEW_MS, () => {
+    context.every(ROUTER_CHECK_MS, () => {
       context.pipe(namesEverywhere(), (result) => {
-        if (result.ok) review(joinedByName(result.value));
+        if (result.ok) stopUnusedRouters(joinedByName(result.value));
       });
     });
     context.every(PEERS_MS, refreshPeers);
@@ -144,7 +145,7 @@ export const modelsRouterActor = defineActor({
       stageHosts: (query) =>
         answerWhenDone(
           context,
-          gathered((models) => models.stageHosts(query, FORWARDED_ASK)),
+          askAllCoordinators((models) => models.stageHosts(query, FORWARDED_ASK)),
           (everywhere) => everywhere.flat(),
         ),
       stored(row) {
@@ -165,7 +166,7 @@ export const modelsRouterActor = defineActor({
       machines: () =>
         answerWhenDone(
           context,
-          gathered((models) => models.machines(undefined, FORWARDED_ASK)),
+          askAllCoordinators((models) => models.machines(undefined, FORWARDED_ASK)),
           (everywhere) => everywhere.flat(),
         ),
       reload: () => void local.reload(),
@@ -174,7 +175,7 @@ export const modelsRouterActor = defineActor({
       list: () =>
         answerWhenDone(
           context,
-          gathered((models) => models.list(undefined, FORWARDED_ASK)),
+          askAllCoordinators((models) => models.list(undefined, FORWARDED_ASK)),
           (everywhere) => {
             const byFile = Map.groupBy(everywhere.flat(), ({ model }) => `${model.name} ${model.sha256}`);
             return [...byFile.values()].flatMap((same) => mergedReport(same) ?? []);

@@ -12,7 +12,7 @@ import { ModelsProtocol, type ServingDevice } from './model-pool.protocol.ts';
 import { surveyHosts } from './split/survey.ts';
 
 /** A model with no file and no replica is dropped only after two checks in a row: its last device may be reconnecting. */
-const REVIEW_MS = 300_000;
+const CATALOG_CHECK_MS = 300_000;
 
 /** The models of this coordinator. It applies the reports of devices and the changes of the store to the ModelCatalog and its pools. */
 export const modelsActor = defineActor({
@@ -29,7 +29,7 @@ export const modelsActor = defineActor({
     function reload(): void {
       const before = notifications;
       context.pipe(readStore(), (result) => {
-        // If the store is unavailable, the next review tries again.
+        // If the store is unavailable, the next periodic check tries again.
         if (!result.ok) return;
         // A notification that arrived during the read may be newer than its result.
         if (notifications !== before) return reload();
@@ -44,7 +44,7 @@ export const modelsActor = defineActor({
     const [storedModels, settingsRows] = await services.retrying(readStore);
     for (const row of settingsRows) catalog.configured(row);
     for (const row of storedModels) catalog.stored(row);
-    context.every(REVIEW_MS, () => {
+    context.every(CATALOG_CHECK_MS, () => {
       reload();
       catalog.review();
     });

@@ -22,7 +22,7 @@ export interface PoolSituation {
   readonly pools: readonly string[] | undefined;
   /** The base models whose limits apply to the model's adapter. */
   readonly bases?: readonly string[] | undefined;
-  /** Words for the devices that may have the request, if `replicas` and `serving` are reduced to those. */
+  /** Describes the devices that may serve the request, as in "in the pool a", if `replicas` and `serving` are reduced to those. */
   readonly inside?: string;
 }
 
@@ -44,8 +44,9 @@ export function noReplicaError(situation: PoolSituation, hasRun: boolean, whyNot
   const reasons = failuresOf(situation);
   const code = reasons !== '' && !hasRun && situation.replicas.every(({ hold }) => hold === undefined) ? 'MODEL_FAILED' : 'UNREACHABLE';
   const why =
-    [reasons, barsOf(situation), pausesOf(situation), isRuledOut(situation) ? '' : whyNotSplit].filter((part) => part !== '').join('; ') ||
-    whyNone(situation);
+    [reasons, forbiddingLimitsOf(situation), pausesOf(situation), isRuledOut(situation) ? '' : whyNotSplit]
+      .filter((part) => part !== '')
+      .join('; ') || whyNone(situation);
   const where = situation.inside === undefined ? '' : ` by the devices ${situation.inside}`;
   return new GridError(code, `model ${situation.model} cannot be served now${where}: ${why}`, {
     fix: fileFixOf(reasons) ?? '`corpgrid models` shows what it needs, and `corpgrid devices` which devices could serve it',
@@ -61,7 +62,7 @@ export function cannotLoadError(model: string, device: string | undefined, why: 
 
 /** Why the model cannot be loaded on this device, or on any. */
 export function whyNotOn(situation: PoolSituation, device: string | undefined): string {
-  if (device === undefined) return failuresOf(situation) || barsOf(situation) || whyNone(situation);
+  if (device === undefined) return failuresOf(situation) || forbiddingLimitsOf(situation) || whyNone(situation);
   if (situation.serving.has(device)) return `${device} does not have its file, and the grid keeps no copy`;
   return `${device} is not connected, or serves no models`;
 }
@@ -70,7 +71,7 @@ function failuresOf({ replicas }: PoolSituation): string {
   return replicas.flatMap(({ device, reason }) => (reason === '' ? [] : [`${device}: ${reason}`])).join('; ');
 }
 
-function barsOf({ serving, permits }: PoolSituation): string {
+function forbiddingLimitsOf({ serving, permits }: PoolSituation): string {
   const byBar = Map.groupBy(
     [...serving.values()].filter(({ device }) => permits(device)),
     ({ bar }) => bar,

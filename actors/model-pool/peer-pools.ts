@@ -39,7 +39,7 @@ export class PeerPools {
     const splitFailure = splits.failure ?? request.splitFailure;
     const waited = since !== undefined && { waitedMs: context.clock.now() - since };
     if (acquireAny({ ...request, ...waited, asked, splitFailure }, pools) !== undefined) return;
-    // An audit, or a completion that looks for a second machine, is no demand.
+    // An audit, or a completion that looks for a second machine, is not reported as a request that lacks a machine.
     if (request.readyOnly !== true && request.exclude.length === 0) this.#waits.refused(request);
     request.owner.noReplica(replicas.whyNot(request, splits.whyNot(splitFailure)));
   }

@@ -10,7 +10,7 @@ export interface ReportedPool {
   readonly pool: ModelPoolRef;
   /** Null if this is the only pool, which needs no report. */
   readonly report: PoolReport | null;
-  /** The acquirers that were sent to the pool since the report. */
+  /** The number of requests (acquirers) that were sent to the pool since the report. */
   sent: number;
 }
 
@@ -28,21 +28,21 @@ export async function reportsOf(pools: readonly ModelPoolRef[]): Promise<Reporte
  */
 export function byAvailability(pools: readonly ReportedPool[], exclude: readonly string[]): ReportedPool[] {
   if (pools.length < 2) return [...pools];
-  const waits = new Map(pools.map((pool) => [pool, waitOf(pool, exclude)]));
+  const waits = new Map(pools.map((pool) => [pool, rankOf(pool, exclude)]));
   return pools.toSorted((a, b) => (waits.get(a) ?? 0) - (waits.get(b) ?? 0));
 }
 
 /** Whether the pool reports a free slot that no request is waiting for. */
 export function hasFreeSlot(pool: ReportedPool, exclude: readonly string[]): boolean {
-  return pool.report?.room !== undefined && waitOf(pool, exclude) < FULL;
+  return pool.report?.room !== undefined && rankOf(pool, exclude) < FULL;
 }
 
 /** Whether the pool reports a replica that is ready, or could be soon. */
 export function canServe(pool: ReportedPool, exclude: readonly string[]): boolean {
-  return pool.report?.room?.soon !== undefined && waitOf(pool, exclude) < NOTHING;
+  return pool.report?.room?.soon !== undefined && rankOf(pool, exclude) < CANNOT_SERVE;
 }
 
-/** The pool's avoided devices. For a coordinator from before the first release, which does not report them, all devices with a replica. */
+/** The pool's devices that are in use, hot or on battery. For a coordinator from before the first release, all with a replica. */
 export function avoidedOf({ report }: ReportedPool): readonly string[] {
   return report?.room?.avoided ?? report?.replicas.map(({ device }) => device) ?? [];
 }
@@ -57,16 +57,17 @@ export function excludedAmong(pools: readonly ReportedPool[], { exclude, images,
   return [...exclude, ...unfit];
 }
 
+/** The base ranks of pools without a free slot. A pool with one is ranked by its expected time in ms, which stays below FULL. */
 const FULL = 1e5;
 const LOADING = 1e6;
 const COULD_LOAD = 2e6;
-const NOTHING = 3e6;
+const CANNOT_SERVE = 3e6;
 
 /** The assumed slots of a replica that reports no number, or accepts any number. */
 const ASSUMED_SLOTS = 16;
 
-function waitOf({ report, sent }: ReportedPool, exclude: readonly string[]): number {
-  if (report === null) return NOTHING;
+function rankOf({ report, sent }: ReportedPool, exclude: readonly string[]): number {
+  if (report === null) return CANNOT_SERVE;
   const { fitsOn, room } = report;
   const excluded = new Set(exclude);
   const replicas = report.replicas.filter(({ device }) => !excluded.has(device));
@@ -84,10 +85,10 @@ function waitOf({ report, sent }: ReportedPool, exclude: readonly string[]): num
     );
   }
   const soon = room?.soon?.filter((device) => !excluded.has(device));
-  if (soon?.length === 0) return NOTHING;
+  if (soon?.length === 0) return CANNOT_SERVE;
   if (replicas.some(({ state, device }) => (state === 'loading' || state === 'downloading') && soon?.includes(device) !== false))
     return LOADING;
-  return replicas.some(({ state }) => state === 'offered') || fitsOn.length > 0 ? COULD_LOAD : NOTHING;
+  return replicas.some(({ state }) => state === 'offered') || fitsOn.length > 0 ? COULD_LOAD : CANNOT_SERVE;
 }
 
 /** Sends an acquirer to the first live pool, with the rest as fallbacks, and notifies its owner. Undefined if no pool is alive. */

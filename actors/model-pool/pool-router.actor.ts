@@ -18,8 +18,8 @@ export interface PoolRouterArgs {
 const FRESH_MS = 250;
 
 /**
- * Routes one model's requests across coordinators. An acquirer goes to the pool that can serve it soonest, with the others as fallbacks: a
- * pool without a replica forwards it, so only the last one refuses. From then on the pool and the generation talk directly.
+ * Routes one model's requests across coordinators. A request (acquirer) goes to the pool that can serve it soonest, with the others as
+ * fallbacks: a pool without a replica forwards it, so only the last one refuses. From then on the pool and the generation talk directly.
  */
 export const poolRouterActor = defineActor({
   protocol: ModelPoolProtocol,

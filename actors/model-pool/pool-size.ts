@@ -7,7 +7,7 @@ import { checkLoadable } from './model-need.ts';
 import type { PoolParts } from './pool-parts.ts';
 import type { ReplicaEntry } from './replica-entry.ts';
 
-/** Adds and removes replicas: by the load, and for an operator. */
+/** Adds and removes replicas, automatically as the traffic changes and at an operator's request. */
 export class PoolSize {
   readonly #parts: PoolParts;
   readonly #autoscale = new Autoscale();
@@ -25,7 +25,7 @@ export class PoolSize {
   /** Adds replicas while the queue is long, and removes one after a long time of low use. The devices' ledgers decide whether the memory is free. */
   scale(): void {
     const { hosts, replicas, splits, queues } = this.#parts;
-    const scaling = this.#autoscale.decide(this.#load());
+    const scaling = this.#autoscale.decide(this.#measureLoad());
     if (scaling === null) return;
     if ('shrink' in scaling) return replicas.shrink();
     const forImages = queues.items.every(({ images }) => images === true);
@@ -38,7 +38,7 @@ export class PoolSize {
     const { context, hosts, replicas, splits } = this.#parts;
     checkLoadable(hosts.model.name, hosts.stored, 'name');
     if (forTrial) {
-      // The admin has had no chance yet to limit the model to trusted devices.
+      // The test load after a pull prefers trusted devices, because the admin has had no chance yet to limit the model to them.
       const serving = [...hosts.serving.values()];
       const candidates = serving.some(({ trusted }) => trusted) ? serving.filter(({ trusted }) => trusted) : serving;
       const eligible = new Set(candidates.filter(({ runsTrials }) => runsTrials).map((one) => one.device));
@@ -65,7 +65,7 @@ export class PoolSize {
     for (const { owner, scope } of queues.drain()) owner.noReplica(replicas.whyNot({ scope }, splits.whyNot()));
   }
 
-  #load(): PoolLoad {
+  #measureLoad(): PoolLoad {
     const { context, replicas, queues } = this.#parts;
     const now = context.clock.now();
     const ready = replicas.open;

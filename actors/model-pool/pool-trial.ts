@@ -8,7 +8,7 @@ import type { ReplicaEntry } from './replica-entry.ts';
 const LOADED: TrialResult = { check: 'load', works: true };
 const UNCHECKED = 'but an old agent runs its text on a llama-server that may tokenize it wrongly; update the agents';
 
-/** Has the model tried after each load of a whole replica, until it has answered and, with a projector, read an image. */
+/** Runs a trial (test requests) after each load of an unsplit replica, until the model has answered and, if it can, read an image. */
 export class PoolTrial {
   readonly #parts: PoolParts;
   readonly #services: Services<'updateStoredModel'>;

@@ -51,6 +51,7 @@ export type ReplicaEntry = Replica & {
   };
 };
 
+/** Unloads a replica so that the work `to` gets its memory, or calls `refuse` if the replica may stay. */
 export type GiveWay = (entry: ReplicaEntry, to: MemoryClaimant | undefined, refuse: () => void) => void;
 
 /** A replica that is not loaded. `serving` is undefined for a device that has not reported its condition. */
@@ -103,7 +104,7 @@ export function isComing({ state }: Pick<ReplicaEntry, 'state'>): boolean {
   return state === 'loading' || state === 'downloading';
 }
 
-/** Whether the replica is on its way, and has its memory. */
+/** Whether the replica is downloading or loading, and does not wait for memory. */
 export function isArriving(entry: ReplicaEntry): boolean {
   return isComing(entry) && entry.hold === undefined;
 }

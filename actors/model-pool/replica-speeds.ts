@@ -2,24 +2,25 @@ import type { Acquirer, AttemptTiming } from './model-pool.protocol.ts';
 import type { Replica } from './model-pool.state.ts';
 import type { WarmPrompts } from './warm-prompts.ts';
 
+/** The decaying sums of one replica's measurements. `blocks` counts the prompt blocks that it has computed. */
 interface Sums extends AttemptTiming {
   readonly blocks: number;
-  /** The pool's number of measurements, and the time, when the last of these was added. */
+  /** The pool's total number of measurements, and the time, at this replica's last measurement. */
   readonly count: number;
   readonly at: number;
 }
 
 type RequestSize = Pick<Acquirer, 'prompt' | 'maxTokens' | 'taskTokens'>;
-type Warm = Replica & { readonly warm: WarmPrompts };
+type ReplicaWithCache = Replica & { readonly warm: WarmPrompts };
 
 const TOKENS_PER_BLOCK = 32;
 /** Replicas within this factor of the fastest count as equally fast, so that noise does not separate a chat from its cache. */
-const NOISE = 1.25;
+const NOISE_FACTOR = 1.25;
 /** How many times slower than a GPU an unmeasured CPU is assumed to be. */
 const CPU_SLOWDOWN = 8;
 /** A replica that takes n times as long is tried again after 10 n requests, which adds a tenth to their mean time. */
-const TRIAL_EVERY = 10;
-const MAX_UNTRIED = 100;
+const REQUESTS_PER_RETRY = 10;
+const MAX_REQUESTS_UNTIL_RETRY = 100;
 const RECENT_MS = 15 * 60_000;
 
 /** How much longer a completion takes beside others. A GPU computes a batch almost as quickly as one token. */
@@ -41,7 +42,7 @@ export class ReplicaSpeeds {
   /** @param others the number of other completions on the replica meanwhile */
   add(replica: Replica, { readMs, writeMs, tokens }: AttemptTiming, blocks: number, others: number, at: number): void {
     const known = this.#sums.get(replica);
-    const kept = (key: keyof Sums): number => (known === undefined || this.#count - known.count >= TRIAL_EVERY ? 0 : known[key] / 2);
+    const kept = (key: keyof Sums): number => (known === undefined || this.#count - known.count >= REQUESTS_PER_RETRY ? 0 : known[key] / 2);
     const slowdown = crowding(replica, others);
     const times = { readMs: kept('readMs') + readMs / slowdown, writeMs: kept('writeMs') + writeMs / slowdown };
     this.#sums.set(replica, { ...times, blocks: kept('blocks') + blocks, tokens: kept('tokens') + tokens, count: ++this.#count, at });
@@ -55,7 +56,7 @@ export class ReplicaSpeeds {
     return sums && timeOf(sums, this.#usual.blocks, this.#usual.tokens);
   }
 
-  /** The time of a standard request by device, for other coordinators. They try a replica again once it is missing here. */
+  /** The time of a standard request (4 blocks, 100 tokens) by device, for other coordinators. They retry a replica that is not listed. */
   recent(replicas: readonly Replica[], now: number): Map<string, number> {
     const times = new Map<string, number>();
     for (const replica of replicas) {
@@ -66,11 +67,14 @@ export class ReplicaSpeeds {
   }
 
   isFaster(one: Replica, other: Replica): boolean {
-    return (this.usualMs(one) ?? Infinity) * NOISE < (this.usualMs(other) ?? 0);
+    return (this.usualMs(one) ?? Infinity) * NOISE_FACTOR < (this.usualMs(other) ?? 0);
   }
 
   /** Returns the request's expected ms on a replica, beside a number of others. Undefined until one of the replicas is measured. */
-  forecast(request: RequestSize, replicas: readonly Warm[]): ((replica: Warm, others?: number) => number) | undefined {
+  forecast(
+    request: RequestSize,
+    replicas: readonly ReplicaWithCache[],
+  ): ((replica: ReplicaWithCache, others?: number) => number) | undefined {
     const leastMs = Math.min(...replicas.map((replica) => this.usualMs(replica) ?? Infinity));
     const fastest = replicas.find((replica) => this.usualMs(replica) === leastMs);
     const best = fastest && this.#sums.get(fastest);
@@ -82,10 +86,13 @@ export class ReplicaSpeeds {
       const ratio = (this.usualMs(replica) ?? assumed * leastMs) / leastMs;
       const blocks = blocksOf(request, replica.warm.cost(request.prompt ?? []));
       const onFastest = timeOf(best, blocks, tokens);
-      const isDue = ratio > NOISE ? this.#count - (own?.count ?? 0) >= Math.min(TRIAL_EVERY * ratio, MAX_UNTRIED) : own === undefined;
-      // Only a request can show that a replica has become faster.
+      const isDue =
+        ratio > NOISE_FACTOR
+          ? this.#count - (own?.count ?? 0) >= Math.min(REQUESTS_PER_RETRY * ratio, MAX_REQUESTS_UNTIL_RETRY)
+          : own === undefined;
+      // Only a request can show that a replica has become faster, so a low forecast sends it one.
       if (isDue && others === 0) return onFastest / 2;
-      return crowding(replica, others) * (ratio <= NOISE ? onFastest : own ? timeOf(own, blocks, tokens) : ratio * onFastest);
+      return crowding(replica, others) * (ratio <= NOISE_FACTOR ? onFastest : own ? timeOf(own, blocks, tokens) : ratio * onFastest);
     };
   }
 }

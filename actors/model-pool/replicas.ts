@@ -20,7 +20,7 @@ import { ReplicaSpeeds } from './replica-speeds.ts';
 
 /** A replica that may be tried again within this time is worth waiting for. */
 const WORTH_WAITING_MS = 5_000;
-/** The idle time after which a replica is unloaded. It is shorter on an avoided device, but still spans two messages of a chat. */
+/** The idle time until a replica is unloaded. On an avoided device (in use, hot or on battery) it only spans two messages of a chat. */
 export const IDLE_MS = 30 * 60_000;
 export const AVOIDED_IDLE_MS = 60_000;
 
@@ -41,7 +41,7 @@ export interface ReplicasArgs {
 export class Replicas {
   readonly #args: ReplicasArgs;
   readonly #hosts: ModelHosts;
-  /** The whole replicas, and the heads of the split ones, by device. A head hides the whole replica of its device. */
+  /** The whole replicas, and the heads (last stages) of the split ones, by device. A head hides the whole replica of its device. */
   readonly #all = new Map<string, ReplicaEntry>();
   readonly #heads = new Map<string, ReplicaEntry>();
   /** Devices that disconnected with the model ready. They load it again as soon as they reconnect. */
@@ -194,7 +194,7 @@ export class Replicas {
 
   /** An administrator's request for one more replica, on this device or on the best one. @throws GridError CONFLICT */
   loadOn(device: string | undefined, eligible: (device: string) => boolean = () => true): void {
-    if (device !== undefined && !this.#mayLoadOn(device)) throw cannotLoadError(this.#hosts.model.name, device, this.#whyBarred(device));
+    if (device !== undefined && !this.#mayLoadOn(device)) throw cannotLoadError(this.#hosts.model.name, device, this.#whyNoLoad(device));
     const given = device === undefined || this.#hosts.stored === null ? undefined : this.#hosts.serving.get(device);
     const entry = device === undefined ? this.#next(eligible) : (this.#all.get(device) ?? (given && this.enter(given)));
     if (entry === undefined) throw cannotLoadError(this.#hosts.model.name, device, whyNotOn(this.#situation, device));
@@ -401,7 +401,7 @@ export class Replicas {
     const { model, stored, report } = this.#hosts;
     const whole = [...this.#all.values()].filter(({ device }) => !split.some((replica) => replica.device === device));
     const slots = new Map(this.open.map(({ device, capacity }) => [device, capacity]));
-    const soon = this.#soon;
+    const soon = this.#devicesReadySoon;
     return {
       ...report,
       replicas: [...split, ...whole.map((entry) => replicaReport(entry, (stored ?? model).size))],
@@ -430,7 +430,7 @@ export class Replicas {
     return this.#hosts.serving.get(device)?.bar;
   }
 
-  #whyBarred(device: string): string {
+  #whyNoLoad(device: string): string {
     const bar = this.#barOf(device);
     if (bar !== undefined) return MODEL_BARS[bar];
     if (this.#hosts.lacksEngine(device)) return 'its agent is too old for ONNX Runtime, or its platform lacks it';
@@ -445,7 +445,7 @@ export class Replicas {
       : [...this.#hosts.serving.values()].filter(({ device }) => !this.#all.has(device) && this.#mayLoadOn(device));
   }
 
-  get #soon(): string[] {
+  get #devicesReadySoon(): string[] {
     const now = this.#args.context.clock.now();
     const known = this.all.filter((r) => (isArriving(r) ? !r.draining && !r.arrival.isLate(now) : mayLoad(r, now + WORTH_WAITING_MS)));
     const fresh = this.#fresh.filter((one) => this.#hosts.canHold(one));

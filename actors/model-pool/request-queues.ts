@@ -27,19 +27,19 @@ export function kindOf(request: Acquirer): string {
  * API keys and counts usage separately, so a night of batches does not delay a key's interactive requests in the morning.
  */
 export class RequestQueues {
-  readonly #first = new FairQueue<QueuedRequest>();
-  readonly #later = new FairQueue<QueuedRequest>();
+  readonly #normal = new FairQueue<QueuedRequest>();
+  readonly #lowPriority = new FairQueue<QueuedRequest>();
 
   get size(): number {
-    return this.#first.size + this.#later.size;
+    return this.#normal.size + this.#lowPriority.size;
   }
 
   get items(): QueuedRequest[] {
-    return [...this.#first.items, ...this.#later.items];
+    return [...this.#normal.items, ...this.#lowPriority.items];
   }
 
   of(isLowPriority: boolean): FairQueue<QueuedRequest> {
-    return isLowPriority ? this.#later : this.#first;
+    return isLowPriority ? this.#lowPriority : this.#normal;
   }
 
   /** Returns the request that a full queue drops, which may be the given one. */
@@ -56,17 +56,17 @@ export class RequestQueues {
 
   /** False if the generation has no request here. */
   remove(owner: GenerationRef): boolean {
-    return [this.#first, this.#later].some((queue) => queue.remove((request) => request.owner === owner));
+    return [this.#normal, this.#lowPriority].some((queue) => queue.remove((request) => request.owner === owner));
   }
 
   drain(): QueuedRequest[] {
-    return [...this.#first.drain(), ...this.#later.drain()];
+    return [...this.#normal.drain(), ...this.#lowPriority.drain()];
   }
 
   /** Yields each key's first request and, with `withOthers`, its later requests that exclude different devices. */
   *inOrder(running: ReadonlyMap<GenerationRef, SlotHolder>, withOthers: boolean): Generator<QueuedRequest> {
-    for (const queue of [this.#first, this.#later].filter(({ size }) => size > 0)) {
-      for (const key of queue.keys(runningByKey(running.values(), queue === this.#later))) {
+    for (const queue of [this.#normal, this.#lowPriority].filter(({ size }) => size > 0)) {
+      for (const key of queue.keys(runningByKey(running.values(), queue === this.#lowPriority))) {
         const tried = new Set<string>();
         for (const next of queue.itemsOf(key)) {
           if (!tried.has(next.kind)) yield next;

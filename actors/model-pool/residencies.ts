@@ -14,11 +14,11 @@ import type { Slots } from './slots.ts';
 /** During its residency, a replica waits this long for the next request of the client that it has just answered. */
 const LINGER_MS = 200;
 
-/** Applies memory-rule.ts to the loaded replicas of one model. */
+/** Decides when the loaded replicas of one model give their memory to other work, by the rule in memory-rule.ts. */
 export class Residencies {
   readonly #parts: PoolParts;
   readonly #slots: Slots;
-  /** The eviction terms that each replica's device knows. */
+  /** The eviction terms (for which work the replica may be unloaded) that were last sent to each replica's device, as JSON. */
   readonly #told = new WeakMap<ReplicaEntry, string>();
   readonly #lingering = new WeakMap<ReplicaEntry, { cancel(): void }>();
 
@@ -27,7 +27,7 @@ export class Residencies {
     this.#slots = slots;
   }
 
-  /** Call it before the device's report is applied to the entry. */
+  /** Starts the residency of a replica that has become ready. Call it before the device's report is applied to the entry. */
   reported(entry: ReplicaEntry, state: string, hold: MemoryObstacle | undefined): void {
     const now = this.#parts.context.clock.now();
     // Neither the wait for memory nor a download counts as loading.

@@ -15,7 +15,7 @@ export class Slots {
   readonly active = new Map<GenerationRef, SlotHolder>();
   /** The replicas on which each generation holds a slot (several while it moves), and the function that stops watching it. */
   readonly #held = new Map<GenerationRef, { readonly replicas: ReplicaEntry[]; readonly unwatch: () => void }>();
-  /** The blocks that the newest attempt of each generation had to read, and the completions that were running beside it. */
+  /** For each generation's newest attempt: its uncached prompt blocks, and the number of completions that were running beside it. */
   readonly #starts = new WeakMap<GenerationRef, { readonly entry: ReplicaEntry; readonly blocks: number; readonly others: number }>();
   /** The pool is closed. It stays alive for its generations, which may still ask for another replica and need a reply. */
   isClosed = false;
@@ -32,7 +32,7 @@ export class Slots {
     return this.#held.get(owner)?.replicas.map(({ device }) => device) ?? [];
   }
 
-  /** Records the slot and watches its owner, so that the slot is freed if the generation ends without releasing it. */
+  /** Records the slot and watches its `owner`, so that the slot is freed if the generation ends without releasing it. */
   take({ owner, key, priority }: Pick<Acquirer, 'owner' | 'key' | 'priority'>, entry: ReplicaEntry, blocks?: number): void {
     const { context } = this.#args;
     if (blocks !== undefined) this.#starts.set(owner, { entry, blocks, others: entry.active });

@@ -1,6 +1,6 @@
 import type { PromptChain } from '#actors/generation/prompt-chain.ts';
 
-/** The length of the common prefix of two prompts, in blocks. */
+/** The length of the common prefix of two prompts, in blocks of 128 characters. */
 export function sharedBlocks(a: PromptChain, b: PromptChain): number {
   const most = Math.min(a.length, b.length);
   for (let i = 0; i < most; i++) if (a[i] !== b[i]) return i;
@@ -8,7 +8,7 @@ export function sharedBlocks(a: PromptChain, b: PromptChain): number {
 }
 
 /** The sequence that a prompt would use, and how much of its cache the prompt would reuse. */
-interface Place {
+interface SequenceMatch {
   readonly index: number;
   readonly shared: number;
   /** The cached blocks that would be evicted. */
@@ -30,13 +30,13 @@ export class WarmPrompts {
 
   /** The cost of this prompt here, in blocks: those to compute, plus those that it would evict. */
   cost(chain: PromptChain): number {
-    const { shared, lost } = this.#place(chain);
+    const { shared, lost } = this.#match(chain);
     return chain.length - shared + lost;
   }
 
   /** The blocks to compute. */
   uncached(chain: PromptChain): number {
-    return chain.length - this.#place(chain).shared;
+    return chain.length - this.#match(chain).shared;
   }
 
   /** The number of empty sequences. */
@@ -45,7 +45,7 @@ export class WarmPrompts {
   }
 
   used(chain: PromptChain): void {
-    const { index } = this.#place(chain);
+    const { index } = this.#match(chain);
     if (index >= 0) this.#prompts.splice(index, 1);
     this.#prompts.push(chain);
   }
@@ -54,8 +54,8 @@ export class WarmPrompts {
     this.#prompts = [];
   }
 
-  #place(chain: PromptChain): Place {
-    let best: Place = { index: -1, shared: 0, lost: 0 };
+  #match(chain: PromptChain): SequenceMatch {
+    let best: SequenceMatch = { index: -1, shared: 0, lost: 0 };
     for (const [index, warm] of this.#prompts.entries()) {
       const shared = sharedBlocks(warm, chain);
       if (best.index < 0 || shared > best.shared) best = { index, shared, lost: warm.length - shared };

@@ -6,12 +6,12 @@ import { type AnsweredRequest, auditEntry } from './audit-entry.ts';
 
 const EVENTS_PER_WRITE = 500;
 const RETRY_MS = 1_000;
-/** Entries that wait for the database. Further ones go to the process log. */
+/** The most entries that wait for the database. Further ones go to the process log. */
 export const MAX_PENDING = 10_000;
 /** Failed requests that are recorded per key and minute, so that a client in a retry loop does not fill the log. */
 export const MAX_FAILURES_PER_MINUTE = 60;
 
-/** Writes the audit log behind the responses, in order, and keeps entries in memory while the database is unavailable. */
+/** Writes the audit log without delaying responses, in order, and keeps entries in memory while the database is unavailable. */
 export class AuditLog {
   readonly #store: Pick<AccessLogMethods, 'recordAuditEvents'>;
   readonly #host: Pick<Host, 'clock' | 'scheduler'>;
@@ -34,7 +34,7 @@ export class AuditLog {
     const event = { ...auditEntry(answered), at: this.#host.clock.wall() };
     if (event.status >= 400 && (event.actor === null || !this.#countFailure(event))) return;
     if (this.#isClosed || this.#pending.length >= MAX_PENDING) return this.#spill(event);
-    // Otherwise a write or a retry is already due, and takes this entry along.
+    // Only the first pending entry starts a write. For a later one, a write or a retry is already due.
     if (this.#pending.push(event) === 1) void this.flush();
   }
 

@@ -2,13 +2,14 @@ import type { ActKind } from '#contract/api/audit-acts.ts';
 
 import { ACTIONS } from './actions.ts';
 
-/** The parts of an action's `audit` declaration. */
+/** The parts of an action's `audit` declaration, whose text has the form `delete/deleted the job {job} at the end of …`. */
 export interface Phrase {
   readonly kind: ActKind;
+  /** The request only prepares or completes another action, and is hidden by default. */
   readonly isStep: boolean;
   readonly infinitive: string;
   readonly past: string;
-  /** The words before and after the name. */
+  /** The words before and after the placeholder. `names` is the placeholder, which says what kind of name replaces it. */
   readonly object: string;
   readonly rest: string;
   readonly names: 'job' | 'device' | 'key' | 'created' | 'hash' | 'target' | undefined;

@@ -21,7 +21,7 @@ const FAILURES: Readonly<Record<number, string>> = {
   429: 'over a limit',
 };
 
-/** The settings whose field's name does not read well. Null: the sentence has it, or it tells a reader nothing. */
+/** Labels for settings whose field names do not read well. Null hides a field that the sentence already has, or that is of no use. */
 const LABELS: Readonly<Record<string, string | null | undefined>> = {
   ttlSeconds: 'valid for',
   graceSeconds: 'grace period',
@@ -73,7 +73,7 @@ function nameOf({ target, details }: AuditEvent, { names: source }: Phrase, name
   return (source === 'hash' ? undefined : (names[source].get(target) ?? given)) ?? shortId(target);
 }
 
-/** Other text, such as a misspelt name in a refused request, stays whole. */
+/** Shortens a UUID or a hash. Other text, such as a misspelt name in a refused request, stays whole. */
 function shortId(text: string): string {
   return /^[\da-f-]{32,}$/.test(text) ? text.slice(0, 8) : text;
 }

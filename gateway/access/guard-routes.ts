@@ -14,14 +14,14 @@ import type { AnsweredRequest } from './audit-entry.ts';
 import type { AuditLog } from './audit-log.ts';
 import { changesState, denial, takesKey } from './permissions.ts';
 
-type Draft = { -readonly [Field in 'action' | 'by' | 'parameter' | 'owner' | 'response' | 'identity']?: AnsweredRequest[Field] };
+type PendingEntry = { -readonly [Field in 'action' | 'by' | 'parameter' | 'owner' | 'response' | 'identity']?: AnsweredRequest[Field] };
 
 /** The audit entries of requests that have not been answered yet. */
-const drafts = new WeakMap<FastifyRequest, Draft>();
+const pendingEntries = new WeakMap<FastifyRequest, PendingEntry>();
 
 /** For routes that take no key: names the caller in the request's audit entry. */
-export function identify(request: FastifyRequest, caller: Pick<Draft, 'by' | 'identity'>): void {
-  Object.assign(drafts.get(request) ?? {}, caller);
+export function identify(request: FastifyRequest, caller: Pick<PendingEntry, 'by' | 'identity'>): void {
+  Object.assign(pendingEntries.get(request) ?? {}, caller);
 }
 
 /** Applies permissions.ts to every route, before its body is read, and records every request that changes state. */
@@ -29,9 +29,9 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
   const { tenants, knownKeys, host, services } = args;
 
   function record(request: FastifyRequest, reply: FastifyReply): void {
-    const { action, by, response, ...rest } = drafts.get(request) ?? {};
+    const { action, by, response, ...rest } = pendingEntries.get(request) ?? {};
     if (action === undefined) return;
-    drafts.delete(request);
+    pendingEntries.delete(request);
     audit.record({
       ...rest,
       action,
@@ -44,22 +44,22 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
     });
   }
 
-  async function check(action: string, key: string, draft: Draft | undefined): Promise<void> {
+  async function check(action: string, key: string, pending: PendingEntry | undefined): Promise<void> {
     const by = await tenants.authenticate(key, ASK);
     // The route refuses an unknown key.
     if (by === null) return;
-    if (draft !== undefined) Object.assign(draft, { by, owner: await ownerOf(services.store, by, action, draft.parameter) });
+    if (pending !== undefined) Object.assign(pending, { by, owner: await ownerOf(services.store, by, action, pending.parameter) });
     const refusal = denial(by, action);
     if (refusal !== undefined) throw refusal;
   }
 
-  // With callbacks, which keep a completion with a cached key free of promises.
+  // The hooks use callbacks, so that a model request with a cached key allocates no promises.
   app.addHook('preParsing', (request, reply, _payload, done) => {
     if (request.is404) return done();
     const action = routeNameOf(request);
-    const draft = changesState(action) ? { action, parameter: Object.values(request.params as Record<string, string>)[0] } : undefined;
-    if (draft !== undefined) {
-      drafts.set(request, draft);
+    const pending = changesState(action) ? { action, parameter: Object.values(request.params as Record<string, string>)[0] } : undefined;
+    if (pending !== undefined) {
+      pendingEntries.set(request, pending);
       // Reading the address caches it; it is unknown once the client has left.
       void request.ip;
       // A handler that takes over the response bypasses `onSend`.
@@ -67,13 +67,13 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
     }
     const key = takesKey(action) ? bearerOf(request) : undefined;
     if (key === undefined) return done();
-    const cached = draft === undefined ? knownKeys.find(key, host.clock.now()) : undefined;
+    const cached = pending === undefined ? knownKeys.find(key, host.clock.now()) : undefined;
     if (cached !== undefined) return done(denial(cached, action));
-    check(action, key, draft).then(() => done(), done);
+    check(action, key, pending).then(() => done(), done);
   });
   app.addHook('preSerialization', (request, _reply, payload, done) => {
-    const draft = drafts.get(request);
-    if (draft !== undefined) draft.response = payload;
+    const pending = pendingEntries.get(request);
+    if (pending !== undefined) pending.response = payload;
     done();
   });
   app.addHook('onSend', (request, reply, _payload, done) => {

@@ -13,7 +13,7 @@ export interface OidcUser {
   readonly name: string;
   /** The values of the configured claim. */
   readonly values: readonly string[];
-  /** Why there are no values. */
+  /** Why there are no values: the claim is missing, the e-mail address is unverified, or the token had no room for all groups. */
   readonly lacks?: 'claim' | 'verification' | 'room';
 }
 
@@ -23,12 +23,14 @@ function isVerified({ email_verified: standard, xms_edov: entra }: Claims): bool
   return entra === undefined ? undefined : entra === true || entra === '1' || entra === 'true';
 }
 
-/** Some providers put everything but the subject into UserInfo. Okta has the address in the ID token, and its verification only there. */
+/**
+ * Some providers put everything but the subject into UserInfo. Okta has the address in the ID token, and its verification only in UserInfo.
+ */
 export function needsUserInfo(token: Claims, claim: string): boolean {
   return !(claim in token && 'email' in token) || (claim === 'email' && isVerified(token) === undefined);
 }
 
-/** An e-mail address decides a role only if the provider has verified it, and names the user unless the provider doubts it. */
+/** An e-mail address decides a role only if the provider has verified it, and names the user unless it is marked as unverified. */
 export function userOf(token: Claims & { readonly sub: string }, claim: string, userInfo: Claims = {}): OidcUser {
   const claims: Claims = { ...userInfo, ...token };
   const verified = isVerified(token) ?? (userInfo['email'] === claims['email'] ? isVerified(userInfo) : undefined);

@@ -79,7 +79,7 @@ export function createOidc(settings: OidcSettings, log: Pick<Log, 'warn'>): Oidc
   };
 }
 
-/** The settings accept http on loopback only. Without the other option the library would not check the ID token's signature. */
+/** The settings accept http on loopback only. `enableNonRepudiationChecks` makes the library check the ID token's signature. */
 function optionsOf(client: Client, issuer: URL): ((config: Configuration) => void)[] {
   return [...(issuer.protocol === 'http:' ? [client.allowInsecureRequests] : []), client.enableNonRepudiationChecks];
 }
@@ -91,7 +91,7 @@ async function discover({ issuer, clientId, clientSecret, authMethod }: OidcSett
   const found = await client.discovery(issuer, clientId, undefined, client.None(), { execute, timeout: TIMEOUT_SECONDS });
   if (clientSecret === undefined) return [found];
   const server = found.serverMetadata();
-  // The body comes first, because Google offers Basic but refuses the escaping that the standard demands there.
+  // `client_secret_post` comes first, because Google offers Basic but refuses the escaping that the standard demands there.
   const offered = AUTH_METHODS.filter((method) => server.token_endpoint_auth_methods_supported?.includes(method));
   // Basic is the default of OpenID Connect, and so what a provider that lists no methods supports.
   const [first = 'client_secret_basic', ...others] = authMethod === undefined ? offered : [authMethod];

@@ -9,7 +9,7 @@ import { describeEvent, type Names } from './audit-words.ts';
 
 export interface ActsQuery extends AuditEventQuery {
   readonly kind?: ActKind | undefined;
-  /** Words that must all occur in the act, its tenant, target or address, in any case. */
+  /** Words that must all occur in the act (an audit event as a sentence), its tenant, target or address, in any letter case. */
   readonly find?: string | undefined;
   /** Whether to include the successful requests that only prepare or complete an act. */
   readonly steps: boolean;
@@ -17,11 +17,11 @@ export interface ActsQuery extends AuditEventQuery {
 
 type Source = Pick<Store, 'auditEvents' | 'jobNames' | 'listDevices' | 'listApiKeys'>;
 
-/** The words are not stored, so a search describes event after event. One request reads at most this many. */
+/** The sentences are not stored, so a search has to build one for each event. One request reads at most this many events. */
 export const MAX_SEARCHED = 10_000;
-const PAGE = 1_000;
+const EVENTS_PER_PAGE = 1_000;
 
-/** @param reader the tenant whose jobs and keys may be named; undefined for all. A refused request can have any target. */
+/** @param reader the tenant whose jobs and keys may be named; undefined for all. A refused request may target another tenant's. */
 export async function readActs(
   store: Source,
   { kind, find = '', steps, limit, ...filter }: ActsQuery,
@@ -29,24 +29,24 @@ export async function readActs(
 ): Promise<AuditActsPage> {
   const words = find.toLowerCase().split(/\s+/);
   const [devices, keys] = await Promise.all([store.listDevices(), store.listApiKeys()]);
-  const lasting = {
+  const deviceAndKeyNames = {
     device: new Map(devices.map(({ id, name }) => [id, name])),
     key: new Map(keys.filter(({ tenant }) => tenant === (reader ?? tenant)).map(({ id, name }) => [id, name])),
   };
   const acts: AuditAct[] = [];
   let { before } = filter;
-  for (let searched = 0; searched < MAX_SEARCHED; searched += PAGE) {
-    const events = await store.auditEvents({ ...filter, before, limit: PAGE });
+  for (let searched = 0; searched < MAX_SEARCHED; searched += EVENTS_PER_PAGE) {
+    const events = await store.auditEvents({ ...filter, before, limit: EVENTS_PER_PAGE });
     const wanted = events.filter(({ action, status }) => {
       const { isStep = false, kind: own = 'settings' } = phraseOf(action) ?? {};
       return own === (kind ?? own) && (steps || !isStep || status >= 400);
     });
     // One more than the limit shows whether there are older acts.
     const described = find === '' ? wanted.slice(0, limit + 1 - acts.length) : wanted;
-    const names = { ...lasting, ...(await namesOf(store, described, reader)) };
+    const names = { ...deviceAndKeyNames, ...(await namesOf(store, described, reader)) };
     acts.push(...described.map((event) => describeEvent(event, names)).filter((act) => matches(act, words)));
     if (acts.length > limit) return { acts: acts.slice(0, limit), before: acts[limit - 1]?.event.id ?? null };
-    if (events.length < PAGE) return { acts, before: null };
+    if (events.length < EVENTS_PER_PAGE) return { acts, before: null };
     before = events.at(-1)?.id;
   }
   return { acts, before: before ?? null };

@@ -9,12 +9,12 @@ import { openAiError } from './openai/errors.ts';
 
 type Asked = Pick<FastifyRequest, 'url' | 'headers' | 'is404'>;
 
-const MESSAGES = /^\/v1\/messages(?:[/?]|$)/;
-const SHARED = /^\/v1\/(?:models|streams)(?:[/?]|$)/;
+const MESSAGES_PATH = /^\/v1\/messages(?:[/?]|$)/;
+const SHARED_PATH = /^\/v1\/(?:models|streams)(?:[/?]|$)/;
 
-/** On a route that belongs to no single dialect, the header that Anthropic's clients always send selects the form. */
+/** On a route that belongs to no single dialect (vendor API), the header that Anthropic's clients always send selects the format. */
 export function wantsAnthropic({ url, headers, is404 }: Asked): boolean {
-  return MESSAGES.test(url) || (headers['anthropic-version'] !== undefined && (is404 || SHARED.test(url)));
+  return MESSAGES_PATH.test(url) || (headers['anthropic-version'] !== undefined && (is404 || SHARED_PATH.test(url)));
 }
 
 /** Formats any thrown value in the form of the request's dialect. */

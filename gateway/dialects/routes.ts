@@ -24,7 +24,7 @@ import { modelList, modelObject } from './openai/models.ts';
 import { openaiRoutes } from './openai/routes.ts';
 import { resumeOpenAiStream } from './openai/stream-events.ts';
 
-/** The model API: the routes of each dialect, and those that they share. */
+/** The model API: the routes of each dialect (OpenAI, Anthropic and Ollama), and those that they share. */
 
 /** Sends any thrown value in the form of the request's dialect. */
 export function sendDialectError(reply: FastifyReply, error: unknown): FastifyReply {

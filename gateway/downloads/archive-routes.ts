@@ -13,7 +13,7 @@ import type { Serve } from '../http/router.ts';
 const LINK_TTL_SECONDS = 60;
 const MAX_DOWNLOADS = 16;
 const MAX_DOWNLOADS_PER_TENANT = 4;
-/** A client that reads nothing for this long loses its place among those downloads. */
+/** A client that reads nothing for this long is disconnected, because it counts against those limits. */
 const STALL_MS = 300_000;
 /** One write to zlib per tar block would cost more than the compression does. */
 const BATCH_BYTES = 256 * 1024;

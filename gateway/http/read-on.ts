@@ -1,6 +1,6 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 
-/** Applies to a request body that is being discarded. */
+/** The most bytes of a refused request's body that are read and discarded. */
 const MAX_BYTES = 256 * 1024 * 1024;
 
 /**

@@ -6,8 +6,8 @@ import type { Store } from '#store/store.ts';
 import { KeyMeter, untilNextMonth, type LimitDecision, type LimitCost } from './key-limits.ts';
 
 /** How often limits and usage sums are read again, and so how soon a change takes effect. */
-const READ_AGAIN_MS = 5_000;
-const SUMS_AGAIN_MS = 60_000;
+const LIMITS_REFRESH_MS = 5_000;
+const USAGE_REFRESH_MS = 60_000;
 
 /** A request that was refused for the limits of its key. */
 export class RateLimited extends GridError {
@@ -46,7 +46,7 @@ export class AdmissionControl {
    * @throws RateLimited, or rejects with it
    */
   admit(by: Principal, estimate: (() => number) | null, requests: 0 | 1 = 1): Admitted | Promise<Admitted> {
-    const meter = this.#fresh(by.keyId);
+    const meter = this.#cachedMeter(by.keyId);
     return meter === undefined
       ? this.#read(by.keyId).then((read) => this.#admitTo(read, estimate, requests))
       : this.#admitTo(meter, estimate, requests);
@@ -61,7 +61,7 @@ export class AdmissionControl {
   async reserve(by: Principal, tokens: number, wait: () => Promise<void>): Promise<Admitted> {
     const reserved = (): number => this.#reserved.get(by.keyId) ?? 0;
     for (; ; await wait()) {
-      const meter = this.#fresh(by.keyId) ?? (await this.#read(by.keyId));
+      const meter = this.#cachedMeter(by.keyId) ?? (await this.#read(by.keyId));
       try {
         const admitted = this.#take(meter, { requests: 0, tokens, budgeted: reserved() + tokens }, () => {
           this.#reserved.set(by.keyId, reserved() - tokens);
@@ -78,24 +78,24 @@ export class AdmissionControl {
     return this.#take(meter, { requests, tokens: meter.limits.tokensPerMinute === null ? 0 : (estimate?.() ?? null) });
   }
 
-  #take(meter: KeyMeter, demand: LimitCost, onSettled?: () => void): Admitted {
-    const admission = meter.admit(demand, this.#clock.now(), this.#clock.wall());
-    if (!admission.allowed) throw new RateLimited(messageOf(admission, meter, demand), admission);
+  #take(meter: KeyMeter, cost: LimitCost, onSettled?: () => void): Admitted {
+    const admission = meter.admit(cost, this.#clock.now(), this.#clock.wall());
+    if (!admission.allowed) throw new RateLimited(messageOf(admission, meter, cost), admission);
     let settled = false;
     return {
       headers: admission.headers,
       settle(used) {
         if (settled) return;
         settled = true;
-        meter.settle(demand.tokens ?? 0, used);
+        meter.settle(cost.tokens ?? 0, used);
         onSettled?.();
       },
     };
   }
 
-  #fresh(key: string): KeyMeter | undefined {
+  #cachedMeter(key: string): KeyMeter | undefined {
     const known = this.#meters.get(key);
-    return known !== undefined && this.#clock.now() - known.readAt < READ_AGAIN_MS ? known.meter : undefined;
+    return known !== undefined && this.#clock.now() - known.readAt < LIMITS_REFRESH_MS ? known.meter : undefined;
   }
 
   async #read(key: string): Promise<KeyMeter> {
@@ -106,7 +106,7 @@ export class AdmissionControl {
     const limits = await this.#store.keyLimits(key);
     const wall = this.#clock.wall();
     const month = new Date(wall).getUTCMonth();
-    const stale = known === undefined || known.month !== month || now - known.summedAt >= SUMS_AGAIN_MS;
+    const stale = known === undefined || known.month !== month || now - known.summedAt >= USAGE_REFRESH_MS;
     const used = limits.monthlyTokens !== null && stale ? await this.#usedThisMonth(key, wall) : undefined;
     const entry = this.#meters.get(key) ?? { meter: new KeyMeter(limits, used ?? 0, now), readAt: now, summedAt: now, month };
     this.#meters.set(key, entry);

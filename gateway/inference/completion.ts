@@ -140,7 +140,8 @@ async function accept<Parsed extends WholeCompletion>(
     ...(isFallback && { [FALLBACK_HEADER]: model }),
   };
   /**
-   * An agent of version 0.2.0 has no budget and may drop documents, and its grammar for calls has neither long numbers nor `\u` escapes.
+   * An agent of version 0.2.0 has no reasoning budget and may drop documents, and its grammar for calls has neither long numbers nor `\u`
+   * escapes.
    */
   function downgraded(): void {
     if (requests.some(({ reasoningBudget }) => reasoningBudget)) ignored.unshift('reasoning_budget');

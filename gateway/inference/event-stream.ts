@@ -34,7 +34,7 @@ export interface EventStreamOptions {
   readonly errorReply: (error: unknown) => HttpReply;
   /** Renders a failure that occurs after them. */
   readonly errorEvent: (error: unknown) => string;
-  /** Renders the keep-alive of a silent stream. Undefined: a comment serves. */
+  /** Renders the keep-alive of a silent stream. If it returns undefined, the framing's default is sent. */
   readonly keepAliveEvent: () => string | undefined;
 }
 
@@ -65,7 +65,7 @@ export class EventStream {
     return this.#over.promise;
   }
 
-  /** A completion may move before its first output. */
+  /** The device that the response's header names. It changes if the completion moves to another device before its first output. */
   set device(device: string) {
     this.#device = device;
   }

@@ -7,8 +7,8 @@ import { promptTask, startTask } from './task.ts';
 
 /** The largest share of the context that is kept free for the reply. */
 const REPLY_SHARE = 0.25;
-/** The first estimate usually fits. */
-const MAX_COUNTS = 4;
+/** The most times that a conversation is tokenized and shortened. It usually fits after the first cut. */
+const MAX_TOKENIZER_CALLS = 4;
 const USUAL_TOKEN_BYTES = 4;
 
 /**
@@ -28,7 +28,7 @@ export async function fitConversation(
   let fitted = request;
   let start = 0;
   let stable: number[] | undefined;
-  for (let counts = 0; counts < MAX_COUNTS; counts++) {
+  for (let calls = 0; calls < MAX_TOKENIZER_CALLS; calls++) {
     const { messages = [], toolUse } = fitted;
     const bytes = messages.reduce((sum, message) => sum + bytesOf(message), Buffer.byteLength(JSON.stringify(toolUse ?? null)));
     const imageTokens = imagesOf(fitted).length * USUAL_IMAGE_TOKENS;
@@ -59,11 +59,11 @@ function exchangeStarts(messages: readonly ChatMessage[]): number[] {
 }
 
 /**
- * The starts that a growing conversation uses for many requests each, since every new start makes the model read it again. They are the messages
- * that contain a multiple of a step, counted in bytes from the first message. The step is a quarter to a half of what fits. It is a power
- * of two, so that it rarely changes with the estimate.
+ * The message indices at which a cut stays the same for many requests of a growing conversation, because each new cut invalidates the
+ * prompt cache. They are the exchanges that contain a multiple of a step, counted in bytes from the first message. The step is a quarter to
+ * a half of what fits. It is a power of two, so that it rarely changes with the estimate.
  *
- * @param share the part of the turns that fits into the context
+ * @param share the fraction of the non-system messages that fits into the context
  */
 function stableStarts(messages: readonly ChatMessage[], share: number): number[] {
   let total = 0;
@@ -96,7 +96,7 @@ async function countTokens(
 ): Promise<number | undefined> {
   let count: number | undefined;
   const ended = { status: 200, body: {} };
-  // The completion reserves the prompt's tokens, and reports a failure of the model.
+  // The body is empty and errors are ignored, because the completion that follows reserves the tokens and reports a failure.
   const { over } = await startTask(
     context,
     { ...call, body: {} },

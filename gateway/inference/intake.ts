@@ -12,7 +12,7 @@ import { modelNotFound } from './errors.ts';
 import { isSameName, mayCall, otherSpelling, withAliases } from './model-names.ts';
 
 /** Rate limits assume at most this many output tokens until the real count is known. */
-const USUAL_TOKENS = 1_024;
+const MAX_ESTIMATED_OUTPUT_TOKENS = 1_024;
 const BYTES_PER_TOKEN = 4;
 /** A response may have hundreds of choices, and clients refuse headers above 8 or 16 KiB. */
 const MAX_RECEIPTS_IN_HEADER = 64;
@@ -54,7 +54,7 @@ export async function admitAndParse<T>(
 }
 
 /**
- * By a model's name or one of its aliases, with or without the tag `latest`, and failing that as Ollama compares names; null also for a
+ * Finds a model by its name or an alias, with or without the tag `latest`, or else as Ollama compares names. Returns null also for a
  * model outside the key's scopes. Every endpoint that takes a model's name uses it.
  */
 export async function findModel({ args }: InferenceContext, by: Principal, name: string): Promise<FoundModel | null> {
@@ -66,7 +66,7 @@ export async function findModel({ args }: InferenceContext, by: Principal, name:
   return only !== undefined && (other === undefined || other[1] === only[1]) ? only[1] : null;
 }
 
-/** Every dialect names the model here. */
+/** The requests of every dialect name their model in this field. */
 export const NamedBody = z.looseObject({ model: z.string().max(200) });
 
 /**
@@ -100,7 +100,11 @@ export async function requireModel(context: InferenceContext, by: Principal, nam
 function estimateTokens(body: unknown, images: readonly ChatImage[], outputTokens: number): number {
   // The size of an image says little about its tokens.
   const textLength = images.reduce((length, { data }) => length - data.length, JSON.stringify(body).length);
-  return Math.ceil(Math.max(0, textLength) / BYTES_PER_TOKEN) + images.length * USUAL_IMAGE_TOKENS + Math.min(outputTokens, USUAL_TOKENS);
+  return (
+    Math.ceil(Math.max(0, textLength) / BYTES_PER_TOKEN) +
+    images.length * USUAL_IMAGE_TOKENS +
+    Math.min(outputTokens, MAX_ESTIMATED_OUTPUT_TOKENS)
+  );
 }
 
 export function nowInSeconds({ args }: InferenceContext): number {

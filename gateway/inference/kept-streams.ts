@@ -25,7 +25,7 @@ const MAX_KEEP_SECONDS = 300;
 /** How long to wait for the agents of a lost coordinator, which reconnect to another one within a few seconds. */
 export const AGENTS_BACK_MS = 10_000;
 /** The memory limit of one stream. */
-const MAX_BYTES = 8 * 1024 ** 2;
+const MAX_BYTES_PER_STREAM = 8 * 1024 ** 2;
 /** The memory limit of all streams. New streams are accepted only below half of it, because the existing ones still grow. */
 const MAX_BYTES_OF_ALL = 512 * 1024 ** 2;
 /** Each event id has a position for every choice. A reply with more choices has one counter, and does not survive a failover. */
@@ -107,14 +107,14 @@ export class KeptStream {
       numbered += this.#numbered(text, counts);
     }
     for (const [listener, seen] of this.#listeners) {
-      const unseen = this.#behind(seen, added);
+      const unseen = this.#eventsAfter(seen, added);
       if (unseen !== '') listener.event(unseen);
     }
     if (this.#dropped) return numbered;
     for (const event of added) this.#events.push(event);
     this.#bytes += numbered.length;
     this.#all.bytes += numbered.length;
-    if (this.#bytes > MAX_BYTES || this.#all.bytes > MAX_BYTES_OF_ALL) this.drop();
+    if (this.#bytes > MAX_BYTES_PER_STREAM || this.#all.bytes > MAX_BYTES_OF_ALL) this.drop();
     return numbered;
   }
 
@@ -138,7 +138,7 @@ export class KeptStream {
   /** Sends the listener all past and future events after `after`. Returns a function that stops listening. */
   listen(after: Position, listener: Listener): () => void {
     const seen = this.#counts.map((_, choice) => after[choice] ?? 0);
-    const missed = this.#behind(seen, this.#events);
+    const missed = this.#eventsAfter(seen, this.#events);
     if (missed !== '') listener.event(missed);
     if (this.#over) {
       listener.ended();
@@ -152,7 +152,7 @@ export class KeptStream {
   }
 
   /** Returns the events after `seen`, and advances `seen` past them. */
-  #behind(seen: number[], events: readonly KeptEvent[]): string {
+  #eventsAfter(seen: number[], events: readonly KeptEvent[]): string {
     let unseen = '';
     for (const { text, choice, number } of events) {
       if (number <= (seen[choice] ?? 0)) continue;

@@ -21,7 +21,7 @@ export interface TokenizerWork {
   readonly formatError: (error: unknown) => HttpReply;
 }
 
-/** As `admitAndParse`, for a conversation: an image is a note in the prompt of a model that cannot read it. */
+/** As `admitAndParse`, but also tells `parse` whether the model reads images. If it does not, a placeholder text replaces each. */
 export function admitConversation<T>(
   context: InferenceContext,
   call: EndpointCall,

@@ -163,7 +163,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
   const refused = (why: WorkFailure): Error => new ModelRefused(why, found.model.contextSize);
   const reply = openReply({ choices: requests.length * n, n, sink, refused });
   requests.forEach((asked, prompt) => {
-    // A completion that needs agents of version 0.2.0, as its author or its auditors, gets their form from the start.
+    // If too few newer agents exist for the quorum, the request is converted for agents of version 0.2.0 from the start.
     const older = options.quorum > (found.agents?.revised ?? Infinity) ? atLevelOne(asked) : null;
     if (older !== null) options.downgraded?.();
     const request: GenerationRequest = {

@@ -9,8 +9,9 @@ import { type OpenReply, openReply } from './reply.ts';
 import { waitingAs } from './tier.ts';
 
 /**
- * Restores the resumable streams of a lost coordinator. An agent that still has a choice returns its note, from which the same events are
- * rendered with the same ids, so that clients resume where they stopped. The choices of a reply may come from several agents.
+ * Restores the resumable streams of a lost coordinator. An agent that still has a choice returns the signed note that the lost coordinator
+ * left with it (generation-note.ts), from which the same events are rendered with the same ids, so that clients resume where they stopped.
+ * The choices of a reply may come from several agents.
  *
  * An agent may also have switched coordinators while the first one is alive and continues the reply elsewhere. The copy here is then
  * dropped, unless its client has moved here too.
@@ -19,7 +20,7 @@ import { waitingAs } from './tier.ts';
 type Generations = Pick<GatewayArgs, 'revive' | 'lives' | 'models' | 'services' | 'host'>;
 
 /** The time in which a client that lost its coordinator, as the agent did, reconnects to another one. */
-const READERS_BACK_MS = 3_000;
+const CLIENT_RECONNECT_MS = 3_000;
 
 /** A reply with the choices that have been recovered so far. */
 interface Revived {
@@ -57,7 +58,7 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
       late.cancel();
       incomplete.delete(id);
     };
-    const timer = host.scheduler.after(READERS_BACK_MS, () => {
+    const timer = host.scheduler.after(CLIENT_RECONNECT_MS, () => {
       if (coordinator === undefined || kept.listeners > 0 || !lives(coordinator)) return;
       services.log.info({ id, coordinator }, 'stream left to the coordinator that began it');
       streams.forget(id);

@@ -3,8 +3,8 @@ import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { EventStream } from './event-stream.ts';
 import type { ReplySink } from './reply.ts';
 
-/** Events for this many tokens, over all choices, are sent even if the client is not reading; after that they count as unread. */
-const MAX_LOGPROBS = 1_000;
+/** Once this many log-probabilities are buffered over all choices, they are written to the stream even if the client is not reading. */
+const MAX_BUFFERED_LOGPROBS = 1_000;
 
 /**
  * A sink for clients that read more slowly than the engine writes. Text produced while the client is not reading is buffered as plain text
@@ -16,7 +16,7 @@ export function coalescing(stream: Pick<EventStream, 'needsDrain' | 'onRoom'>, s
 
   let logprobsWaiting = 0;
 
-  function tell(index: number): void {
+  function flushChoice(index: number): void {
     const held = waiting.get(index);
     if (held === undefined) return;
     waiting.delete(index);
@@ -25,14 +25,14 @@ export function coalescing(stream: Pick<EventStream, 'needsDrain' | 'onRoom'>, s
   }
 
   stream.onRoom(() => {
-    for (const index of waiting.keys()) if (!stream.needsDrain) tell(index);
+    for (const index of waiting.keys()) if (!stream.needsDrain) flushChoice(index);
   });
 
   return {
     ...sink,
     text(index, text, logprobs) {
       if (!stream.needsDrain) {
-        tell(index);
+        flushChoice(index);
         return sink.text(index, text, logprobs);
       }
       const held = waiting.get(index) ?? { text: '', logprobs: [] };
@@ -40,10 +40,10 @@ export function coalescing(stream: Pick<EventStream, 'needsDrain' | 'onRoom'>, s
       for (const token of logprobs) held.logprobs.push(token);
       waiting.set(index, held);
       logprobsWaiting += logprobs.length;
-      if (logprobsWaiting >= MAX_LOGPROBS) for (const each of waiting.keys()) tell(each);
+      if (logprobsWaiting >= MAX_BUFFERED_LOGPROBS) for (const each of waiting.keys()) flushChoice(each);
     },
     finished(index, reason) {
-      tell(index);
+      flushChoice(index);
       sink.finished(index, reason);
     },
   };

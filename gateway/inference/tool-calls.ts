@@ -30,7 +30,7 @@ export class ToolCallReader {
   /** Whether content came before the buffered text. */
   #hasText = false;
   /** Whether only whitespace, which is not content, has followed the last call. */
-  #behindCall = false;
+  #isAfterCall = false;
 
   /** The number of calls whose arguments are complete. */
   complete = 0;
@@ -67,9 +67,9 @@ export class ToolCallReader {
     const at = this.#held.indexOf(MARK);
     const settled = at >= 0 ? at : this.#held.length - overlap(this.#held, MARK);
     const released = this.#held.slice(0, settled);
-    const text = this.#behindCall ? released.trimStart() : released;
+    const text = this.#isAfterCall ? released.trimStart() : released;
     if (text !== '') {
-      this.#behindCall = false;
+      this.#isAfterCall = false;
       parts.push({ type: 'content', text });
       this.#hasText = true;
     }
@@ -138,7 +138,7 @@ export class ToolCallReader {
       this.#held = '';
     } else {
       this.#held = this.#held.slice(tail[0].length);
-      this.#behindCall = true;
+      this.#isAfterCall = true;
     }
     this.#state = 'text';
     return true;
@@ -153,6 +153,6 @@ function content(text: string): AnswerPart[] {
 function couldBeHead(held: string): boolean {
   const start = held.replaceAll(/\s/g, '');
   if (HEAD_START.startsWith(start)) return true;
-  const behindName = /^\{"name":"(?:[^"\\]|\\.)*(?:"(.*))?$/s.exec(start);
-  return behindName !== null && HEAD_END.startsWith(behindName[1] ?? '');
+  const afterName = /^\{"name":"(?:[^"\\]|\\.)*(?:"(.*))?$/s.exec(start);
+  return afterName !== null && HEAD_END.startsWith(afterName[1] ?? '');
 }

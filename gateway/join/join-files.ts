@@ -22,7 +22,7 @@ export interface JoinFiles {
 
 /** The first Node 24 that applies HTTP_PROXY. An older one on the machine's PATH is not used. */
 const NODE_MINOR = 14;
-/** Without quotes, which Windows PowerShell would not pass on. */
+/** A script that fails if Node is too old. It has no quotes, because Windows PowerShell would not pass them on. */
 const NODE_TEST = `const [major, minor] = process.versions.node.split(/[.]/); process.exit(major * 1000 + +minor < ${NODE_MAJOR * 1000 + NODE_MINOR} ? 1 : 0)`;
 
 /** What `uname -sm` prints. */

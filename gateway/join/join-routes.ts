@@ -82,7 +82,7 @@ export function joinRoutes(
 
   async function sendFile(name: string, reply: FastifyReply): Promise<FastifyReply> {
     if (name === 'agent') return sendBytes(reply, await agentPackage());
-    // The machine asks for the package next, and gets a failure then.
+    // Starts packing the agent, which the machine requests next. That request reports a failure.
     agentPackage().catch(() => undefined);
     const { local, nodePackages } = await files();
     const node = nodePackages.find(({ sha512 }) => sha512 === name);

@@ -32,7 +32,7 @@ export function autoscalerRoutes(serve: Serve, { demand, tenants, services: { st
       { name: 'autoscaler', uses: 1, ttlSeconds, pools: [name], temporary: sourceOfPool(name), builder, issuedBy: by.keyId },
       ASK,
     );
-    // Counting afterwards keeps the bound even if two autoscalers ask at once.
+    // The machines are counted after the token is created, so that `max` holds even if two autoscalers ask at once.
     const { requested, devices } = await demand.machinesOf(name);
     if (requested + devices.length <= body.max) return { ...made, ...pinsOf(tls), publicUrl };
     await tenants.revokeToken(made.id, ASK);

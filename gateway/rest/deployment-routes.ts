@@ -119,7 +119,7 @@ function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
   const serve = createRouter(app, args);
   acceptModelJson(app);
 
-  /** The workers of a full tenant get no turns, so its calls would only time out. */
+  /** Refuses the calls of a tenant whose storage quota is used up. Its entities get no turns, so the calls would only time out. */
   async function admit({ tenant }: Named): Promise<void> {
     const at = args.host.clock.wall();
     if ((await fullTenants(args.services, at)).includes(tenant)) await admitBytes(args.services, tenant, 0, at);

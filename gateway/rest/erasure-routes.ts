@@ -9,7 +9,7 @@ import type { Serve } from '../http/router.ts';
 
 type Devices = ReadonlyMap<string, DeviceRow>;
 
-/** The state of a device that has not confirmed. */
+/** The state of a device that has not confirmed the erasure. */
 function openStateOf(device: DeviceRow | undefined): Pick<ErasureMachine, 'state' | 'cause'> {
   if (device === undefined || device.state === 'revoked') return { state: 'unable', cause: 'revoked' };
   if (device.retired) return { state: 'unable', cause: 'retired' };

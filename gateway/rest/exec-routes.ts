@@ -16,11 +16,11 @@ import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
 
 /** A leased shard may be queued on its device, so this many are tried if the request names none. */
-const MAX_CANDIDATES = 16;
-const LOCALLY = '`corpgrid run --local --shell` runs the shard on your machine, with a shell after a failure';
+const MAX_CANDIDATE_SHARDS = 16;
+const RUN_LOCALLY_FIX = '`corpgrid run --local --shell` runs the shard on your machine, with a shell after a failure';
 
 const REFUSALS: Readonly<Record<ExecRefusal | 'offline' | 'displaced', readonly [ErrorCode, message: string, fix: string]>> = {
-  forbidden: ['FORBIDDEN', 'the owner or an admin of the shard’s machine forbids exec', LOCALLY],
+  forbidden: ['FORBIDDEN', 'the owner or an admin of the shard’s machine forbids exec', RUN_LOCALLY_FIX],
   'not-linux': ['CONFLICT', 'exec needs Linux, and the shard’s machine runs another system', '`corpgrid logs ID -f` follows its output'],
   'own-sandbox': ['FORBIDDEN', 'the shard’s machine has the sandbox grade "own", which allows no exec', FULL_SANDBOX_HINT],
   'too-old': ['CONFLICT', 'the agent of the shard’s machine is too old for exec or for published ports', 'ask an admin to update it'],
@@ -44,11 +44,11 @@ const REFUSALS: Readonly<Record<ExecRefusal | 'offline' | 'displaced', readonly 
 };
 
 /** These refusals may end while the job runs. Their errors have the path `shard`. */
-const OF_SHARD: ReadonlySet<keyof typeof REFUSALS> = new Set(['not-running', 'suspended', 'displaced'] as const);
+const TEMPORARY_REFUSALS: ReadonlySet<keyof typeof REFUSALS> = new Set(['not-running', 'suspended', 'displaced'] as const);
 
 export function execRefusal(refusal: keyof typeof REFUSALS): GridError {
   const [code, message, fix] = REFUSALS[refusal];
-  return new GridError(code, message, { fix, ...(OF_SHARD.has(refusal) && { path: 'shard' }) });
+  return new GridError(code, message, { fix, ...(TEMPORARY_REFUSALS.has(refusal) && { path: 'shard' }) });
 }
 
 function refuse(refusal: keyof typeof REFUSALS): never {
@@ -66,13 +66,13 @@ type Published = Partial<Pick<PublishRequest, 'ports'>>;
 export function execRoutes(serve: Serve, { jobs, deviceService, services: { store }, randomId }: GatewayArgs): void {
   async function checkJob({ spec, tenant, state, finishedAt }: JobRow): Promise<void> {
     if ((await store.tenantPolicies()).get(tenant)?.forbidExec === true)
-      throw new GridError('FORBIDDEN', `an admin has forbidden exec in the jobs of the tenant ${tenant}`, { fix: LOCALLY });
+      throw new GridError('FORBIDDEN', `an admin has forbidden exec in the jobs of the tenant ${tenant}`, { fix: RUN_LOCALLY_FIX });
     if (spec.kind !== 'process' || spec.build !== undefined || spec.deployment !== undefined)
       throw new GridError('CONFLICT', 'exec supports only commands, not builds, deployments, modules or kernels', { fix: 'read its logs' });
-    if (finishedAt !== null) throw new GridError('CONFLICT', `exec needs a running job, but the job is ${state}`, { fix: LOCALLY });
+    if (finishedAt !== null) throw new GridError('CONFLICT', `exec needs a running job, but the job is ${state}`, { fix: RUN_LOCALLY_FIX });
   }
 
-  /** The first attempt that its agent would let a user enter, running ones first. Asking keeps a refusal from marking the attempt. */
+  /** The first attempt whose agent would allow an exec, running ones first. This check keeps a refused exec from being recorded. */
   async function findRunning(job: string, shards: readonly number[], published: Published): Promise<AttemptRow> {
     let first: keyof typeof REFUSALS = 'not-running';
     for (const index of shards) {
@@ -94,7 +94,7 @@ export function execRoutes(serve: Serve, { jobs, deviceService, services: { stor
     scope: string | null,
   ): Promise<ExecStarted> {
     const published = ports === undefined ? {} : { ports };
-    // This also refuses the job of a transcription, which exists for no key.
+    // This also refuses the job of a transcription, which is hidden from all keys.
     const { states } = await jobs.snapshot(id, scope);
     const job = await requireJob(store, id, scope);
     await checkJob(job);
@@ -104,9 +104,9 @@ export function execRoutes(serve: Serve, { jobs, deviceService, services: { stor
       });
     if ((shard ?? -1) >= states.length) throw new GridError('NOT_FOUND', `job ${id} has no shard ${shard}`, { path: 'shard' });
     const isStarted = (n: number): boolean => STARTED_SHARD_STATES.some((state) => state === SHARD_STATES[states[n] ?? 0]);
-    const shards = shard === undefined ? [...states.keys()].filter(isStarted).slice(0, MAX_CANDIDATES) : [shard];
+    const shards = shard === undefined ? [...states.keys()].filter(isStarted).slice(0, MAX_CANDIDATE_SHARDS) : [shard];
     const { device, index, fence } = await findRunning(id, shards, published);
-    // The mark is durable before the command can change anything.
+    // The use of exec in this attempt is stored before the command can change anything.
     if (!job.entered?.some(({ attempt }) => attempt === fence.seq)) await jobs.markEntered(id, { shard: index, attempt: fence.seq });
     const session = `${device}.${randomId()}`;
     const runsAgain = isVerified(job.spec);

@@ -13,7 +13,7 @@ import type { GatewayArgs } from '../context.ts';
 /** The changes of a running job are gathered for this long, so that a response carries many results. Its end is reported at once. */
 const GATHER_MS = 250;
 /** The number of shards that are read at once for the digest. */
-const WINDOW = 20_000;
+const DIGEST_PAGE_SHARDS = 20_000;
 
 const FINISHED = SHARD_STATES.map((state) => state === 'provisional' || state === 'sealed' || state === 'failed');
 
@@ -33,7 +33,7 @@ export class JobUpdates {
     this.#args = args;
   }
 
-  /** Returns an audience that wakes the waiting requests, and passes everything on to `next`. */
+  /** Returns an audience (a receiver of the live feed) that wakes the waiting requests, and passes everything on to `next`. */
   observing(next: Audience): Audience {
     return {
       ...next,
@@ -96,11 +96,11 @@ export class JobUpdates {
     const limit = Math.min(from + MAX_SHARD_REPORTS, shards);
     let to = limit;
     if (!isFinal(state)) {
-      // The review before the seal may withdraw any result that was accepted by reputation.
+      // With `maxError`, results are accepted by reputation, and any of them may be withdrawn until the job is sealed.
       if (maxError !== undefined || counts.provisional + counts.failed <= from) return [];
       const { states } = await jobs.snapshot(id, tenant);
       for (to = from; to < limit && FINISHED[states[to] ?? 0] === true;) to += 1;
-      // The exit code of a shard that has just ended may still wait for its batch.
+      // The exit code of a shard that has just ended may not be written to the store yet.
       if (to > from) await jobs.storeReports(id);
     }
     const reports = to > from ? await jobs.shardReports(id, { from, to }, tenant) : [];
@@ -110,8 +110,8 @@ export class JobUpdates {
 
   async #digest({ id, shards }: JobSummary): Promise<string> {
     const digest = createHash('sha256');
-    for (let from = 0; from < shards; from += WINDOW) {
-      const rows = await this.#args.services.store.shardsOf(id, { from, to: from + WINDOW });
+    for (let from = 0; from < shards; from += DIGEST_PAGE_SHARDS) {
+      const rows = await this.#args.services.store.shardsOf(id, { from, to: from + DIGEST_PAGE_SHARDS });
       digest.update(rows.map(({ index, output }) => outputLine(index, output)).join(''));
     }
     return digest.digest('hex');

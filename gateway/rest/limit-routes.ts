@@ -7,7 +7,7 @@ import type { Serve } from '../http/router.ts';
 
 const amountOf = ({ uses = {} }: LimitedJob, name: string): number => (Object.hasOwn(uses, name) ? (uses[name] ?? 0) : 0);
 
-/** The limits of people, and counted resources. */
+/** The job limits of each person, and counted resources, such as software licences, of which only a set number may be in use. */
 export function limitRoutes(serve: Serve, { services, placement, jobs }: GatewayArgs): void {
   serve('PUT /api/keys/:id/job-limits', async ({ params: { id }, body }) => {
     const key = await services.store.findApiKey(id);

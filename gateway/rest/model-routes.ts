@@ -116,7 +116,7 @@ export function unknownModel(name: string): GridError {
   return new GridError('NOT_FOUND', `there is no model ${name}`, { path: 'name', fix: '`corpgrid models` lists them' });
 }
 
-/** A reason names the device pools of its tenant. */
+/** The requests that lack a machine. Only admins see those of other tenants, because the reason names the tenant's device pools. */
 function waitingOf({ unserved = [] }: PoolReport, by: Principal | undefined): Pick<ModelReport, 'waiting'> {
   const own = unserved.filter(
     ({ scope, waiting }) => waiting > 0 && (by === undefined || by.role === 'admin' || scope.tenant === by.tenant),

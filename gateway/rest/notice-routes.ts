@@ -5,7 +5,7 @@ import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
 import { tenantOf } from './secret-routes.ts';
 
-/** The deliveries of notices, and the secret that signs a tenant's webhooks. */
+/** The deliveries of notices (notifications, as about a job's end), and the secret that signs a tenant's webhooks. */
 export function noticeRoutes(serve: Serve, { services: { store, secrets }, host }: GatewayArgs): void {
   serve('GET /api/notices', async ({ query, by, scope }) => {
     const tenant = query.tenant === undefined ? (scope ?? undefined) : tenantOf(by, query.tenant);

@@ -11,7 +11,7 @@ import { whenClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 
 /** Long, because the first sweep of a large store examines every object. */
-const SWEEP = { timeoutMs: 3_600_000 };
+const SWEEP_TIMEOUT = { timeoutMs: 3_600_000 };
 
 /** Uploads of objects, their verification, and the sweep of those that nothing refers to. */
 export function objectRoutes(serve: Serve, { services, host, retention, diskFull }: GatewayArgs): void {
@@ -51,5 +51,5 @@ export function objectRoutes(serve: Serve, { services, host, retention, diskFull
     return verifyObjects(services, { quarantine, signal: closed.signal });
   });
 
-  serve('POST /api/objects/sweep', ({ body }) => retention.sweep(body, SWEEP));
+  serve('POST /api/objects/sweep', ({ body }) => retention.sweep(body, SWEEP_TIMEOUT));
 }

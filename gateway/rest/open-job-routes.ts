@@ -11,11 +11,11 @@ import { shardsWait } from './shards-wait.ts';
 const CHECK_MS = 1_000;
 /** How long an append with a cursor waits for results. Its client cannot append more meanwhile. */
 const APPEND_WAIT_MS = 50;
-/** Ends the cursor of a response with `waiting`, so that the client also learns when the wait is over. */
+/** A suffix for the cursor of a response that reports `waiting`. The next request then returns as soon as the shards no longer wait. */
 const WAS_WAITING = '.';
-const withoutMark = (cursor: string): string => (cursor.endsWith(WAS_WAITING) ? cursor.slice(0, -WAS_WAITING.length) : cursor);
+const withoutSuffix = (cursor: string): string => (cursor.endsWith(WAS_WAITING) ? cursor.slice(0, -WAS_WAITING.length) : cursor);
 
-/** Appending shards to an open job or calling its workers, receiving the results, and closing it (docs/reference/open-jobs.md). */
+/** The routes of open jobs, to which a client appends shards or sends calls until it closes them (docs/reference/open-jobs.md). */
 export function openJobRoutes(serve: Serve, args: GatewayArgs): void {
   const { jobs, host } = args;
 
@@ -35,7 +35,7 @@ export function openJobRoutes(serve: Serve, args: GatewayArgs): void {
     const appended = await jobs.append(id, body, by);
     if (cursor === undefined) return appended;
     // The shards are stored, so an error is left to the client's next request for results.
-    const page = await jobs.results(id, { cursor: withoutMark(cursor), waitMs: APPEND_WAIT_MS }, scope).catch(() => undefined);
+    const page = await jobs.results(id, { cursor: withoutSuffix(cursor), waitMs: APPEND_WAIT_MS }, scope).catch(() => undefined);
     return page?.results.length ? { ...appended, page } : appended;
   });
 
@@ -64,7 +64,7 @@ export function openJobRoutes(serve: Serve, args: GatewayArgs): void {
 
   serve('POST /api/jobs/:id/results', async ({ params: { id }, body: query, scope, reply }) => {
     const wasWaiting = query.cursor.endsWith(WAS_WAITING);
-    const cursor = withoutMark(query.cursor);
+    const cursor = withoutSuffix(query.cursor);
     return longPoll<ResultsPage>(reply, query.waitMs, async (waitMs) => {
       const page = await jobs.results(id, { cursor, waitMs }, scope);
       if (page.results.length > 0 || page.ended) return [page, true];

@@ -9,15 +9,15 @@ export interface MissingPart {
 }
 
 export interface Readiness {
-  /** Whether the coordinator can work. Presence is not required: without it, silent devices are only noticed later. */
+  /** Whether the coordinator can work. Presence (Redis) is not required: without it, silent devices are only noticed later. */
   readonly isReady: boolean;
   readonly missing: readonly MissingPart[];
 }
 
-/** Longer than any healthy dependency takes to respond. Most probes time out after a few seconds. */
-const WITHIN_MS = 800;
-/** TCP retries ever more rarely, so a probe of S3 that was sent during an outage would hide the repair. */
-const OBJECTS_AGAIN_MS = 2_000;
+/** Longer than any healthy dependency takes to respond. Most callers of /readyz time out after a few seconds. */
+const RESPONSE_TIMEOUT_MS = 800;
+/** An unanswered request to S3 is repeated after this time, because TCP's backoff would delay its response beyond the outage. */
+const OBJECTS_RETRY_MS = 2_000;
 /** S3 is slow, not missing, for this long after a late response. Otherwise load alone would put a coordinator on standby. */
 const OBJECTS_SLOW_MS = 3_000;
 const NO_OBJECT = '0'.repeat(64);
@@ -31,13 +31,13 @@ export function createReadiness(args: Pick<GatewayArgs, 'services' | 'host' | 'd
   const { store, objects, presence, epochs } = services;
 
   function probe(part: MissingPart['part'], message: string, ask: () => Promise<unknown>): () => Promise<MissingPart | null> {
-    const [againMs, slowMs] = part === 'objects' ? [OBJECTS_AGAIN_MS, OBJECTS_SLOW_MS] : [Infinity, 0];
+    const [againMs, slowMs] = part === 'objects' ? [OBJECTS_RETRY_MS, OBJECTS_SLOW_MS] : [Infinity, 0];
     let asked: Promise<boolean> | null = null;
     let askedAt = 0;
     let slowUntil = -Infinity;
     async function responds(since: number): Promise<boolean> {
       await ask();
-      if (host.clock.now() - since > WITHIN_MS) slowUntil = host.clock.now() + slowMs;
+      if (host.clock.now() - since > RESPONSE_TIMEOUT_MS) slowUntil = host.clock.now() + slowMs;
       return true;
     }
     return async () => {
@@ -48,8 +48,8 @@ export function createReadiness(args: Pick<GatewayArgs, 'services' | 'host' | 'd
         void mine.then(() => asked === mine && (asked = null));
       }
       const answer = asked;
-      const isThere = (await settlesWithin(host, WITHIN_MS, answer)) ? await answer : host.clock.now() < slowUntil;
-      return isThere ? null : { part, message };
+      const isAvailable = (await settlesWithin(host, RESPONSE_TIMEOUT_MS, answer)) ? await answer : host.clock.now() < slowUntil;
+      return isAvailable ? null : { part, message };
     };
   }
 

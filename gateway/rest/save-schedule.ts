@@ -36,10 +36,10 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
       fix: 'choose another name, or replace theirs (--replace)',
     });
   if (old !== undefined && !replace) throw new GridError('CONFLICT', `the schedule ${name} exists`, { fix: 'replace it (--replace)' });
-  // Among equal targets the last wins. Targets for every end, which includes failures, are therefore sorted last.
+  // Of equal notification targets the last is kept. Those with `on: 'end'` also cover failures, so they are sorted last.
   const named = steps.flatMap((step) => step.targets).toSorted((a, b) => Number(a.on === 'end') - Number(b.on === 'end'));
   const targets = [...new Map(named.map((each) => [each.digest, each])).values()];
-  // With the same times, a time that is already due keeps its run.
+  // If the cron expression and its time zone are unchanged, a run that is already due still starts.
   const isKept = old?.cron === cron && old.timeZone === timeZone && old.state !== 'stopped';
   const { state, nextAt } = isKept ? old : { state: 'active' as const, nextAt: first };
   const { id = order.id, revision = 0, lastRun = null, isPaused = false } = old ?? {};

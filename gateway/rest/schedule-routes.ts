@@ -22,9 +22,9 @@ const SHOWN_RUNS = 20;
 /** @param listed the jobs of a run, newest first */
 function statusOfRun(listed: readonly ListedJob[]): JobStatus | null {
   const jobs = listed.map(listedSummary);
-  const telling = jobs.findLast((job) => !isOver(job)) ?? jobs.findLast((job) => job.state !== 'done' && !job.skipped) ?? jobs.at(-1);
+  const decidingJob = jobs.findLast((job) => !isOver(job)) ?? jobs.findLast((job) => job.state !== 'done' && !job.skipped) ?? jobs.at(-1);
   // Clients of version 0.1.0 do not know the status `suspended`.
-  return telling ? jobStatus({ ...telling, interruptions: undefined }) : null;
+  return decidingJob ? jobStatus({ ...decidingJob, interruptions: undefined }) : null;
 }
 
 export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, randomId }: GatewayArgs): void {

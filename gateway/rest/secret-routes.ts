@@ -14,7 +14,7 @@ export function tenantOf(by: Principal, named: string | undefined): string {
   });
 }
 
-/** For a request that creates something. */
+/** As `tenantOf`, but also checks that the tenant exists, as a request that creates something must. */
 export async function existingTenantOf(store: GatewayArgs['services']['store'], by: Principal, named: string | undefined): Promise<string> {
   const tenant = tenantOf(by, named);
   if (tenant === by.tenant || (await store.tenantPolicies()).has(tenant)) return tenant;

@@ -26,7 +26,7 @@ const CODE_ALPHABET = '23456789ABCDEFGHJKLMNPQRSTUVWXYZ';
 /** Approvals share a table with the codes of sign-in links. The prefix keeps one from being redeemed as the other. */
 const approvalHash = (request: string, code: string): string =>
   `cli:${secretHash(`${request}:${code.toUpperCase().replaceAll(/[\s-]/g, '')}`, sha256)}`;
-/** Each try is a row of its own, which only one caller can take, on any coordinator. */
+/** Each permitted try at entering the CLI's code is a database row, which only one caller can consume, on any coordinator. */
 const tryHashes = (request: string): string[] => Array.from({ length: CLI_CODE_TRIES }, (_, n) => `cli-try:${request}:${n}`);
 
 function linkEnded(): GridError {
@@ -44,7 +44,7 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
     throw new GridError('NOT_FOUND', 'this grid has no OpenID provider', { fix: 'sign in with an API key, or see docs/operate/users.md' });
   }
 
-  /** Redeems the provider's response, and applies the rules. */
+  /** Redeems the provider's response, and finds the user's role and tenant by the configured rules. */
   async function admit(request: FastifyRequest, { query, verifier }: { query: string; verifier: string }) {
     const user = await oidc().verify(query, verifier);
     const { name, subject, values } = user;

@@ -8,14 +8,14 @@ import type { Serve } from '../http/router.ts';
 import { unknownModel } from './model-routes.ts';
 
 /** Long, because an uploaded file is read once before it is registered. */
-const CHECK = { timeoutMs: 600_000 };
+const CHECK_TIMEOUT = { timeoutMs: 600_000 };
 /** Longer than the preview's own timeout. */
-const PREVIEW = { timeoutMs: 60_000 };
+const PREVIEW_TIMEOUT = { timeoutMs: 60_000 };
 
 /** Adds models to the grid's store, and removes them. Only for administrators. */
 export function storedModelRoutes(serve: Serve, { models, modelDownloads }: GatewayArgs): void {
   serve('POST /api/models', async ({ body, by }) => {
-    const { name, sha256, size } = await modelDownloads.add({ ...body, tenant: by.tenant }, CHECK);
+    const { name, sha256, size } = await modelDownloads.add({ ...body, tenant: by.tenant }, CHECK_TIMEOUT);
     return { name, sha256, size };
   });
 
@@ -23,7 +23,7 @@ export function storedModelRoutes(serve: Serve, { models, modelDownloads }: Gate
   serve('POST /api/models/pull', ({ body }) => modelDownloads.pull(body, SLOW_ASK));
 
   serve('POST /api/models/preview', async ({ body: wanted }) => {
-    const remote = await modelDownloads.inspect(wanted, PREVIEW);
+    const remote = await modelDownloads.inspect(wanted, PREVIEW_TIMEOUT);
     checkLoadSettings(remote.name, remote, { contextSize: wanted.contextSize });
     return previewOf(remote, wanted.contextSize, await models.machines(undefined, SLOW_ASK));
   });

@@ -1,8 +1,8 @@
 import type { Host } from '#runtime/actor/host.ts';
 
 /**
- * Groups the callers of a burst. The returned function resolves at once unless a caller passed within the last `intervalMs`. Otherwise it
- * resolves at the end of that interval, together with all others that waited for it.
+ * Groups calls that come close together. The returned function resolves at once unless a caller passed within the last `intervalMs`.
+ * Otherwise it resolves at the end of that interval, together with all others that waited for it.
  */
 export function burstGate({ clock, scheduler }: Host, intervalMs: number): () => Promise<void> {
   let passedAt = Number.NEGATIVE_INFINITY;

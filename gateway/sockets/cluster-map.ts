@@ -36,19 +36,22 @@ export interface ClusterMap {
   close(): void;
 }
 
-interface Epoch {
+interface WatchPeriod {
   readonly loaded: Promise<void>;
   snapshot(audience: MapAudience): MapSnapshot;
   update(device: DeviceSummary): void;
   close(): void;
 }
 
-/** Keeps the map's state only while it is watched. Each such period is an epoch. */
+/**
+ * The live state of the web UI's map of devices, kept only while a client watches it. The field `epoch` is a random id of one series of
+ * deltas, unrelated to the epochs of partitions; when it changes, clients load a new snapshot.
+ */
 export function createClusterMap(options: ClusterMapOptions): ClusterMap {
-  let current: Epoch | null = null;
+  let current: WatchPeriod | null = null;
   return {
     async snapshot(audience) {
-      const epoch = (current ??= openEpoch(options, () => (current = null)));
+      const epoch = (current ??= openWatchPeriod(options, () => (current = null)));
       await epoch.loaded;
       return epoch.snapshot(audience);
     },
@@ -57,13 +60,13 @@ export function createClusterMap(options: ClusterMapOptions): ClusterMap {
   };
 }
 
-function openEpoch(options: ClusterMapOptions, onClosed: () => void): Epoch {
+function openWatchPeriod(options: ClusterMapOptions, onClosed: () => void): WatchPeriod {
   const { scheduler } = options.host;
   let epoch = options.randomId();
   /** A device's index is its position here. */
   const latest = new Map<string, DeviceSummary>();
   let reputations: ReadonlyMap<string, LowestReputation> = new Map();
-  /** The devices that the feed has reported since the last read began. That read is older. */
+  /** The devices that the feed has reported since the last read began. The read must not overwrite their newer state. */
   const reported = new Set<string>();
   /** What watchers have after delta `seq`. */
   let seq = 0;

@@ -21,7 +21,7 @@ import { limitUnauthenticated } from './limit-unauthenticated.ts';
 import { serveRequests, type Visitor } from './socket-requests.ts';
 
 /** How often the key of each open socket is checked again. */
-const KEY_AGAIN_MS = 5_000;
+const KEY_RECHECK_MS = 5_000;
 
 const Watch = z.strictObject({ job: JobId });
 const Why = z.strictObject({ job: JobId, index: z.number().int().min(0).max(MAX_SHARDS).optional() });
@@ -39,7 +39,7 @@ export function openJobSocket(
 ): { audience: Audience; close(): Promise<void> } {
   const { tenants, jobs, deviceService, services, host, cluster } = args;
   const io = new Server(server, { serveClient: false, perMessageDeflate: false, maxHttpBufferSize: MAX_JSON_BYTES, destroyUpgrade: false });
-  const letIn = limitUnauthenticated(io.engine);
+  const markAuthenticated = limitUnauthenticated(io.engine);
   // A message is serialised before its recipients are determined, so senders check this first.
   const hasRoom = (room: string): boolean => io.of('/').adapter.rooms.has(room);
   const map = createClusterMap({
@@ -64,7 +64,7 @@ export function openJobSocket(
         const refusal = denial(principal, 'socket connect');
         if (refusal !== undefined) throw refusal;
         socket.data = { key, principal } satisfies Visitor;
-        letIn(socket.conn);
+        markAuthenticated(socket.conn);
         next();
       })
       .catch((error: unknown) => next(Object.assign(new Error(problemOf(error).message), { data: problemOf(error) })));
@@ -136,9 +136,9 @@ export function openJobSocket(
         if (Refusal.is(error) && error.code === 'UNAUTHENTICATED') socket.disconnect(true);
       });
     }
-    nextCheck = host.scheduler.after(KEY_AGAIN_MS, recheckKeys);
+    nextCheck = host.scheduler.after(KEY_RECHECK_MS, recheckKeys);
   }
-  let nextCheck = host.scheduler.after(KEY_AGAIN_MS, recheckKeys);
+  let nextCheck = host.scheduler.after(KEY_RECHECK_MS, recheckKeys);
 
   return {
     audience: {

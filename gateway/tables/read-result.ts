@@ -88,7 +88,10 @@ interface Part {
   readonly records: ResultRecord[];
 }
 
-/** A file with one record adds its fields to every row. A field that two files have with different values gets the later file's name. */
+/**
+ * A file with one record adds its fields to every row. A field that two files have with different values is prefixed with the later file's
+ * name.
+ */
 function joined(parts: readonly Part[]): ResultRecord[] {
   const shared = new Map<string, string>();
   const add = (to: Map<string, string>, { path }: Part, record: ResultRecord): Map<string, string> => {

@@ -11,14 +11,14 @@ import { parseSpelled, spelledText } from '#contract/spelled-json.ts';
 export type ResultRecord = ReadonlyMap<string, string>;
 
 /** The field of a result that is one value. */
-const VALUE = 'result';
+const VALUE_FIELD = 'result';
 
 /** A spreadsheet's cell holds no more. */
 const MAX_VALUE_LENGTH = 32_767;
 
 export const MAX_FIELDS = 1_000;
 const MAX_NAME_LENGTH = 500;
-/** A failure to parse is slow. A result with more counts as text. */
+/** A result with more lines of invalid JSON is not read as JSON, because each failed parse is slow. */
 const MAX_DAMAGED_LINES = 10_000;
 
 /** Takes a description of what the records lack. */
@@ -75,7 +75,7 @@ function isData(line: string, isAfterRecords: boolean): boolean {
   );
 }
 
-/** Objects and arrays of objects that start and end with a line. `isNamed`: the file's name says that it has no messages between them. */
+/** Objects and arrays of objects that fill whole lines. `isNamed`: the file has a JSON extension, so every other line is reported. */
 function jsonRecords(text: string, isNamed: boolean, report: ReportLoss): ResultRecord[] | null {
   const whole = parseJson(text);
   if (whole !== undefined) return objectsOf(whole)?.map((object) => flatten(object)) ?? null;
@@ -148,7 +148,7 @@ function csvRecords(text: string, isNamed: boolean): ResultRecord[] | null {
   const hasHeader = isHeader(first, others);
   const names = new Set<string>();
   for (const [n, cell] of first.entries()) {
-    let name = hasHeader && cell !== '' ? cell : first.length === 1 ? VALUE : `${VALUE}_${n + 1}`;
+    let name = hasHeader && cell !== '' ? cell : first.length === 1 ? VALUE_FIELD : `${VALUE_FIELD}_${n + 1}`;
     while (names.has(name)) name += `_${n + 1}`;
     names.add(name);
   }
@@ -173,5 +173,5 @@ export function recordsOf(bytes: Uint8Array, name: string, report: ReportLoss): 
   if (records !== null) return records;
   if (isTable) throw new UnreadResult(`the rows of ${what} do not have the same columns`);
   if (text.length > MAX_VALUE_LENGTH) throw new UnreadResult(`${what} is neither JSON nor CSV, and too long for one cell`);
-  return [new Map([[VALUE, text]])];
+  return [new Map([[VALUE_FIELD, text]])];
 }

@@ -112,7 +112,7 @@ export class TableBuilder {
       this.#isAscii &&= bytes.length === line.length;
       this.#spool.write(bytes);
       this.rows += 1;
-      // The shard's first row has it.
+      // Only the shard's first row reports the losses.
       if (losses.length > 0) error = null;
       if (this.#spool.size <= MAX_TABLE_BYTES) continue;
       throw new GridError('TOO_LARGE', `a table is limited to ${MAX_TABLE_BYTES / MIB} MiB`, { fix: 'download the results with --out' });

@@ -27,7 +27,9 @@ function checkStart(start: Buffer): void {
   if (what !== undefined) throw new GridError('BAD_REQUEST', `The file is not audio or video, but ${what}.`, { path: 'file' });
 }
 
-/** Yields `line` and then the file. @throws GridError BAD_REQUEST, TOO_LARGE */
+/**
+ * Yields `line` (the worker's order) and then the file. Calls `onCut` if the file is truncated. @throws GridError BAD_REQUEST, TOO_LARGE
+ */
 export async function* checkedRecording(line: Uint8Array, file: AsyncIterable<Uint8Array>, onCut: () => void): AsyncGenerator<Uint8Array> {
   let start = Buffer.alloc(0);
   let size = 0;

@@ -1,4 +1,4 @@
-/** Finds the cuts that ffmpeg does not report, while a file streams through. */
+/** Detects truncated ("cut") WAV and Ogg files, which ffmpeg does not report, while the file is uploaded. */
 
 /** A recorder that cannot seek back writes at least this as the size of a WAV file. */
 const UNKNOWN_WAV_BYTES = 0x7fff_0000;

@@ -6,13 +6,13 @@ import { storedInputsOf } from '#store/appended-shards.ts';
 import type { GatewayArgs } from '../context.ts';
 
 const CHECK_MS = 15_000;
-const MAX_JOBS = 1_000;
+const MAX_JOBS_PER_PASS = 1_000;
 const SHARDS_AT_ONCE = 1_000;
 
 /**
- * Deletes the private jobs that have ended, with their objects and rows; the deletion orders their machines to erase them. Every
- * coordinator looks for such jobs regularly, because the one that started a job may have crashed. Passes run one at a time, since each
- * scans all references to objects.
+ * Deletes the private jobs (the hidden jobs of transcriptions) that have ended, with their objects and rows; the deletion orders their
+ * machines to erase them. Every coordinator looks for such jobs regularly, because the one that started a job may have crashed. Passes run
+ * one at a time, since each scans all references to objects.
  */
 export class Eraser {
   readonly #args: Pick<GatewayArgs, 'services' | 'host'>;
@@ -54,7 +54,7 @@ export class Eraser {
     this.#isQueued = false;
     const { services, host } = this.#args;
     const { store, objects } = services;
-    const jobs = await store.listJobs({ tenant: null, limit: MAX_JOBS, arePrivate: true }, host.clock.wall());
+    const jobs = await store.listJobs({ tenant: null, limit: MAX_JOBS_PER_PASS, arePrivate: true }, host.clock.wall());
     const ids = jobs.flatMap(({ id, state }) => (isFinal(state) ? id : []));
     for (const id of ids) {
       const shards = await store.shardsOf(id);

@@ -17,7 +17,7 @@ const MAX_TRIES = 25;
 
 export type ClientArgs = Pick<GatewayArgs, 'jobs' | 'services' | 'host'>;
 
-/** The coordinator as the client of one private open job (docs/reference/open-jobs.md). */
+/** The coordinator as the client of a job that is private (hidden from all keys) and open (its shards are appended while it runs). */
 export class PrivateJobClient {
   readonly id: string;
   /** The hashes of the objects that it has stored. */
@@ -66,7 +66,7 @@ export class PrivateJobClient {
     return this.#client.append(inputs.map((input) => ({ input })));
   }
 
-  /** The output of a finished shard, once. */
+  /** Returns the output of a finished shard, and forgets it. */
   take(shard: number): ByteFile | undefined {
     const output = this.#outputs.get(shard);
     this.#outputs.delete(shard);

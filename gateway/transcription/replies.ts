@@ -16,7 +16,7 @@ import {
 import type { TranscriptSegment, TranscriptWord } from '#contract/speech/transcript.ts';
 import { GridError } from '#runtime/errors.ts';
 
-/** Reads the outputs of a transcription's shards, which come from machines that nobody has checked. */
+/** Reads the outputs of a transcription's shards, which are untrusted. The first shard splits the recording into pieces. */
 
 const MAX_LINE_BYTES = 1024 ** 2;
 
@@ -102,7 +102,7 @@ export interface TranscriptPart {
   readonly words: readonly TranscriptWord[];
 }
 
-/** Moves a piece's text to its place in the recording. */
+/** Converts the times of a piece's segments and words into times in the whole recording. */
 export function placePiece(segments: PieceReply['segments'], [from, to]: Span, firstId: number, temperature: number): TranscriptPart {
   const placed = (seconds: number): number => Math.round(Math.min(from / SAMPLE_RATE + seconds, to / SAMPLE_RATE) * 1_000) / 1_000;
   const all = Buffer.from(segments.map(({ text }) => text).join(''));

@@ -23,7 +23,7 @@ const nameOf = (file: string): string => path.relative(ROOT, file).replaceAll(pa
 export const PROGRAM_PATH = nameOf(PROGRAM);
 export const MODEL_PATH = 'model.gguf';
 
-/** The program and the files that it imports, as JavaScript. A clone of CorpGrid has TypeScript, and the package has not. */
+/** The program and the files that it imports, as JavaScript. A clone of CorpGrid has TypeScript, and the npm package JavaScript. */
 export async function programFiles(): Promise<Map<string, Buffer>> {
   const extension = path.extname(PROGRAM);
   const files = new Map([['package.json', Buffer.from(PACKAGE)]]);
@@ -70,7 +70,7 @@ export class SpeechFiles {
     });
   }
 
-  /** Calls for one bundle take turns, so a model is copied once. */
+  /** Calls for one bundle run one after another, so a model is copied once. */
   #bundle(key: string, read: () => AsyncIterable<Uint8Array>): Promise<ObjectRef> {
     const earlier = this.#stored.get(key)?.catch(() => undefined);
     const stored = (async () => {

@@ -14,7 +14,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import { MODEL_PATH, PROGRAM_PATH } from './speech-files.ts';
 
-/** The spec of the private job that does one transcription. */
+/** The spec of the job that does one transcription. The job is private: no API key can see it. */
 
 /** agent/speech/ is written for exactly these releases of whisper.cpp and of the packages with ggml, of which npm installs one. */
 export const SPEECH_ENVIRONMENT = {
@@ -57,7 +57,7 @@ export function speechJobSpec({ by, program, model, limits, threads, recordingBy
     resources: { cores: threads },
     constraints: { ...(pools && { pools }), ...(sites && { sites }), ...(trusted && { trusted }) },
   });
-  // A recording that takes over a worker must not reach those of another key.
+  // Only the jobs of one key share workers, so a malicious recording that compromises a worker cannot read another key's recordings.
   const workerGroup = sha256Hex(Buffer.from(JSON.stringify([by.tenant, by.keyId, spec])));
   // Smaller files go first, so that a dictation does not wait for hours of another recording.
   return { ...spec, priority: Math.clz32(recordingBytes) + 1, workerGroup };

@@ -20,8 +20,8 @@ import { type Piece, placePiece, readPiece, readSplit, type TranscriptPart } fro
  *   split ──▶ transcribe, one piece after another until the language is known ──▶ transcribe, all other pieces at once
  */
 
-/** An append doubles the number of shards up to this, so the first pieces start at once. */
-const MAX_APPENDED = 32;
+/** Pieces are appended to the job in batches that double up to this size, so the first pieces start at once. */
+const MAX_PIECES_PER_APPEND = 32;
 const MAX_PIECES_AHEAD = 2_000;
 const PARALLEL_COPIES = 4;
 /** The language is that of the first text with this many tokens. */
@@ -85,7 +85,7 @@ export async function transcribePieces(
       const output = job.take(firstShard + taken);
       if (output !== undefined) return readPiece(output).finally(() => taken++);
       const sent = job.shards - firstShard;
-      const more = sent - taken >= MAX_PIECES_AHEAD ? [] : open.slice(sent, sent + Math.min(MAX_APPENDED, sent + 2));
+      const more = sent - taken >= MAX_PIECES_AHEAD ? [] : open.slice(sent, sent + Math.min(MAX_PIECES_PER_APPEND, sent + 2));
       if (more.length > 0) await job.append(await storeAll(more, (piece) => store(orderOf(language), piece)));
       report({ waiting: await job.receive(more.length === 0) });
     }
@@ -94,6 +94,7 @@ export async function transcribePieces(
   for (const [index, piece] of pieces.entries()) {
     const { span } = piece;
     ofSpan.push(...(replies.get(piece) ?? (await nextReply())).segments);
+    // Two channels of the same span are separate pieces, whose segments are merged.
     if (pieces[index + 1]?.span[0] === span[0]) continue;
     const part = placePiece(
       ofSpan.splice(0).sort((a, b) => a.start - b.start),

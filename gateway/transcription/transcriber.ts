@@ -22,7 +22,7 @@ import { CUT_WARNING, type PieceListener, transcribePieces } from './transcribe-
 
 /** Usage and token limits count audio as input tokens. */
 const TOKENS_PER_SECOND = 10;
-/** At one coordinator. Each may hold gigabytes in the object store. */
+/** The limit applies per coordinator. Each transcription may hold gigabytes in the object store. */
 const MAX_TRANSCRIPTIONS_PER_KEY = 64;
 const DEVICES_FRESH_MS = 2_000;
 
@@ -50,7 +50,7 @@ export interface Transcription {
   ): Promise<TranscriptionResult>;
 }
 
-/** Runs each transcription as a private job (decision 0064), within the limits of its key. */
+/** Runs each transcription as a private job, which no API key can see (decision 0064), within the limits of its key. */
 export class Transcriber {
   readonly #context: InferenceContext;
   readonly #jobs: JobService;
@@ -60,7 +60,7 @@ export class Transcriber {
   readonly #running = new Map<Promise<unknown>, string>();
   #devices: { readonly at: number; readonly list: readonly DeviceSummary[] } = { at: -Infinity, list: [] };
 
-  /** @param jobs the service to which private jobs exist */
+  /** @param jobs the unfiltered job service; the one in `context` hides private jobs */
   constructor(context: InferenceContext, jobs: JobService) {
     const { services, host } = context.args;
     this.#context = context;

@@ -14,14 +14,15 @@ import type { UploadPart } from '#runtime/objects/objects.ts';
  * reads or asks for depends on another owner's objects.
  */
 
+/** A base is an earlier object of the same owner from which chunks are copied instead of uploaded. */
 const MAX_BASES = 4;
 const SEARCHED_SAMPLES = 1_024;
-/** The memory for the lists of all bases but the best. */
+/** The memory limit for the chunk lists of all bases except the most similar one. */
 const MAX_FURTHER_LIST_BYTES = 64 * MIB;
 
-type Places = Pick<Services<'recordObjects' | 'grantObjects' | 'saveChunkList' | 'similarObjects'>, 'store' | 'objects'>;
+type Storage = Pick<Services<'recordObjects' | 'grantObjects' | 'saveChunkList' | 'similarObjects'>, 'store' | 'objects'>;
 
-/** `owner` may name the object afterwards. `listOwner` has the objects whose chunks need not be sent. */
+/** `owner` may use the object afterwards, and chunks in the objects of `listOwner` need not be sent. For a client, both are its tenant. */
 export function ownersOf({ tenant, work }: UploadGrant): { readonly owner: string; readonly listOwner: string } {
   if (work === undefined) return { owner: tenant, listOwner: tenant };
   return { owner: uploaderOf({ ...work, tenant }), listOwner: listOwnerOf({ ...work, tenant }) };
@@ -34,8 +35,14 @@ export interface Uploader {
 }
 
 /** @throws GridError HASH_MISMATCH if the bytes do not match the list or the object's name; what the stores and the uploader throw */
-export async function receiveObject(places: Places, clock: Clock, grant: UploadGrant, list: ChunkList, uploader: Uploader): Promise<void> {
-  const { store, objects } = places;
+export async function receiveObject(
+  storage: Storage,
+  clock: Clock,
+  grant: UploadGrant,
+  list: ChunkList,
+  uploader: Uploader,
+): Promise<void> {
+  const { store, objects } = storage;
   const { object, tenant } = grant;
   const { owner, listOwner } = ownersOf(grant);
   const { origin, signal, onPosition } = uploader;
@@ -44,7 +51,7 @@ export async function receiveObject(places: Places, clock: Clock, grant: UploadG
     read: (start, end) => upload.read(start, end),
     locate: ({ offset, size }) => (upload.has(offset, offset + size) ? offset : null),
   };
-  const copies = [interrupted, ...(await basesOf(places, listOwner, list))];
+  const copies = [interrupted, ...(await basesOf(storage, listOwner, list))];
 
   async function* parts(): AsyncGenerator<UploadPart> {
     try {
@@ -56,17 +63,17 @@ export async function receiveObject(places: Places, clock: Clock, grant: UploadG
       if (!(error instanceof ChunkError)) throw error;
       throw new GridError('HASH_MISMATCH', error.message, { path: 'body', fix: 'Send the bytes that were announced.', cause: error });
     }
-    // The row precedes the bytes (store/objects.ts), but only just: an upload may take longer than the sweep waits.
+    // The object's row must exist before its bytes (store/objects.ts). It is written late, or the sweep could delete it during the upload.
     await store.recordObjects([object], clock.wall());
   }
   await upload.put(parts());
   // The uploader may go on as soon as it owns the object, so the lists come first.
-  for (const each of new Set([listOwner, tenant])) await saveList(places, each, object, list, clock.wall());
+  for (const each of new Set([listOwner, tenant])) await saveList(storage, each, object, list, clock.wall());
   await store.grantObjects(owner, [object], clock.wall());
 }
 
 /** The owner's objects that share the most chunks with this list. */
-async function basesOf({ store, objects }: Places, owner: string, list: ChunkList): Promise<ChunkSource[]> {
+async function basesOf({ store, objects }: Storage, owner: string, list: ChunkList): Promise<ChunkSource[]> {
   const bases: ChunkSource[] = [];
   let further = 0;
   for (const row of await store.similarObjects(owner, list.samples(SEARCHED_SAMPLES), MAX_BASES)) {

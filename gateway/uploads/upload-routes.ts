@@ -17,7 +17,7 @@ import { UploadSessions } from './upload-sessions.ts';
 
 /** Marks a request that a coordinator has relayed, so that none relays it again. */
 const RELAYED = 'x-corpgrid-relayed';
-/** An upload of a list that sends nothing for this long is closed, because it counts against its owner's limit. */
+/** A request with a chunk list that sends nothing for this long is closed, because it counts against its owner's limit. */
 const LIST_STALL_MS = 60_000;
 
 /** The requests of a chunked upload, which runtime/chunks/upload-chunks.ts describes. The token in their URL replaces a key. */

@@ -17,7 +17,7 @@ import type { Uploader } from './receive-object.ts';
  */
 
 const IDLE_MS = 120_000;
-/** An agent takes a request without a response for ten seconds for a stall. */
+/** The longest delay of a response. An agent treats ten seconds without one as a stall. */
 const ANSWER_MS = 4_000;
 
 type Phase =
@@ -85,14 +85,14 @@ export class UploadSession {
   async answer(part?: { readonly offset: number; readonly body: Readable }): Promise<UploadState> {
     this.#activeAt = this.#host.clock.now();
     // The uploader has given up on that request, although its connection may look open.
-    if (this.#phase.is === 'receiving') await this.#leave(this.#phase.body.destroy());
+    if (this.#phase.is === 'receiving') await this.#untilBodyEnds(this.#phase.body.destroy());
     this.#hasBroken = false;
     if (part !== undefined) {
       const phase = this.#phase;
       if (phase.is === 'wants' && phase.start === part.offset) {
         this.#enter({ is: 'receiving', body: part.body });
         phase.take(part.body);
-        await this.#leave(part.body);
+        await this.#untilBodyEnds(part.body);
       }
       // Most clients read the response only after they have sent everything.
       await part.body.forEach(() => {}).catch(() => {});
@@ -117,7 +117,7 @@ export class UploadSession {
     return this.#phase.is === 'receiving' && this.#phase.body === body;
   }
 
-  async #leave(body: Readable): Promise<void> {
+  async #untilBodyEnds(body: Readable): Promise<void> {
     while (this.#isReceiving(body)) await this.#changed.promise;
   }
 

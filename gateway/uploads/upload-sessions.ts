@@ -15,14 +15,14 @@ import { UploadSession } from './upload-session.ts';
 
 export const MAX_UPLOADS_PER_OWNER = 32;
 export const MAX_UPLOADS = 128;
-/** An upload counts once more for each such part of its list's size limit, which is the memory of a session's chunks. */
+/** An upload counts against those limits as one share for every 16 MiB that its chunk list may take in memory. */
 const LIST_BYTES_PER_SHARE = 16 * MIB;
 
 interface Upload {
   readonly owner: string;
   readonly sha256: string;
   readonly shares: number;
-  /** Absent while its list arrives. */
+  /** Absent while the upload's chunk list is being received. */
   session?: UploadSession;
 }
 
@@ -39,7 +39,7 @@ export class UploadSessions {
     const { services, host, cluster, randomId } = this.#args;
     const { sha256, size } = grant.object;
     const owner = ownersOf(grant).listOwner;
-    for (const [id, other] of this.#tries(owner, sha256)) if (other.session?.isAbandoned === true) await this.#remove(id);
+    for (const [id, other] of this.#uploadsOf(owner, sha256)) if (other.session?.isAbandoned === true) await this.#remove(id);
     const id = `${cluster?.id ?? ''}.${randomId()}`;
     const upload = this.#admit(id, { owner, sha256, shares: Math.ceil(maxListBytes(size) / LIST_BYTES_PER_SHARE) });
     try {
@@ -68,7 +68,8 @@ export class UploadSessions {
     try {
       const state = await session.answer(part);
       // The other uploaders of these bytes, such as the devices of a quorum, are done too.
-      if (state.state === 'stored') for (const [other, { session: its }] of this.#tries(owner, sha256)) if (its) void this.#remove(other);
+      if (state.state === 'stored')
+        for (const [other, { session: its }] of this.#uploadsOf(owner, sha256)) if (its) void this.#remove(other);
       return state;
     } catch (error) {
       await this.#remove(id);
@@ -81,7 +82,7 @@ export class UploadSessions {
     await Promise.all([...this.#uploads.keys()].map((id) => this.#remove(id)));
   }
 
-  #tries(owner: string, sha256: string): [string, Upload][] {
+  #uploadsOf(owner: string, sha256: string): [string, Upload][] {
     return [...this.#uploads].filter(([, upload]) => upload.owner === owner && upload.sha256 === sha256);
   }
 

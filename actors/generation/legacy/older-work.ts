@@ -31,7 +31,10 @@ export function asOlderAgentsDo(work: ModelWork): ModelWork | null {
   return { request: { ...request, ...(plain && { messages: plain }), sampling } };
 }
 
-/** An agent of version 0.2.0 has three efforts and no budget. Null if the request has that form, or cannot have it. */
+/**
+ * The request for protocol level 1 (agents of version 0.2.0), which has three reasoning efforts and no reasoning budget. Null if the
+ * request already has that form, or cannot have it.
+ */
 export function atLevelOne({
   chatRevision,
   reasoningBudget: _reasoningBudget,

@@ -8,14 +8,15 @@ import type { SplitNeed } from './split-model.ts';
 
 /** Plans that reuse what the machines already have: loaded stages first, then slices on their disks. All functions are pure. */
 
+/** A machine with its stock: the layers of the model that it has on disk (`cached`) or in memory (`loaded`). */
 export interface StockedMachine extends StageMachine, Pick<StageCapacity, 'cached'> {
-  /** A loaded stage that belongs to no pipeline, and has the model's current settings. */
+  /** A loaded stage that belongs to no running replica, and has the model's current settings. */
   readonly loaded: (LayerRange & Pick<PlannedStage, 'engine'> & { readonly sequences: number }) | null;
 }
 
 /** A new replica avoids downloads unless that makes it this much slower. */
 const MAX_SLOWDOWN = 1.25;
-const MAX_CANDIDATES = 64;
+const MAX_CANDIDATE_MACHINES = 64;
 
 export const SAME_POOLS = 'the stages of one replica need devices that are in the same device pools';
 
@@ -25,7 +26,7 @@ export function bySamePools<M extends { readonly pools?: readonly string[] }>(ma
 }
 
 export function planNew(need: SplitNeed, machines: readonly StockedMachine[]): SplitPlan | null {
-  // The head is chosen first, because running generations continue only if the head stays.
+  // The head (the last stage) is chosen first, because running generations continue only if the head stays.
   const byEnd = machines.flatMap(({ loaded }) => loaded ?? []).sort((a, b) => b.to - a.to);
   const sequences = byEnd.find((loaded) => need.sequences.includes(loaded.sequences))?.sequences;
   if (sequences !== undefined) {
@@ -108,7 +109,7 @@ export function candidatesOf<M extends { readonly device: string; readonly memor
   const sorted = machines.toSorted(
     (a, b) => preferred(b) - preferred(a) || b.gpuBytes - a.gpuBytes || b.memoryBytes - a.memoryBytes || (a.device < b.device ? -1 : 1),
   );
-  // Half of the places go by main memory, because a few large servers may hold what many small GPUs cannot.
-  const rest = sorted.slice(MAX_CANDIDATES / 2).sort((a, b) => preferred(b) - preferred(a) || b.memoryBytes - a.memoryBytes);
-  return [...sorted.slice(0, MAX_CANDIDATES / 2), ...rest.slice(0, MAX_CANDIDATES / 2)];
+  // Half of the candidates are chosen by main memory, because a few large servers may hold what many small GPUs cannot.
+  const rest = sorted.slice(MAX_CANDIDATE_MACHINES / 2).sort((a, b) => preferred(b) - preferred(a) || b.memoryBytes - a.memoryBytes);
+  return [...sorted.slice(0, MAX_CANDIDATE_MACHINES / 2), ...rest.slice(0, MAX_CANDIDATE_MACHINES / 2)];
 }

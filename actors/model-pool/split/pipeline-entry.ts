@@ -7,14 +7,15 @@ import { tokenMsOf } from './plan-split.ts';
 import type { PoolAccess } from './pool-access.ts';
 
 interface PipelineView {
-  /** The stages of the route if the pipeline is ready, and otherwise those of the target. */
+  /** The stages in use if the pipeline is ready, and otherwise the planned ones. */
   readonly chain: readonly PipelineStage[];
   readonly isReady: boolean;
   readonly sequences: number;
+  /** The machine of a stage is being drained, and no other can replace it. */
   readonly isStranded: boolean;
 }
 
-/** Presents a pipeline to the pool as a replica on its head's device, which is where completions are sent. */
+/** Presents a pipeline (a split replica) to the pool as a replica on the device of its head: the last stage, which gets the requests. */
 export class PipelineEntry {
   readonly #pool: PoolAccess;
   readonly #unload: () => void;
@@ -28,7 +29,7 @@ export class PipelineEntry {
     this.#unload = unload;
   }
 
-  /** The last head. Empty before the first plan. */
+  /** The device of the most recent head. Empty before the first plan. */
   get device(): string {
     return this.#device;
   }

@@ -8,12 +8,13 @@ import type { PlannedStage } from './plan-split.ts';
  * A pipeline is one replica of a split model. It has a target, the stages that it wants, and a route, the stages that frames pass through.
  *
  *   planned ──all reservations granted──▶ loading ──all stages ready──▶ live
- *      ▲  └──one refused: all are released──┐                            │ a machine is wanted back or drained: its replacement loads
+ *      ▲  └──one refused: all are released──┐                            │ a machine is in use or drained: its replacement loads
  *      └────────────────────────────────────┘                            │ beside it, and then the route changes
  *   live ──a stage is lost──▶ held ──a replacement is ready──▶ live      ▼
  *   held ──no replacement in time──▶ ended (the other stages keep their weights)
  *
- * The head is replaced like any other stage; its completions then resume on the new head from their token logs.
+ * Frames are the messages between stages. The head (the last stage) is replaced like any other; its completions then resume on the new head
+ * from their token logs.
  */
 export interface PipelineStage {
   readonly plan: PlannedStage;

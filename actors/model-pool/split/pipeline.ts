@@ -36,9 +36,11 @@ const RECONNECT_MS = 5_000;
 const BAD_FRAME_MS = 60_000;
 
 /**
- * One replica of a split model; pipeline.state.ts describes its states. It runs inside the pool of its head's coordinator.
+ * One replica of a split model; pipeline.state.ts describes its states. It runs inside the pool of the coordinator to which its head (the
+ * last stage) is connected.
  *
- * All its stages are on devices in the same device pools, so a prompt that the head may have may pass through every stage and replacement.
+ * All its stages are on devices in the same device pools, so a prompt that is permitted on the head may pass through every stage and
+ * replacement.
  */
 export class Pipeline {
   readonly id: string;
@@ -48,7 +50,7 @@ export class Pipeline {
   readonly #onEnd: (end: PipelineEnd) => void;
   readonly #entry: PipelineEntry;
   readonly #timers: readonly Timer[];
-  /** The stages that the pipeline has claimed, by device: those of the target and of the route. */
+  /** The stages that the pipeline has claimed, by device: those that it wants (`#target`) and those in use (`#routed`). */
   readonly #members = new Map<string, PipelineStage>();
   #target: readonly PipelineStage[] = [];
   #routed: readonly PipelineStage[] = [];
@@ -64,7 +66,7 @@ export class Pipeline {
   /** A machine is being drained, and nothing can replace it. */
   #isStranded = false;
   /** A head that an earlier coordinator has loaded, until there is a plan. */
-  #found: { readonly ref: DeviceRef; readonly at: number } | null = null;
+  #recoveredHead: { readonly ref: DeviceRef; readonly at: number } | null = null;
   #isEnded = false;
 
   constructor(pool: PoolAccess, devicePools: readonly string[], onEnd: (end: PipelineEnd) => void) {
@@ -113,7 +115,7 @@ export class Pipeline {
 
   /** Rebuilds the pipeline of a head that a device already has. */
   recover(head: Pick<StageHost, 'device' | 'ref'>): void {
-    this.#found = { ref: head.ref, at: this.#now };
+    this.#recoveredHead = { ref: head.ref, at: this.#now };
     this.#entry.headedBy(head);
     this.#step();
   }
@@ -123,7 +125,7 @@ export class Pipeline {
     this.#isEnded = true;
     for (const timer of this.#timers) timer.cancel();
     for (const member of this.#members.values()) this.#release(member, keepsWeights);
-    this.#found?.ref.releaseStage({ ...this.#claim, keepsWeights });
+    this.#recoveredHead?.ref.releaseStage({ ...this.#claim, keepsWeights });
     this.#entry.remove();
     this.#onEnd(end);
   }
@@ -281,14 +283,14 @@ export class Pipeline {
 
   #planAll(hosts: readonly StageHost[]): void {
     const { need } = this.#pool;
-    // A found head goes on with its own completions, and leaves other loaded heads to their coordinators.
+    // A head recovered from an earlier coordinator continues its own completions. Other loaded heads are left to their coordinators.
     const isOtherHead = ({ device, orphan }: StageHost): boolean => orphan?.spec.isHead === true && device !== this.#entry.device;
-    const machines = this.#pool.machinesOf(this.#found === null ? hosts : hosts.filter((host) => !isOtherHead(host)), this.id);
+    const machines = this.#pool.machinesOf(this.#recoveredHead === null ? hosts : hosts.filter((host) => !isOtherHead(host)), this.id);
     const plan = planNew(need, machines);
     const isLoaded = ({ device, from, to }: PlannedStage): boolean =>
       machines.some((one) => one.device === device && one.loaded?.from === from && one.loaded.to === to);
-    if (this.#found !== null && plan?.stages.every(isLoaded) !== true) {
-      if (this.#now - this.#found.at < RECONNECT_MS) return;
+    if (this.#recoveredHead !== null && plan?.stages.every(isLoaded) !== true) {
+      if (this.#now - this.#recoveredHead.at < RECONNECT_MS) return;
       if (!this.#entry.isBusy && !this.#pool.hasQueue()) return this.end(true);
     }
     if (plan === null) this.#noPlan(whyNoPlan(need, machines));
@@ -367,10 +369,10 @@ export class Pipeline {
       if (!isUsable(this.#routed, this.#now)) this.#noPlan('the memory for its stages could not be reserved');
       return this.#step();
     }
-    // The found head is not needed. Its device ignores this if it has another stage of the plan instead.
-    if (this.#found !== null && this.#target.at(-1)?.host.ref !== this.#found.ref)
-      this.#found.ref.releaseStage({ model: this.#claim.model, pipeline: '', keepsWeights: false });
-    this.#found = null;
+    // The recovered head is not needed. Its device ignores this if it has another stage of the plan instead.
+    if (this.#recoveredHead !== null && this.#target.at(-1)?.host.ref !== this.#recoveredHead.ref)
+      this.#recoveredHead.ref.releaseStage({ model: this.#claim.model, pipeline: '', keepsWeights: false });
+    this.#recoveredHead = null;
     this.#failingSince = null;
     context.pipe(this.#pool.delivery(), (result) => {
       if (this.#isEnded) return;
@@ -408,7 +410,7 @@ export class Pipeline {
     if (kind !== undefined) failures.record(plan.device, kind, this.#route > 0, this.#now);
     this.#loss = `${host.name} (${layersText(plan)}): ${reason}`;
     if (kind !== 'refused') this.#searchedAt = Number.NEGATIVE_INFINITY;
-    // A stage that was refused because another pipeline had it may have become an orphan since.
+    // A stage that was refused because another pipeline had it may belong to none by now, so its weights stay loaded.
     this.#release(member, kind === 'refused');
   }
 

@@ -11,7 +11,7 @@ import type { StockedMachine } from './choose-plan.ts';
 import type { SplitNeed } from './split-model.ts';
 import type { StageFailures } from './stage-failures.ts';
 
-/** What a pipeline needs from the pool in which it runs. */
+/** What a pipeline (one replica of a split model) needs from the model pool in which it runs. */
 export interface PoolAccess {
   readonly context: Context<typeof ModelPoolProtocol>;
   readonly log: Log;
@@ -19,9 +19,9 @@ export interface PoolAccess {
   readonly need: SplitNeed;
   readonly replicas: Replicas;
   readonly failures: StageFailures;
-  /** Asks the devices of all coordinators, among them those in `include`. `limits` defaults to the model's. */
+  /** Asks the best devices of all coordinators, and those in `include`, for their free memory. `only` overrides parts of the query. */
   survey(include: readonly string[], only?: Partial<HostQuery>): Promise<readonly StageHost[]>;
-  /** The hosts that can take a stage of this pipeline now, or of a new one. */
+  /** The hosts that can take a stage of this pipeline now, or of a new one, each with the layers that it already has in stock. */
   machinesOf(hosts: readonly StageHost[], pipeline?: string): StockedMachine[];
   /** False for a device in quarantine, and for one outside the model's limits. */
   allows(host: StageHost): boolean;

@@ -6,7 +6,7 @@ import { bySamePools, candidatesOf, whyNoPlan } from './choose-plan.ts';
 import { planSplit, type StageMachine, tokenMsOf } from './plan-split.ts';
 import { splitNeedOf, type SplitSubject } from './split-model.ts';
 
-/** The plan for the connected machines with all of their memory free. */
+/** How the model would be split over the connected machines if all of their memory were free. */
 export function previewSplit(
   subject: SplitSubject & { readonly settings: DeviceLimits },
   connected: readonly ServingMachine[],

@@ -6,7 +6,10 @@ import type { StoredModelRow } from '#store/stored-models.ts';
 
 import { DELIVERY_TTL_SECONDS } from '../model-delivery.ts';
 
-/** Gives agents access to the ranges of one stored model. The first split reads the whole file, to make its range table. */
+/**
+ * Gives agents the URLs for downloading parts of one stored model. The first split reads the whole file to make its range table, which has
+ * the positions and hashes of the tensors.
+ */
 export class SliceSource {
   readonly #services: Services<'updateStoredModel'>;
   readonly #onRecorded: (row: StoredModelRow) => void;
@@ -41,7 +44,7 @@ export class SliceSource {
     const { objects, store, log } = this.#services;
     const table = await storeRangeTable(objects, { sha256, size }, this.#stop.signal);
     this.made = table.sha256;
-    // Without the record, the table is only made once more.
+    // A failure to record the table is harmless: a later pool makes it again.
     await store
       .updateStoredModel({ name, sha256 }, { rangeTable: table.sha256 })
       .then((row) => row !== null && this.#onRecorded(row))

@@ -18,12 +18,12 @@ export interface SplitSubject {
 export type SplitNeed = Pick<PlanRequest, 'model' | 'count' | 'sequences'>;
 
 /** The assumed share of a mixture's experts that one token uses. Published models have 1/32 to 1/4. */
-const ACTIVE_EXPERTS = 1 / 8;
+const ACTIVE_EXPERT_SHARE = 1 / 8;
 
 /** The last model that was derived from each header. A plan needs thousands of estimates, and lists of models are polled. */
 const derived = new WeakMap<GgufHeader, { readonly use: string; readonly model: SplitModel }>();
 
-/** Returns a sentence if the model cannot be split. */
+/** Returns the reason as a string if the model cannot be split. */
 export function splitNeedOf({ header, hasAdapter, contextSize, settings }: SplitSubject): SplitNeed | string {
   const { sequences, kvCache, split: count = null } = settings;
   const points = hasAdapter ? { reason: 'it has an adapter' } : cutPointsOf(header);
@@ -38,7 +38,7 @@ export function splitNeedOf({ header, hasAdapter, contextSize, settings }: Split
   const estimates = new Map<number, number>();
   const readBefore = [0];
   for (const { weightBytes, expertBytes } of layout.layers)
-    readBefore.push((readBefore.at(-1) ?? 0) + weightBytes - expertBytes * (1 - ACTIVE_EXPERTS));
+    readBefore.push((readBefore.at(-1) ?? 0) + weightBytes - expertBytes * (1 - ACTIVE_EXPERT_SHARE));
   const model: SplitModel = {
     cuts: [0, ...points.cuts, points.layers],
     excludedLengths: points.excludedLengths,

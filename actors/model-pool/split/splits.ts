@@ -30,10 +30,10 @@ export interface SplitsArgs extends Pick<PoolAccess, 'hasQueue' | 'changed'> {
   readonly allModels: () => ModelsRef;
 }
 
-/** Where a new pipeline runs: here, in the pool of another coordinator, or nowhere. `held`: other work has the memory. */
+/** Where a new pipeline (split replica) runs: here, in the pool of another coordinator, or nowhere. `held`: other work has the memory. */
 type Outcome = 'loading' | 'held' | 'nowhere' | ModelPoolRef;
 
-interface Attempt {
+interface StartAttempt {
   /** Devices that get no stage. */
   readonly exclude: readonly string[];
   /** The work for which the pipeline is started. If absent, any device pools may be used. */
@@ -43,7 +43,7 @@ interface Attempt {
   readonly isFirst?: boolean;
 }
 
-function keyOf({ exclude, scope, claimant }: Attempt): string {
+function keyOf({ exclude, scope, claimant }: StartAttempt): string {
   return `${exclude.join()} ${claimant} ${scope === undefined ? '' : keyOfScope(scope)}`;
 }
 
@@ -51,9 +51,9 @@ function poolsOfHead({ stages }: SplitPlan, hosts: readonly StageHost[]): readon
   return hosts.find(({ device }) => device === stages.at(-1)?.device)?.pools ?? [];
 }
 
-/** How long an attempt's result stands for further requests, and for loads that nobody waits for. */
-const OUTCOME_MS = 1_000;
-const BACKGROUND_MS = 5_000;
+/** How long the outcome of an attempt to start a pipeline is reused, and the least interval between attempts that no request waits for. */
+const OUTCOME_CACHE_MS = 1_000;
+const BACKGROUND_INTERVAL_MS = 5_000;
 
 /** The split replicas of one model on one coordinator. A model is split if no machine holds it, or if its settings say so. */
 export class Splits {
@@ -70,7 +70,7 @@ export class Splits {
   /** An attempt that began before an unload starts nothing. */
   #unloads = 0;
   #attemptedAt = Number.NEGATIVE_INFINITY;
-  /** Why the last attempt found no plan. Empty if splitting would not be the answer. */
+  /** Why the last attempt found no plan. Empty if a split is irrelevant, as when one machine could hold the model. */
   #refusal = '';
   #failed: { readonly at: number; readonly report: NonNullable<PipelineEnd['failure']> } | null = null;
   #isClosed = false;
@@ -116,17 +116,17 @@ export class Splits {
   loadFor(exclude: readonly string[], scope: WorkScope, claimant?: MemoryClaimant): Outcome {
     const now = this.#now;
     if (this.#attempts > 0 || this.#isChanging || this.#args.replicas.all.some((r) => r.split && r.isYielding)) return 'loading';
-    if (this.#handedOver !== null && now - this.#handedOver.at < OUTCOME_MS) return this.#handedOver.pool;
+    if (this.#handedOver !== null && now - this.#handedOver.at < OUTCOME_CACHE_MS) return this.#handedOver.pool;
     const known = this.#outcomes.get(keyOf({ exclude, scope, claimant }));
-    if (known !== undefined && now - known.at < OUTCOME_MS) return known.outcome;
+    if (known !== undefined && now - known.at < OUTCOME_CACHE_MS) return known.outcome;
     // A pipeline that keeps failing must not be started again at once for the same requests.
-    if (now - this.#abandoned.at < OUTCOME_MS && ['', this.#abandoned.exclude].includes(exclude.join())) return 'nowhere';
+    if (now - this.#abandoned.at < OUTCOME_CACHE_MS && ['', this.#abandoned.exclude].includes(exclude.join())) return 'nowhere';
     return this.#attempt({ exclude, scope, claimant }) ? 'loading' : 'nowhere';
   }
 
   /** Adds a replica that no request is waiting for, if there are machines for one. With `isFirst`, only if no coordinator has one. */
   grow(isFirst: boolean, scope?: WorkScope): void {
-    if (this.#attempts > 0 || this.#isChanging || this.#now - this.#attemptedAt < BACKGROUND_MS) return;
+    if (this.#attempts > 0 || this.#isChanging || this.#now - this.#attemptedAt < BACKGROUND_INTERVAL_MS) return;
     this.#attempt({ exclude: this.#args.replicas.avoided, scope, isFirst });
   }
 
@@ -141,7 +141,7 @@ export class Splits {
     else if (!this.#attempt({ exclude: [] }, answer)) answer('nowhere');
   }
 
-  /** Starts a plan whose head is connected to this coordinator, unless a pipeline is being set up already. */
+  /** Starts a plan whose head (last stage) is connected to this coordinator, unless a pipeline is being set up already. */
   start(plan: SplitPlan, hosts: readonly StageHost[]): void {
     const pool = this.#pool();
     if (pool === null || this.#isChanging || plan.stages.some(({ device }) => this.#isOccupied(device))) return;
@@ -186,7 +186,7 @@ export class Splits {
     this.#failures.suspect(devices, this.#now);
   }
 
-  /** Unloads the pipelines and the orphaned stages on this device, or on all. */
+  /** Unloads the pipelines and the orphans (loaded stages without a pipeline) on this device, or on all. */
   unloadOn(device: string | undefined): void {
     this.#unloads += 1;
     for (const pipeline of this.#pipelines) if (device === undefined || pipeline.has(device)) pipeline.end(false);
@@ -212,7 +212,7 @@ export class Splits {
     return this.#failed !== null && this.#now - this.#failed.at < RETRY_MS ? this.#failed.report : undefined;
   }
 
-  /** A survey may be older than a pipeline's reservations, and the pool holds only one head per device. */
+  /** The devices' reports may be older than a pipeline's reservations, and the pool holds only one head per device. */
   #isOccupied(device: string, except?: string): boolean {
     return [...this.#pipelines].some((pipeline) => pipeline.id !== except && pipeline.occupies(device));
   }
@@ -228,7 +228,7 @@ export class Splits {
   }
 
   /** Returns false, and does not call `done`, if the model cannot be split here. */
-  #attempt({ exclude, scope, claimant, isFirst = false }: Attempt, done: (outcome: Outcome) => void = () => {}): boolean {
+  #attempt({ exclude, scope, claimant, isFirst = false }: StartAttempt, done: (outcome: Outcome) => void = () => {}): boolean {
     const { context, changed } = this.#args;
     const pool = this.#pool();
     if (pool === null) return false;
@@ -237,7 +237,7 @@ export class Splits {
     const unloads = this.#unloads;
     const finish = (outcome: Outcome): void => {
       this.#attempts -= 1;
-      for (const [key, { at }] of this.#outcomes) if (this.#now - at >= OUTCOME_MS) this.#outcomes.delete(key);
+      for (const [key, { at }] of this.#outcomes) if (this.#now - at >= OUTCOME_CACHE_MS) this.#outcomes.delete(key);
       if (outcome !== 'loading') this.#outcomes.set(keyOf({ exclude, scope, claimant }), { at: this.#now, outcome });
       done(outcome);
       changed();
@@ -258,7 +258,7 @@ export class Splits {
     return true;
   }
 
-  #plan(pool: PoolAccess, hosts: readonly StageHost[], { exclude, claimant }: Attempt): SplitPlan | 'held' | null {
+  #plan(pool: PoolAccess, hosts: readonly StageHost[], { exclude, claimant }: StartAttempt): SplitPlan | 'held' | null {
     const { minBytes } = this.#args.hosts;
     this.#refusal = '';
     if (pool.need.count === null && hosts.some((host) => host.wholeBytes >= minBytes && !host.draining && pool.allows(host))) return null;
@@ -286,7 +286,7 @@ export class Splits {
     return 'held';
   }
 
-  /** @param exclude of the requests for which it is started */
+  /** @param exclude the devices that are excluded by the requests for which the pipeline is started */
   #open(pool: PoolAccess, devicePools: readonly string[], exclude: readonly string[] = []): Pipeline {
     const pipeline = new Pipeline(pool, devicePools, ({ failure, successor }) => {
       this.#pipelines.delete(pipeline);

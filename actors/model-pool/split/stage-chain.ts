@@ -16,6 +16,7 @@ export interface LayerSpan {
   readonly readBytesOf: (from: number, to: number) => number;
 }
 
+/** One stage of a chain: a machine's back end and its layers. */
 export interface Link {
   readonly backend: DeviceBackend;
   readonly from: number;
@@ -23,7 +24,7 @@ export interface Link {
 }
 
 /** A machine replaces another only if the estimate improves by this factor, so that noise in measurements does not change plans. */
-const MIN_GAIN = 1.1;
+const MIN_SPEEDUP = 1.1;
 
 /** Divides a span among exactly `count` different machines, in pipeline order. Null if they cannot hold it. */
 export function chainOf(span: LayerSpan, backends: readonly DeviceBackend[], count: number): Link[] | null {
@@ -66,7 +67,7 @@ function withFasterBackends(
   for (const backend of backends.toSorted((a, b) => b.bytesPerSecond - a.bytesPerSecond || byDevice(a, b))) {
     const own = chain.filter(({ device }) => device === backend.device);
     const replaceable = own.length > 0 ? own : chain.toSorted((a, b) => a.bytesPerSecond - b.bytesPerSecond);
-    for (const old of replaceable.filter(({ bytesPerSecond }) => bytesPerSecond * MIN_GAIN < backend.bytesPerSecond)) {
+    for (const old of replaceable.filter(({ bytesPerSecond }) => bytesPerSecond * MIN_SPEEDUP < backend.bytesPerSecond)) {
       const changed = chain.with(chain.indexOf(old), backend);
       if (roughSeconds(bytes, changed) >= roughSeconds(bytes, chain) || !holds(span, changed)) continue;
       chain = changed;
@@ -76,7 +77,7 @@ function withFasterBackends(
   return chain;
 }
 
-/** The time per token if the fastest machines are filled first, and each machine gets a little. */
+/** The time per token if the fastest machines are filled first, and each machine reads another 1% of the bytes. */
 function roughSeconds(bytes: number, chain: readonly DeviceBackend[]): number {
   let rest = bytes;
   let seconds = 0;

@@ -2,12 +2,12 @@ import { backoffMs } from '#runtime/actor/backoff.ts';
 
 import { RETRY_MS } from '../model-pool.state.ts';
 
-/** `refused`: it had no memory for the stage. `crash`: a loaded stage ended or hung. `load`: the stage did not load. */
+/** `refused`: the device had no memory for the stage. `crash`: a loaded stage ended or hung. `load`: the stage did not load. */
 export type FailureKind = 'refused' | 'crash' | 'load';
 
-/** The maximum is shorter than a pipeline waits for a replacement, so that a machine whose stage crashed can replace itself. */
+/** `maxMs` is shorter than a split replica's wait for a replacement, so a machine whose stage crashed can take that stage again. */
 const BACKOFF = { minMs: 100, maxMs: 2_000 };
-const MEMORY_MS = 600_000;
+const FORGET_FAILURE_MS = 600_000;
 const SUSPECT_MS = 3_600_000;
 
 /** The recent failures of one model's stages, by device. Times are monotonic, in ms. */
@@ -20,7 +20,7 @@ export class StageFailures {
 
   /** @param isServing clients wait for the stage, so a first failed load is tried again soon */
   record(device: string, kind: FailureKind, isServing: boolean, now: number): void {
-    for (const [other, { at }] of this.#failures) if (now - at >= MEMORY_MS) this.#failures.delete(other);
+    for (const [other, { at }] of this.#failures) if (now - at >= FORGET_FAILURE_MS) this.#failures.delete(other);
     const before = this.#failures.get(device);
     const count = (before?.count ?? 0) + 1;
     const isLasting = kind === 'load' && (!isServing || before?.kind === 'load');
@@ -45,6 +45,6 @@ export class StageFailures {
   /** Whether the device gets a stage only if no other can take it. */
   isLastResort(device: string, now: number): boolean {
     const { at = 0, count = 0 } = this.#failures.get(device) ?? {};
-    return (count > 1 && now - at < MEMORY_MS) || this.isSuspect(device, now);
+    return (count > 1 && now - at < FORGET_FAILURE_MS) || this.isSuspect(device, now);
   }
 }

@@ -6,7 +6,7 @@ import { candidatesOf } from './choose-plan.ts';
 
 const ASK = { timeoutMs: 1_000 };
 
-/** Asks this coordinator's most suitable devices what they can give to a model. One that does not reply is left out. */
+/** Asks this coordinator's most suitable devices how much memory they have for a stage of a model. One that does not reply is left out. */
 export async function surveyHosts(serving: Iterable<ServingDevice>, pool: ModelPoolRef, query: HostQuery): Promise<StageHost[]> {
   const { model, table, limits, scope, devicePools, include, claimant } = query;
   const permitted = [...serving].filter(

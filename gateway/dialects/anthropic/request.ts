@@ -24,12 +24,12 @@ import { ThreadNotFound } from './errors.ts';
 import type { MessageFormat } from './message-writer.ts';
 import { MessageBody, PromptBody } from './schema.ts';
 
-/** Translates a request of the Messages API into the contract's. */
+/** Translates a request of the Messages API into the grid's `GenerationRequest`. */
 
 const parseMessageBody = lenientParser(MessageBody);
 const parsePromptBody = lenientParser(PromptBody);
 
-/** Such a request has only the newest messages, so its `thread` cannot be ignored. */
+/** A request that continues a thread has only the newest messages, so its `thread` cannot be ignored. */
 const Continuation = z.object({ thread: z.object({ type: z.literal('continue') }) });
 
 interface Parsed extends Pick<Completion, 'schemaNotes'> {

@@ -87,7 +87,7 @@ const Message = z.discriminatedUnion('role', [
   z.strictObject({ role: z.literal('system'), content: textOr(TextBlock) }),
 ]);
 
-/** Any other tool runs on Anthropic's servers, or has a schema that only Anthropic's models know. */
+/** Only custom tools are used. Any other tool runs on Anthropic's servers, or has a schema that only Anthropic's models know. */
 const Tool = orIgnored(
   z.strictObject({
     type: optional(z.literal('custom')),

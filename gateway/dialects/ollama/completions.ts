@@ -38,7 +38,7 @@ export function ollamaDialect(endpoint: Endpoint, body: unknown, clock: Clock): 
         ignored,
         schemaNotes,
         dropsOldMessages,
-        // The numbers of a context take more room than its text.
+        // Rate limits estimate the tokens from the decoded request, because the body's `context` array is larger than its text.
         ...(forReply.history && { prompt: request }),
         id: requestId,
         requests: [request],

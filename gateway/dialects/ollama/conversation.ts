@@ -31,10 +31,10 @@ export function asksToThink({ role, content }: Message): boolean {
 }
 
 /**
- * Most clients send no ids. A result then belongs to the first unanswered call of its `tool_name`, or of any name. A message of
+ * Most clients send no call ids. A result then belongs to the first unanswered call of its `tool_name`, or of any name. A message of
  * an unknown role becomes the user's, and begins with that role.
  *
- * @param renamed as `plainToolNames` returns it
+ * @param renamed maps a client's tool name to the name that the model sees, where they differ
  * @throws BadImage
  */
 export function conversationOf(messages: readonly Message[], reading: Reading, renamed: ReadonlyMap<string, string>): ChatMessage[] {
@@ -53,7 +53,7 @@ export function conversationOf(messages: readonly Message[], reading: Reading, r
         if (!reading.ignored.includes(ROLE_FIELD)) reading.ignored.push(ROLE_FIELD);
         return { role: 'user', parts: [`[${role}]`, ...parts] };
       }
-      const [call] = unanswered.splice(placeOfCall(unanswered, message.tool_call_id, plain(message.tool_name ?? '')), 1);
+      const [call] = unanswered.splice(indexOfCall(unanswered, message.tool_call_id, plain(message.tool_name ?? '')), 1);
       return { role, parts, toolCallId: call?.id ?? CallId.parse(message.tool_call_id) };
     }
     if (images.length > 0) reading.ignored.push('messages[].images');
@@ -73,7 +73,7 @@ export function conversationOf(messages: readonly Message[], reading: Reading, r
   return all;
 }
 
-function placeOfCall(calls: readonly ToolCall[], id: Message['tool_call_id'], name: string): number {
+function indexOfCall(calls: readonly ToolCall[], id: Message['tool_call_id'], name: string): number {
   const byId = calls.findIndex((call) => call.id === id);
   const byName = calls.findIndex((call) => call.name === name);
   return byId >= 0 ? byId : Math.max(0, byName);

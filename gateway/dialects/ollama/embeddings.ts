@@ -20,7 +20,7 @@ const MAX_INPUTS = 2_048;
 /** The most numbers in all vectors of a response, which is built in memory. */
 const MAX_NUMBERS = 2 ** 24;
 
-/** A smaller context has no room for text between the two tokens that enclose it. */
+/** A `num_ctx` below 3 has no room for text between the begin token and the end token. */
 const ContextOption = z.looseObject({
   num_ctx: z
     .number()
@@ -49,7 +49,7 @@ export async function embedWhole(context: InferenceContext, call: EndpointCall):
   const { model, input, truncate, dimensions, options } = data;
   const { num_ctx: limit, ...others } = (truncate === false ? undefined : ContextOption.safeParse(options).data) ?? {};
   const found = limit === undefined ? undefined : (await requireModel(context, call.by, model)).model;
-  // An upstream may refuse a request with a limit. The catalog's context is no bound, because each agent has its own.
+  // An upstream may refuse a request with a limit. The limit is not capped here, because the context size may differ between agents.
   const maxTokens = found !== undefined && found.size > UPSTREAM_SIZE ? limit : undefined;
   const ignoresOptions = maxTokens === undefined ? options != null : Object.keys(others).length > 0;
   // Clients rely on the unit length, which not every model or upstream server gives.

@@ -18,7 +18,7 @@ import { asksToThink, conversationOf, partsOf } from './conversation.ts';
 import { ChatBody, GenerateBody } from './schema.ts';
 import { plainToolNames } from './tool-names.ts';
 
-/** Translates the requests of `/api/chat` and `/api/generate` into the contract's. */
+/** Translates the requests of `/api/chat` and `/api/generate` into the grid's `GenerationRequest`. */
 
 /** Ollama's `DefaultOptions`. The sampling settings of a model replace them. */
 const DEFAULTS = { temperature: 0.8, topK: 40, topP: 0.9 };
@@ -36,9 +36,9 @@ export interface OllamaRequest extends Pick<Completion, 'schemaNotes'> {
   readonly stream: boolean;
   /** The fields that have no effect. */
   readonly ignored: readonly string[];
-  /** As in `Completion`. */
+  /** A conversation that exceeds the context loses its oldest messages instead of being refused. */
   readonly dropsOldMessages: boolean;
-  /** The client's name of each tool that has another for the model. */
+  /** Maps the name under which the model sees a renamed tool back to the client's name. */
   readonly ownNames?: ReadonlyMap<string, string>;
   /** The conversation that the reply's `context` continues. */
   readonly history?: readonly ContextMessage[];

@@ -2,10 +2,10 @@ import { MAX_TOOL_NAME } from '#contract/inference/generation.ts';
 import { ToolName } from '#gateway/inference/request/schema-parts.ts';
 
 /**
- * Ollama takes any name for a tool, and the grammars of calls only plain ones. A tool such as `mcp:get weather` gets a plain name for the
- * model, and its own again in the reply.
+ * Ollama takes any name for a tool, but the grid's grammars for tool calls take only plain ones. A tool such as `mcp:get weather` gets a
+ * plain name for the model, and its own again in the reply.
  *
- * @returns the plain name for each of the others
+ * @returns the replacement for each name that is not plain
  */
 export function plainToolNames(names: readonly string[]): Map<string, string> {
   const taken = new Set(names);

@@ -26,13 +26,13 @@ export const ResponseFormat = z.discriminatedUnion('type', [
 ]);
 type Format = z.infer<typeof ResponseFormat> | null | undefined;
 
-/** Undefined: any text. */
+/** The JSON Schema that the output must follow. Undefined if any text is allowed. */
 export function schemaOf(format: Format): unknown {
   if (format == null || format.type === 'text') return undefined;
   return (format.type === 'json_schema' ? format.json_schema?.schema : undefined) ?? format.schema ?? { type: 'object' };
 }
 
-/** Shows the model a named schema. */
+/** Adds the schema in `json_schema`, with its name and description, to the prompt. */
 export function withSchema(messages: readonly ChatMessage[], format: Format): ChatMessage[] {
   if (format?.type !== 'json_schema' || format.json_schema?.schema == null) return [...messages];
   const { description, schema } = format.json_schema;

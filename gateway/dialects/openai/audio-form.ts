@@ -6,10 +6,10 @@ import { TRANSCRIPT_FORMATS, type TranscriptFormat } from '#contract/speech/tran
 /** The text fields of a request to `/v1/audio/transcriptions` or `/v1/audio/translations`. */
 
 export const MAX_FIELD_BYTES = 16 * 1024;
-/** The engine reads the last 224 tokens. */
+/** In characters. Whisper reads only the last 224 tokens of a prompt. */
 const MAX_PROMPT_LENGTH = 2_000;
 const GRANULARITIES = 'timestamp_granularities';
-const KNOWN = new Set(['model', 'language', 'prompt', 'response_format', 'temperature', 'stream', 'progress', GRANULARITIES]);
+const KNOWN_FIELDS = new Set(['model', 'language', 'prompt', 'response_format', 'temperature', 'stream', 'progress', GRANULARITIES]);
 
 /** The form for the OpenAPI document. */
 export const AUDIO_FORM = {
@@ -70,7 +70,7 @@ export function parseAudioForm(fields: readonly (readonly [name: string, value: 
     streams: flag('stream'),
     showsProgress: flag('progress'),
     settings: { language: languageOf(last('language') ?? 'auto'), translates, prompt, temperature, hasWords },
-    ignored: given.flatMap(({ name }) => (KNOWN.has(name) ? [] : name)),
+    ignored: given.flatMap(({ name }) => (KNOWN_FIELDS.has(name) ? [] : name)),
   };
 }
 

@@ -95,7 +95,7 @@ async function readForm(
         continue;
       }
       if (recording !== undefined) refuse('file', 'a request has one file');
-      // What the fields so far show is refused before the upload.
+      // An error in the fields that precede the file is reported before the upload.
       await check();
       recording = await transcription.upload(body);
     }
@@ -143,7 +143,7 @@ async function sendStream({ args }: InferenceContext, transcription: Transcripti
       },
       progressed(progress) {
         const next = sseEvent({ type: 'transcript.progress', ...progress });
-        // The first event sends the status, so it waits until the file may no longer be refused at once.
+        // The first event fixes the HTTP status, so it is sent only once the file is decoded or the request has to wait.
         if (showsProgress && next !== shown && (shown !== '' || (progress.duration ?? progress.waiting) !== null))
           stream.write((shown = next), 0);
       },

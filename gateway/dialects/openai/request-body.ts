@@ -34,7 +34,7 @@ const REFUSED = new Map([
 
 /**
  * @param alsoRefused the endpoint's own additions to `REFUSED`
- * @param lax see `lenientParser`
+ * @param lax top-level fields whose invalid values are ignored instead of refused
  * @returns a parser that throws BadChatRequest, naming the first field that is invalid or refused
  */
 export function bodyParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.$strict>>(

@@ -14,7 +14,7 @@ import { ServiceTier, tierOf } from './service-tier.ts';
 
 const MAX_INPUTS = 2_048;
 
-/** Where each spelling removes tokens. */
+/** Maps each API's word for a truncation side to the end of the text that loses tokens. */
 const SIDES = { left: 'start', start: 'start', right: 'end', end: 'end' } as const;
 const inAnyCase = <const T extends string>(values: readonly T[]) =>
   z.preprocess((value) => (typeof value === 'string' ? value.toLowerCase() : value), z.enum(values));
@@ -34,7 +34,7 @@ const TruncationFields = {
 };
 type TruncationBody = { readonly [K in keyof typeof TruncationFields]?: z.output<(typeof TruncationFields)[K]> };
 
-/** @param limits those of the endpoint's own fields */
+/** @param limits the token limits from fields that only this endpoint has */
 function truncationOf(body: TruncationBody, limits: Omit<Truncation, 'side'> = {}): { truncation?: Truncation } {
   const { truncate, truncate_prompt_tokens: maxTokens } = body;
   const word = typeof truncate === 'string' && truncate !== 'none' ? truncate : undefined;

@@ -8,7 +8,7 @@ import { optional, ReasoningBudget, Text } from '#gateway/inference/request/sche
 
 export const Effort = z.enum(['none', ...EFFORT_LEVELS]);
 
-/** The names of the budget at vLLM, at Qwen and in llama.cpp. */
+/** The names of the reasoning budget at vLLM, at Qwen and in llama.cpp. */
 export const BudgetFields = {
   thinking_token_budget: ReasoningBudget,
   thinking_budget: ReasoningBudget,
@@ -89,7 +89,7 @@ export function templateArgumentsOf(body: ThinkingBody, refuse: (param: string, 
 
 export function budgetOf(body: ThinkingBody): number | null | undefined {
   const named = (Object.keys(BudgetFields) as (keyof typeof BudgetFields)[]).map((name) => body[name]).find((budget) => budget != null);
-  // Seed's template reads this variable too.
+  // The chat template of the Seed models reads this variable too.
   const variable = ReasoningBudget.safeParse(body.chat_template_kwargs?.['thinking_budget']).data;
   return named ?? body.reasoning?.max_tokens ?? body.thinking?.budget_tokens ?? variable;
 }

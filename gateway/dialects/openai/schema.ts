@@ -175,7 +175,7 @@ function overriddenIn(body: Body): string[] {
 }
 
 /** Characters in all messages together, far below what a link carries. */
-const FEW_CHARACTERS = 100_000;
+const MAX_PLAIN_CHARACTERS = 100_000;
 
 /**
  * Whether every field reaches the agent unchanged: nothing was translated or compiled, and only a few short texts were joined. The final
@@ -188,7 +188,7 @@ function isPlain({ messages, tools, response_format: format, logit_bias: bias }:
     if (typeof message.content !== 'string' || (message.role === 'assistant' && message.tool_calls != null)) return false;
     characters += message.content.length + (message.role === 'assistant' ? (reasoningOf(message).thoughts?.length ?? 0) : 0);
   }
-  return characters <= FEW_CHARACTERS;
+  return characters <= MAX_PLAIN_CHARACTERS;
 }
 
 /**

@@ -84,7 +84,7 @@ export async function rerankWhole(context: InferenceContext, call: EndpointCall)
   });
 }
 
-/** Reports the instruction as ignored if the model has no place for one. */
+/** Reports the instruction as ignored if the model does not accept one. */
 async function startRanking(context: InferenceContext, call: EndpointCall, work: Task): Promise<Whole> {
   if (!('instruction' in work.task) || isCausalReranker((await findModel(context, call.by, work.model))?.architecture))
     return startTask(context, call, work);

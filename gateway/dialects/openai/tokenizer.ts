@@ -57,7 +57,7 @@ function tokenizeRequest(body: unknown, images?: ImageInput): TokenizerRequest {
   if (text == null) throw new BadChatRequest('missing_required_parameter', 'content', "Missing required parameter: 'content' or 'prompt'.");
   const field = data.content == null ? 'prompt' : 'content';
   if (data.content != null && data.prompt != null) ignored.push('prompt');
-  // Each server's default goes with its name for the text.
+  // By default, vLLM (`prompt`) adds special tokens, and llama-server (`content`) does not.
   const addSpecial = data.add_special ?? data.add_special_tokens ?? field === 'prompt';
   const task = checkFinal(ModelTask, { kind: 'tokenize', text, controlTokens: data.parse_special ?? true, addSpecial }, () => field);
   return { model: data.model, task, ignored, field, render: renderTokens };

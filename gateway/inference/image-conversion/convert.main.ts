@@ -8,10 +8,10 @@ import type { ImageOrder, ImageResult } from './converter-process.ts';
 
 /** The process that converts the images of one request. It reads the orders from stdin, and writes the results to stdout. */
 
-/** Vision models scale a larger image down themselves. */
-const REDUCED_SIDE = 2_048;
+/** The size to which an image is reduced as a last resort. Vision models would scale a larger image down anyway. */
+const REDUCED_SIDE_PIXELS = 2_048;
 /** An image without a darker pixel than this, such as white text, would be unreadable on white. */
-const LIGHT = 192;
+const LIGHT_GREY_LEVEL = 192;
 
 sharp.cache(false);
 sharp.block({ operation: ['VipsForeignLoad'] });
@@ -27,7 +27,7 @@ async function convert({ data, maxLength }: ImageOrder): Promise<ImageResult> {
   const { format, hasAlpha, orientation = 1 } = await open().metadata();
   const isTransparent = hasAlpha && (await hasValueBelow(255, open().extractChannel('alpha')));
   if (!isTransparent && orientation === 1 && (format === 'png' || format === 'jpeg')) return 'unchanged';
-  const isLight = isTransparent && !(await hasValueBelow(LIGHT, open().flatten({ background: 'white' }).greyscale()));
+  const isLight = isTransparent && !(await hasValueBelow(LIGHT_GREY_LEVEL, open().flatten({ background: 'white' }).greyscale()));
   const upright = (): Sharp =>
     open()
       .autoOrient()
@@ -36,7 +36,7 @@ async function convert({ data, maxLength }: ImageOrder): Promise<ImageResult> {
     ...(format === 'jpeg' ? [] : [upright().png()]),
     upright().jpeg({ quality: 92, chromaSubsampling: '4:4:4' }),
     upright().jpeg({ quality: 75 }),
-    upright().resize(REDUCED_SIDE, REDUCED_SIDE, { fit: 'inside', withoutEnlargement: true }).jpeg({ quality: 75 }),
+    upright().resize(REDUCED_SIDE_PIXELS, REDUCED_SIDE_PIXELS, { fit: 'inside', withoutEnlargement: true }).jpeg({ quality: 75 }),
   ];
   for (const encoding of bestFirst) {
     const { data: bytes, info } = await encoding.toBuffer({ resolveWithObject: true });

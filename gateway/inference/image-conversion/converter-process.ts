@@ -19,9 +19,9 @@ export type ImageResult = z.infer<typeof ImageResult>;
 
 const PROGRAM = fileURLToPath(new URL('./convert.main.ts', import.meta.url));
 const TIMEOUT_MS = 60_000;
-const MAX_WAITING = 256;
+const MAX_WAITING_PER_TENANT = 256;
 
-/** A process may need several hundred MiB, so one runs at a time. Each tenant has one place in its queue. */
+/** A process may need several hundred MiB, so one runs at a time. For fairness, each tenant has at most one request in this queue. */
 const serially = oneAtATime();
 const tenants = new Map<string, { waiting: number; readonly serially: typeof serially }>();
 
@@ -32,7 +32,7 @@ const tenants = new Map<string, { waiting: number; readonly serially: typeof ser
  */
 export async function convertImages(tenant: string, orders: readonly ImageOrder[]): Promise<ImageResult[]> {
   const own = tenants.get(tenant) ?? { waiting: 0, serially: oneAtATime() };
-  if (own.waiting >= MAX_WAITING)
+  if (own.waiting >= MAX_WAITING_PER_TENANT)
     throw new GridError('BUSY', 'too many images wait for their conversion', { fix: 'try again in a moment' });
   tenants.set(tenant, own);
   own.waiting += 1;

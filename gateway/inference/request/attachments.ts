@@ -15,7 +15,7 @@ export interface Attachment {
   readonly field: string;
   /** The attachment comes from an earlier message that was merged into this message. */
   readonly isEarlier?: true;
-  /** Only an image has it. @throws BadImage */
+  /** Decodes an image. Absent for other attachments. @throws BadImage */
   readonly read?: (images: ImageReader) => Image;
 }
 

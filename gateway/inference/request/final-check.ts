@@ -11,7 +11,7 @@ import { paramOf } from './schema-errors.ts';
  * agent end its session and all its generations, and the request would then do the same on the next device.
  */
 
-/** A link message has at most 8 MiB. The rest is for later additions: the output of a completion that moves, and its note. */
+/** A link message has at most 8 MiB. 2 MiB stay free for the output and the state with which a completion is resumed. */
 export const MAX_BYTES = 6 * 1024 * 1024;
 
 /**

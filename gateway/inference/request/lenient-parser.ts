@@ -5,8 +5,8 @@ import { givenFields } from './given-fields.ts';
 import { badChatRequest, paramOf } from './schema-errors.ts';
 import { unknownFieldFilter } from './unknown-fields.ts';
 
-/** More than fit into the response header. A request can have millions. */
-const MAX_REPORTED = 500;
+/** This is more than the response header can list. A request can have millions of unknown fields. */
+const MAX_REPORTED_FIELDS = 500;
 
 export interface ParsedBody<T> {
   readonly data: T;
@@ -23,7 +23,7 @@ function isEmpty(value: unknown): boolean {
  * Creates the parser of a request body. It ignores and reports the fields that the schema lacks.
  *
  * @param refused the paths of those that cannot be ignored, each with what to do instead
- * @param lax top-level fields that a release has ignored whatever their value, so an invalid value is still ignored
+ * @param lax top-level fields that an earlier release ignored whatever their value, so an invalid value is still ignored
  * @returns a parser that throws BadChatRequest, naming the first field that is invalid or refused
  */
 export function lenientParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.core.$strict>>(
@@ -40,7 +40,7 @@ export function lenientParser<S extends z.ZodObject<z.core.$ZodLooseShape, z.cor
       const name = path.map((part, depth) => (typeof part === 'number' ? '[]' : depth === 0 ? part : `.${part}`)).join('');
       const advice = refused.get(name);
       if (advice !== undefined && !isEmpty(value)) throw unsupportedParameter(paramOf(path), advice);
-      if (ignored.size < MAX_REPORTED) ignored.add(name);
+      if (ignored.size < MAX_REPORTED_FIELDS) ignored.add(name);
     });
     let parsed = parse(known);
     const invalid = lax.filter((name) => parsed.error?.issues.some(({ path }) => path[0] === name));

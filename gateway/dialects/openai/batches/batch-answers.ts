@@ -7,7 +7,7 @@ import { saveFile } from '../files.ts';
 import type { BatchUsage } from './batch-object.ts';
 
 /** Results are read in small pages: one may have megabytes, and all together may exceed the memory. */
-const READ_AT_ONCE = 16;
+const RESULTS_PER_PAGE = 16;
 
 const Count = z.number().default(0);
 /** The usage in a response of the endpoints that batches support. */
@@ -28,7 +28,7 @@ const Answered = z.object({
   }),
 });
 
-function unused(): BatchUsage {
+function emptyUsage(): BatchUsage {
   const input = { cached_tokens: 0 };
   const output = { reasoning_tokens: 0 };
   return { input_tokens: 0, input_tokens_details: input, output_tokens: 0, output_tokens_details: output, total_tokens: 0 };
@@ -54,14 +54,14 @@ export async function saveAnswers(
   failed: boolean,
 ): Promise<{ readonly file: string | null; readonly usage: BatchUsage }> {
   const { store } = context.args.services;
-  let usage = unused();
+  let usage = emptyUsage();
   if (!(await store.answeredLines(id)).some((line) => line.failed === failed)) return { file: null, usage };
 
   async function* read(): AsyncGenerator<Uint8Array> {
     // Reset, because the content is read more than once.
-    usage = unused();
+    usage = emptyUsage();
     for (let last = -1; ;) {
-      const answers = await store.batchResults(id, last, READ_AT_ONCE);
+      const answers = await store.batchResults(id, last, RESULTS_PER_PAGE);
       for (const answer of answers) {
         if (answer.failed !== failed) continue;
         add(usage, answer.body);

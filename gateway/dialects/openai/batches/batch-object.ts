@@ -78,7 +78,7 @@ const MAX_FILE_LINES = 2 * MAX_BATCH_LINES;
 /** In characters; the same number as the byte limit of a single HTTP request. */
 export const MAX_BATCH_LINE_BYTES = 8 * 1024 * 1024;
 /** Characters read in one step, during which the event loop serves no other request. */
-const READ_AT_ONCE = 1024 * 1024;
+const CHARACTERS_PER_STEP = 1024 * 1024;
 const MAX_ERRORS = 100;
 
 type LineError = NonNullable<BatchObject['errors']>['data'][number];
@@ -102,7 +102,7 @@ export async function readLines(
   };
   let read = 0;
   for (const [index, whole] of raw.entries()) {
-    if ((read += whole.length) > READ_AT_ONCE) {
+    if ((read += whole.length) > CHARACTERS_PER_STEP) {
       await pause();
       read = 0;
     }

@@ -3,13 +3,13 @@ import { z } from 'zod';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 
 /** After this many counted failures, the error becomes the line's result. */
-const TRIES = 4;
-const LONGEST_LIMIT_MS = 60_000;
+const MAX_FAILED_TRIES = 4;
+const MAX_RATE_LIMIT_WAIT_MS = 60_000;
 /** The delay before a line is retried when no replica can serve it. */
-const ABSENT_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
+const UNAVAILABLE_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
 
 /** Refusals that the line did not cause: no device has the model or capacity for it, or a dependency is unavailable. */
-const ABSENT: ReadonlySet<string | null | undefined> = new Set(['unreachable', 'rate_limit_exceeded', 'database']);
+const UNAVAILABLE_CODES: ReadonlySet<string | null | undefined> = new Set(['unreachable', 'rate_limit_exceeded', 'database']);
 const Refused = z.object({ error: z.object({ code: z.string().nullable() }) });
 
 export interface LineResponse {
@@ -22,7 +22,7 @@ export interface LineResponse {
 /** Counts the failed tries of a batch line. Failures that the line did not cause are retried without limit. */
 export class LineTries {
   #failed = 0;
-  #absent = 0;
+  #unavailable = 0;
 
   /**
    * The delay before the next try in milliseconds, or null if this response is final.
@@ -32,10 +32,10 @@ export class LineTries {
   pauseAfter({ status, body, limitedMs }: LineResponse, mayCome: boolean, random: () => number): number | null {
     if (status === 200) return null;
     // Jitter spreads the retries of lines that were refused together.
-    if (limitedMs !== undefined) return Math.min(LONGEST_LIMIT_MS, limitedMs * (1 + random()));
-    const isAbsent = status === 404 ? mayCome : ABSENT.has(Refused.safeParse(body).data?.error.code);
-    if (isAbsent) return backoffMs(++this.#absent, ABSENT_BACKOFF);
-    if ((status !== 429 && status !== 503) || ++this.#failed === TRIES) return null;
+    if (limitedMs !== undefined) return Math.min(MAX_RATE_LIMIT_WAIT_MS, limitedMs * (1 + random()));
+    const isUnavailable = status === 404 ? mayCome : UNAVAILABLE_CODES.has(Refused.safeParse(body).data?.error.code);
+    if (isUnavailable) return backoffMs(++this.#unavailable, UNAVAILABLE_BACKOFF);
+    if ((status !== 429 && status !== 503) || ++this.#failed === MAX_FAILED_TRIES) return null;
     return backoffMs(this.#failed, { minMs: 1_000, maxMs: Infinity });
   }
 }

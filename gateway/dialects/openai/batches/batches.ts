@@ -29,21 +29,21 @@ import { RunningBatch } from './running-batch.ts';
  * However a batch ends, the responses so far are written to its output files.
  *
  * Each response is stored once under its line number, before the batch's next state. An open batch belongs to one coordinator, which
- * renews its claim every AGAIN_MS. After HOLD_MS without a renewal, another coordinator takes over and skips the finished lines.
+ * renews its claim every RENEW_MS. After HOLD_MS without a renewal, another coordinator takes over and skips the finished lines.
  *
  * A batch that gets no responses, because its model is unavailable or busy, keeps only the lines in flight in memory. The rest is read
  * again when one of those finishes (open-lines.ts).
  */
 
 /** The concurrent lines of one batch. Beyond that, the model's queue keeps keys fair. */
-const AT_ONCE = 32;
-const WRITE_EVERY = 50;
+const CONCURRENT_LINES = 32;
+const RESULTS_PER_WRITE = 50;
 const HOLD_MS = 10_000;
-const AGAIN_MS = 3_000;
+const RENEW_MS = 3_000;
 /** After a failover, devices reconnect one by one, so a missing model may still appear within this time. */
-const FLEET_BACK_MS = 60_000;
+const DEVICES_RECONNECT_MS = 60_000;
 
-const OPEN: ReadonlySet<BatchObject['status']> = new Set(['validating', 'in_progress', 'finalizing', 'cancelling']);
+const OPEN_STATUSES: ReadonlySet<BatchObject['status']> = new Set(['validating', 'in_progress', 'finalizing', 'cancelling']);
 
 export type Endpoints = Readonly<Record<string, (context: InferenceContext, call: EndpointCall) => Promise<Whole>>>;
 
@@ -90,7 +90,7 @@ export class Batches {
     } catch (error) {
       services.log.warn({ error }, 'batch leases could not be renewed');
     }
-    if (!this.#closing) this.#next = host.scheduler.after(AGAIN_MS, () => void this.hold());
+    if (!this.#closing) this.#next = host.scheduler.after(RENEW_MS, () => void this.hold());
   }
 
   #take(row: BatchRow): void {
@@ -100,7 +100,7 @@ export class Batches {
     if (known !== undefined || this.#closing) return;
     const batch = parseBatch(row);
     const startedAt = batch.in_progress_at === null ? this.#startedAt : host.clock.now();
-    const running = new RunningBatch(host, batch, startedAt + FLEET_BACK_MS);
+    const running = new RunningBatch(host, batch, startedAt + DEVICES_RECONNECT_MS);
     this.#running.set(row.id, running);
     void this.#run(row, running)
       .catch((error: unknown) => {
@@ -141,7 +141,7 @@ export class Batches {
 
   async #save(row: BatchRow, batch: BatchObject): Promise<void> {
     const { services } = this.#context.args;
-    const open = OPEN.has(batch.status);
+    const open = OPEN_STATUSES.has(batch.status);
     // The update applies only while this coordinator still holds the batch.
     await services.retrying(() => services.store.updateBatch(row.id, this.#holder, { open, body: batchText(batch) }));
   }
@@ -158,7 +158,10 @@ export class Batches {
     if (!running.left) await this.#finish(row, running);
   }
 
-  /** Returns the unfinished lines, or null if there is nothing to do here. Only the result may reference the lines, so it can free them. */
+  /**
+   * Returns the unfinished lines, or null if there is nothing to do here. Nothing else may refer to them, so that `OpenLines` can free
+   * them.
+   */
   async #begin(row: BatchRow, running: RunningBatch): Promise<OpenLines | null> {
     const { store } = this.#context.args.services;
     const { lines, errors } = await this.#read(row, running);
@@ -200,7 +203,7 @@ export class Batches {
       // A batch's output is a file too, and may exceed the upload limit.
       if (file.size > FILE_LIMIT) return wrongFile('file_too_large', `A batch reads at most ${FILE_LIMIT / 1024 / 1024} MiB.`);
       await this.#inputs.enter(running, file.size, this.#leftMs(running.batch));
-      if (running.stopped || this.#isLate(running.batch)) return { lines: [], errors: [] };
+      if (running.stopped || this.#isExpired(running.batch)) return { lines: [], errors: [] };
       const content = await text(await openFile(this.#context, file));
       return await readLines(content, endpoint, () => new Promise((resume) => scheduler.yieldThen(resume)));
     } catch (error) {
@@ -223,7 +226,7 @@ export class Batches {
     };
     const worker = async (): Promise<void> => {
       for (;;) {
-        if (running.stopped || this.#isLate(running.batch)) return;
+        if (running.stopped || this.#isExpired(running.batch)) return;
         if (open.away) await write();
         const next = await open.next();
         if (next === null) return;
@@ -234,14 +237,14 @@ export class Batches {
         const counts = { total, completed: completed + (result.failed ? 0 : 1), failed: failed + (result.failed ? 1 : 0) };
         running.batch = { ...running.batch, request_counts: counts };
         unwritten.push({ line: next.line, ...result });
-        if (unwritten.length >= WRITE_EVERY) await write();
+        if (unwritten.length >= RESULTS_PER_WRITE) await write();
       }
     };
-    await Promise.all(Array.from({ length: AT_ONCE }, worker));
+    await Promise.all(Array.from({ length: CONCURRENT_LINES }, worker));
     await write();
   }
 
-  #isLate(batch: BatchObject): boolean {
+  #isExpired(batch: BatchObject): boolean {
     return this.#leftMs(batch) <= 0;
   }
 
@@ -276,7 +279,7 @@ export class Batches {
         };
         return { failed, body: JSON.stringify({ id: `batch_req_${randomId()}`, custom_id: customId, response, error: null }) };
       }
-      if (this.#isLate(running.batch)) return null;
+      if (this.#isExpired(running.batch)) return null;
       await running.pause(pause);
     }
   }

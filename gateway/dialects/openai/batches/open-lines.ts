@@ -3,23 +3,23 @@ import type { Host } from '#runtime/actor/host.ts';
 import type { BatchLine } from './batch-object.ts';
 
 /** How long a batch keeps its input in memory without a response. Reading it again takes seconds, and a slow completion minutes. */
-const STILL_MS = 120_000;
+const IDLE_MS = 120_000;
 
 export interface OpenLinesOptions {
   readonly host: Pick<Host, 'scheduler'>;
   /** Reads the input again once there is capacity for it. Returns no lines if the batch has ended meanwhile. */
   readonly read: () => Promise<readonly BatchLine[]>;
-  /** Releases its capacity for other batches. */
+  /** Releases the input's share of the memory limit for other batches. */
   readonly letGo: () => void;
 }
 
 /**
  * The lines of a batch that have not been started.
  *
- * in memory ──no response for STILL_MS, or the last line is taken──▶ released ──the next line is needed──▶ read again
+ * in memory ──no response for IDLE_MS, or the last line is taken──▶ released ──the next line is needed──▶ read again
  *
- * Workers keep the lines that they took, and retry them while the model is unavailable. The first response makes a worker ask for its
- * next line, which reads the input again.
+ * The batch's concurrent loops keep the lines that they took, and retry them while the model is unavailable. The first response makes a
+ * loop ask for its next line, which reads the input again.
  */
 export class OpenLines {
   readonly #options: OpenLinesOptions;
@@ -28,7 +28,7 @@ export class OpenLines {
   #at = 0;
   #lines: readonly BatchLine[] | null;
   #reading: Promise<void> | null = null;
-  #still: { cancel(): void } | undefined;
+  #idleTimer: { cancel(): void } | undefined;
 
   /** @param done the indices of the lines that already have a result */
   constructor(options: OpenLinesOptions, lines: readonly BatchLine[], done: ReadonlySet<number>) {
@@ -50,22 +50,22 @@ export class OpenLines {
     const asked = line === undefined ? undefined : this.#lines?.[line];
     if (line === undefined || asked === undefined) return null;
     this.#at += 1;
-    if (this.#at === this.#open.length) this.#letGo();
+    if (this.#at === this.#open.length) this.#releaseInput();
     return { line, asked };
   }
 
   /** Restarts the idle timer, because a line has finished. */
   getsOn(): void {
-    this.#still?.cancel();
-    if (this.#lines !== null) this.#still = this.#options.host.scheduler.after(STILL_MS, () => this.#letGo());
+    this.#idleTimer?.cancel();
+    if (this.#lines !== null) this.#idleTimer = this.#options.host.scheduler.after(IDLE_MS, () => this.#releaseInput());
   }
 
   close(): void {
-    this.#still?.cancel();
+    this.#idleTimer?.cancel();
   }
 
-  #letGo(): void {
-    this.#still?.cancel();
+  #releaseInput(): void {
+    this.#idleTimer?.cancel();
     this.#lines = null;
     this.#options.letGo();
   }

@@ -7,7 +7,7 @@ import type { BatchObject } from './batch-object.ts';
 export class RunningBatch {
   /** The batch as the API returns it. */
   batch: BatchObject;
-  /** Until this time, a missing model may still appear. */
+  /** Until this time, devices may still be reconnecting after a failover, so a missing model may still appear. */
   readonly fleetBackUntil: number;
   /** The models that existed when the batch started, or have responded in it. If one goes missing, it is expected back. */
   readonly models = new Set<unknown>();
@@ -24,7 +24,7 @@ export class RunningBatch {
     this.#cancelled = batch.status === 'cancelling';
   }
 
-  /** Whether its owner has cancelled it. The responses so far are still delivered. */
+  /** Whether a client has cancelled the batch. The responses so far are still delivered. */
   get cancelled(): boolean {
     return this.#cancelled;
   }
@@ -44,15 +44,15 @@ export class RunningBatch {
     if (this.stopped) return;
     this.#cancelled = true;
     this.batch = { ...this.batch, status: 'cancelling', cancelling_at: at };
-    this.#breakOff();
+    this.#interrupt();
   }
 
   leave(): void {
     this.#left = true;
-    this.#breakOff();
+    this.#interrupt();
   }
 
-  #breakOff(): void {
+  #interrupt(): void {
     for (const answer of this.#answers) answer.cancel();
     for (const end of this.#pauses) end();
   }
@@ -75,7 +75,7 @@ export class RunningBatch {
     timer?.cancel();
   }
 
-  /** Resolves when what `begin` starts calls back, or when the batch has stopped. */
+  /** Calls `begin` with a callback. Resolves when that callback is called, or when the batch has stopped. */
   async until(begin: (over: () => void) => void): Promise<void> {
     if (this.stopped) return;
     const { promise, resolve } = Promise.withResolvers<void>();

@@ -71,7 +71,7 @@ function compactionRenderer(unique: string, created: number, conversation: reado
         .map((part) => (part.type === 'content' ? part.text : ''))
         .join('')
         .trim();
-      // The client would discard its conversation for nothing.
+      // With an empty summary, the client would discard its conversation and keep nothing in its place.
       if (summary === '') throw new GridError('MODEL_FAILED', 'the model wrote no summary', { fix: 'try again, or with a shorter input' });
       const messages = conversation.flatMap((item, at) => {
         if (!('role' in item) || item.role !== 'user') return [];

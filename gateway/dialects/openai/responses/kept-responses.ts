@@ -49,7 +49,7 @@ export class KeptResponses {
   readonly #exchanges = new Map<KeptExchange, { readonly bytes: number; holders: number }>();
   #bytes = 0;
   /** A lookup never returns an expired entry. This timer removes entries that are never looked up, at most one period late. */
-  #next: Cancellable | null = null;
+  #sweepTimer: Cancellable | null = null;
 
   /** @param keepMs 0: none is kept */
   constructor(host: Pick<Host, 'clock' | 'scheduler'>, keepMs: number) {
@@ -65,8 +65,8 @@ export class KeptResponses {
     this.#bytes += bytes;
     this.#hold(exchange);
     for (const item of exchange.items) {
-      const place = placeOf(keyId, item);
-      this.#items.set(place, { item, holders: (this.#items.get(place)?.holders ?? 0) + 1 });
+      const itemKey = itemKeyOf(keyId, item);
+      this.#items.set(itemKey, { item, holders: (this.#items.get(itemKey)?.holders ?? 0) + 1 });
     }
     this.#sweep();
   }
@@ -99,7 +99,7 @@ export class KeptResponses {
       },
       item: (id, param) => {
         this.#sweep();
-        const known = this.#items.get(placeOf(keyId, { id }));
+        const known = this.#items.get(itemKeyOf(keyId, { id }));
         if (known !== undefined) return known.item;
         throw noItem(this.#keepMs, id, param);
       },
@@ -113,14 +113,14 @@ export class KeptResponses {
       this.#drop(id);
     }
     if (this.#kept.size === 0) return;
-    this.#next ??= this.#host.scheduler.after(this.#keepMs, () => {
-      this.#next = null;
+    this.#sweepTimer ??= this.#host.scheduler.after(this.#keepMs, () => {
+      this.#sweepTimer = null;
       this.#sweep();
     });
   }
 
   close(): void {
-    this.#next?.cancel();
+    this.#sweepTimer?.cancel();
     this.#kept.clear();
   }
 
@@ -132,10 +132,10 @@ export class KeptResponses {
     const { keyId, exchange } = kept.response;
     this.#release(exchange);
     for (const item of exchange.items) {
-      const place = placeOf(keyId, item);
-      const known = this.#items.get(place);
-      if (known !== undefined && known.holders > 1) this.#items.set(place, { ...known, holders: known.holders - 1 });
-      else this.#items.delete(place);
+      const itemKey = itemKeyOf(keyId, item);
+      const known = this.#items.get(itemKey);
+      if (known !== undefined && known.holders > 1) this.#items.set(itemKey, { ...known, holders: known.holders - 1 });
+      else this.#items.delete(itemKey);
     }
   }
 
@@ -166,7 +166,7 @@ export class KeptResponses {
 
 const sizeOf = (value: object): number => JSON.stringify(value).length;
 /** Items without an id share the empty id, which cannot be requested. */
-const placeOf = (keyId: string, { id }: Pick<ConversationItem, 'id'>): string => `${keyId} ${id ?? ''}`;
+const itemKeyOf = (keyId: string, { id }: Pick<ConversationItem, 'id'>): string => `${keyId} ${id ?? ''}`;
 
 function notFound(keepMs: number, code: string, param: string, message: string): BadChatRequest {
   const why =

@@ -35,7 +35,7 @@ interface ResponseObject {
 }
 
 /** The model's reasoning or its message. */
-type Words = { readonly type: 'reasoning' | 'message'; readonly id: string; text: string };
+type TextItem = { readonly type: 'reasoning' | 'message'; readonly id: string; text: string };
 /** For a custom tool, `arguments` is its plain input. */
 type Call = {
   readonly type: 'call';
@@ -47,7 +47,7 @@ type Call = {
 };
 type ItemStatus = 'in_progress' | 'completed' | 'incomplete';
 
-function partOf({ type }: Words, text: string): object {
+function partOf({ type }: TextItem, text: string): object {
   return type === 'reasoning' ? { type: 'reasoning_text', text } : { type: 'output_text', text, annotations: [], logprobs: [] };
 }
 
@@ -62,7 +62,7 @@ export class ResponseWriter {
   readonly #head: ResponseHead;
   readonly #unique: string;
   readonly #reader: CallReader;
-  readonly #items: (Words | Call)[] = [];
+  readonly #items: (TextItem | Call)[] = [];
   #sequence = 0;
   /** The last item is still being written. */
   #writing = false;
@@ -168,7 +168,7 @@ export class ResponseWriter {
     return events;
   }
 
-  #emit(type: Words['type'], delta: string): string {
+  #emit(type: TextItem['type'], delta: string): string {
     const last = this.#items.at(-1);
     const isOpen = last?.type === type && this.#writing;
     const words = isOpen ? last : { type, id: `${PREFIX[type]}_${this.#unique}_${this.#items.length}`, text: '' };
@@ -180,7 +180,7 @@ export class ResponseWriter {
     return opened + this.#event('response.output_text.delta', { ...where, delta, logprobs: [] });
   }
 
-  #open(item: Words | Call): string {
+  #open(item: TextItem | Call): string {
     const closed = this.#close('completed');
     this.#items.push(item);
     this.#writing = true;
@@ -220,7 +220,7 @@ export class ResponseWriter {
     return over + part + summary + done();
   }
 
-  #itemObject(item: Words | Call, status: ItemStatus): object {
+  #itemObject(item: TextItem | Call, status: ItemStatus): object {
     const { id, type } = item;
     if (type === 'call') {
       const call = { id, call_id: item.callId, ...unqualified(item.called, this.#head.namespaces) };

@@ -46,7 +46,7 @@ export function responsesDialect(responses: KeptResponses): Dialect {
       /** Returns the complete response, and stores it if the request allows that. */
       function finish(usage: ReplyUsage): object {
         const response = writer.whole(usage);
-        // Thousands of lines would displace the key's conversations.
+        // A batch's responses are not stored, because thousands of them would evict the stored conversations.
         if (added === null || call.isOfBatch === true) return response;
         const output = itemsOf(response.output);
         // An agent can return anything, such as a text that is too long for a later request.
