@@ -12,7 +12,7 @@ import type { Host } from '#runtime/actor/host.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import type { EndConditions } from '#agent/control/ending.ts';
 
-/** How an agent that the join line installed handles updates. */
+/** How an agent that was installed by a join line (the one-line installer) handles updates. */
 export interface AgentUpdates {
   readonly installation: Installation;
   receive(order: UpdateMessage | RestartMessage, report: (message: FromAgent) => void, transfer: Omit<Transfer, 'signal'>): void;
@@ -79,13 +79,15 @@ export interface AgentOptions {
   readonly adminLimits?: MachineLimits | undefined;
   /** The machine serves only the grid. This implies `whileInUse`, and models run at normal priority. */
   readonly dedicated?: boolean;
-  /** True for the agent of `up --with-agent`, which also works on battery, and in the grade `own` serves only admins. */
+  /**
+   * True for the agent of `up --with-agent`, which also works on battery, and runs only admins' commands in the sandbox of `own` (below).
+   */
   readonly isLocal?: boolean | undefined;
   readonly ending?: EndConditions | undefined;
   readonly log: Log;
   /** The clock and scheduler; default: the real ones. */
   readonly host?: Host;
-  /** When commands may run in the grade `own`; undefined for never. */
+  /** When commands may run in the weaker sandbox grade `own`, which is for the user's own code; undefined for never. */
   readonly own?: SandboxMachine['own'];
   readonly installForSandbox?: InstallForSandbox;
   /** Called in place of the log's warning if the machine lacks the full sandbox for commands. */

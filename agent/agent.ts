@@ -57,7 +57,7 @@ import { engineOf, listModels, loadsProjectors, sized } from './own-models.ts';
 export interface Agent {
   readonly device: string;
   readonly name: string;
-  /** @param mayDeliver false if the grid refuses the agent */
+  /** @param mayDeliver whether to send the last results and checkpoints first; false if the grid refuses the agent */
   stop(mayDeliver?: boolean): Promise<void>;
 }
 
@@ -68,8 +68,8 @@ const DEFAULT_ENVIRONMENTS_DISK_BYTES = 20 * 1024 ** 3;
 export async function startAgent(options: AgentOptions): Promise<Agent> {
   const { log, isLocal, threads, dedicated: isDedicated, host = realHost(), sequences = DEFAULT_SEQUENCES } = options;
   const folder = await openStateFolder(options.stateFolder);
-  const searching = findGpus({ platform: process.platform, root: options.systemRoot });
-  const confining = searchSandbox(options);
+  const gpuSearch = findGpus({ platform: process.platform, root: options.systemRoot });
+  const sandboxSearch = searchSandbox(options);
   let gpus: GpuWatch | undefined;
   let opened: Sensors | undefined;
   let tracing: OtelTracing | undefined;
@@ -84,12 +84,12 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const listSoftware = await openSoftware(options.software ?? [], accessContext);
     const membership = await join(folder.root, key, options);
     joined = true;
-    const found = await searching;
+    const found = await gpuSearch;
     const journal = await openJournal(folder.root, log, { clock: host.clock });
     const unsettled = journal.pending().length;
     key = await rotateKey({ folder: folder.keys, key, membership, unsettled, wanted: options.newKey === true, log });
     gpus = watchGpus(found.gpus, { clock: host.clock, root: options.systemRoot });
-    const compute = await planCompute(options, found, confining);
+    const compute = await planCompute(options, found, sandboxSearch);
     const models = [...own.map((model) => sized(model, compute.usableGpus, options)), ...others];
     const whileInUse = options.whileInUse === true || options.dedicated === true;
     const isUnattended = (): boolean => opened?.isUnattended() === true;

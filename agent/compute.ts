@@ -35,8 +35,12 @@ export function searchSandbox({ slots, installForSandbox, own }: AgentOptions): 
   return slots === 0 ? undefined : findSandbox({ installForSandbox, own });
 }
 
-export async function planCompute(options: AgentOptions, found: GpusFound, confining: Promise<FoundSandbox> | undefined): Promise<Compute> {
-  const confinement = await confining;
+export async function planCompute(
+  options: AgentOptions,
+  found: GpusFound,
+  sandboxSearch: Promise<FoundSandbox> | undefined,
+): Promise<Compute> {
+  const confinement = await sandboxSearch;
   const plan = await planGpus(found.gpus, {
     selection: options.gpu ?? 'auto',
     environment: process.env,
@@ -58,7 +62,7 @@ export async function planCompute(options: AgentOptions, found: GpusFound, confi
 
 export function openEngines(options: AgentOptions, { plan }: Compute, parts: { host: Host; bulk: BulkWork; caches: Caches }): ModelEngines {
   const { gpu: selection = 'auto', dedicated: isDedicated = false, isLocal, stateFolder, log } = options;
-  // A coordinator on the same machine would only keep a second copy.
+  // A coordinator on the same machine would only keep a second copy of each engine.
   const installs = new EngineInstalls({ ...parts, log, stateFolder: isLocal === true ? undefined : stateFolder });
   return new ModelEngines({ host: parts.host, installs, plan, selection, isDedicated, mayBeUsed: parts.bulk.isWatched });
 }
@@ -87,13 +91,13 @@ export function openRunner(
 }
 
 export function stageStarter({ installForSandbox, systemRoot, log }: AgentOptions, { found, plan, confinement }: Compute): StartStage {
-  let confining = confinement && Promise.resolve(confinement);
+  let sandboxSearch = confinement && Promise.resolve(confinement);
   return async (stage) => {
-    confining ??= findSandbox({ installForSandbox }).then((first) => {
+    sandboxSearch ??= findSandbox({ installForSandbox }).then((first) => {
       logSandbox(first, log);
       return first;
     });
-    const [{ sandbox }, { createStage }] = await Promise.all([confining, import('#agent/inference/stages/stage.ts')]);
+    const [{ sandbox }, { createStage }] = await Promise.all([sandboxSearch, import('#agent/inference/stages/stage.ts')]);
     return createStage({ ...stage, sandbox, gpus: plan.uses.length === 0 ? undefined : gpuAccess(process.env, found.gpus, systemRoot) });
   };
 }

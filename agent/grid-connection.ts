@@ -57,7 +57,7 @@ export function gridConnection(membership: Membership, key: KeyPair, host: Host,
           events.onOpen(how);
         },
         onSuspended(reason) {
-          // Another handshake there would only wait for its timeout.
+          // A coordinator that has gone silent would let the next handshake time out too, so try another one.
           if (reason === 'silent') addresses.leave();
           events.onSuspended?.(reason);
         },

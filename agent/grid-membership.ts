@@ -22,6 +22,7 @@ export function coordinatorsOf({ url, more = [] }: Membership): { current(): str
       address.protocol = address.protocol === 'https:' ? 'wss:' : 'ws:';
       return address;
     },
+    /** The last try has connected, so its coordinator becomes the current one. */
     keep() {
       at = Math.max(tried, 0);
       tried = -1;
@@ -38,8 +39,8 @@ export async function saveAddress(folder: string, current: Membership): Promise<
 }
 
 /**
- * The stored membership with the given address, or a new one from the token. A check saves the address only once it has connected there, so
- * that a wrong one does not disconnect a working service.
+ * The stored membership with the given address, or a new one from the token. With `checkOnly` the caller saves the address once it has
+ * connected, so that a wrong one does not disconnect a working service.
  */
 export async function join(
   folder: string,

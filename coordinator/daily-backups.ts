@@ -23,7 +23,7 @@ export class DailyBackups {
   readonly #stopped = new AbortController();
   #timer: { cancel(): void } | undefined;
   #running: Promise<void> | undefined;
-  /** Monotonic. A clock that keeps jumping must not replace all backups within minutes. */
+  /** No backup starts before this monotonic time, so that a wall clock that keeps jumping cannot replace all backups within minutes. */
   #restUntil = -Infinity;
   /** The failure of this coordinator's last try, until there is a newer backup. */
   #failure: string | null = null;

@@ -16,7 +16,7 @@ import { GridError } from '#runtime/errors.ts';
 
 export const DEPLOYMENT = 'deployment';
 /** Activation may have to wait for the database to recover. */
-const GAIN = { timeoutMs: 600_000 };
+const PARTITION_CHANGE_ASK = { timeoutMs: 600_000 };
 
 export function spawnDeployments(system: System, args: Omit<DeploymentsArgs, 'deployment'>): DeploymentsRef {
   return system.spawn({ id: 'deployments', actor: deploymentsActor, restart: 'permanent', args: { ...args, deployment: deploymentActor } });
@@ -24,8 +24,8 @@ export function spawnDeployments(system: System, args: Omit<DeploymentsArgs, 'de
 
 export function deploymentHost(deployments: () => DeploymentsRef): EntityHost {
   return {
-    activate: (epochs) => deployments().gained(epochs, GAIN),
-    deactivate: (partitions) => deployments().released(partitions, GAIN),
+    activate: (epochs) => deployments().gained(epochs, PARTITION_CHANGE_ASK),
+    deactivate: (partitions) => deployments().released(partitions, PARTITION_CHANGE_ASK),
     tell: () => 'closed',
     async ask(id, name, payload, timeoutMs) {
       const ref = await deployments().find({ id, start: name === 'deploy' || name === 'remove' }, { timeoutMs });

@@ -14,7 +14,8 @@ const SMALL_BATCH_ROWS = 64;
 
 /**
  * The store of an embedded database, which shares its disk. While that is nearly full, no shard starts and logs wait in memory, so that
- * the remaining space and the reserve serve the results of running shards, and the commands that free space.
+ * the remaining space and the reserve (a file that shrinks to free space) serve the results of running shards, and the commands that
+ * free space.
  */
 export function guardDatabaseDisk(store: Store, db: Database, { dataFolder, host, shutdown }: Startup): Store {
   const serially = oneAtATime();
@@ -60,7 +61,7 @@ export function guardDatabaseDisk(store: Store, db: Database, { dataFolder, host
       return store.moveJob(job, epoch, from, to, ...rest);
     },
     deleteJobs: (...args) => makeRoom().then(() => store.deleteJobs(...args)),
-    // A sweep calls it before each batch.
+    // A sweep calls `takeSweep` before each batch.
     async takeSweep(holder, now) {
       if (now.early) await makeRoom();
       return store.takeSweep(holder, now);

@@ -9,7 +9,7 @@ import { partitionOf } from '#store/rules/partition.ts';
 const OWNER_WAIT_MS = 10_000;
 const POLL_MS = 20;
 /** Appends and calls share a reading of the disk for this long. */
-const ROOM_MS = 100;
+const DISK_READING_VALID_MS = 100;
 
 export interface JobGuards {
   readonly host: Host;
@@ -20,7 +20,7 @@ export interface JobGuards {
   readonly lacksRoom?: (job: string) => Promise<GridError | null>;
 }
 
-/** `full` is the error of a full data disk, or null. */
+/** Names a full data disk as the reason why a job waits, unless something else holds the job back. `full` is null if the disk has room. */
 export function withDiskHold(why: WhyPending, full: GridError | null): WhyPending {
   return full === null || why.hold !== 'none' ? why : { ...why, hold: 'disk', text: `${full.message}, the coordinator’s data folder` };
 }
@@ -54,11 +54,11 @@ export function guardJobService(service: JobService, { host, epochs, diskFull, l
       return service.environment(...args);
     },
     async append(...args) {
-      await admit(args[0], ROOM_MS);
+      await admit(args[0], DISK_READING_VALID_MS);
       return service.append(...args);
     },
     async call(...args) {
-      await admit(args[0], ROOM_MS);
+      await admit(args[0], DISK_READING_VALID_MS);
       return service.call(...args);
     },
     async why(...args) {

@@ -3,7 +3,10 @@ import type { Services } from '#actors/services.ts';
 import { admitBytes, fullTenants } from '#actors/services/storage/admit-bytes.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 
-/** Refuses the new work of a tenant whose storage is full. Another tenant's job passes, and the service refuses it without a word of storage. */
+/**
+ * Refuses the new work of a tenant whose storage is full. A request for another tenant's job is passed on unchecked, so that the service's
+ * refusal reveals nothing about that tenant's storage.
+ */
 export function guardStorage(service: JobService, services: Services, clock: Clock): JobService {
   const { store } = services;
 
@@ -20,7 +23,7 @@ export function guardStorage(service: JobService, services: Services, clock: Clo
   async function admitShards(job: string, by: Submitter): Promise<void> {
     const full = (await fullTenants(services, clock.wall())).filter((tenant) => tenant === by.tenant || by.role === 'admin');
     const summary = full.length === 0 ? null : await service.summary(job, by.role === 'admin' ? null : by.tenant);
-    // Clients cancel their job after a refusal, so it waits until no shard runs. None starts meanwhile.
+    // Clients cancel their job after a refusal, so new shards are refused only once none runs. A full tenant starts none meanwhile.
     if (summary !== null && full.includes(summary.tenant) && summary.counts.leased === 0)
       await admitBytes(services, summary.tenant, 0, clock.wall());
   }

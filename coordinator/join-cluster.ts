@@ -34,8 +34,8 @@ const PEER_PATH = '/peer';
 
 /** The entity kind of jobs. An entity's id is its job's id. */
 const JOB = 'job';
-/** Activation reads every open job of a partition, and may have to wait for the database to recover. */
-const GAIN_MS = 600_000;
+/** Activation reads every unfinished job of a partition, and may have to wait for the database to recover. */
+const PARTITION_CHANGE_TIMEOUT_MS = 600_000;
 
 export interface JoinClusterOptions {
   readonly id: string;
@@ -65,9 +65,9 @@ export interface JoinedCluster extends GridCluster {
 export function joinCluster(options: JoinClusterOptions): JoinedCluster {
   const { id, address, host, slices, system, store, log, jobs, isAbsent, dial = dialWebSocket, key = generateKeyPair() } = options;
   const jobHost: EntityHost = {
-    activate: (epochs) => jobs().gained(epochs, { timeoutMs: GAIN_MS }),
+    activate: (epochs) => jobs().gained(epochs, { timeoutMs: PARTITION_CHANGE_TIMEOUT_MS }),
     async deactivate(partitions) {
-      if (partitions.length > 0) await jobs().released(partitions, { timeoutMs: GAIN_MS });
+      if (partitions.length > 0) await jobs().released(partitions, { timeoutMs: PARTITION_CHANGE_TIMEOUT_MS });
     },
     tell: (_job, name, payload) => tellByName(jobs(), JobsProtocol, name, payload),
     ask: (_job, name, payload, timeoutMs) => askByName(jobs(), JobsProtocol, name, payload, timeoutMs),

@@ -25,7 +25,7 @@ import type { Startup } from './startup.ts';
 import { explainingRefusals } from './demand/explain-refusals.ts';
 import { PoolDemand } from './demand/pool-demand.ts';
 
-/** Creates the gateway, the services behind its routes, and the actor that submits as they do. It does not listen yet. */
+/** Creates the gateway, the services behind its routes, and the actors that depend on them. The gateway does not listen yet. */
 export async function openGateway(
   startup: Startup,
   { database, serveObject, tls, renewCertificate }: Storage,

@@ -24,7 +24,7 @@ export interface ObjectsChoice {
 
 export interface OpenedObjects {
   readonly objects: Objects;
-  /** Serves `/objects/...`: all URLs of the disk store, and with S3 the revocable ones. */
+  /** Serves `/objects/...`: all URLs of the disk store, and with S3 those whose permission the coordinator checks at each read. */
   readonly serve: (request: IncomingMessage, response: ServerResponse, mayRead: MayRead) => Promise<void>;
   readonly close: () => void;
 }

@@ -20,6 +20,7 @@ import { DATABASE_TRIES, createRetrying } from './outage-retry.ts';
 import type { Startup } from './startup.ts';
 import { openTls, renewTls } from './tls.ts';
 
+/** The ledger here is the writer that commits the actors' changes in batches. This is the most changes in one batch. */
 const LEDGER_BATCH = 500;
 const LEDGER_DELAY_MS = 10;
 

@@ -3,7 +3,10 @@ import type { Clock } from '#runtime/actor/host.ts';
 import type { Cluster } from '#runtime/cluster/cluster.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-/** Epochs are times. The limit moves with the clock, so an epoch just above a reported one is soon within it too. */
+/**
+ * Epochs are wall-clock times, and a reported one that is further ahead than this is ignored. The limit moves with the clock, so the epoch
+ * just above an accepted one is soon within it too.
+ */
 const MAX_AHEAD_MS = 1_000 * 365 * 86_400_000;
 
 /**

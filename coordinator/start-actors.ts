@@ -125,7 +125,7 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
     jobs,
     deployments,
     diskFull,
-    /** Links need the gateway's address, so this waits until it listens. */
+    /** Call it once the gateway listens, because the URLs in notifications contain its address. */
     startNotices: () => system.spawn({ id: 'notices', actor: noticeActor, restart: 'permanent', args: notices }),
     forGateway: { ...background, ...generations, actors: system, recentCrashes: crashes.list },
   };

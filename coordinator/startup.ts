@@ -48,7 +48,7 @@ export interface CoordinatorOptions {
   readonly uiFolder: string;
   /** Other origins whose pages may call the OpenAI API from a browser; undefined for none. */
   readonly allowedOrigins?: readonly string[];
-  /** The reverse proxies whose `X-Forwarded-For` is believed; undefined for none. */
+  /** The reverse proxies whose `X-Forwarded-For` is trusted; undefined for none. */
   readonly trustedProxies?: BlockList | undefined;
   /** How long the Responses API keeps responses in memory for clients that refer to them; undefined to keep none. */
   readonly keepAnswersMs?: number | undefined;

@@ -19,7 +19,7 @@ export interface OwnerAccess {
 export interface JobAccess {
   /** Undefined on systems whose sandbox cannot provide such access. */
   readonly offer: AccessOffer | undefined;
-  /** A runner that carries out the access orders of attempts. */
+  /** Wraps a runner, so that each attempt gets the hosts, shared folders and secrets that its `access` field asks for. */
   applyTo(runner: JobRunner, gridUrl: () => string): JobRunner;
 }
 
@@ -63,7 +63,7 @@ export async function openJobAccess(owner: OwnerAccess | undefined, context: Acc
 
   /** @throws for a fault of the machine, so that the attempt moves to another one */
   async function grant(request: PreparedProcess, order: AccessOrder, job: string, gridUrl: () => string): Promise<PreparedProcess> {
-    // The owner's rules do not depend on the coordinator's placement.
+    // Placement has checked the rules of the machine's owner too, but the agent does not rely on that.
     if (accessBlock({ ...order, hasSecrets: false }, offer, false) !== null) {
       throw new Error('the owner of this machine does not allow the job’s hosts or shared folders');
     }

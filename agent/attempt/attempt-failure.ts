@@ -6,13 +6,13 @@ import type { FailureCause, Fault } from '#contract/agent/attempt-report.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { EnvironmentError } from '#runtime/environments/manifest.ts';
 
-const MAX_REASON = 2_000;
+const MAX_REASON_LENGTH = 2_000;
 /** Other system errors, such as a name that is too long, can be the job's doing, and would recur on every machine. */
 const MACHINE_ERRORS: ReadonlySet<unknown> = new Set(['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'ENFILE', 'ENOMEM', 'ENOENT']);
 
 export interface AttemptFailure {
   readonly reason: string;
-  /** Undefined if the cause could be either. */
+  /** Whether the machine or the program is at fault; undefined if it could be either. */
   readonly fault?: Fault | undefined;
   readonly cause?: FailureCause | undefined;
   readonly facts?: Partial<ShardFailure> | undefined;
@@ -44,9 +44,9 @@ function faultOf(error: Error): Fault | undefined {
 
 /** What the coordinator is told about an error that ended an attempt. */
 export function failureOf(error: unknown): AttemptFailure {
-  if (!(error instanceof Error)) return { reason: String(error).slice(0, MAX_REASON) };
+  if (!(error instanceof Error)) return { reason: String(error).slice(0, MAX_REASON_LENGTH) };
   const fault = faultOf(error);
   const cause = error instanceof TransferError ? error.failure : error instanceof OutageError ? ({ code: 'transfer' } as const) : undefined;
   const facts = error instanceof DriverFailure ? error.facts : undefined;
-  return { reason: error.message.slice(0, MAX_REASON), ...(fault && { fault }), ...(cause && { cause }), ...(facts && { facts }) };
+  return { reason: error.message.slice(0, MAX_REASON_LENGTH), ...(fault && { fault }), ...(cause && { cause }), ...(facts && { facts }) };
 }

@@ -36,7 +36,7 @@ export class AttemptFiles {
   readonly inputPath: string;
   readonly outputPath: string;
   readonly failedPath: string | undefined;
-  #exist: boolean;
+  #hasFilesOnDisk: boolean;
 
   constructor(command: AttemptSpec, workFolder: string) {
     this.folder = path.join(workFolder, fenceText(command.fence));
@@ -44,7 +44,7 @@ export class AttemptFiles {
     this.inputPath = path.join(this.folder, 'input');
     this.outputPath = this.isPiped ? `${this.folder}.output` : path.join(this.folder, 'output');
     this.failedPath = command.failedFiles === true ? path.join(this.folder, 'failed') : undefined;
-    this.#exist = !this.isPiped;
+    this.#hasFilesOnDisk = !this.isPiped;
   }
 
   /** Makes the folder and concatenates the input parts, each preceded by its length if the command is `framed`. */
@@ -70,16 +70,16 @@ export class AttemptFiles {
     }
   }
 
-  /** The driver writes a piped output to a file if it is large. */
+  /** Call it after the run. The driver writes a large piped output to a file, which `remove` must then delete. */
   ran(result: DriverResult): void {
-    this.#exist ||= result.ok && result.bytes === undefined;
+    this.#hasFilesOnDisk ||= result.ok && result.bytes === undefined;
   }
 
   async describeOutput(piped: Uint8Array | undefined, outgoing: Transfer): Promise<Output> {
     const file = this.outputPath;
     const size = piped?.length ?? (await stat(file)).size;
     if (size > INLINE_LIMIT) {
-      // The journal's flush then has little left to do. On a desktop, the paced reading has written the parts already.
+      // The output is flushed while it is hashed, so that the journal's later flush of it is short.
       const flushing = mapBounded(partsOf(file, size), 1, ({ part }) => syncFile(part));
       const [output] = await Promise.all([describeUpload(file, outgoing), flushing]);
       return { output };
@@ -89,6 +89,6 @@ export class AttemptFiles {
   }
 
   async remove(): Promise<void> {
-    return this.#exist ? rm(this.isPiped ? this.outputPath : this.folder, { recursive: true, force: true }) : undefined;
+    return this.#hasFilesOnDisk ? rm(this.isPiped ? this.outputPath : this.folder, { recursive: true, force: true }) : undefined;
   }
 }

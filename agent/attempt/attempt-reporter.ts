@@ -19,7 +19,7 @@ const FLOOD = { bytes: 64 * 1024, everyMs: 1_000 };
 
 /** A line of stderr such as `progress 3/40`, `progress: 45%` or `progress 0.45`. Text may follow the number. */
 const PROGRESS = /^progress:? *(\d+(?:\.\d+)?) *(?:(%)|(?:\/|of) *(\d+(?:\.\d+)?))?(?![\d./%])/gim;
-const MAX_PROGRESS_LINE = 200;
+const MAX_PROGRESS_LINE_LENGTH = 200;
 
 /** The last share of work done that these complete lines report, from 0 to 1; undefined if they report none. */
 export function progressIn(lines: string): number | undefined {
@@ -44,13 +44,13 @@ export interface ReporterOptions {
 /** Sends the logs, the progress and finally the resource usage of one attempt. One report at a time waits for the link. */
 export interface AttemptReporter {
   log(stream: LogStream, bytes: Uint8Array): void;
-  /** The first of each code goes into the last report, if the attempt succeeds. */
+  /** The first warning of each code goes into the last report, if the attempt succeeds. */
   warn(warning: ShardWarning): void;
-  /** Goes into the last report. */
+  /** Adds the record of what the program did to the last report. */
   record(record: WatchRecord): void;
   /** Replaces a sample that has not been sent yet. */
   sample(sample: ResourceSample | undefined): void;
-  /** A new session has dropped the report that was waiting. */
+  /** Sends reports again after the link has started a new session, which drops the report that was waiting. */
   resume(): void;
   /** Sends the last report, or returns it if it can travel with the vote. `result` is null if nothing ran. */
   end(result: DriverResult | null, failedFiles?: ObjectRef): OnlyReport | undefined;
@@ -69,7 +69,7 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
   function progressOf(chunks: readonly LogChunk[]): { progress?: number } {
     const text = unfinishedLine + Buffer.concat(chunks.map(({ bytes }) => bytes)).toString('latin1');
     const end = Math.max(text.lastIndexOf('\n'), text.lastIndexOf('\r')) + 1;
-    unfinishedLine = text.slice(end, end + MAX_PROGRESS_LINE);
+    unfinishedLine = text.slice(end, end + MAX_PROGRESS_LINE_LENGTH);
     const progress = progressIn(text.slice(0, end));
     return progress === undefined ? {} : { progress };
   }

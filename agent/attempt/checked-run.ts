@@ -3,7 +3,7 @@ import { rm } from 'node:fs/promises';
 import type { DamagedFileError, ScanDepth, FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import type { DriverCheckpoints, DriverResult, JobRunner } from '#agent/drivers/driver.ts';
 
-/** For a run of this length, comparing every file adds little to its time. */
+/** After a run of at least this length every file is checked for damage, because that adds little to its time. */
 const THOROUGH_AFTER_SECONDS = 10;
 
 /** The snapshots of the files that a request names by their paths. */

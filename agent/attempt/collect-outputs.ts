@@ -20,20 +20,20 @@ export interface Collection extends Search {
   readonly outgoing?: Paced | undefined;
   /** The file to write the file set to. */
   readonly outputPath: string;
-  /** As in `TreeFiles`. With it, large files become parts of the output. */
+  /** The folder from which large files may be moved into the output instead of being copied. */
   readonly movable?: string | undefined;
   /** Tells the user of matches that are left out. */
   readonly note?: ((text: string) => void) | undefined;
   /** Called if the outputs exceed `maxBytes`. */
   readonly tooLarge?: (() => void) | undefined;
-  /** Tells the user what the outputs lose on their way, and which of them are unchanged inputs. */
+  /** Tells the user which links, modes and empty folders are not preserved, and which outputs are unchanged inputs. */
   readonly warn?: ((warning: ShardWarning) => void) | undefined;
 }
 
 const NO_OUTPUTS = 'there are no outputs';
 const MAX_NOTES = 10;
 /** An upper bound for what a file adds to the listing, apart from its path. */
-const LISTING_BYTES = 256;
+const LISTING_BYTES_PER_FILE = 256;
 
 /**
  * Writes a shard's declared outputs as a file set. A wildcard takes only files that the program created or wrote to. A pattern without
@@ -86,7 +86,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
   const unchanged: string[] = [];
   const linkTargets = new Set(files.flatMap(({ isLinked, location }) => (isLinked ? location : [])));
   let bytes = 0;
-  let listingBytes = LISTING_BYTES;
+  let listingBytes = LISTING_BYTES_PER_FILE;
   const checkSize = (size: number): void => {
     if (size <= maxBytes) return;
     collection.tooLarge?.();
@@ -95,7 +95,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
   for (const { name, location, original, time, isNamed, isLinked, isOptional } of files) {
     const { size, mtimeMs, mode, nlink, ino } = await readable(name, lstat(location));
     const mayBeUnchanged = original?.type === 'file' && original.size === size && hasTime(mtimeMs, time);
-    const listed = LISTING_BYTES + Buffer.byteLength(JSON.stringify(name));
+    const listed = LISTING_BYTES_PER_FILE + Buffer.byteLength(JSON.stringify(name));
     const newFolders = parentsOf(name).filter((folder) => !folders.has(folder));
     const isTooMany = entries.length + folders.size + newFolders.length >= MAX_FILE_SET_ENTRIES;
     if ((isOptional || isPartial) && (bytes + size + listingBytes + listed > maxBytes || isTooMany)) {

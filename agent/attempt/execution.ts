@@ -74,7 +74,7 @@ export function buildCacheOf(args: ExecutionArgs, transfer: Transfer, now: () =>
   );
 }
 
-/** Fetches what an attempt needs, waits for its slot and for its worker's seat, and runs it. */
+/** Fetches what an attempt needs, waits for its slot and for room for its worker process (a seat), and runs it. */
 export async function execute(args: ExecutionArgs, around: Surroundings): Promise<DriverResult> {
   const { command, bundles, environments, onCollect } = args;
   const { job, kind, limits, kernel, gpus, process: order } = command;
@@ -98,7 +98,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
     if (order?.worker === undefined) return undefined;
     const keepFiles = (until: Promise<void>): void => {
       const kept = keepWorkerFiles(order, place, until);
-      // The erasure of a job waits for its uses, and must not wait for the worker of its group.
+      // An erasure waits until the job's files are unused. A worker that a group of jobs shares therefore holds them for the group.
       args.jobData?.holdings.use({ ...command, job: workerOwnerOf(command) })(() => kept);
     };
     return {
@@ -147,7 +147,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
   return order === undefined ? runWhenStarted() : withPreparedProcess(order, { ...place, session }, runWhenStarted);
 }
 
-/** Fetches the last saved files. The attempt fails without them, because its first checkpoint would replace them. */
+/** Fetches an interactive session's saved files. The attempt fails without them, because its first checkpoint would replace them. */
 async function prepareSession(
   idleSeconds: number,
   { command, user }: ExecutionArgs,

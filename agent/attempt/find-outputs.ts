@@ -32,11 +32,11 @@ export interface FoundOutput {
 export interface Search {
   /** The working directory as the program left it. No process writes to it any more. */
   readonly workdir: string;
-  /** As in `TreeFiles`. */
+  /** The upper folder of the overlay, if there is one. It has only the paths that the program changed. */
   readonly changes?: string | undefined;
   /** What the working directory started with. */
   readonly layers: readonly Layer[];
-  /** The saved outputs with which a session has started again. They count as written by the program. */
+  /** The saved outputs with which an interactive session has started again. They count as written by the program. */
   readonly restored?: Layer | undefined;
   readonly patterns: readonly string[];
   /** The program has not succeeded, so outputs may be missing, and those beyond the limit are left out. */
@@ -86,7 +86,7 @@ export class OutputFinder {
   readonly #leaveOut: (name: string, reason: string) => void;
   readonly #files = new Map<string, FoundOutput>();
   readonly #folders = new Set<string>();
-  #required = 0;
+  #requiredFileCount = 0;
   /** The entries that were visited below links. Many links to one folder must not multiply the work. */
   #linked = 0;
 
@@ -111,13 +111,13 @@ export class OutputFinder {
   }
 
   #add(name: string, location: string, original: Entry | undefined, isLinked: boolean): void {
-    if (this.#isPartial && original === undefined && this.#required >= MAX_FILE_SET_ENTRIES)
+    if (this.#isPartial && original === undefined && this.#requiredFileCount >= MAX_FILE_SET_ENTRIES)
       return this.#leaveOut(name, `would exceed the limit of ${MAX_FILE_SET_ENTRIES} files and folders`);
     const isNamed = this.#literals.has(name);
     const isOptional = isLinked && !isNamed;
     const time = original && this.#given.get(original.path)?.layer.timeOf?.(original.path);
     this.#files.set(name, { name, location, original, time, isNamed, isLinked, isOptional });
-    if (!isOptional && original === undefined && (this.#required += 1) > MAX_FILE_SET_ENTRIES)
+    if (!isOptional && original === undefined && (this.#requiredFileCount += 1) > MAX_FILE_SET_ENTRIES)
       throw new BadOutput(`there are more than ${MAX_FILE_SET_ENTRIES} output files: pack them into an archive`);
   }
 

@@ -6,9 +6,9 @@ import { FILE_TIMES_NAME, FileTimes } from '#contract/jobs/file-times.ts';
 
 /** The modification times of a job's files. */
 export interface JobTimes {
-  /** For the files that the job was submitted with. */
+  /** Gives the time of each file that the job was submitted with. */
   readonly submitted: Layer['timeOf'];
-  /** For the outputs of earlier jobs, which were written after all of those. */
+  /** Gives the time of the outputs of earlier jobs, which is later than that of every submitted file. */
   readonly received: Layer['timeOf'];
 }
 

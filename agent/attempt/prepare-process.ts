@@ -32,7 +32,7 @@ export interface ProcessPlace {
   readonly environments: EnvironmentCache;
   readonly buildCache?: BuildCache | undefined;
   readonly transfer: Transfer;
-  /** For the outputs. */
+  /** The transfer settings for the outputs. `transfer` is for the inputs. */
   readonly outgoing?: Transfer | undefined;
   readonly onCollect?: (() => void) | undefined;
   readonly session?: (Omit<PreparedSession, 'save'> & { readonly restored: Layer | undefined }) | undefined;

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 /** Follows a program's symbolic links as it would see them, one name at a time, so that nothing outside its working directory is read. */
 
-/** `name` is relative to the working directory, and has no link in it. `problem` continues "a symbolic link that". */
+/** `name` is relative to the working directory, and has no link in it. `problem` completes the message "is a symbolic link that …". */
 export type LinkTarget =
   | { readonly kind: 'file'; readonly name: string; readonly location: string }
   | { readonly kind: 'folder'; readonly name: string }

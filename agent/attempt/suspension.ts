@@ -4,8 +4,11 @@ import type { Context, Timer } from '#runtime/actor/actor.ts';
 
 import type { AttemptProtocol } from './attempt.protocol.ts';
 
-/** The time for a last checkpoint without a signal. A user must get the machine back within a second; a stopping agent can wait. */
-const LAST_STEPS_MS = { usual: 500, stopping: 5_000 };
+/**
+ * How long a job without a checkpoint signal has for its last checkpoint. A returning user must get the machine back within a second,
+ * whereas a stopping agent can wait.
+ */
+const CHECKPOINT_GRACE_MS = { usual: 500, stopping: 5_000 };
 
 export interface SuspensionArgs {
   readonly command: AttemptSpec;
@@ -46,8 +49,9 @@ export class AttemptSuspension {
     const { command, isStopping, isUnhurried } = this.#args;
     const process = this.#process;
     this.#current?.timer.cancel();
-    const stepsMs = isUnhurried?.() === true ? HANDLER_MS : LAST_STEPS_MS[isStopping?.() === true ? 'stopping' : 'usual'];
-    const ms = command.checkpoint === undefined || process === null ? 0 : command.checkpoint.signal === undefined ? stepsMs : HANDLER_MS;
+    const checkpointMs = isUnhurried?.() === true ? HANDLER_MS : CHECKPOINT_GRACE_MS[isStopping?.() === true ? 'stopping' : 'usual'];
+    const ms =
+      command.checkpoint === undefined || process === null ? 0 : command.checkpoint.signal === undefined ? checkpointMs : HANDLER_MS;
     const timer = this.#context.after(ms, () => (process?.save === undefined ? this.#taken() : process.pause()));
     this.#current = { timer, samples: 0 };
     if (process?.save === undefined) return this.makeCheckpoint();
@@ -65,14 +69,14 @@ export class AttemptSuspension {
   }
 
   /**
-   * Whether a sample that is due should be taken. Two samples show that a paused process uses no CPU, and its memory changes only by
-   * paging.
+   * Whether a due resource sample should be taken. A paused process gets 2 of every 60: two show that it uses no CPU, and its memory
+   * changes only by paging.
    */
   needsSample(): boolean {
     return this.#current?.isTaken !== true || this.#current.samples++ % 60 < 2;
   }
 
-  /** A new session does not know the attempt's memory. */
+  /** Takes samples again when the link has a new session, in which the coordinator does not know the attempt's memory. */
   sampleAgain(): void {
     if (this.#current !== null) this.#current.samples = 0;
   }

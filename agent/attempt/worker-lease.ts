@@ -10,11 +10,11 @@ export interface WorkerLeaseOptions {
   readonly now: () => number;
   readonly after: (ms: number, run: () => void) => Cancellable;
   readonly send: (message: LeaseReport) => void;
-  /** Resolves to whether a reply counts, usually within `maxMs` (host-signal.ts). */
+  /** Resolves to false if a shutdown of the machine may have spoiled the reply (host-signal.ts). It usually takes at most `maxMs`. */
   readonly confirm?: ((maxMs: number) => Promise<boolean>) | undefined;
 }
 
-/** The next call waits for the confirmation, which therefore takes only this much longer than its own call. */
+/** `confirm` delays the next call, so it may take only as long as the confirmed call did, plus this time. */
 const MIN_CONFIRM_MS = 10;
 
 /** The lease of a worker, between the session and the driver. contract/agent/lease-link.ts describes its states. */

@@ -10,7 +10,7 @@ import { rename } from '#runtime/os/rename.ts';
 
 export interface OutputFile extends FileEntry {
   readonly location: string;
-  /** The file's only name, if it may become a part of the output (output-parts.ts). */
+  /** The path from which the file may be moved beside the output instead of being copied into it (output-parts.ts). */
   readonly moveFrom?: string | undefined;
 }
 
@@ -24,7 +24,7 @@ export async function writeFileSet(target: string, files: readonly OutputFile[],
   const hashed: FileEntry[] = [];
   const listing = encodeListing(files);
   let offset = listing.length;
-  async function* untilMoved(): AsyncGenerator<Uint8Array> {
+  async function* bytesUntilNextMovedFile(): AsyncGenerator<Uint8Array> {
     if (hashed.length === 0) yield listing;
     for (const entry of files.slice(hashed.length)) {
       const part = partPath(target, offset);
@@ -35,7 +35,7 @@ export async function writeFileSet(target: string, files: readonly OutputFile[],
   }
   do {
     await using file = await open(target, hashed.length === 0 ? 'w' : 'a');
-    await writeChunks(file, onDisk(paced, untilMoved(), [target]), { flushesEarly: true });
+    await writeChunks(file, onDisk(paced, bytesUntilNextMovedFile(), [target]), { flushesEarly: true });
     await file.truncate(offset);
   } while (hashed.length < files.length);
   await writeFile(target, encodeListing(hashed), { flag: 'r+' });

@@ -15,7 +15,7 @@ export class BuildFailure extends Error {
   }
 }
 
-const MAX_WORDS_LENGTH = 1200;
+const MAX_EXCERPT_LENGTH = 1200;
 
 /** Advice of the tools that does not apply to a build, and lines without information. */
 const NOISE: Readonly<Record<Tool, RegExp>> = {
@@ -125,8 +125,11 @@ function statementsOf(tool: Tool, output: string): string {
 export function explainFailure({ tool, goal, output, refused, crossPlatform }: ToolFailure): string {
   const text = statementsOf(tool, output);
   // The cause is at the start of a solver's explanation, and at the end of a compiler's output.
-  const half = MAX_WORDS_LENGTH / 2;
-  const excerpt = oneLine(text.length <= MAX_WORDS_LENGTH ? text : `${text.slice(0, half)} … ${text.slice(-half)}`, MAX_WORDS_LENGTH + 3);
+  const half = MAX_EXCERPT_LENGTH / 2;
+  const excerpt = oneLine(
+    text.length <= MAX_EXCERPT_LENGTH ? text : `${text.slice(0, half)} … ${text.slice(-half)}`,
+    MAX_EXCERPT_LENGTH + 3,
+  );
   const variable = tool === 'crane' ? 'CORPGRID_BUILD_REGISTRIES' : 'CORPGRID_BUILD_HOSTS';
   const known =
     crossPlatform !== undefined && NO_BINARY.test(text)
@@ -142,7 +145,7 @@ export function explainPackFailure(stderr: string, how: string): string {
   const crash = /^\[?(\w*Error\b.*?)\]?( \{)?$/m.exec(stderr)?.[1] ?? /^(FATAL ERROR|bwrap): .*/m.exec(stderr)?.[0];
   const problem = oneLine(
     rejection ?? `the builder’s packer ended with ${how}${crash === undefined ? '' : `: ${crash}`}`,
-    MAX_WORDS_LENGTH,
+    MAX_EXCERPT_LENGTH,
   );
   if (/ENOSPC|EDQUOT|no space|disk is full/i.test(problem)) return `${problem}. Fix: ${FREE_SPACE}`;
   if (rejection === undefined)

@@ -34,7 +34,7 @@ export class BuildNetwork {
   readonly #proxy: ProxySettings | undefined;
   readonly #hosts: string[];
   readonly #handlers = new Map<string, Handler>();
-  /** The real origin of each stand-in origin. */
+  /** The real origin behind each made-up origin (`source-N.invalid`), under which the agent relays a source to the sandbox. */
   readonly #origins = new Map<string, string>();
   readonly #downloads: RelayOptions['downloads'];
   #folders = 0;

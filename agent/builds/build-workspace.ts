@@ -20,7 +20,7 @@ import type { BuilderMachine } from './sources/settings.ts';
  *
  * The agent never follows a path below `tree`, where packages may have put links. A command's result is its standard output.
  *
- * Without mounts both are in a `StandIn`. Steps still name the paths below /corpgrid, and this class translates them.
+ * Without mounts both are in a `StandIn`, a temporary folder that replaces /corpgrid. This class then translates the paths that steps name.
  */
 
 /** The start of a mounted path, but not a part of another path or of a web address. */
@@ -40,7 +40,7 @@ export function countOf(count: number, noun: string): string {
 
 export interface Step {
   readonly tool: Tool;
-  /** Completes "could not". */
+  /** What the step does, for the error message "TOOL could not GOAL". */
   readonly goal: string;
   readonly argv: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
@@ -100,7 +100,7 @@ export class BuildWorkspace {
     return workspace;
   }
 
-  /** No program of the environment runs in the build. A Mac builds in this way too, which keeps the signatures of binaries valid. */
+  /** A cross build runs no program of the environment. A Mac always builds in this way, which keeps the signatures of binaries valid. */
   get isCross(): boolean {
     return this.platform !== `linux-${process.arch}`;
   }
@@ -125,7 +125,7 @@ export class BuildWorkspace {
   /** Returns the path under which commands find the file. */
   async write(name: string, text: string): Promise<string> {
     const file = path.join(this.#files, name);
-    await writeFile(file, this.#placed(text));
+    await writeFile(file, this.#withStandInPaths(text));
     await chmod(file, 0o644);
     return `${FILES_PATH}/${name}`;
   }
@@ -151,8 +151,8 @@ export class BuildWorkspace {
       explain: ({ cause }) => (hasEndedItself = cause === 'exit' || cause === 'signal'),
       ...(request.started && { started: request.started }),
       process: {
-        argv: argv.map((word) => this.#placed(word)),
-        env: Object.fromEntries(Object.entries(variables).map(([name, value]) => [name, this.#placed(value)])),
+        argv: argv.map((word) => this.#withStandInPaths(word)),
+        env: Object.fromEntries(Object.entries(variables).map(([name, value]) => [name, this.#withStandInPaths(value)])),
         layers: [],
         okExitCodes: [0],
         cores: 1,
@@ -204,7 +204,7 @@ export class BuildWorkspace {
     }
   }
 
-  #placed(text: string): string {
+  #withStandInPaths(text: string): string {
     return text.replaceAll(MOUNTED, (mounted) => this.#options.standIn ?? mounted);
   }
 
@@ -216,7 +216,7 @@ export class BuildWorkspace {
   async #prepare(binds: readonly Bind[]): Promise<readonly Bind[]> {
     if (this.#options.standIn === undefined) return binds;
     for (const { source, target } of binds) {
-      const link = this.#placed(target);
+      const link = this.#withStandInPaths(target);
       if (link === source) continue;
       await mkdir(path.dirname(link), { recursive: true });
       await rm(link, { force: true }).then(() => symlink(source, link));

@@ -26,7 +26,7 @@ const MAX_PAGE_BYTES = 128 * MIB;
 const REQUEST_HEADERS = ['accept', 'user-agent'];
 const RESPONSE_HEADERS = ['content-type', 'content-range', 'accept-ranges', 'docker-content-digest'];
 /** uv's cache lasts for one build, whose later steps need not ask again. */
-const FRESH = { 'cache-control': 'max-age=86400' };
+const CACHEABLE_HEADERS = { 'cache-control': 'max-age=86400' };
 const PACKAGE_FILE = /\.(whl|whl\.metadata|tar\.gz|tar\.bz2|tgz|zip|conda)$/;
 
 type Body = AsyncIterable<Uint8Array>;
@@ -84,7 +84,7 @@ export function createRelay(options: RelayOptions): Handler {
       const sha256 = isWhole ? downloads?.hashes.get(decodedPath(alias + pathname)) : undefined;
       const found = sha256 && (await downloads?.cache.find(sha256));
       await using kept = found ? await open(found).catch(() => null) : null;
-      if (kept) response.writeHead(200, { ...FRESH, 'content-length': (await kept.stat()).size });
+      if (kept) response.writeHead(200, { ...CACHEABLE_HEADERS, 'content-length': (await kept.stat()).size });
       if (kept) return await pipeline(kept.createReadStream({ highWaterMark: MIB }), response);
       const url = new URL(base.origin + path.slice(0, tokenAt) + token + path.slice(tokenAt));
       const reply = await fetchSource(url, request, options, { signal: left.signal, dispatchers });
@@ -102,7 +102,7 @@ export function createRelay(options: RelayOptions): Handler {
         const listed = /#sha256=([0-9a-f]{64})$/.exec(link)?.[1];
         if (target && listed) downloads?.hashes.set(decodedPath(target.origin + target.pathname), listed);
       }
-      response.writeHead(200, { ...FRESH, 'content-type': type }).end(page);
+      response.writeHead(200, { ...CACHEABLE_HEADERS, 'content-type': type }).end(page);
     } catch (error) {
       if (isOptional && !response.headersSent) return redirect();
       const { cause, code, name } = error as NodeJS.ErrnoException & { cause?: NodeJS.ErrnoException };
@@ -178,6 +178,6 @@ async function sendFile({ status, ok, headers }: Response, body: Body, response:
   // `fetch` has decompressed an encoded body.
   const names = headers.has('content-encoding') ? RESPONSE_HEADERS : [...RESPONSE_HEADERS, 'content-length'];
   const passed = Object.fromEntries(names.flatMap((name) => (headers.has(name) ? [[name, headers.get(name) ?? '']] : [])));
-  response.writeHead(status, { ...(ok && FRESH), ...passed });
+  response.writeHead(status, { ...(ok && CACHEABLE_HEADERS), ...passed });
   await pipeline(body, response);
 }

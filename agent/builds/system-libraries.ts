@@ -11,10 +11,10 @@ import type { BuildWorkspace } from './build-workspace.ts';
  */
 
 /** The libraries that a manylinux wheel may expect on every machine, as far as compilers add them. */
-const EVERYWHERE = /^(ld-linux.*|lib(c|m|mvec|dl|rt|pthread|util|resolv|anl|gcc_s|stdc\+\+|atomic|z))\.so/;
+const STANDARD_LIBRARIES = /^(ld-linux.*|lib(c|m|mvec|dl|rt|pthread|util|resolv|anl|gcc_s|stdc\+\+|atomic|z))\.so/;
 /** The oldest C library that an agent can have is 2.28. */
 const OLDEST_GLIBC_MINOR = 28;
-const MAX_NAMED = 3;
+const MAX_LIBRARIES_IN_WARNING = 3;
 
 /** Prints, for each package that was compiled here, the libraries that it loads and the newest version of the C library that it needs. */
 const INSPECT = String.raw`
@@ -43,11 +43,11 @@ async function compiledPackages(workspace: BuildWorkspace, env: Readonly<Record<
   }
 }
 
-/** Writes a warning to the build's log for each such package. It is no error, because the machines of a grid are often alike. */
+/** Warns in the build's log of each package that needs the builder's libraries. It is no error, because machines are often alike. */
 export async function warnOfSystemLibraries(workspace: BuildWorkspace, env: Readonly<Record<string, string>>): Promise<void> {
   for (const { name, libraries, glibc } of await compiledPackages(workspace, env)) {
-    const outside = libraries.filter(([library, file]) => !file.startsWith(`${ENVIRONMENT_PATH}/`) && !EVERYWHERE.test(library));
-    const needs = [...new Set(outside.map(([library]) => library))].slice(0, MAX_NAMED);
+    const outside = libraries.filter(([library, file]) => !file.startsWith(`${ENVIRONMENT_PATH}/`) && !STANDARD_LIBRARIES.test(library));
+    const needs = [...new Set(outside.map(([library]) => library))].slice(0, MAX_LIBRARIES_IN_WARNING);
     if (glibc > OLDEST_GLIBC_MINOR) needs.push(`glibc 2.${glibc}`);
     if (needs.length === 0) continue;
     workspace.note(

@@ -10,7 +10,7 @@ import type { Speed, SpeedRule } from './speed-rules.ts';
 
 export type BulkChannel = 'download' | 'upload' | 'disk';
 
-/** The bulk work for one purpose, such as the inputs of an attempt. paced.ts has its operations. */
+/** The speed rule for the bulk work (downloads, uploads, hashing, unpacking) of one purpose, such as the inputs of an attempt. */
 export interface Pace {
   readonly bulk: BulkWork;
   /** Names the purpose to the machine's user. */
@@ -32,11 +32,14 @@ interface Operation {
   interruption?: AbortController;
 }
 
-/** In bytes per second. Slow work gets a share of the speed that an upload has reached lately, because a laptop changes its network. */
+/**
+ * The rates of slow work in bytes per second. A transfer gets `share` of the last upload's rate, between `least` and `most`. That
+ * measurement expires after `validMs`, because a laptop changes its network.
+ */
 const SLOW = { least: 32_000, most: 500_000, share: 0.01, validMs: 1_800_000, disk: 2e6 };
 /** A limited transfer moves in pieces of this duration, and may catch up by as much. */
 const PIECE_MS = 100;
-/** Each piece wakes the agent, which is most of its CPU use beside a user. */
+/** Each piece wakes the agent, which is most of its CPU use while the machine's user is present. */
 const SLOW_PIECE_MS = 250;
 
 export function shardWords({ job, shard }: { readonly job: string; readonly shard: number }): string {
@@ -45,14 +48,14 @@ export function shardWords({ job, shard }: { readonly job: string; readonly shar
 
 /** The one place that decides how fast the agent downloads, uploads, hashes and unpacks. All work shares its rates. */
 export class BulkWork {
-  /** The agent watches for a user. */
+  /** Whether the agent monitors the presence of the machine's user. */
   readonly isWatched: boolean;
   readonly host: Pick<Host, 'clock' | 'scheduler'>;
   #vitals = UNKNOWN_VITALS;
   #measured = { rate: 0, at: 0 };
   readonly #operations = new Set<Operation>();
   readonly #needs = new Set<{ readonly pace: Pace; readonly key: unknown }>();
-  /** For each rate, when the bytes that have passed are paid for. */
+  /** For each rate limit, the time from which it lets the next bytes pass. */
   readonly #freeAt = new Map<string, number>();
   readonly #events = new EventEmitter().setMaxListeners(0);
 
@@ -92,7 +95,7 @@ export class BulkWork {
     return operation;
   }
 
-  /** Work that needs the same download or lock does not wait while any of it may go on. */
+  /** Registers that this work needs the download or lock `key`. No work with that key waits while any may run at full speed. */
   need(pace: Pace, key: unknown): Disposable {
     const need = { pace, key };
     this.#needs.add(need);

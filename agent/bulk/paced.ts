@@ -4,7 +4,9 @@ import { addAbortListener } from 'node:events';
 import type { BulkChannel, Pace } from './bulk-work.ts';
 import { PageEviction } from './page-cache.ts';
 
-/** The operations of bulk work. Without a pace they run at full speed. Each wait ends with the signal's reason when that aborts. */
+/**
+ * Throttles transfers and disk work by a `Pace`, a speed rule; without one they run at full speed. An abort of the signal ends each wait.
+ */
 export interface Paced {
   readonly pace?: Pace | undefined;
   readonly signal: AbortSignal;
@@ -56,7 +58,7 @@ export async function* interruptible<T>(
   }
 }
 
-/** For bytes that are hashed or copied on this machine. @param files as for `PageEviction` */
+/** Throttles bytes that are hashed or copied on this machine. @param files the files to keep out of the page cache */
 export async function* onDisk(paced: Paced | undefined, source: Bytes, files: string[]): AsyncGenerator<Uint8Array> {
   if (paced?.pace === undefined) return yield* source;
   const { pace, signal } = paced;
@@ -74,7 +76,7 @@ export async function sharedResult<T>(work: Promise<T>, signal: AbortSignal): Pr
   return await Promise.race([work, stopped.promise]).catch(() => null);
 }
 
-/** Undefined unless the page cache is a user's. */
+/** Keeps these files out of the page cache. Undefined except on a Linux machine whose agent yields to a user. */
 export function evictionOf(pace: Pace | undefined, files: string[]): PageEviction | undefined {
   return pace?.bulk.isWatched === true && process.platform === 'linux' ? new PageEviction(files) : undefined;
 }

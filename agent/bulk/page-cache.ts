@@ -4,12 +4,13 @@ import { promisify } from 'node:util';
 import { MIB } from '#contract/primitives.ts';
 import { loadKoffi } from '#runtime/os/koffi.ts';
 
-/** Smaller work stays in the page cache, and larger work occupies about twice as much of it. */
+/** Files are evicted after each this many bytes, so a large read or write occupies about twice as much of the page cache. */
 const WINDOW_BYTES = 32 * MIB;
-/** Waiting for the disk costs too much for each smaller file. */
+/** Smaller files are not evicted, because waiting for the disk would cost too much for each. */
 const MIN_FILE_BYTES = 64 * 1024;
+/** SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER */
 const WRITE_AND_WAIT = 7;
-const DONT_NEED = 4;
+const POSIX_FADV_DONTNEED = 4;
 
 type RangeCall = (descriptor: number, offset: number, length: number, how: number) => Promise<unknown>;
 let calls: Readonly<Record<'write' | 'advise', RangeCall>> | undefined;
@@ -24,7 +25,7 @@ async function evict(file: string): Promise<void> {
   await using handle = await open(file);
   if ((await handle.stat()).size < MIN_FILE_BYTES) return;
   await calls.write(handle.fd, 0, 0, WRITE_AND_WAIT);
-  await calls.advise(handle.fd, 0, 0, DONT_NEED);
+  await calls.advise(handle.fd, 0, 0, POSIX_FADV_DONTNEED);
 }
 
 /**
@@ -36,12 +37,12 @@ export class PageEviction implements AsyncDisposable {
   #bytes = 0;
   #running: Promise<void> | undefined;
 
-  /** @param files the caller appends each file that it begins. All but the last are taken out from time to time. */
+  /** @param files the caller appends each file that it begins. Each eviction removes all but the last from the array. */
   constructor(files: string[]) {
     this.#files = files;
   }
 
-  /** Waits only if the disk is a whole window behind. */
+  /** Counts bytes that were read or written. It waits only if the previous eviction is still running when the next is due. */
   async passed(bytes: number): Promise<void> {
     if ((this.#bytes += bytes) < WINDOW_BYTES) return;
     this.#bytes = 0;

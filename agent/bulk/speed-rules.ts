@@ -2,12 +2,13 @@ import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { forbidsOwnerAny } from '#contract/agent/machine-limits.ts';
 import { isMeteredOut, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
-/** How fast each kind of bulk work may go (decision 0092). A limit of the bandwidth applies in addition. */
+/** How fast the agent may transfer, hash and unpack each kind of data (decision 0092). A limit of the bandwidth applies in addition. */
 
 export type Speed = 'full' | 'slow' | 'waiting';
-/** @param isWatched the agent watches for a user. The vitals do not show that during a pause. */
+/** @param isWatched whether the agent monitors the presence of the machine's user. The vitals do not show that during a pause. */
 export type SpeedRule = (vitals: Vitals, isWatched: boolean) => Speed;
 
+/** `through`: the conditions, such as a present user, that do not suspend the attempt. Version 0.1.0 does not send `longSuspensions`. */
 type Terms = Pick<AttemptSpec, 'through' | 'longSuspensions'>;
 
 /** Inputs wait while their attempt may not run. A coordinator of version 0.1.0 would not learn of a wait for an unmetered link. */
@@ -15,7 +16,7 @@ export function inputRule({ through, longSuspensions }: Terms): SpeedRule {
   return (vitals) => ((through && isWantedBack(vitals, through)) || (longSuspensions && isMeteredOut(vitals)) ? 'waiting' : 'full');
 }
 
-/** What an attempt produces never waits. An attempt that is leaving has little time for its last checkpoint. */
+/** What an attempt produces never waits. An attempt that is about to be released has little time for its last checkpoint. */
 export function outputRule({ through = [], longSuspensions }: Terms, isLeaving = (): boolean => false): SpeedRule {
   return (vitals, isWatched) => {
     const isPermitted = through.includes('owner') && !forbidsOwnerAny(vitals.limits) && vitals.paused === undefined;
@@ -31,10 +32,10 @@ export function resultRule(terms: Terms = { longSuspensions: true }): SpeedRule 
   return (vitals, isWatched) => (vitals.paused !== undefined && vitals.outsideHours !== true ? 'waiting' : otherwise(vitals, isWatched));
 }
 
-/** An admin may pause a server in order to update it. */
+/** The download of an update ignores the pause of a server, because an admin may pause it in order to update it. */
 export const UPDATE_RULE: SpeedRule = (vitals, isWatched) => (isWatched ? resultRule()(vitals, isWatched) : 'full');
 
-/** An engine that a model needs. */
+/** The download of an engine waits while the machine's user needs the machine, or its network is metered. */
 export const ENGINE_RULE: SpeedRule = (vitals) => (isWantedBack(vitals, ['battery']) || isMeteredOut(vitals) ? 'waiting' : 'full');
 
 /** For models, jobs' connections and objects that peers need. Others wait for these, so they are never delayed. */

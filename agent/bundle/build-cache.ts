@@ -9,7 +9,7 @@ import { hashFile } from './fetch-object.ts';
 import { loadObject, makeRoom, type ObjectCache, objectIndex } from './object-cache.ts';
 import type { Transfer } from './transfer.ts';
 
-const OF_BUILD = '.build-';
+const BUILD_INFIX = '.build-';
 
 export type BuildCache = ReturnType<typeof openBuildCache>;
 
@@ -24,7 +24,7 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
 
   /** The path of the intact file with this key, if there is one. */
   async function find(key: string): Promise<string | undefined> {
-    const start = entryOf(key) + OF_BUILD;
+    const start = entryOf(key) + BUILD_INFIX;
     const name = (await readdir(cache.folder).catch(() => [])).find((each) => each.startsWith(start));
     if (name === undefined) return undefined;
     hold(entryOf(key));
@@ -34,7 +34,7 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
 
   async function keep(key: string, file: string, sha256?: string): Promise<void> {
     hold(entryOf(key));
-    const name = entryOf(key) + OF_BUILD + (sha256 ?? (await hashFile(file, transfer)));
+    const name = entryOf(key) + BUILD_INFIX + (sha256 ?? (await hashFile(file, transfer)));
     // Another build may have been first, and some file systems have no links.
     await link(file, path.join(cache.folder, name)).catch(() => undefined);
   }
@@ -45,7 +45,7 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
     const hash = createHash('sha256');
     hold(entryOf(sha256));
     using _pin = objectIndex.pin(partial);
-    // The last chunk waits until the file is kept, because its reader leaves at once.
+    // The last chunk waits until the file is kept, because the client disconnects as soon as it has all bytes.
     let last: Uint8Array = new Uint8Array();
     try {
       await using file = await open(partial, 'wx', 0o600).catch(() => null);

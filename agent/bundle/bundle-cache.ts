@@ -43,7 +43,7 @@ export interface BundleCacheOptions {
 /**
  *   absent ──▶ downloading | linking ──▶ complete, or unchecked after an interruption
  *   unchecked ──its hash is right──▶ complete
- *   any state ──evicted or set aside──▶ absent, or unchecked if its folder cannot be moved
+ *   any state ──evicted or emptied──▶ absent, or unchecked if its folder cannot be moved
  *
  * The entries of an earlier run of the agent start as `unchecked`. While an entry is `linking`, an attempt downloads into its own file,
  * which counts among the files of running shards.
@@ -51,7 +51,7 @@ export interface BundleCacheOptions {
 type State = 'absent' | 'downloading' | 'linking' | 'unchecked' | 'complete';
 
 /**
- * Attempts mount a `tree`. A `source` only gives chunks to peers and later downloads. A `spare` is a source that neither has needed yet, so
+ * Attempts mount a `tree`. A `source` only gives chunks to peers and later downloads. A `spare` is a source that nobody has read yet, so
  * it is the first to go when the disk is short.
  */
 type Role = 'tree' | 'source' | 'spare';
@@ -77,7 +77,7 @@ interface Cached {
  */
 const NAME = /^[0-9a-f]{64}-(\d+)(?:\.(kept-)?\d+)?$/;
 const TOUCH_EVERY_MS = 60_000;
-/** The most entries from which one download takes chunks. */
+/** The most bases of one download. A base is a cached entry from which the download copies chunks. */
 const MAX_BASES = 4;
 
 const objectOf = (name: string): string => name.replace(/\..*/, '');
@@ -195,7 +195,7 @@ export class BundleCache implements SharedCache {
     if (cached === undefined || !isStored(cached) || process.platform !== 'linux') return use(file.folder);
     using _pin = this.#index.pin(cached.name);
     // An overlay would show the cache's hard link, and programs such as gzip refuse a file that has one.
-    return await use(await adoptFolder(this.#placeOf(cached), file.folder, file.name));
+    return await use(await adoptFolder(this.#folderOf(cached), file.folder, file.name));
   }
 
   async #download(target: string, body: Body, transfer: Transfer, mode?: number): Promise<Cached | undefined> {
@@ -227,12 +227,12 @@ export class BundleCache implements SharedCache {
     return Object.assign(cached, { usedAt: this.#options.now() });
   }
 
-  #placeOf({ name }: Cached): string {
+  #folderOf({ name }: Cached): string {
     return path.join(this.#options.folder, name);
   }
 
   #fileOf(cached: Cached): LocalFile {
-    return { ...keptFile(this.#placeOf(cached), cached.size), removed: (cached.removal ??= new AbortController()).signal };
+    return { ...keptFile(this.#folderOf(cached), cached.size), removed: (cached.removal ??= new AbortController()).signal };
   }
 
   /** The number of the bundle's first copy that is not in use with different modification times. */
@@ -279,7 +279,7 @@ export class BundleCache implements SharedCache {
 
   async #treeOf(body: Body, cached: Cached, transfer: Transfer): Promise<Tree> {
     const tree = await this.#index.load(cached.name, transfer, async (isDamaged) => {
-      const place = this.#placeOf(cached);
+      const place = this.#folderOf(cached);
       const verified = isDamaged ? null : await verifiedEntries(place, body.sha256, transfer).catch(() => null);
       const entries = verified ?? (await this.#fetch(cached, body, transfer));
       cached.state = 'complete';
@@ -290,15 +290,15 @@ export class BundleCache implements SharedCache {
     const now = this.#options.now();
     if (Math.abs(now - cached.usedAt) < TOUCH_EVERY_MS) return tree;
     cached.usedAt = now;
-    await utimes(this.#placeOf(cached), new Date(now), new Date(now));
+    await utimes(this.#folderOf(cached), new Date(now), new Date(now));
     return tree;
   }
 
   async #fetch(wanted: Cached, body: Body, transfer: Transfer): Promise<readonly Entry[]> {
-    const place = this.#placeOf(wanted);
+    const place = this.#folderOf(wanted);
     transfer.signal.throwIfAborted();
     const listed = await listedOf(body, transfer);
-    await this.#setAside(wanted, body, listed !== null);
+    await this.#emptyEntry(wanted, body, listed !== null);
     const copies = await this.#prepare(wanted, listed, true);
     const early = path.join(place, KEPT.earlyListing);
     try {
@@ -309,7 +309,7 @@ export class BundleCache implements SharedCache {
       if (listed !== null) await this.#supersede(wanted);
       return entries;
     } catch (error) {
-      await this.#setAside(wanted, body, mayResume(error));
+      await this.#emptyEntry(wanted, body, mayResume(error));
       throw error;
     }
   }
@@ -318,7 +318,7 @@ export class BundleCache implements SharedCache {
   async #keep(body: Body, listed: Listed, transfer: Transfer, own?: { target: string; mode: number | undefined }): Promise<Cached> {
     await this.#openOnce();
     const cached = this.#newSource(body, listed.use === undefined ? 'spare' : 'source', 'absent');
-    const kept = path.join(this.#placeOf(cached), KEPT.object);
+    const kept = path.join(this.#folderOf(cached), KEPT.object);
     const fits = body.size <= this.#options.maxBytes;
     let stays = false;
     try {
@@ -358,15 +358,15 @@ export class BundleCache implements SharedCache {
     await admit?.(wanted.size);
     await mkdir(folder, { recursive: true, mode: 0o700 });
     await this.#evictUntil(async () => hasRoom(wanted.size, await diskOf(folder)));
-    await mkdir(this.#placeOf(wanted), { mode: 0o755 });
-    if (listed !== null) await writeNote(this.#placeOf(wanted), listed);
-    return bases.map(({ cached, list }) => copyOf(list, keptFile(this.#placeOf(cached), cached.size)));
+    await mkdir(this.#folderOf(wanted), { mode: 0o755 });
+    if (listed !== null) await writeNote(this.#folderOf(wanted), listed);
+    return bases.map(({ cached, list }) => copyOf(list, keptFile(this.#folderOf(cached), cached.size)));
   }
 
   async #basesOf({ list: wanted, scope }: Listed): Promise<{ readonly cached: Cached; readonly list: Listed['list'] }[]> {
     const found = [];
     for (const cached of [...this.#cached.values()].filter(isStored)) {
-      const note = await (cached.note ??= readNote(this.#placeOf(cached), cached.size));
+      const note = await (cached.note ??= readNote(this.#folderOf(cached), cached.size));
       if (note?.scope === scope) found.push({ cached, list: note.list, overlap: overlapOf(wanted, note.list) });
     }
     const best = found.sort((a, b) => b.overlap - a.overlap || b.cached.usedAt - a.cached.usedAt);
@@ -374,13 +374,13 @@ export class BundleCache implements SharedCache {
   }
 
   /** Empties an entry's folder. With `keeps`, the downloaded part of an object with a chunk list becomes a separate entry. */
-  async #setAside(cached: Cached, body: Body, keeps: boolean): Promise<void> {
-    const place = this.#placeOf(cached);
+  async #emptyEntry(cached: Cached, body: Body, keeps: boolean): Promise<void> {
+    const place = this.#folderOf(cached);
     forget(cached);
     if (!keeps || (await readNote(place, body.size)) === null) return rm(place, { recursive: true, force: true });
     const rest = this.#newSource(body, 'spare', 'unchecked');
     using _pin = this.#index.pin(rest.name);
-    await rename(place, this.#placeOf(rest));
+    await rename(place, this.#folderOf(rest));
   }
 
   /** A download has ended, so the earlier downloads of its object and its bases are no longer needed. */
@@ -408,7 +408,7 @@ export class BundleCache implements SharedCache {
     return this.#index.remove(cached.name, async () => {
       const discarded = path.join(this.#options.folder, `discarded-${(this.#discarded += 1)}`);
       forget(cached);
-      const isMoved = await rename(this.#placeOf(cached), discarded).then(
+      const isMoved = await rename(this.#folderOf(cached), discarded).then(
         () => true,
         (error: NodeJS.ErrnoException) => error.code === 'ENOENT',
       );

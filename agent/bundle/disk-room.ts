@@ -16,14 +16,14 @@ const CHECK_BYTES = 64 * 1024 ** 2;
  */
 export function inputRoom({ input }: Pick<AttemptSpec, 'input'>, readDisk: () => Promise<Disk>): (part: Body) => Promise<void> {
   let following = input.reduce((sum, { size }) => sum + size, 0);
-  let unseen = following;
+  let uncheckedBytes = following;
   return async ({ size }) => {
     // The sizes in an input list become known only one by one.
     const needed = Math.max(following, size);
     following -= size;
-    unseen += size;
-    if (unseen < CHECK_BYTES) return;
-    unseen = 0;
+    uncheckedBytes += size;
+    if (uncheckedBytes < CHECK_BYTES) return;
+    uncheckedBytes = 0;
     await checkRoom(needed, readDisk);
   };
 }

@@ -46,7 +46,7 @@ export function isListed({ sha256, get }: Body, { work }: Transfer): boolean {
   return get !== undefined && get.headers['range'] === undefined && work?.chunkLists?.some(({ object }) => object === sha256) === true;
 }
 
-/** What lets the machine get an object of its attempt from peers, and give it to them. */
+/** The job and the coordinator's grant with which the machine may exchange this object with peers. */
 export function useOf({ sha256 }: Body, { work }: Transfer): ObjectUse | undefined {
   const found = work?.chunkLists?.find(({ object }) => object === sha256);
   return work && found?.grant !== undefined ? { job: work.job, list: found.list.sha256, grant: found.grant } : undefined;

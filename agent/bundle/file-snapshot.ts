@@ -7,12 +7,12 @@ import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { hashFile } from './fetch-object.ts';
 import { FolderWatch } from './folder-watch.ts';
 
-/** Fewer paths are compared at each check. More are watched, and compared after an event. */
+/** A snapshot with fewer paths compares them all at each check. A larger one watches them, and compares after an event. */
 const MIN_WATCHED_PATHS = 64;
 /** A write through a memory map or from another machine causes no event, so watched paths are also compared in the background. */
 const RESCAN_MS = 60_000;
 /** The agent's other work runs after this many paths. */
-const BATCH = 256;
+const PATHS_PER_YIELD = 256;
 /** A `quick` check of a large tree without a watch reuses a comparison for this multiple of its duration. */
 const REUSE_FACTOR = 20;
 const READ_AND_EXECUTE = 0o555;
@@ -52,7 +52,7 @@ let lastId = 0;
 export class FileSnapshot {
   /** Files that are fetched again get a snapshot with a new id. */
   readonly id = (lastId += 1);
-  /** Each is aborted when damage is found. */
+  /** The controllers of the runs that use these files. Each is aborted when damage is found. */
   readonly users = new Set<AbortController>();
   readonly #root: string;
   readonly #onlyContents: boolean;
@@ -84,8 +84,8 @@ export class FileSnapshot {
     for (const [n, entry] of entries.entries()) {
       const { mtimeMs } = snapshot.#add(entry);
       const wasWritten = (entry.size ?? 0) > 0 && mtimeMs !== (verifiedMtimeMs ?? mtimeMs);
-      if (wasWritten && !(await snapshot.#hasItsHash(entry.path))) throw snapshot.#found(entry.path);
-      if ((n + 1) % BATCH === 0) await yieldToLoop();
+      if (wasWritten && !(await snapshot.#hasItsHash(entry.path))) throw snapshot.#recordDamage(entry.path);
+      if ((n + 1) % PATHS_PER_YIELD === 0) await yieldToLoop();
     }
     return snapshot;
   }
@@ -109,7 +109,7 @@ export class FileSnapshot {
   /** Lets the agent set the times, the mode or the owner of a path, without hiding earlier damage. */
   change(name: string, apply: () => void): void {
     const state = this.#compare(name);
-    if (state === 'damaged') throw this.#found(name);
+    if (state === 'damaged') throw this.#recordDamage(name);
     apply();
     const now = this.#read(name);
     if (now !== undefined) this.#recorded.set(name, state === 'same' ? now : { ...now, ctimeMs: 0 });
@@ -117,7 +117,7 @@ export class FileSnapshot {
 
   #add({ path: name, size, sha256 }: Expected): Recorded {
     const now = this.#read(name, sha256);
-    if (now === undefined || now.size !== (size ?? now.size)) throw this.#found(name);
+    if (now === undefined || now.size !== (size ?? now.size)) throw this.#recordDamage(name);
     this.#recorded.set(name, now);
     const parent = name.slice(0, Math.max(0, name.lastIndexOf('/')));
     if (!this.#recorded.has(parent)) this.#add({ path: parent });
@@ -133,7 +133,7 @@ export class FileSnapshot {
     }
   }
 
-  /** `touched`: only the hash tells a write that restored the modification time from a new attribute, such as a scanner's mark. */
+  /** `touched`: the file's times have changed, and only its hash can tell a write from a new attribute, such as a virus scanner's mark. */
   #compare(name: string, now = this.#read(name)): 'same' | 'touched' | 'damaged' {
     const known = this.#recorded.get(name);
     if (known === undefined || now?.ino !== known.ino) return 'damaged';
@@ -158,8 +158,8 @@ export class FileSnapshot {
       // A file comes before its folder, which changes when the file is removed.
       for (const name of [...this.#recorded.keys()].sort().reverse()) {
         const state = this.#compare(name);
-        if (state === 'damaged' || (state === 'touched' && !(await this.#hasItsHash(name)))) return void this.#found(name);
-        if ((count += 1) % BATCH === 0) await yieldToLoop();
+        if (state === 'damaged' || (state === 'touched' && !(await this.#hasItsHash(name)))) return void this.#recordDamage(name);
+        if ((count += 1) % PATHS_PER_YIELD === 0) await yieldToLoop();
       }
       this.#scannedVersion = version;
       if (count >= MIN_WATCHED_PATHS) this.#reusableUntil = since + REUSE_FACTOR * (performance.now() - since);
@@ -176,7 +176,7 @@ export class FileSnapshot {
     return true;
   }
 
-  #found(name: string): DamagedFileError {
+  #recordDamage(name: string): DamagedFileError {
     for (const user of this.users) user.abort();
     return (this.#damage ??= new DamagedFileError(path.join(this.#root, name)));
   }

@@ -1,13 +1,13 @@
 import { existsSync, type FSWatcher, readdirSync, readFileSync, watch } from 'node:fs';
 import { setImmediate as yieldToLoop } from 'node:timers/promises';
 
-/** The machine's user needs the rest of the kernel's watches. */
+/** The share of the inotify limit that the agent may use. The machine's user needs the rest. */
 const SHARE_OF_WATCHES = 1 / 4;
 /** A watch that was unused for this long may be replaced by a new watch. A failed watch is retried after the same time. */
 const IDLE_MS = 60_000;
 /** Node does not report an overflow of the kernel's queue of 16,384 events, so this many events count as a change of every folder. */
 const MANY_EVENTS = 8_192;
-const BATCH = 64;
+const FOLDERS_PER_YIELD = 64;
 
 const active = new Set<FolderWatch>();
 let watcherCount = 0;
@@ -72,7 +72,7 @@ export class FolderWatch {
         watchers.push(watch(folder, { persistent: false }, changed).on('error', () => this.close()));
         watcherCount += 1;
         for (const entry of readdirSync(folder, { withFileTypes: true })) if (entry.isDirectory()) folders.push(`${folder}/${entry.name}`);
-        if (watchers.length % BATCH === 0) await yieldToLoop();
+        if (watchers.length % FOLDERS_PER_YIELD === 0) await yieldToLoop();
         if (watchers !== this.#watchers) return false;
       }
       return true;

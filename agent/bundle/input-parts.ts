@@ -7,7 +7,7 @@ import type { Body } from '#contract/primitives.ts';
 import { appendObject } from './fetch-object.ts';
 import type { Transfer } from './transfer.ts';
 
-/** The inputs of a command in their order. Those that are only listed are read from their list, which is kept in `file`. */
+/** Yields an attempt's inputs in order: those of `input`, then one for each line of `inputList`, which is downloaded to `file`. */
 export async function* inputParts(
   { input, inputList }: Pick<AttemptSpec, 'input' | 'inputList'>,
   file: string,

@@ -12,29 +12,29 @@ import type { Listed } from './fetch-listed.ts';
 
 /**
  * Reads an entry of the bundle cache as the object that it was made from, so that its chunks need no storage of their own. An entry may
- * be incomplete or damaged, and its reader verifies each chunk.
+ * be incomplete or damaged, and its reader verifies each chunk. `KEPT` names the files and folders in an entry's folder.
  */
 export const KEPT = {
-  /** The scope as a line of JSON, and the chunk list. It is written before the download. */
+  /** The object's scope (its tenant and pools) as a line of JSON, and the chunk list. It is written before the download. */
   note: 'chunks',
   /** The bytes of an object that is not extracted. */
   object: 'object',
-  /** Has a shard's own file at its path in the working directory. `object` is then a symbolic link to it. */
+  /** A folder with a shard's own input file at its path in the working directory. `object` is then a symbolic link to it. */
   own: 'own',
-  /** The tree of a file set, and its listing. That has the early name until the tree is complete. */
+  /** The tree of a file set, and its listing. The listing is named `earlyListing` until the tree is complete. */
   files: 'files',
   listing: 'listing',
   earlyListing: 'listing.part',
 } as const;
 
-export function writeNote(place: string, { scope, list }: Listed): Promise<void> {
-  return writeFile(path.join(place, KEPT.note), [`${JSON.stringify(scope)}\n`, list.bytes], { mode: 0o600 });
+export function writeNote(entryFolder: string, { scope, list }: Listed): Promise<void> {
+  return writeFile(path.join(entryFolder, KEPT.note), [`${JSON.stringify(scope)}\n`, list.bytes], { mode: 0o600 });
 }
 
 /** Null if the entry has no valid note. */
-export async function readNote(place: string, size: number): Promise<Listed | null> {
+export async function readNote(entryFolder: string, size: number): Promise<Listed | null> {
   try {
-    const bytes = await readFile(path.join(place, KEPT.note));
+    const bytes = await readFile(path.join(entryFolder, KEPT.note));
     const end = bytes.indexOf('\n');
     return { scope: String(JSON.parse(bytes.toString('utf8', 0, end))), list: new ChunkList(bytes.subarray(end + 1), size) };
   } catch {
@@ -43,15 +43,15 @@ export async function readNote(place: string, size: number): Promise<Listed | nu
 }
 
 /** Moves a folder whose file `name` is a hard link to the entry's object into the entry, where the file has no other link. Returns its new path. */
-export async function adoptFolder(place: string, folder: string, name: string): Promise<string> {
-  await rename(folder, path.join(place, KEPT.own));
-  await rm(path.join(place, KEPT.object));
-  await symlink(path.join(KEPT.own, name), path.join(place, KEPT.object));
-  return path.join(place, KEPT.own);
+export async function adoptFolder(entryFolder: string, folder: string, name: string): Promise<string> {
+  await rename(folder, path.join(entryFolder, KEPT.own));
+  await rm(path.join(entryFolder, KEPT.object));
+  await symlink(path.join(KEPT.own, name), path.join(entryFolder, KEPT.object));
+  return path.join(entryFolder, KEPT.own);
 }
 
-async function openKept(place: string, size: number): Promise<ByteFile> {
-  const at = (...names: string[]): string => path.join(place, ...names);
+async function openKept(entryFolder: string, size: number): Promise<ByteFile> {
+  const at = (...names: string[]): string => path.join(entryFolder, ...names);
   const listingIn = (name: string) => readFileSet(createReadStream(at(name)), ({ entries }) => entries);
   const isTree = await access(at(KEPT.files)).then(
     () => true,
@@ -64,20 +64,20 @@ async function openKept(place: string, size: number): Promise<ByteFile> {
 }
 
 /** The entry's files are opened at the first read. */
-export function keptFile(place: string, size: number): ByteFile {
+export function keptFile(entryFolder: string, size: number): ByteFile {
   let opened: Promise<ByteFile> | undefined;
   return {
     size,
     async *read(start, end) {
-      yield* (await (opened ??= openKept(place, size))).read(start, end);
+      yield* (await (opened ??= openKept(entryFolder, size))).read(start, end);
     },
   };
 }
 
-const SAMPLES = 32;
+const SAMPLED_CHUNKS = 32;
 
 /** How many of some evenly spread chunks of `wanted` the other object has. */
 export function overlapOf(wanted: ChunkList, other: ChunkList): number {
-  const samples = Array.from({ length: SAMPLES }, (_, n) => wanted.at(Math.floor((n * wanted.length) / SAMPLES)));
+  const samples = Array.from({ length: SAMPLED_CHUNKS }, (_, n) => wanted.at(Math.floor((n * wanted.length) / SAMPLED_CHUNKS)));
   return samples.filter((chunk) => chunk !== undefined && other.offsetOf(chunk) !== null).length;
 }

@@ -22,7 +22,7 @@ export interface ObjectCache {
 
 const MAX_BYTES = 1024 ** 3;
 
-/** By path. */
+/** The snapshots of the verified files in the cache, by their paths. */
 export const objectIndex = new CacheIndex<FileSnapshot>((snapshot) => snapshot.isIntact());
 
 /** A verified copy, which stays in the cache until it is disposed. The least recently used files are evicted. */

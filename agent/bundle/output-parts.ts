@@ -15,7 +15,7 @@ import { diskFile } from '#runtime/files/disk-file.ts';
  * The outputs of agents of version 0.1.0 have no parts.
  */
 
-/** An output that is too small for a chunked upload is therefore always one file. */
+/** The smallest file that becomes a part. An output that is too small for a chunked upload therefore has no parts. */
 export const MIN_PART_BYTES = OUTPUTS_CHUNKED_ABOVE_BYTES;
 
 export const partPath = (file: string, offset: number): string => `${file}+${offset}`;

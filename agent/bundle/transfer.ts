@@ -44,7 +44,7 @@ export class ExpiredCredentialsError extends AddressError {}
 const STALL_MS = 10_000;
 /** The consecutive failures without progress that end a transfer: enough for a coordinator to restart. */
 const TRIES = 8;
-/** A limited download asks for ranges that are too short to take a turn at the coordinator, where it would delay faster machines. */
+/** The size of a range under a bandwidth limit. A longer one would occupy a download slot of the coordinator, and delay faster machines. */
 const LIMITED_RANGE_BYTES = 8 * 1024 ** 2;
 const BACKOFF = { minMs: 200, maxMs: 5_000, jitter: 0.5 };
 

@@ -21,11 +21,11 @@ import { AddressError, expectOk, OutageError, retryPolicy, type Transfer } from 
  * The timeout for the response to an upload. A store writes the object to disk first, which takes long for gigabytes and looks like a dead
  * connection, so the timeout grows with the size.
  */
-const ANSWER_MS = { least: 10_000, most: 120_000 };
+const RESPONSE_TIMEOUT_MS = { least: 10_000, most: 120_000 };
 const SLOW_DISK_BYTES_PER_MS = 10_000;
-/** Little enough that a slow link sends it before the upload counts as stalled. */
+/** The size of each piece of a request's body. A slow link must be able to send one before the upload counts as stalled. */
 const SEND_BYTES = 64 * 1024;
-const MAX_LISTS = 16;
+const MAX_CACHED_CHUNK_LISTS = 16;
 
 /** The chunk lists of the outputs that wait for their upload, by hash. A missing one is made again. */
 const lists = new Map<string, ChunkList>();
@@ -41,7 +41,7 @@ export async function describeUpload(file: string, paced?: Paced): Promise<Objec
   const { size } = await stat(file);
   if (size <= OUTPUTS_CHUNKED_ABOVE_BYTES) return { sha256: await hashFile(file, paced), size };
   const { ref, list } = await cutFile(file, paced);
-  evictOldest(lists.set(ref.sha256, list), MAX_LISTS);
+  evictOldest(lists.set(ref.sha256, list), MAX_CACHED_CHUNK_LISTS);
   return ref;
 }
 
@@ -107,7 +107,7 @@ async function upload(file: string, put: SignedRequest, transfer: Transfer): Pro
 }
 
 async function* piecesOf({ size, bytes }: NonNullable<UploadRequest['body']>, one: Try, pace: Paced['pace']): AsyncGenerator<Uint8Array> {
-  // The wait for the rate is no stall.
+  // Waiting for the bandwidth limit must not count as a stall.
   one.suspend();
   for await (const chunk of limited({ pace, signal: one.signal }, 'upload', bytes)) {
     for (let at = 0; at < chunk.length; at += SEND_BYTES) {
@@ -116,5 +116,5 @@ async function* piecesOf({ size, bytes }: NonNullable<UploadRequest['body']>, on
     }
     one.suspend();
   }
-  one.progressed(Math.min(ANSWER_MS.most, ANSWER_MS.least + size / SLOW_DISK_BYTES_PER_MS));
+  one.progressed(Math.min(RESPONSE_TIMEOUT_MS.most, RESPONSE_TIMEOUT_MS.least + size / SLOW_DISK_BYTES_PER_MS));
 }

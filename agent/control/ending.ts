@@ -1,6 +1,6 @@
 import type { Clock } from '#runtime/actor/host.ts';
 
-/** An agent that ends by itself. */
+/** The conditions under which an agent exits by itself. */
 export interface EndConditions {
   /** The agent ends after this long without work. */
   readonly idleMs?: number | undefined;
@@ -12,7 +12,7 @@ export interface EndConditions {
 /** The time for checkpoints and uploads at the end of a lifetime. */
 const MARGIN = { share: 0.1, maxMs: 60_000 };
 
-/** When an agent that has this long must stop its work. */
+/** When an agent with this lifetime must stop its work. */
 export function stopTime(startedAt: number, lifetimeMs: number): number {
   return Math.round(startedAt + lifetimeMs - Math.min(MARGIN.maxMs, MARGIN.share * lifetimeMs));
 }

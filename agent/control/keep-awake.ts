@@ -17,7 +17,7 @@ export interface KeepAwakeOptions {
   readonly log: Pick<Log, 'warn'>;
 }
 
-/** Holds the system's inhibitors on mains power, while the machine works or has to stay awake. Outside its hours it is paused. */
+/** Prevents sleep while the machine works or its limits say `stayAwake`, but not on battery, during a pause or outside its hours. */
 export class KeepAwake {
   readonly #options: KeepAwakeOptions;
   readonly #releases = new Map<string, () => void>();
@@ -43,7 +43,7 @@ export class KeepAwake {
     if (power !== 'mains' || paused !== undefined || now - this.#workedAt >= LINGER_MS) return this.stop();
     if (this.#chosen?.owner === owner && now < this.#chosen.until) return;
     const chosen = (this.#chosen = { until: now + (owner === 'present' ? CHOOSE_WHILE_PRESENT_MS : CHOOSE_MS), owner });
-    // No lock is safe while the sessions are unknown.
+    // If the login sessions cannot be read, no inhibitor is held, because a wrong one could keep the screen from locking.
     const wanted = await inhibitors(clock.wall()).catch(({ message }: Error) => this.#lose('all', message));
     if (chosen === this.#chosen) this.#hold(wanted ?? {});
   }

@@ -37,7 +37,7 @@ export class LimitsWatch {
     return limitedBy(pausedBy(this.#sensed, this.#own === null ? { until: null } : null), this.sets, this.#now());
   }
 
-  /** The hours are checked with each reading of `source`. */
+  /** Wraps a source of vitals, so that each reading has the limits and is checked against the allowed hours. */
   watch(source: Watch): Watch {
     return (receive) => {
       this.#receive = receive;

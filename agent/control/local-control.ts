@@ -29,7 +29,7 @@ import { type EndConditions, watchEnding } from './ending.ts';
 const POLL_MS = 500;
 const SHRINK_MS = 2_000;
 /** The time between two measurements of running shards' files, as a multiple of the last one's duration. */
-const WALK_REST = 20;
+const WALK_INTERVAL_FACTOR = 20;
 const SAVE_MS = 60_000;
 /** `clean` waits this long for idle models to unload. */
 const UNLOAD_MS = 15_000;
@@ -160,7 +160,7 @@ export class LocalControl {
         await request.reply(await work.catch((error: Error) => ({ error: error.message })));
       });
     }
-    const activity = await this.#look(session);
+    const activity = await this.#readActivity(session);
     const works = isWorking(activity, this.models.loaded()) || (activity.isConnected && activity.hasVotes);
     void this.#awake.update(works, activity.vitals);
     const { shards, modelRequests } = this.#contribution.total;
@@ -175,7 +175,7 @@ export class LocalControl {
     if (caches.limitBytes === Infinity) caches.workBytes = 0;
     else if (since >= this.#walkAt) {
       caches.workBytes = await this.#workBytes();
-      this.#walkAt = since + (clock.now() - since) * WALK_REST;
+      this.#walkAt = since + (clock.now() - since) * WALK_INTERVAL_FACTOR;
     }
     const fits = await caches.shrink();
     this.#exceededBytes = fits ? null : caches.limitBytes;
@@ -186,7 +186,7 @@ export class LocalControl {
     return folderBytes(path.join(this.#options.folder, 'work'));
   }
 
-  async #look(session: SessionRef): Promise<SessionActivity> {
+  async #readActivity(session: SessionRef): Promise<SessionActivity> {
     const activity = await session.activity(undefined, ASK);
     this.#isBusy = activity.shards.length > 0;
     return activity;
@@ -208,7 +208,7 @@ export class LocalControl {
   async #status(session: SessionRef, limits: LimitsWatch): Promise<AgentStatus> {
     const caches = await this.caches.usage();
     const workBytes = await this.#workBytes();
-    const activity = await this.#look(session);
+    const activity = await this.#readActivity(session);
     const models = this.models.loaded();
     const { limitBytes } = this.caches;
     return {

@@ -64,7 +64,7 @@ export async function askAgent(state: string, verb: Verb): Promise<unknown> {
     await writeFile(at(verb), '', { flag: 'wx' });
     for (;;) {
       await sleep(POLL_MS);
-      // In the order of the states, so that none is missed.
+      // The files are read in the order of the states, so that a concurrent rename cannot hide the request.
       const waiting = await read(verb);
       const taken = await read('taken');
       const reply = await read('reply');

@@ -44,7 +44,7 @@ export interface EnvironmentCacheOptions {
   /** Wall clock, ms. */
   readonly now: () => number;
   readonly admit?: Admit;
-  /** For the grade `own`: each tree is changed to work through a link in a `StandIn`, instead of at ENVIRONMENT_PATH. */
+  /** Set if the sandbox has no mounts: each tree is rewritten to work through a link in a temporary folder (`StandIn`). */
   readonly relocates?: boolean;
 }
 
@@ -99,7 +99,7 @@ interface Tree {
   /** The disk space that the tree takes besides its files. */
   ownBytes: number;
   standIn?: StandIn;
-  /** Set if its attempt was stopped. Copies may overtake each attempt of a slow machine in less time than it takes to link a new tree. */
+  /** Set if the installing attempt was stopped, so that the next one continues. A slow machine might otherwise never finish a tree. */
   progress?: TreeProgress | null;
   usedAt: number;
   readonly watch: FolderWatch;

@@ -9,7 +9,7 @@ import { type Transfer, TransferError } from '#agent/bundle/transfer.ts';
 import type { Body } from '#contract/primitives.ts';
 import { type ArchiveHead, type ArchiveSource, openPack, PACK_BYTES } from '#runtime/environments/archive.ts';
 
-/** Packs that may wait for the disk while the download goes on. */
+/** How many packs (compressed blocks of an environment's archive) may wait for the disk while the download goes on. */
 const MAX_QUEUED_PACKS = 4;
 
 /** An object of the grid's store as an archive. A machine that serves peers first downloads all of it into `cache`, and reads it there. */

@@ -11,7 +11,7 @@ import { renameSync } from '#runtime/programs/rename-sync.js';
 
 /**
  * Creates the tree of one environment. It runs in a worker thread, where synchronous calls are the fastest way to create many small files.
- * The methods are called in the order in which they stand.
+ * The methods are called in the order of their definitions. The files' contents arrive in packs, the blocks of the environment's archive.
  *
  * Every file of the tree is a hard link to `STORE/SHA256`, or `STORE/SHA256.x` if it is executable. A stored file without another link is
  * unused.
@@ -164,7 +164,7 @@ export class TreeBuilder {
     return missingBytes;
   }
 
-  /** In place of `linkStored`, for a tree that another builder has left at this progress. */
+  /** In place of `linkStored`, for a tree that another `TreeBuilder` has left at this progress. */
   resume(place: TreePlace, { missing, missingBytes }: TreeProgress): number {
     this.#place = place;
     this.#verified = this.#contents.length;

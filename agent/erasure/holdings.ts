@@ -11,7 +11,7 @@ import { oneAtATime } from '#runtime/one-at-a-time.ts';
 
 export const UNKNOWN_TERMS: DataTerms = { scope: UNKNOWN_SCOPE, cacheSeconds: DEFAULT_CACHE_SECONDS };
 
-/** The start of an environment's entry. */
+/** The prefix of the entries that name environments. */
 export const ENVIRONMENT = 'environments/';
 
 const entryOf = ({ sha256, size }: ObjectRef): string => `bundles/${sha256}-${size}`;

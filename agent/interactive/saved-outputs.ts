@@ -9,7 +9,7 @@ import { walkFolder } from '#agent/drivers/process/walk-folder.ts';
 import type { TreeFiles } from '#agent/sandbox/process-tree.ts';
 import { readFileSet } from '#runtime/files/file-set.ts';
 
-/** The checkpoints of a session, in `folder`. Each is the file set of its outputs, as its result would be. */
+/** The checkpoints of an interactive session, in `folder`. Each is the file set of its outputs, as its result would be. */
 export function savedOutputs(session: PreparedSession, files: TreeFiles, folder: string, note: (text: string) => void): CheckpointStore {
   const noted = new Set<string>();
   let step = 0;

@@ -2,7 +2,7 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 
 const REQUEST_LINE = /^([A-Z]+ [^ ?]{1,500})\S* HTTP\/1\.[01]\r\n/;
 const MAX_HEAD_BYTES = 16_384;
-const MAX_REMEMBERED = 4_096;
+const MAX_REMEMBERED_REQUESTS = 4_096;
 /** The first bytes of a WebSocket's close, ping and pong. */
 const CONTROL_FRAMES: ReadonlySet<number | undefined> = new Set([0x88, 0x89, 0x8a]);
 
@@ -32,7 +32,7 @@ export class UserInput {
     // The query is left out, because polls put the time there.
     const request = JSON.stringify([target, /^content-length: *(\d{1,20})/im.exec(head)?.[1]]);
     const isNew = !this.#requests.delete(request);
-    evictOldest(this.#requests.add(request), MAX_REMEMBERED);
+    evictOldest(this.#requests.add(request), MAX_REMEMBERED_REQUESTS);
     return isNew;
   }
 }

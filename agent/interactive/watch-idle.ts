@@ -3,14 +3,14 @@ import { repeat, type Repeating } from '#agent/drivers/process/repeat.ts';
 import { roughDuration } from '#contract/api/interruptions.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
-/** Decision 0105 has the use of an idle JupyterLab. */
+/** An interactive session that uses this many cores counts as computing. An idle JupyterLab uses less (decision 0105). */
 const BUSY_CORES = 0.05;
 const CHECK_SECONDS = 20;
 const WARNING_SECONDS = 600;
 
 export interface WatchedSession extends Pick<PreparedSession, 'idleSeconds' | 'inputs' | 'isConnected'> {
   readonly timeoutSeconds: number;
-  /** Without the time in which it was suspended, or its machine slept. */
+  /** How long the session has run, without the time in which it was suspended or its machine slept. */
   readonly ranSeconds: () => number;
   readonly cpuSeconds: () => Promise<number>;
   readonly isGpuBusy: (() => Promise<boolean>) | undefined;

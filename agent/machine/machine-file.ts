@@ -9,7 +9,7 @@ import { PublicKey } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /**
- * The folder that the join line installs:
+ * The folder that a join line (the agent's one-line installer) creates:
  *
  *   machine.json      the settings, and which release runs. Replacing this file is what switches releases
  *   start.mjs         runs the CLI of that release

@@ -196,7 +196,7 @@ function targetOf(authority: string): string | null {
   return /^[^*]+:\d+$/.test(authority) ? canonicalPattern(authority) : null;
 }
 
-/** The code alone where there is one: a message would show the job addresses of the machine's network. */
+/** Prefers the error's code, because its message would reveal addresses of the machine's network to the job. */
 function causeOf(error: unknown): string {
   const { code, message } = error as NodeJS.ErrnoException;
   return code ?? message;

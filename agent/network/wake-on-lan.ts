@@ -15,7 +15,7 @@ import { readKernelFile } from '#runtime/os/processes.ts';
 const DISCARD_PORT = 9;
 const NO_MAC = '00:00:00:00:00:00';
 
-type Link = Readonly<Record<'address' | 'netmask' | 'mac' | 'subnet', string>>;
+type LanInterface = Readonly<Record<'address' | 'netmask' | 'mac' | 'subnet', string>>;
 
 /** The address with all bits outside the mask cleared, or set. */
 function masked(address: string, netmask: string, fill: 0 | 255): string {
@@ -27,7 +27,7 @@ function masked(address: string, netmask: string, fill: 0 | 255): string {
 }
 
 /** The IPv4 interfaces that have a broadcast address. @param root a test's fake tree, which hides the interfaces that it lacks */
-export function ownLinks(root = '/', all = networkInterfaces()): Link[] {
+export function ownLinks(root = '/', all = networkInterfaces()): LanInterface[] {
   return Object.entries(all).flatMap(([name, addresses = []]) =>
     addresses.flatMap(({ family, internal, address, netmask, mac, cidr }) => {
       const bits = Number(cidr?.split('/')[1]);
@@ -74,7 +74,7 @@ export async function readWakeInfo(
   return WakeInfo.safeParse({ lans: lans.slice(0, MAX_LANS), timeZone: Intl.DateTimeFormat().resolvedOptions().timeZone ?? '' }).data;
 }
 
-/** A server sends packets for its neighbours unless that is forbidden. A desktop reports its networks only if someone has asked for it. */
+/** Adds the machine's networks to its vitals, for Wake-on-LAN: on a server unless `wake` is off, and on a desktop only if it is on. */
 export function wakeReporter(
   clock: Clock,
   root?: string,

@@ -11,7 +11,7 @@ import { type ObjectOfWork, SharedObject } from './shared-object.ts';
 
 /** How often a download reports its position. Each reply names its peer, with a new ticket. */
 const REPORT_MS = 2_000;
-/** A request ends this early, so that the next one starts before its ticket expires. */
+/** A request to a peer is replaced after this time, before its ticket (the coordinator's permission to read) expires. */
 const REQUEST_MS = 45_000;
 
 /** Yields a range of an object from a peer. Throws if the range is incomplete. */
@@ -61,7 +61,7 @@ export class PeerDownloads {
     this.#options = options;
   }
 
-  /** Reports all objects, and from now on their changes. Null while the grid has no peers for this machine. */
+  /** Reports all objects, and from now on their changes. `send` is null while the grid has no peers for this machine. */
   connect(send: ((report: Holding) => void) | null): void {
     this.#send = send;
     for (const entry of this.#entries.values()) this.#report(entry);

@@ -20,7 +20,7 @@ import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { PeerDownloads } from './peer-downloads.ts';
 import { mayDial, type PeerServer, readPeer, startPeerServer } from './peer-wire.ts';
 
-/** A new session confirms within this time that the machine may go on serving. */
+/** After the link starts a new session, the machine stops serving unless the coordinator allows it again within this time. */
 const CONFIRM_MS = 5_000;
 const LISTEN_AGAIN_MS = 60_000;
 
@@ -98,7 +98,7 @@ export class PeerService {
     void this.#allow(command.serve);
   }
 
-  /** An unknown presence counts as present. */
+  /** Starts or stops serving as the machine's state requires. A user whose presence is unknown counts as present. */
   review(vitals: Vitals, isDraining: boolean): void {
     this.#isIdle = !isWantedBack(vitals) && !isMeteredOut(vitals) && vitals.owner !== 'unknown' && !isDraining;
     void this.#apply();
@@ -194,7 +194,7 @@ export class PeerService {
       this.#seeds.delete(order);
       endUse?.(() => Promise.resolve());
     }
-    // The machine may have had the object for other work. Otherwise the tracker must learn that it will not come.
+    // The machine may have had the object for other work. Otherwise the coordinator must learn that it will not come.
     if (this.downloads.has(sha256)) this.downloads.offer({ sha256, size, use }, true);
     else this.#send?.({ type: 'holding', object: sha256, use, state: 'dropped', position: 0, forwards: false });
   }

@@ -25,7 +25,7 @@ import type { PeerDownloads } from './peer-downloads.ts';
  */
 
 const CONNECT_MS = 3_000;
-/** A site's cache keeps one for each machine that waits to read. */
+/** A machine that serves a whole site has one connection for each machine that waits to read. */
 const MAX_CONNECTIONS = 4_096;
 /** No authority has signed the certificates, so each side compares the other's key itself. */
 const TLS = { minVersion: 'TLSv1.3', requestCert: true, rejectUnauthorized: false } as const;

@@ -17,9 +17,9 @@ export interface ObjectOfWork {
   readonly file?: LocalFile | undefined;
 }
 
-/** More than the writer of a download has yet to write: two batches, each with a chunk of up to 8 MiB. */
+/** The newest bytes of a download that stay in memory. They cover all that may be unwritten: two batches, each with a chunk of 8 MiB. */
 const RECENT_BYTES = 20 * 1024 ** 2;
-/** Further readers wait, which bounds the memory of a site's cache. */
+/** Further readers wait, which bounds the memory of a machine that serves a whole site. */
 const MAX_READERS = 16;
 
 /** An object that this machine has or is downloading. Others can read it up to the last byte that has arrived. */

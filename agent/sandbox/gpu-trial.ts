@@ -20,16 +20,16 @@ const NEEDED = {
   wsl: ['/dev/dxg'],
   other: ['/dev/dri/renderDN'],
 };
-const SUPPLY = {
+const MISSING_DEVICE_FIX = {
   nvidia: 'run `sudo nvidia-modprobe -u -c=0`, or start the container with `--gpus all`, and restart the agent',
   other: 'load the GPU’s driver, or start the container with `--device /dev/dri`, and restart the agent',
 };
-const PERMIT = 'let a group such as render read and write the file, add the agent’s user to it, and restart the agent';
+const PERMISSION_FIX = 'let a group such as render read and write the file, add the agent’s user to it, and restart the agent';
 
 /**
  * Returns the trial of the GPU with an index in `gpus`, which resolves to null if jobs can use it.
  *
- * @param root CORPGRID_SYSTEM_ROOT, below which a listed NVIDIA GPU counts as open
+ * @param root CORPGRID_SYSTEM_ROOT, a fake system tree in tests. Its NVIDIA GPUs pass without a trial
  */
 export function deviceTrial(gpus: readonly FoundGpu[], sandbox: Sandbox, root = '/'): (at: number) => Promise<DeviceProblem | null> {
   const { each = [] } = process.platform === 'linux' && gpus.length > 0 ? gpuAccess(process.env, gpus, root) : {};
@@ -40,13 +40,13 @@ export function deviceTrial(gpus: readonly FoundGpu[], sandbox: Sandbox, root = 
     const fileOf = (name: string): string | undefined => gpu.devices.find((file) => file.replace(/\d+$/, 'N').endsWith(name));
     const needed = NEEDED.wsl.every(fileOf) ? NEEDED.wsl : NEEDED[vendor];
     const missing = needed.find((name) => fileOf(name) === undefined);
-    if (missing !== undefined) return { reason: `the agent finds no device file ${missing} for it`, fix: SUPPLY[vendor] };
+    if (missing !== undefined) return { reason: `the agent finds no device file ${missing} for it`, fix: MISSING_DEVICE_FIX[vendor] };
     // The grade `own` lets CUDA write to /proc, where root could change the kernel's settings.
     if (sandbox.own !== undefined && needed !== NEEDED.other && (await canSetKernel()))
       return { reason: 'in the grade "own", its jobs could change the kernel’s settings', fix: 'run the agent as an ordinary user' };
     const files = needed.flatMap((name) => fileOf(name) ?? []);
     const failure = await (sandbox.takesPrograms ? testDevices(sandbox, files) : openAsAgent(files)).catch(messageOf);
-    return failure === null ? null : { reason: `a job cannot open its device: ${failure}`, fix: PERMIT };
+    return failure === null ? null : { reason: `a job cannot open its device: ${failure}`, fix: PERMISSION_FIX };
   };
 }
 
@@ -57,7 +57,7 @@ function canSetKernel(): Promise<boolean> {
   );
 }
 
-/** Where no commands run, only kernels use a GPU, and they run as the agent's user. */
+/** Where no commands run, only GPU kernels use a GPU, and they run as the agent's user. */
 async function openAsAgent(files: readonly string[]): Promise<null> {
   for (const file of files) await (await open(file, 'r+')).close();
   return null;

@@ -126,7 +126,7 @@ export interface TreeOptions {
   readonly overlay?: readonly string[] | undefined;
   /** With `Sandbox.overlays`, their layers must be prepared like those of `overlay`. */
   readonly outer?: readonly OuterTree[] | undefined;
-  /** Only on Linux. */
+  /** An executable that the sandbox provides at `PROGRAM_PATH`. Only on Linux. */
   readonly program?: string | undefined;
   /** Further files of the machine that commands may read, at their own paths. Not under bubblewrap. */
   readonly reads?: readonly string[] | undefined;
@@ -296,10 +296,11 @@ export interface ProcessTree {
   /** The files of the running or the last command. */
   files(): TreeFiles;
   /**
-   * Starts a command beside the running one, with the same folder, variables and confinement, and ends the reuse. Only under bubblewrap.
+   * Starts a command beside the running one, with the same folder, variables and confinement, and prevents the sandbox's reuse. Only under
+   * bubblewrap.
    */
   enter?(command: ExecCommand): ExecChannel;
-  /** Null if no command runs. Like `enter`, it ends the reuse. */
+  /** Connects to the sandbox's loopback; null if no command runs. Like `enter`, it prevents the sandbox's reuse. */
   loopback?(): SandboxLoopback | null;
   /** Whether this port of the loopback is forwarded to the job's proxy. */
   isProxyPort?(port: number): boolean;

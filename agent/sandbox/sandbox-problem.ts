@@ -23,7 +23,7 @@ export interface SelfTest {
   /** The name of the sandbox. */
   readonly name: string;
   readonly subject: 'process' | 'command';
-  /** For a probe that does not run. */
+  /** The advice to give if the self-test's program fails to run. */
   readonly fix?: string;
 }
 

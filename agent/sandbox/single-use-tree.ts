@@ -65,7 +65,7 @@ export interface TreeSystem {
   start(folders: TreeFolders, command: TreeCommand, grants: Grants): Promise<RunningCommand>;
 }
 
-/** What the sandboxes keep in `root`. No outer input may have one of these names. */
+/** What the sandboxes keep in `root`. No input above the working directory (`OuterTree`) may have one of these names. */
 const OWN_NAMES = ['work', 'tmp', 'in', 'bin', 'start.sh', 'unreadable', 'package.json', 'node_modules'];
 
 const CLOSED: CommandEnd = { kind: 'lost', reason: 'it was closed', exceeded: null };

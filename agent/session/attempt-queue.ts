@@ -5,7 +5,7 @@ const PREPARED_PER_SLOT = 2;
 
 interface Queued {
   readonly command: Pick<AttemptSpec, 'job' | 'fence' | 'slots'>;
-  /** Set while the attempt has given up its slot. */
+  /** Set while the attempt is displaced, and so does not occupy its slot. */
   readonly displacement?: string | undefined;
 }
 

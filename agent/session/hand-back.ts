@@ -23,7 +23,7 @@ export async function handBack(session: SessionRef, host: Host, mayDeliver = tru
   }
 }
 
-/** The session's side. It reports a pause, because coordinators of every version excuse the releases of a paused machine. */
+/** The session actor's part of `handBack`. It reports a pause, because no coordinator counts a paused machine's releases against it. */
 export function handBackStep(
   { attempts, heartbeat, uplink, results }: SessionParts,
   { log, isLastRun = false }: SessionArgs,

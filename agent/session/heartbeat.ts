@@ -18,9 +18,9 @@ export interface CurrentWork {
   running(): number;
   /** All attempts, and the votes that are not settled. */
   unfinished(): number;
-  /** Leaves out the memory of idle workers, which the grid may use. */
+  /** Counts the memory of idle workers as free, because the grid may use it. */
   available(readings: Readings): Readings;
-  /** See `suspended` and `displaced` in the vitals. */
+  /** The sequence numbers of the fences of the suspended attempts, and of the displaced ones. */
   suspended(): number[];
   displaced(): number[];
   /** Called at each heartbeat with its interval. A machine that sleeps has no heartbeats. */
@@ -75,12 +75,12 @@ export class Heartbeat {
       now.metered === before.metered &&
       now.outsideHours === before.outsideHours &&
       isDeepStrictEqual([now.limits, now.wake], [before.limits, before.wake]);
-    const decides =
+    const affectsPlacement =
       !isSame || now.isDone !== before.isDone || !hasSameLimits || (this.isTooHot && !wasTooHot) || isDiskFull(now) !== isDiskFull(before);
-    if (decides && this.#uplink.isConnected) this.#send();
+    if (affectsPlacement && this.#uplink.isConnected) this.#send();
   }
 
-  /** The vitals with the work that waits. */
+  /** The vitals as they are reported: with the suspended and displaced attempts, and whether an update's download waits. */
   get stated(): Vitals {
     const suspended = this.#work.suspended();
     const displaced = this.#work.displaced();

@@ -17,7 +17,7 @@ import type { Log } from '#runtime/observe/log.ts';
  */
 export type AwaitHostSignal = (maxMs?: number) => Promise<boolean>;
 
-/** Only for signals that no SIGCONT announces: those of PBS, LSF and `scancel --full --signal`. */
+/** How long to wait for a signal that no SIGCONT announces, as with PBS, LSF and `scancel --full --signal`. */
 const UNANNOUNCED_MS = 250;
 const SCHEDULERS = ['SLURM_JOB_ID', 'PBS_JOBID', 'LSB_JOBID'];
 

@@ -37,7 +37,10 @@ export interface Journal {
   settle(fence: Fence): Promise<void>;
   /** Makes an acknowledged vote pending again; nothing happens when there is none of this fence. */
   recall(fence: Fence): Promise<void>;
-  /** Removes the votes that are too old. Never rejects. @param awaited the votes whose day starts again, by `fenceText` */
+  /**
+   * Removes the votes that are too old. Never rejects. @param awaited the votes that still wait for their upload and must not expire, by
+   * `fenceText`
+   */
   tidy(awaited?: readonly string[]): Promise<void>;
   /** Removes a vote that was never sent and is no longer needed. */
   discard(fence: Fence): Promise<void>;

@@ -4,7 +4,10 @@ import { MIB } from '#contract/primitives.ts';
 
 /** The user needs memory when less than this share is available. The bounds suit very small and very large machines. */
 const RESERVE = { share: 0.1, minBytes: 256 * MIB, maxBytes: 4096 * MIB };
-/** GPU memory is not paged, so a user's program fails to start rather than fill it. A user who stays therefore gets half of it. */
+/**
+ * The used share of a GPU's memory at which its suspended attempts are released: at once, and after `graceMs`. The second is low because
+ * GPU memory is not paged, so a user's program fails to start rather than fill it.
+ */
 const GPU = { atOnce: 0.9, afterGrace: 0.5, graceMs: 120_000 };
 
 export interface KeptAttempt {
@@ -21,7 +24,7 @@ interface KeepingMachine extends Pick<Capabilities, 'memoryBytes' | 'gpus'> {
   readonly vitals: Vitals;
   /** Null if it is unknown. */
   readonly freeBytes: number | null;
-  /** The reading before. If memory is being allocated quickly, the next review would be too late. */
+  /** The previous reading of `freeBytes`. If memory is being allocated quickly, the next check would be too late. */
   readonly earlierFreeBytes?: number | null;
 }
 

@@ -15,7 +15,7 @@ export interface MeasuredAttempt {
   readonly command: AttemptSpec;
   /** Undefined until the attempt starts, and if the coordinator does not accept released attempts. */
   preemption?: Preemption;
-  /** The attempt's process has ended. Packing and hashing its result can take minutes beside a user, and a pause must not discard it. */
+  /** The attempt's process has ended. Packing and hashing its result can take minutes, and a pause must not discard that result. */
   isFinishing?: true;
   process?: RunningProcess;
   /** The paging during the attempt's last suspension. */
@@ -32,7 +32,7 @@ interface Attempts {
 
 /** Pages out or releases the attempts whose memory the machine cannot spare. */
 export function createMemoryReview({ capabilities, readLoad }: SessionArgs, heartbeat: Heartbeat, attempts: Attempts) {
-  /** At the last review of suspended attempts. */
+  /** The machine's free memory at the last call of `reviewSuspended`. */
   let earlierFreeBytes: number | null = null;
 
   /** Releases the suspended attempts whose memory may not be kept. Memory that the user needs does not wait for a checkpoint. */
@@ -59,7 +59,7 @@ export function createMemoryReview({ capabilities, readLoad }: SessionArgs, hear
     }
   }
 
-  /** An attempt that is still ending is chosen again, so that no other is released for the same memory. */
+  /** Records an attempt's memory. If the machine is short of memory, it releases attempts that use more than they have reserved. */
   function measured(held: MeasuredAttempt, bytes: number): void {
     // Paging does not make a suspended attempt smaller.
     held.memoryBytes = Math.max(bytes, held.preemption?.isSuspended === true ? (held.memoryBytes ?? 0) : 0);

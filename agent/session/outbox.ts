@@ -69,7 +69,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
   /** Outputs that the grid has. */
   const stored = new Set<string>();
   /** Outputs whose last upload URL was refused. */
-  const unaddressed = new Set<string>();
+  const withRefusedUrl = new Set<string>();
   /** How many votes of each incomplete batch are in the journal, by signature. */
   const arrived = new Map<string, number>();
   let batches = false;
@@ -99,7 +99,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
     }
   }
 
-  function hasIt(key: string): void {
+  function markStored(key: string): void {
     stored.add(key);
     sent.delete(key);
     if (isConnected()) sendDue();
@@ -131,7 +131,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       const key = fenceText(fence);
       const file = journal.outputOf(fence);
       if (file === null || uploads.has(key) || stored.has(key)) return;
-      if (put === null) return hasIt(key);
+      if (put === null) return markStored(key);
       const vote = journal.pending().find((one) => fenceText(one.fence) === key);
       if (vote === undefined) return;
       const since = now();
@@ -140,14 +140,14 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       pipe(upload(file, put, abort.signal, vote), (result) => {
         if (abort.signal.aborted) return;
         uploads.delete(key);
-        if (result.ok) return hasIt(key);
+        if (result.ok) return markStored(key);
         const { error } = result;
         // The URL may have expired during a sleep, a pause or a slow upload. If a new one is refused at once, the refusal is final.
-        const wasNew = unaddressed.has(key) && now() - since < RESEND_MS;
+        const wasNew = withRefusedUrl.has(key) && now() - since < RESEND_MS;
         const mayHaveExpired = error instanceof ExpiredCredentialsError || (error instanceof AddressError && !wasNew);
         if (error instanceof DamagedFileError || (error instanceof TransferError && !mayHaveExpired)) return refused(vote, error);
-        if (mayHaveExpired) unaddressed.add(key);
-        else unaddressed.delete(key);
+        if (mayHaveExpired) withRefusedUrl.add(key);
+        else withRefusedUrl.delete(key);
         // The output is offered again a minute after the last offer.
         log.warn({ fence: key, error }, 'an output is not stored yet');
       });
@@ -169,7 +169,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       const key = fenceText(fence);
       sent.delete(key);
       stored.delete(key);
-      unaddressed.delete(key);
+      withRefusedUrl.delete(key);
       uploads.get(key)?.abort();
       uploads.delete(key);
     },

@@ -6,7 +6,7 @@ import type { ProcessTree } from '../sandbox/process-tree.ts';
 /** Paging takes time, so it begins when less than this share of the memory is available. */
 const PAGE_BELOW = 0.5;
 
-/** Swap may keep data after its job was erased. */
+/** An attempt with secrets is never paged out, because swap may keep data after its job was erased. The limits may forbid it too. */
 export function mayPageOut({ process }: Pick<AttemptSpec, 'process'>, { limits = [] }: Pick<Vitals, 'limits'>): boolean {
   return process?.access?.credentials === undefined && limits.every(({ paging }) => paging !== 'forbid');
 }

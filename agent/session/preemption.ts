@@ -38,7 +38,7 @@ export interface PreemptionOptions {
  * Suspends, resumes and releases one attempt, because the machine's user or other work has priority.
  *
  *   running ──the user returns──▶ suspended ──the user leaves──▶ running
- *   running ──the grid displaces it──▶ suspended ──an order omits it──▶ running
+ *   running ──the grid displaces it──▶ suspended ──the grid ends the displacement──▶ running
  *   running, suspended ──a pause, or its memory is needed──▶ leaving ──a last checkpoint has reached the grid──▶ released
  *   suspended ──its time is used up──▶ released
  *
@@ -49,7 +49,7 @@ export interface PreemptionOptions {
 export class Preemption {
   readonly #options: PreemptionOptions;
   readonly #ending: Timer | null;
-  #left = SHORT_SUSPENSION_MS;
+  #suspensionLeftMs = SHORT_SUSPENSION_MS;
   #ranMs = 0;
   /** Set once the checkpoint of this suspension needs no more time. */
   #saved: { readonly problem: string | undefined } | undefined;
@@ -82,7 +82,7 @@ export class Preemption {
     return this.#suspension?.cause === 'wanted' ? { ranMs: this.#ranMs, suspendedMs: this.#options.now() - this.#since } : null;
   }
 
-  /** See `onSaved` of the attempt. */
+  /** Call it when the grid has every checkpoint that the suspended attempt could make. A leaving attempt is then released. */
   saved(problem?: string): void {
     this.#saved = { problem };
     const reason = this.#suspension?.leavingFor;
@@ -97,9 +97,9 @@ export class Preemption {
     before?.timer?.cancel();
     if (before === null) this.#saved = undefined;
     if (before === null) this.#ranMs += now() - this.#since;
-    if (before?.cause === 'wanted') this.#left = Math.max(0, this.#left - (now() - this.#since));
+    if (before?.cause === 'wanted') this.#suspensionLeftMs = Math.max(0, this.#suspensionLeftMs - (now() - this.#since));
     this.#since = now();
-    const timeoutMs = resultTimeoutMs === undefined ? MAX_SUSPENSION_MS : cause === 'hot' ? SHORT_SUSPENSION_MS : this.#left;
+    const timeoutMs = resultTimeoutMs === undefined ? MAX_SUSPENSION_MS : cause === 'hot' ? SHORT_SUSPENSION_MS : this.#suspensionLeftMs;
     const wasUnhurried = this.isUnhurried;
     // A job may be paused for any time.
     this.#suspension = cause && { cause, timer: cause === 'displaced' ? null : after(timeoutMs, () => release(RELEASED_FOR[cause])) };

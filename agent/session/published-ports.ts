@@ -3,7 +3,7 @@ import type { ExecChannel } from '#contract/exec/exec.ts';
 import { TunnelEnd, type TunnelOptions } from '#runtime/tunnel/tunnel-end.ts';
 
 export interface PublishedPorts {
-  /** The steps `keep` and `close`. */
+  /** Answers the client's keep-alive and close requests. */
   readonly channel: ExecChannel;
   readonly tunnel: TunnelEnd;
 }

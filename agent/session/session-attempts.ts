@@ -47,7 +47,7 @@ interface SessionAttempt extends MeasuredAttempt {
   displacement?: keyof DisplaceOrder | undefined;
   /**
    * No vote, failure or checkpoint of the attempt may reach the grid: someone used `corpgrid exec` in it and its job verifies results, or
-   * the host may have ended it.
+   * a batch scheduler's signal may have ended it.
    */
   runsAgain?: boolean;
 }
@@ -344,7 +344,7 @@ export class SessionAttempts {
     );
   }
 
-  /** Whether the agent outlives what has just ended (host-signal.ts). */
+  /** False if the agent is being stopped, in which case the same signal may have ended a program early (host-signal.ts). */
   async #outlives(maxMs?: number): Promise<boolean> {
     return (await this.#args.awaitHostSignal?.(maxMs)) === true && !this.isStopping;
   }

@@ -128,7 +128,7 @@ export class SessionCommands {
     }
   }
 
-  /** The coordinator of a later session has not asked, and may be too old to understand the reply. */
+  /** Replies only in the same session of the link: a later coordinator has not asked, and may be too old to understand the reply. */
   async #exec({ request, order }: Extract<ToAgent, { type: 'exec' }>): Promise<void> {
     const { uplink, execs } = this.#parts;
     const session = uplink.sessions;

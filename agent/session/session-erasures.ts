@@ -15,7 +15,7 @@ import { workerOwnerOf } from './worker-seats.ts';
 /** The interval for removing job data whose cache time is over. */
 const EXPIRE_MS = 20_000;
 const UNLOAD = { timeoutMs: 120_000 };
-/** Usually the grid has taken the work back before, and ignores this. */
+/** The failure that is reported for erased work. The grid has usually taken that work back already, and then ignores it. */
 const ERASED = { reason: 'its machine was ordered to erase the data of the job', fault: 'machine' } as const;
 
 interface Parts {

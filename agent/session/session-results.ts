@@ -28,7 +28,7 @@ export class SessionResults {
   readonly #uplink: Uplink;
   readonly #onEnd: () => void;
   readonly #unwritten = new Map<string, Fence>();
-  /** A result from an earlier run of the agent has none, and yields to the user. */
+  /** The upload speed of each result. One from an earlier run of the agent has no entry, and yields to the machine's user. */
   readonly #rules = new WeakMap<VoteMessage, SpeedRule>();
   readonly #writes = new Set<Promise<unknown>>();
   /** The reports that travel with their votes. Each is sent alone if its vote does not reach the grid in this session, or is refused. */
@@ -181,7 +181,9 @@ export class SessionResults {
   }
 }
 
-/** The vote for the journal. It lacks the record, because version 0.2.0 must be able to read the journal after a rollback. */
+/**
+ * The vote for the journal. Its report lacks the field `record`, because version 0.2.0 must be able to read the journal after a rollback.
+ */
 function withReport(vote: VoteMessage, { message, stdoutIsOutput }: OnlyReport): VoteMessage {
   const { type: _type, fence: _fence, record: _record, ...whole } = message;
   const logs = whole.logs.filter(({ stream }) => stream !== 'stdout' || !stdoutIsOutput);

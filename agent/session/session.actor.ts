@@ -102,7 +102,7 @@ export const sessionActor = defineActor({
           uplink.restart();
           parts.execs.closeTunnels();
           logs.detach();
-          // No pool would adopt the idle models.
+          // While the machine may not serve models, the coordinator would not take over its idle ones.
           if (modelBarOf(heartbeat.vitals) !== undefined) models.unloadIdle();
           models.abandon();
           results.restart();

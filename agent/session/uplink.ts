@@ -16,7 +16,7 @@ export type AttemptName = Pick<AttemptSpec, 'fence' | 'job' | 'shard'>;
 export class Uplink {
   isConnected = false;
   sessions = 0;
-  /** From the last command. */
+  /** The optional fields that the coordinator accepts, according to its last `run` command. */
   accepts: Pick<AttemptSpec, 'reports' | 'codes' | 'voteReports'> = {};
   readonly link: LinkClient<FromAgent>;
   readonly #backlog = new Backlog<FromAgent>({ send: (message) => this.link.send(message), lane: laneOfReport, maxMessages: MAX_WAITING });
@@ -42,7 +42,7 @@ export class Uplink {
   /** Returns false if the link accepts nothing now. */
   readonly send = (message: FromAgent): boolean => this.#backlog.send(message) === 'accepted';
 
-  /** Nothing repeats a lost part of a completion or of an attempt's log. Their senders bound these reports. */
+  /** Sends without the limit of `MAX_WAITING`, because nobody repeats a lost part of a completion or log. Callers limit their own rate. */
   readonly report = (message: FromAgent, taken?: () => void): void => this.#backlog.sendUnbounded(message, taken);
 
   failed({ fence, job, shard }: AttemptName, { reason, fault, facts, cause: given = { code: 'other' } }: AttemptFailure): void {

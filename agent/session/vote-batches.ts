@@ -8,19 +8,21 @@ export interface OutgoingVotes {
   readonly fences: readonly Fence[];
 }
 
-/** The most bytes of outputs and records in one message. */
-const OUTPUT_BYTES = 1_048_576;
+/** The most bytes of outputs, and of the records of what programs did, in one message. */
+const MAX_BATCH_BYTES = 1_048_576;
 
 /** Packs votes into messages. A complete batch for one job with small outputs becomes one message; other votes are sent singly. */
 export function inBatches(votes: readonly VoteMessage[]): OutgoingVotes[] {
   const bySignature = Map.groupBy(votes, ({ signature }) => signature);
-  return [...bySignature.values()].flatMap((batch) => whole(batch) ?? batch.map((vote) => ({ message: vote, fences: [vote.fence] })));
+  return [...bySignature.values()].flatMap(
+    (batch) => asOneMessage(batch) ?? batch.map((vote) => ({ message: vote, fences: [vote.fence] })),
+  );
 }
 
-function whole(batch: readonly VoteMessage[]): OutgoingVotes[] | null {
+function asOneMessage(batch: readonly VoteMessage[]): OutgoingVotes[] | null {
   const [first] = batch;
   if (first?.batch === undefined || first.batch.size !== batch.length || batch.some(({ job }) => job !== first.job)) return null;
-  if (batch.reduce((sum, { bytes, report }) => sum + (bytes?.length ?? 0) + recordBytes(report?.record), 0) > OUTPUT_BYTES) return null;
+  if (batch.reduce((sum, { bytes, report }) => sum + (bytes?.length ?? 0) + recordBytes(report?.record), 0) > MAX_BATCH_BYTES) return null;
   const { job, signature } = first;
   const ordered = batch.toSorted((a, b) => (a.batch?.index ?? 0) - (b.batch?.index ?? 0));
   const votes = ordered.map(({ fence, shard, output, bytes, seconds, report }) => {

@@ -21,7 +21,7 @@ export interface Readings {
   readonly gpuUsedBytes: (number | null)[];
 }
 
-/** The place of one running attempt. */
+/** One running attempt's share of the machine, with the worker process that it reuses, if any. */
 export interface Seat extends WorkerSeat {
   /** Resolves when the workers that gave way to the attempt have ended. Undefined if there are none. */
   readonly vacated: Promise<unknown> | undefined;

@@ -132,7 +132,7 @@ export function readCapabilities(options: {
   const cores = allocatedCores();
   const slots = options.slots ?? cores;
   const ownSandbox = options.kinds.includes('process') ? options.ownSandbox : undefined;
-  // Only a coordinator that knows the rules of `ownSandbox` adds the kind again.
+  // With the weaker sandbox `own`, `process` is not listed. Only a coordinator that knows who may use that sandbox adds it again.
   const kinds = options.kinds.filter((kind) => kind !== 'process' || ownSandbox === undefined);
   const parsed = Capabilities.safeParse({
     agentVersion: options.version,

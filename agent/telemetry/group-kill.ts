@@ -13,7 +13,7 @@ import { memoryBytes, readFreeMemory } from './memory.ts';
 
 /** About as fast as one core can fill new memory. */
 export const GROWTH_BYTES_PER_MS = 4 * MIB;
-/** From a shard exceeding its limit to its end, at the shortest interval between samples. */
+/** The time from a shard exceeding its limit to its end, at the shortest interval between samples. */
 const REACTION_MS = 32;
 const AGENT_BYTES = 256 * MIB;
 const MAX_MARGIN_SHARE = 0.25;

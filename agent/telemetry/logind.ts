@@ -47,7 +47,7 @@ export const isGraphical = ({ Type = '' }: LoginSession): boolean => ['x11', 'wa
 export const isUnlockedUser = ({ Class, LockedHint }: LoginSession): boolean =>
   (Class === 'user' || Class === 'user-early') && LockedHint !== 'yes';
 
-/** A desktop reports its own idleness, which calls and presentations inhibit. A terminal is judged by its last input. */
+/** A desktop reports its own idleness, which video calls and presentations inhibit. A terminal is judged by its last input. */
 export function isInUse(session: LoginSession, root: string, wall: number): boolean {
   if (!isUnlockedUser(session) || session.Active !== 'yes' || session.IdleHint !== 'no') return false;
   if (isGraphical(session)) return true;

@@ -8,7 +8,7 @@ import { run } from './run.ts';
 
 const NETWORK_MANAGER = ['org.freedesktop.NetworkManager', '/org/freedesktop/NetworkManager', 'org.freedesktop.NetworkManager'];
 
-/** Whether the system marks its main link as metered. A system that cannot be asked does not. */
+/** Whether the system marks its main link as metered. False if the system cannot be asked. */
 export async function isMetered(platform: NodeJS.Platform, root = '/', ask = run, load = loadWin32): Promise<boolean> {
   try {
     if (platform === 'linux') {

@@ -33,8 +33,8 @@ export interface OwnerOptions {
   readonly wsl?: WindowsHost | undefined;
 }
 
-/** While a user is present, the sessions are read only this often, and half as often in a long visit. */
-const PRESENT_HOLDS_MS = 5_000;
+/** While a user is present, the sessions are read only this often, and half as often once the user has stayed for `LONG_VISIT_MS`. */
+const PRESENT_CACHE_MS = 5_000;
 const LONG_VISIT_MS = 30_000;
 /** A machine has slept if two readings are this far apart. */
 const SLEPT_MS = 30_000;
@@ -48,7 +48,7 @@ export function watchOwner(options: OwnerOptions): OwnerWatch {
   const poll = sessionReader(options, (ms) => (ms >= 0 && clock.now() - ms <= resumedAt + RESUME_MS ? AWAY_AFTER_MS : ms));
   let session: Owner = 'unknown';
   let awayAt = clock.now();
-  const holdsMs = (): number => PRESENT_HOLDS_MS * (clock.now() - awayAt < LONG_VISIT_MS ? 1 : 2);
+  const holdsMs = (): number => PRESENT_CACHE_MS * (clock.now() - awayAt < LONG_VISIT_MS ? 1 : 2);
   const hostCores = (): number => wsl?.read()?.cores ?? 0;
   const isBusy = inBackground(watchLoad(clock, tableOf(options), () => session !== 'away', hostCores));
   async function read(): Promise<Owner> {
@@ -58,7 +58,7 @@ export function watchOwner(options: OwnerOptions): OwnerWatch {
     if (session === 'away') awayAt = clock.now();
     return session !== 'unwatched' && (await isBusy()) ? 'present' : session;
   }
-  // The MSI's service must empty its pipe at each reading.
+  // Nothing is cached on Windows, where the agent's service must empty the pipe of the sessions' reports at each reading.
   const held = cacheReading(clock, read, (owner) => (owner === 'away' || windows || wsl ? 0 : holdsMs()));
   return { read: held, isUnattended: () => session === 'away' };
 }

@@ -24,7 +24,7 @@ export type ProcessTable = (elapsedMs: number) => Promise<ReadonlyMap<number, Pr
 const CORPGRID = /(?:^|[/\0])(?:corpgrid(?:\.[jt]s)?|machine\.[jt]s|start\.mjs)\0(?:agent|up)(?:\0|$)/;
 /** The servers of upstream models compute for an agent without being its children. */
 export const MODEL_SERVER = /^(?:ollama|llama-server|vllm)/i;
-/** With a process id: the mutex that marks an agent on Windows, whose list of processes has no arguments. */
+/** Followed by a process id, this names the mutex that marks an agent on Windows, whose list of processes has no arguments. */
 export const AGENT_MUTEX = String.raw`Local\corpgrid-agent-`;
 const LOW_NICE = 10;
 const TICK_MS = 10;

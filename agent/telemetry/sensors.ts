@@ -19,8 +19,8 @@ import { openWindowsSensors } from './windows.ts';
 import { writeProbe } from './write-probe.ts';
 import { watchWindowsHost } from './wsl.ts';
 
-const METERED_HOLDS_MS = 20_000;
-const PRESENT_HOLDS_MS = 3_000;
+const METERED_CACHE_MS = 20_000;
+const USER_PRESENT_CACHE_MS = 3_000;
 
 interface SensorOptions {
   readonly clock: Clock;
@@ -39,7 +39,7 @@ export interface Sensors {
   read(environments: { vitals(): Pick<Vitals, 'environments'> }): Promise<Vitals>;
   /** The free memory is that of the last reading. */
   readonly readLoad: () => { readonly load: number; readonly memoryFreeBytes: number };
-  /** See `OwnerWatch`. */
+  /** Whether the last reading found no active login session. */
   isUnattended(): boolean;
   stop(): void;
 }
@@ -67,7 +67,7 @@ export function openSensors({ clock, folder, root, gpus, whileInUse, isLocal, lo
   const user = whileInUse ? undefined : watchOwner({ clock, platform, root, windows, wsl });
   const busyCores = platform === 'win32' ? busyCoresMeter() : undefined;
   const readMetered = async (): Promise<boolean> => wsl?.read()?.isMetered ?? isMetered(platform, root);
-  const metered = inBackground(cacheReading(clock, readMetered, () => METERED_HOLDS_MS));
+  const metered = inBackground(cacheReading(clock, readMetered, () => METERED_CACHE_MS));
   const judgeHeat = heatJudge(clock);
   const probeWriting = writeProbe(clock, folder);
   let memoryFreeBytes = 0;
@@ -83,11 +83,11 @@ export function openSensors({ clock, folder, root, gpus, whileInUse, isLocal, lo
   };
   // On a Mac these readings start two programs, so they are also cached while it runs on battery.
   const held = cacheReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
-  const whilePresent = cacheReading(clock, held, () => PRESENT_HOLDS_MS);
+  const whilePresent = cacheReading(clock, held, () => USER_PRESENT_CACHE_MS);
   const logged = logFullDisk(folder.root, log);
   return {
     async read(environments) {
-      // The counters are the real machine's under any root, so its cgroup must be too.
+      // `root` is not passed: the memory counters always come from the real machine, so the cgroup's files must too.
       if (platform !== 'darwin') memoryFreeBytes = await readFreeMemory({ platform });
       const owner = (await user?.read()) ?? 'unwatched';
       return logged({ ...(await (owner === 'present' ? whilePresent() : held())), ...environments.vitals(), owner });

@@ -8,8 +8,8 @@ import { SESSIONS_PIPE } from './sessions.ts';
 import { sessionIdleMs } from './windows.ts';
 
 /**
- * Tells the MSI's service how long this session has had no input, and nothing else. It ends with the agent, so that an upgrade finds no file
- * in use, and deploy/windows/session-task.xml starts it again.
+ * Tells the agent's Windows service how long this login session has had no input, and nothing else. It ends with the agent, so that an
+ * upgrade finds no file in use, and deploy/windows/session-task.xml starts it again.
  */
 
 const EVERY_MS = 250;

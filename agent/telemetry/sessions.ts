@@ -5,12 +5,12 @@ import { userSessions } from '#runtime/os/windows/user-sessions.ts';
 import type { WindowsSensors } from './windows.ts';
 
 /**
- * The input of the machine's users, as the MSI's service sees it. A service cannot read input, so session-program.main.ts runs in each
- * session and sends its idle milliseconds. A report counts only for its caller's session. Any other message asks for the reading.
+ * The input of the machine's users, as the agent's Windows service sees it. A service cannot read input, so session-program.main.ts runs in
+ * each session and sends its idle milliseconds. A report counts only for its caller's session. Any other message asks for the reading.
  */
 
 export const SESSIONS_PIPE = String.raw`\\.\pipe\corpgrid-agent-sessions`;
-/** A program that has been silent for this long is missing. */
+/** A session's program counts as missing once it has sent no report for this long. */
 const SILENT_MS = 5_000;
 /** Listing the sessions reads all processes, so a new one is noticed only after this time. */
 const LIST_MS = 3_000;

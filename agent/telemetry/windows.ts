@@ -23,7 +23,7 @@ function isLocked(win32: Win32): boolean {
   return flags === 0;
 }
 
-/** The idle milliseconds of this process's session; null if unknown. A call keeps the display on, which counts as input. */
+/** The idle milliseconds of this process's session; null if unknown. A video call keeps the display on, which counts as input. */
 export function sessionIdleMs(win32: Win32): number | null {
   if (isLocked(win32)) return AWAY_AFTER_MS;
   const state = Buffer.alloc(4);

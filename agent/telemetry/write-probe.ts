@@ -16,13 +16,13 @@ export function writeProbe(
 ): () => Promise<Partial<Pick<Vitals, 'cannotWrite' | 'diskFreeBytes'>>> {
   const probe = path.join(root, 'write-probe');
   let dueAt = -Infinity;
-  let isJustMissed = false;
+  let isNewlyMissing = false;
   return async () => {
     try {
       accessSync(root, constants.W_OK);
       // Someone may be removing the whole state folder, and would fail on a new entry. So this waits for the next reading.
-      isJustMissed = !isJustMissed && !existsSync(work);
-      if (isJustMissed) return {};
+      isNewlyMissing = !isNewlyMissing && !existsSync(work);
+      if (isNewlyMissing) return {};
       mkdirSync(work, { recursive: true, mode: 0o700 });
       accessSync(work, constants.W_OK);
       if (clock.now() < dueAt) return {};

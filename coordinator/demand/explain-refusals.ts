@@ -14,7 +14,7 @@ type Generate = GatewayArgs['generate'];
 /** Equal requests share an explanation for this long, and none waits longer for it. */
 const SHARED_MS = 1_000;
 
-/** Adds to the error of a model request that lacks a machine what the waker and the autoscalers are doing about that. */
+/** Adds to the error of a model request that lacks a machine whether sleeping machines are being woken, or new ones started. */
 export function explainingRefusals(generate: Generate, demand: PoolDemand, store: Store, host: Host): Generate {
   const texts = new Map<string, Promise<string | undefined>>();
 

@@ -17,8 +17,8 @@ const SILENT_MS = 60_000;
 const sumOf = (work: readonly WaitingItem[]): number => work.reduce((sum, { count }) => sum + count, 0);
 
 /**
- * The demand of each pool, and the grid's side of its autoscaler. A machine counts against the bound from the creation of its token, so the
- * autoscaler itself needs no state.
+ * The demand of each pool, and the grid's side of its autoscaler. A machine counts against the pool's maximum from the creation of its
+ * enrolment token, so the autoscaler itself needs no state.
  */
 export class PoolDemand implements DemandService {
   readonly waiting: () => Promise<readonly WaitingItem[]>;
@@ -48,7 +48,7 @@ export class PoolDemand implements DemandService {
 
   async scale(name: string, report: AutoscalerReport): Promise<PoolScale> {
     const { store, clock } = this.#sources;
-    // The work is read last, so that a machine has not taken any of it if it was seen working.
+    // The waiting work is read after the machines, so that it cannot include what a machine that was seen working has taken.
     const { requested, devices } = await this.machinesOf(name);
     const connected = await Promise.all(devices.flatMap(({ id, state }) => (state === 'present' ? this.#devices.find(id) : [])));
     const [rules, stored, all] = await Promise.all([store.poolRules(), store.autoscalers(), this.waiting()]);
@@ -85,7 +85,7 @@ export class PoolDemand implements DemandService {
     return { requested: tokens.length + rows.length - devices.length, devices };
   }
 
-  /** Adds to the reason of work that lacks a machine what the waker and the autoscalers of its pools are doing about that. */
+  /** Adds to the reason of work that lacks a machine whether sleeping machines are being woken, or new ones started in its pools. */
   readonly explain = async (plain: JobWait, work: WaitingItem, rules: PoolRules, devices: readonly DeviceRow[] = []): Promise<JobWait> => {
     const { job } = work;
     const now = this.#sources.clock.wall();

@@ -5,23 +5,23 @@ import type { WaitingItem } from './waiting-work.ts';
 
 /** How many machines an autoscaler should request, as pure functions. Times are in ms. */
 
-/** A new machine has declined a job if it stays idle beside it for this long, or for the shorter time and then ends. */
+/** A job counts as declined if a new machine stays idle while it waits: for `connected` ms, or for `ended` ms before it disconnects. */
 const IDLE_MS = { connected: 20_000, ended: 2_000 };
-/** Afterwards the job gets machines again, one at a time, because the cause may have been that one machine's. */
+/** How long a declined job gets no new machines. It then gets one at a time, because the cause may have been that one machine's. */
 const DECLINED_MS = 3_600_000;
 /** The most machines that are requested before the first one has shown their size. */
-const MAX_UNSEEN = 8;
+const MAX_MACHINES_OF_UNKNOWN_SIZE = 8;
 const MAX_WATCHED_JOBS = 100;
 
 export interface ScaledPool {
   readonly name: string;
   readonly autoscaler: Autoscaler;
-  /** What its next machine is expected to be like. */
+  /** What the pool's next machine is expected to be like. */
   readonly sample: FleetNode | undefined;
   readonly builds: boolean;
 }
 
-/** Why the pool's machines do not help this work; null if they may. The text continues "its machines". */
+/** Why the pool's machines do not help this work; null if they may. The text completes "because its machines …". */
 export function whyUnserved({ name, autoscaler, sample, builds }: ScaledPool, work: WaitingItem, now: number): string | null {
   if (work.needsTrust) return 'are not trusted';
   if (work.isBuild && !builds) return `may not build environments (corpgrid pools set ${name} --temporary-builders on)`;
@@ -30,7 +30,10 @@ export function whyUnserved({ name, autoscaler, sample, builds }: ScaledPool, wo
   return hasDeclined ? 'took none of it, as happens if their lifetime is too short, or a quorum needs another source' : null;
 }
 
-/** @param isWorking by connected device */
+/**
+ * Updates `declined` (when each job was declined) and `unused` (for each machine, since when it has been idle and which jobs waited
+ * meanwhile; null once it has worked). `isWorking` has an entry for each connected device.
+ */
 export function observe(
   before: Autoscaler,
   isWorking: ReadonlyMap<string, boolean>,
@@ -64,6 +67,6 @@ export function machinesWanted({ autoscaler, sample }: ScaledPool, work: readonl
   const needs = work.map((one) =>
     Math.min(one.count / (sample ? one.capacityOf(sample) : 1), one.job === undefined || one.job in declined ? 1 : Infinity),
   );
-  const needed = Math.min(Math.ceil(needs.reduce((sum, one) => sum + one, 0) - 1e-9), sample ? Infinity : MAX_UNSEEN);
+  const needed = Math.min(Math.ceil(needs.reduce((sum, one) => sum + one, 0) - 1e-9), sample ? Infinity : MAX_MACHINES_OF_UNKNOWN_SIZE);
   return Math.max(0, Math.min(needed, max - machines) - requested);
 }

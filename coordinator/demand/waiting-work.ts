@@ -23,7 +23,7 @@ export interface WaitingItem {
   readonly needsTrust: boolean;
   readonly isBuild: boolean;
   mayRunIn(membership: Membership): boolean;
-  /** How many of them this idle machine would take at once. */
+  /** How many of these shards or requests this idle machine would take at once. */
   capacityOf(node: FleetNode): number;
 }
 
@@ -37,7 +37,7 @@ export interface WaitingSources {
 const VALID_MS = 500;
 /** Placement checks every device for each kind of job, so more kinds are checked less often. */
 const VALID_MS_PER_CHECK = 25;
-const MAX_LOADS = 500;
+const MAX_JOBS_LOADED_PER_READING = 500;
 
 /** The limits of a device that is not connected: its own, as far as they are stored, and the present ones of its pools. */
 export function limitsOf({ sleep, pools = [] }: DeviceRow, rules: PoolRules): LimitSet[] {
@@ -113,7 +113,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
 
   async function load(running: ReadonlyMap<string, number>): Promise<void> {
     for (const id of jobs.keys()) if (!running.has(id)) jobs.delete(id);
-    for (const id of [...running.keys()].filter((one) => !jobs.has(one)).slice(0, MAX_LOADS)) {
+    for (const id of [...running.keys()].filter((one) => !jobs.has(one)).slice(0, MAX_JOBS_LOADED_PER_READING)) {
       const row = await store.findJob(id);
       if (row?.state !== 'running') continue;
       const demand = demandOf(row.spec, row.tenant);

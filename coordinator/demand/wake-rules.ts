@@ -12,10 +12,10 @@ import { idleNodeOf, limitsOf, type WaitingItem } from './waiting-work.ts';
 export type Sleeper = DeviceRow & { readonly sleep: SleepNote };
 export const isSleeper = (row: DeviceRow): row is Sleeper => sleepOf(row) !== undefined;
 
-/** One sender may be falling asleep itself. */
+/** How many agents send each wake packet. A single one might be falling asleep itself. */
 const SENDERS = 3;
 
-/** Returns a function that chooses the senders for each interface of a machine. Each round of packets gets other senders. */
+/** Returns a function that chooses the senders for each interface of a machine. Each further try gets other senders. */
 export function routesAmong(rows: readonly DeviceRow[]): (sleeper: Sleeper) => { readonly sender: string; readonly lan: Lan }[] {
   const awake = rows.filter(({ state }) => state === 'present' || state === 'draining');
   const links = awake.flatMap(

@@ -12,18 +12,18 @@ import { idleNodeOf, type WaitingItem } from './waiting-work.ts';
 import { barsAt, isSleeper, routesAmong, type Sleeper } from './wake-rules.ts';
 
 /**
- * Wakes sleeping machines for waiting work. These states are in the devices' sleep notes, so another coordinator can continue:
+ * Wakes sleeping machines for waiting work. These states are stored in each device's `sleep` field, so another coordinator can continue:
  *
- *   asleep ──work needs it──▶ waking ──no session after ROUNDS──▶ does not wake (one more round each hour while work needs it)
- *   waking ──a bar──▶ asleep
+ *   asleep ──work needs it──▶ waking ──no session after MAX_TRIES──▶ does not wake (one more try each hour while work needs it)
+ *   waking ──it may no longer be woken──▶ asleep
  */
 
 const POLL_MS = 5_000;
 /** A large fleet is read less often. */
 const POLL_MS_PER_DEVICE = 2;
-const ROUNDS = 3;
+const MAX_TRIES = 3;
 /** The time that a machine gets to resume and connect. */
-const ROUND_MS = 30_000;
+const TRY_MS = 30_000;
 const HOUR_MS = 3_600_000;
 /** A user who has chosen Sleep must not see the machine wake at once. */
 const AFTER_USE_MS = 300_000;
@@ -40,9 +40,9 @@ interface WakerArgs {
 
 interface Need {
   work: WaitingItem;
-  /** What no machine has been found for in this poll. */
+  /** The number of shards or requests for which this poll has found no machine yet. */
   left: number;
-  /** If a woken machine takes none of the work, as when a quorum needs another owner, the next one is woken ever later. */
+  /** If a woken machine takes none of the work, as when a quorum needs another principal, the delay before the next one grows. */
   backoffMs: number;
   notBefore: number;
 }
@@ -73,20 +73,20 @@ class Waker {
     return rows.length;
   }
 
-  /** Work counts from its second poll, and without what the awake machines will start before another has woken. */
+  /** Work needs a machine once two polls have seen it. The part that awake machines will start within `TRY_MS` is subtracted. */
   async #readNeeds(now: number): Promise<void> {
     const needs = (await this.#args.waiting()).map((work, n, all): [string, Need] => {
       const key = work.job ?? `${work.tenant} ${all.length - n}`;
       const known = this.#needs.get(key);
-      if (known === undefined) return [key, { work, left: 0, backoffMs: ROUND_MS, notBefore: 0 }];
-      const soon = (Math.max(0, known.work.count - work.count) * ROUND_MS) / Math.max(POLL_MS, now - this.#polledAt);
+      if (known === undefined) return [key, { work, left: 0, backoffMs: TRY_MS, notBefore: 0 }];
+      const soon = (Math.max(0, known.work.count - work.count) * TRY_MS) / Math.max(POLL_MS, now - this.#polledAt);
       return [key, Object.assign(known, { work, left: now < known.notBefore ? 0 : work.count - soon })];
     });
     this.#needs = new Map(needs);
     this.#polledAt = now;
   }
 
-  /** Returns the needs that the machine would serve. If it can be relied on, they shrink by what it holds. */
+  /** Returns the needs that the machine would serve. Unless it has failed to wake before, they shrink by its capacity. */
   #assign(row: DeviceRow, rules: PoolRules): Need[] {
     const open = [...this.#needs.values()].filter(({ left }) => left > 1e-6);
     const node = open.length > 0 && idleNodeOf(row, rules);
@@ -108,7 +108,7 @@ class Waker {
     const summary = await (await this.#args.devices.find(row.id, ASK))?.summary(undefined, ASK);
     if (!woken || !summary || statusOf(summary) === 'busy') return void this.#woken.delete(row.id);
     this.#assign(row, rules);
-    if (now - woken.at < 2 * ROUND_MS || summary.models.some(({ state }) => state === 'downloading' || state === 'loading')) return;
+    if (now - woken.at < 2 * TRY_MS || summary.models.some(({ state }) => state === 'downloading' || state === 'loading')) return;
     this.#woken.delete(row.id);
     for (const need of woken.needs)
       if (now >= need.notBefore) need.notBefore = now + (need.backoffMs = Math.min(4 * need.backoffMs, 6 * HOUR_MS));
@@ -135,9 +135,9 @@ class Waker {
     const { tries, wasInUse, jobs } = row.sleep;
     if (wasInUse && now - (row.lastSeenAt ?? 0) < AFTER_USE_MS) return tries;
     const needs = this.#assign(row, rules);
-    if (tries && now - tries.at < (tries.hasFailed ? HOUR_MS : ROUND_MS)) return tries;
+    if (tries && now - tries.at < (tries.hasFailed ? HOUR_MS : TRY_MS)) return tries;
     const isWaking = tries?.hasFailed === false;
-    if (isWaking && tries.count >= ROUNDS) return { ...tries, hasFailed: true };
+    if (isWaking && tries.count >= MAX_TRIES) return { ...tries, hasFailed: true };
     const held = await Promise.all(jobs.map((job) => this.#args.store.findJob(job)));
     if (!isWaking && needs.length === 0 && !held.some((job) => job?.state === 'running')) return tries;
     this.#woken.set(row.id, { at: now, needs });

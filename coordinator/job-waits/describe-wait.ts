@@ -14,7 +14,7 @@ import type { DeviceRow } from '#store/rows.ts';
 import { lacksOf, type UnsuitableDevice } from './device-lacks.ts';
 import { idleNodeOf } from '../demand/waiting-work.ts';
 
-/** The monitor passes the same rows for many jobs and polls. */
+/** Caches the results of `idleNodeOf`, because `WaitMonitor` passes the same rows for many jobs and polls. */
 const idleNodes = new WeakMap<DeviceRow, FleetNode>();
 
 function gpuRequirement({ gpus, backend, minDriver, gpuChoice: { searchText, minMemoryMiB, integrated } }: Demand): string {
@@ -27,7 +27,7 @@ function gpuRequirement({ gpus, backend, minDriver, gpuChoice: { searchText, min
   ].join('');
 }
 
-/** Each text continues "no device". The entries are in the order in which placement checks them. */
+/** Each text completes the sentence "no device …". The entries are in the order in which placement checks them. */
 const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => string>>> = {
   kind: ({ kind }) => `can run ${kind === 'process' ? 'commands' : `${kind} jobs`}`,
   builder: () => 'is a builder of environments: an admin adds one with `corpgrid builders add DEVICE`',
@@ -55,13 +55,13 @@ const REQUIREMENTS: Readonly<Partial<Record<DeviceReason, (demand: Demand) => st
   vramTotal: ({ gpus, vramMiB }) => `has ${gpus === 1 ? 'a GPU' : `${gpus} GPUs`} with ${mibWords(vramMiB ?? 0)} of memory`,
 };
 
-const BARS: Readonly<Partial<Record<DeviceReason, string>>> = {
+const VERIFICATION_OBSTACLES: Readonly<Partial<Record<DeviceReason, string>>> = {
   barred: 'the quorum needs a vote from another device, and no other suitable device is enrolled',
   core: 'a trusted device must decide, and no suitable one is enrolled',
   quarantine: 'every suitable device is in quarantine for wrong results',
 };
 
-const FILTER_ORDER = [...Object.keys(REQUIREMENTS), ...Object.keys(BARS)] as DeviceReason[];
+const FILTER_ORDER = [...Object.keys(REQUIREMENTS), ...Object.keys(VERIFICATION_OBSTACLES)] as DeviceReason[];
 
 /**
  * Why no enrolled device can ever take the shard; null if one can. Devices that are not connected count with the capabilities that they last
@@ -93,7 +93,7 @@ function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | n
   const requirement = REQUIREMENTS[reason]?.(demand);
   const where = hasOutsiders ? `${insideText(rules, scope)} ` : '';
   const which = `${where}${reasons.size > 1 ? 'that meets its other requirements ' : ''}`;
-  const bar = hasOutsiders ? `${BARS[reason]} (only devices ${where}count)` : BARS[reason];
+  const bar = hasOutsiders ? `${VERIFICATION_OBSTACLES[reason]} (only devices ${where}count)` : VERIFICATION_OBSTACLES[reason];
   const text = requirement === undefined ? bar : `no device ${which}${requirement}`;
   const lacks = lacksOf(unsuitable, demand.kind);
   return text === undefined ? null : { status: 'unplaceable', reason, text, ...(lacks.length > 0 && { lacks }) };
@@ -113,6 +113,6 @@ export function describeWait(facts: WaitFacts): JobWait {
   if (busy !== undefined) return { status: 'waiting', reason: busy.reason, text: `the suitable devices ${busy.text}${idle}` };
   const never = unplaceable(facts);
   if (never !== null) return { ...never, text: never.text + idle };
-  const passing = why.reasons.find(({ reason }) => reason !== 'revoked' && reason !== 'pool' && !(reason in REQUIREMENTS));
-  return { status: 'waiting', reason: passing?.reason ?? 'none', text: why.text };
+  const temporary = why.reasons.find(({ reason }) => reason !== 'revoked' && reason !== 'pool' && !(reason in REQUIREMENTS));
+  return { status: 'waiting', reason: temporary?.reason ?? 'none', text: why.text };
 }

@@ -7,9 +7,9 @@ import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import { type DeviceLack, type DeviceReason, REASON_TEXT } from '#contract/jobs/why-pending.ts';
 import { FULL_SANDBOX_HINT, OWN_SANDBOX_BARS, type OwnSandboxBar } from '#contract/pools/own-sandbox.ts';
 
-/** Says what each device lacks for a job that none of them can take, and how to supply it. Each text continues "N devices". */
+/** Says what each device lacks for a job that none of them can take, and how to supply it. Each text follows the devices' names. */
 
-const MAX_NAMES = 3;
+const MAX_NAMED_DEVICES = 3;
 const MAX_GPU_MODELS = 8;
 const install = (debian: string, fedora: string): string =>
   `run \`sudo apt-get install ${debian}\` there (Fedora: \`sudo dnf install ${fedora}\`), and restart the agent`;
@@ -23,7 +23,7 @@ const OBSTACLES: Readonly<Record<CommandObstacle, string>> = {
   selfTest: `have a sandbox that fails its self-test: ${ASK_DOCTOR}`,
 };
 
-/** For the reasons whose text has no fix. */
+/** The advice for the reasons whose `REASON_TEXT` includes none. */
 const FIXES: Readonly<Partial<Record<DeviceReason, string>>> = {
   exec: 'a session needs the full Linux sandbox, and `--exec allow` in `corpgrid agent set` and `corpgrid pools set POOL`',
   agentVersion: 'upgrade CorpGrid there, or run a new join line',
@@ -77,7 +77,7 @@ function existingGpus(devices: readonly UnsuitableDevice[], kind: JobKind): stri
   return `. GPUs there: ${listed.join(', ')}${mayAsk ? `; ${INTEGRATED_ON_REQUEST}` : ''}`;
 }
 
-/** One entry for the devices that lack the same; most first. */
+/** Groups the devices by what they lack, the largest group first. */
 export function lacksOf(devices: readonly UnsuitableDevice[], kind: JobKind): DeviceLack[] {
   const groups = Map.groupBy(devices, ({ reason, capabilities, ownBar }) => {
     if (ownBar) return `have sandbox grade "own", which ${OWN_SANDBOX_BARS[ownBar]}: ${OWN_SANDBOX_FIXES[ownBar]}. ${FULL_SANDBOX_HINT}`;
@@ -85,8 +85,10 @@ export function lacksOf(devices: readonly UnsuitableDevice[], kind: JobKind): De
     return FIXES[reason] === undefined ? REASON_TEXT[reason] : `${REASON_TEXT[reason]}: ${FIXES[reason]}`;
   });
   const lacks = [...groups].map(([text, group]): DeviceLack => {
-    const names = group.slice(0, MAX_NAMES).map(({ name }) => plainName(name));
-    const subject = new Intl.ListFormat('en-GB').format(group.length > MAX_NAMES ? [...names, `${group.length - MAX_NAMES} more`] : names);
+    const names = group.slice(0, MAX_NAMED_DEVICES).map(({ name }) => plainName(name));
+    const subject = new Intl.ListFormat('en-GB').format(
+      group.length > MAX_NAMED_DEVICES ? [...names, `${group.length - MAX_NAMED_DEVICES} more`] : names,
+    );
     const count = group.length;
     const reason = group[0]?.reason ?? 'kind';
     const gpus = reason === 'backend' || reason === 'vramTotal' ? existingGpus(group, kind) : '';

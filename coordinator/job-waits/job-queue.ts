@@ -12,11 +12,12 @@ import type { Clock } from '#runtime/actor/host.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-const MAX_NAMED = 3;
+const MAX_NAMED_JOBS = 3;
+/** The most holders that are read. A holder is another job whose shards occupy the devices that suit the waiting job. */
 const MAX_HOLDERS = 20;
 const MAX_PRIORITY = 100;
 const CACHE_MS = 10_000;
-/** A job that still waits after this time is promised no start. */
+/** After a job has waited this long, its description no longer predicts a start. */
 const PROMISED_MS = 60_000;
 
 const OBSTACLES: Readonly<Record<Obstacle, string>> = {
@@ -74,7 +75,7 @@ export class JobQueue {
         : `${titleOf(other)} with ${shardsOf(other.id)} of ${Math.max(other.shards, shardsOf(other.id))} shards running`;
 
     function listOf(jobs: readonly KnownJob[], total: number, textOf = titleOf): string {
-      const named = jobs.filter(isVisible).slice(0, MAX_NAMED).map(textOf);
+      const named = jobs.filter(isVisible).slice(0, MAX_NAMED_JOBS).map(textOf);
       const rest = total - named.length;
       const areForeign = jobs.filter(({ tenant }) => tenant !== job?.tenant).length === rest;
       const others =
@@ -92,7 +93,7 @@ export class JobQueue {
     const isPromised = obstacles?.length === 0 && waitedMs < PROMISED_MS;
     const queue = {
       place: ahead.length + 1,
-      ...(ahead.length > 0 && { ahead: listOf(await this.#read(ahead.slice(0, MAX_NAMED)), ahead.length) }),
+      ...(ahead.length > 0 && { ahead: listOf(await this.#read(ahead.slice(0, MAX_NAMED_JOBS)), ahead.length) }),
       holders: listOf(holders, holding.length, withShards),
       isBehindOwn: sumOf(own) > 0 && (people === 1 || (ownCores >= job.cores && sumOf(own) >= Math.floor(sumOf(holders) / people))),
       start: isPromised ? promisedStart(ahead.length) : unknownStart(visible, visible.length === holding.length),
@@ -127,7 +128,7 @@ export class JobQueue {
   }
 }
 
-/** Clients show text between backticks as a command. */
+/** Replaces backticks in the names, because clients show text between them as a command. */
 function titleOf({ name, submittedBy }: KnownJob): string {
   return `${name} (${submittedBy})`.replaceAll(/[`\p{Cc}]/gu, '\ufffd');
 }

@@ -23,7 +23,7 @@ const POLL_MS = 1_000;
 /** An explanation checks every device. These bound the work of one poll; the other jobs follow in later polls. */
 const MAX_DEVICE_CHECKS = 100_000;
 const MAX_EXPLANATIONS = 20;
-const MAX_LOADS = 200;
+const MAX_JOB_LOADS = 200;
 /** The list of devices is reused for this long per device: 20 s for 10,000. */
 const DEVICES_TTL_MS = 2;
 
@@ -146,7 +146,7 @@ export class WaitMonitor {
     let places = 0;
     for (const [id, job] of due) {
       if (this.#isStopped) return;
-      if (job.loaded === undefined && loads++ < MAX_LOADS) await this.#load(id, job);
+      if (job.loaded === undefined && loads++ < MAX_JOB_LOADS) await this.#load(id, job);
       const { loaded } = job;
       if (loaded === undefined) continue;
       if (!explained.has(loaded.key)) {
@@ -155,7 +155,7 @@ export class WaitMonitor {
       }
       let wait = explained.get(loaded.key);
       if (wait !== undefined && isBusy(wait)) {
-        // Jobs with the same key have different places.
+        // Jobs with the same key have different places in the queue.
         if (places++ >= maxExplanations) {
           this.#update(id, job, job.wait ?? wait);
           continue;

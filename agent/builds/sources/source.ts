@@ -8,9 +8,9 @@ import { type BuilderMachine, SettingsError, words } from './settings.ts';
 export interface PackageSource {
   /** An http, https or file URL without credentials. */
   readonly url: URL;
-  /** The value of the header. */
+  /** The value of the Authorization header. */
   readonly authorization?: string | undefined;
-  /** A conda token, as the `/t/TOKEN` that goes before the path. `tokenAt` characters of the path come before it. */
+  /** A conda token in the form `/t/TOKEN`. Requests insert it into the URL's path at the index `tokenAt`. */
   readonly token?: string | undefined;
   readonly tokenAt?: number | undefined;
 }

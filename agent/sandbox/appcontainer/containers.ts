@@ -98,7 +98,7 @@ export function openContainers(win32: Win32): Containers {
     }
   }
 
-  /** With the ids of the folders, which may be deleted and made again. */
+  /** The folders whose access lists have their capability. Each key includes the inode, because a folder may be deleted and made again. */
   const sharedFolders = new Set<string>();
   async function share(folder: string): Promise<string> {
     const sid = capabilityOf(folder);

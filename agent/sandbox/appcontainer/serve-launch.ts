@@ -10,7 +10,7 @@ import { type Attribute, type JobPlan, type JobReport, runInJob } from './job-pr
  */
 
 export const LINK = 3;
-/** Starts the launcher's own messages on stderr. */
+/** The prefix of the launcher's own messages on stderr. */
 export const REFUSAL = 'appcontainer: ';
 
 export type LaunchOrder =

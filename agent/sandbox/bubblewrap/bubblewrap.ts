@@ -57,12 +57,12 @@ function argumentsOf(
 }
 
 export interface BubblewrapOptions {
-  /** Without it there are no process trees. */
+  /** Runs the supervisor. Without Perl the sandbox runs no commands, only single processes. */
   readonly perl?: Perl | undefined;
-  /** Without it there are no images. */
+  /** The machine's Perl, prepared to start inside a container image. Without it no image can run. */
   readonly hostPerl?: HostPerl | undefined;
   readonly cgroups?: Cgroups | undefined;
-  /** False before version 0.7.0, which added `--size`. */
+  /** Whether bubblewrap can limit the size of a tmpfs. Version 0.7.0 added `--size`. */
   readonly sizesTmpfs?: boolean;
 }
 
@@ -91,7 +91,8 @@ export function createBubblewrap(bubblewrap: string, arch: FilteredArch, given: 
             async problemIn(folder) {
               const test = tested.get(folder) ?? testOverlay(sandbox, perl, folder).catch(messageOf);
               tested.set(folder, test);
-              // The cause may pass, as a full disk does, and a test costs less than the copies.
+              // A failed test is repeated, because its cause may be temporary, and it costs less than copying the inputs without an
+              // overlay.
               if ((await test) !== null) tested.delete(folder);
               return test;
             },

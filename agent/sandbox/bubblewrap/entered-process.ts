@@ -4,13 +4,13 @@ import type { ExecAnswer, ExecChannel, ExecStep } from '#contract/exec/exec.ts';
 
 export interface EnteredProcess {
   readonly channel: ExecChannel;
-  /** A report. `O`, `E`: output. `T`: the input has taken a write. `X`: the end, with the exit code unless the command was cut off. */
+  /** Takes a report of the supervisor. `O`: stdout. `E`: stderr. `T`: stdin has taken a write. `X`: the end, with any exit code. */
   receive(letter: string, bytes?: Buffer): void;
 }
 
 /**
- * A command that the supervisor runs beside its main one. Each direction has one chunk in flight, from the client to the command, so that
- * nothing is buffered and neither a slow reader nor a command that does not read can block the supervisor.
+ * A command of `corpgrid exec`, which the sandbox's supervisor runs beside its main one. Each direction has one chunk in flight, from the
+ * client to the command, so that nothing is buffered and neither a slow reader nor a command that does not read can block the supervisor.
  */
 export function enteredProcess(send: (name: string, ...fields: readonly (string | number)[]) => void): EnteredProcess {
   const outputs = new PassThrough({ objectMode: true });

@@ -7,10 +7,10 @@ import { type EnvironmentTree, LOADER_PRELOAD_FILE, SHARED_FOLDERS_PATH } from '
 
 /** How a sandbox sees an environment, as arguments for bubblewrap. All of it is read-only. */
 
-/** The sandbox has its own, and hides those of an image. */
+/** The sandbox provides these folders itself, and hides those of an image. */
 const OWN_FOLDERS = ['/proc', '/dev', '/sys', '/tmp', '/run', '/work', '/corpgrid'];
 
-/** Brought programs link to the machine's certificate authorities. */
+/** Mounts the machine's certificate authorities in an image, for programs that a job brings along from its submitter's machine. */
 export const IMAGE_AUTHORITIES = ['--ro-bind-try', '/etc/ssl/certs', AUTHORITIES_PATH];
 
 function statsOf(...names: string[]): ReturnType<typeof lstatSync> {

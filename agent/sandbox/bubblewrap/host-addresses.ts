@@ -16,7 +16,7 @@ export class HostAddresses {
   readonly hostsFile: string;
   /** Names below a wildcard are known only when a program asks for them. */
   readonly needsDns: boolean;
-  /** For direct-connections.pl. */
+  /** The routes, loopback ports and DNS server that direct-connections.pl sets up in the sandbox's network namespace. */
   readonly steps: readonly string[];
   readonly #patterns: readonly string[];
   readonly #addresses = new Map<string, string>();

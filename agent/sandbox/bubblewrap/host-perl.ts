@@ -16,7 +16,7 @@ export interface HostPerl {
   /** The program and its first arguments. */
   readonly argv: readonly string[];
   readonly env: Readonly<Record<string, string>>;
-  /** Starts it outside a sandbox. */
+  /** The command that starts this Perl outside a sandbox. */
   readonly outside: readonly string[];
 }
 

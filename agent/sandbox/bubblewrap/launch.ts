@@ -9,13 +9,13 @@ import type { Cgroup } from '../cgroup.ts';
 
 /** The descriptor from which bubblewrap reads the seccomp filter. */
 const FILTER = 3;
-/** Open as long as both the agent and the sandbox live. */
+/** The descriptor of a pipe that stays open as long as both the agent and the sandbox live. */
 const LIFELINE = 4;
 /** The number of the first of `Launch.extraPipes`. */
 export const FIRST_EXTRA_PIPE = 5;
 /** The descriptor of `Launch.hasChannel`. */
 export const CHANNEL = 8;
-/** The descriptors of `Launch.hasWorkerPipes`. The guard can close only single digits, and must not keep the replies from ending. */
+/** The descriptors of `Launch.hasWorkerPipes`. `GUARD` must close `replies`, and a shell can close only descriptors up to 9. */
 export const WORKER_PIPES = { replies: 9, requests: 10 };
 
 /** `--die-with-parent` does not cover bubblewrap's first milliseconds, so a shell in its process group kills the group when the agent ends. */

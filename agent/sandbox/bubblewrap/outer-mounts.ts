@@ -16,8 +16,9 @@ function rootFoldersOf(options: readonly string[]): string[] {
 }
 
 /**
- * Mounts outer inputs in the root of a sandbox. No mount may be inside another, because bubblewrap would follow the job's links there. As
- * in an image, the supervisor then starts with `hostPerl`, which loads nothing from the root.
+ * Mounts outer inputs (those above the working directory, such as `../data`) in the root of a sandbox. No mount may be inside another,
+ * because bubblewrap would follow the job's links there. As in an image, the supervisor then starts with `hostPerl`, which loads nothing
+ * from the root.
  */
 export function withOuterInputs(
   system: View,

@@ -148,7 +148,7 @@ const PROCESSES: Calls = {
   get_mempolicy: [239, 236],
 };
 
-/** They would outlive a command on the folders of a warm sandbox. */
+/** Extended attributes would outlive a command on the folders of a sandbox that is reused. */
 const EXTENDED_ATTRIBUTES: Calls = {
   setxattr: [188, 5],
   lsetxattr: [189, 6],

@@ -40,7 +40,7 @@ export type Report =
   | { readonly type: 'staleFolder' }
   | { readonly type: 'started' }
   | { readonly type: 'drained' }
-  /** A part of the record, before `drained` or `exit`. */
+  /** One thing that the command was seen to do, such as opening a file. These reports come before `drained` or `exit`. */
   | { readonly type: 'observed'; readonly kind: string; readonly subject: string; readonly detail: string }
   | { readonly type: 'systemV'; readonly bytes: number }
   | { readonly type: 'output'; readonly stream: LogStream; readonly bytes: Buffer }

@@ -47,14 +47,14 @@ export class Supervisor {
   readonly #started: StartedSupervisor;
   readonly #scheduler: TreeOptions['scheduler'];
   readonly #judge: Judge;
-  /** Those that have not ended, by their ids. An ended one may have megabytes of output that nobody will read. */
+  /** The running commands of `corpgrid exec`, by id. Ended ones are removed, because they may hold megabytes of unread output. */
   readonly #entered = new Map<number, EnteredProcess>();
   readonly #ready = Promise.withResolvers<void>();
   #enteredSoFar = 0;
   #state: State = 'idle';
   #current: { readonly command: TreeCommand; readonly resolve: (end: CommandEnd) => void } | null = null;
   #drained: (() => void) | undefined;
-  #isHeld = false;
+  #isFrozen = false;
   #killing: Cancellable | undefined;
 
   constructor(started: StartedSupervisor, scheduler: TreeOptions['scheduler'], judge: Judge) {
@@ -103,8 +103,8 @@ export class Supervisor {
 
   hold(isFrozen: boolean): void {
     const { cgroup } = this.#started;
-    if (this.#isHeld === isFrozen) return;
-    this.#isHeld = isFrozen;
+    if (this.#isFrozen === isFrozen) return;
+    this.#isFrozen = isFrozen;
     if (cgroup === undefined) this.send([isFrozen ? 'stop' : 'continue']);
     else if (this.#state !== 'ended') cgroup.setFrozen(isFrozen);
   }

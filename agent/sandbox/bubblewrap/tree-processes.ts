@@ -10,8 +10,8 @@ import type { OpenFile } from '../process-tree.ts';
 
 /** Inspects a sandbox from outside through its own /proc, which lists exactly its processes. `root` is /proc/PID/root of its supervisor. */
 
-/** Reads of /proc are quick and synchronous. The event loop gets a turn after this many. */
-const BATCH = 64;
+/** Reads of /proc are quick and synchronous. Other work of the event loop runs after this many. */
+const READS_PER_YIELD = 64;
 /** The kernel's memory for one file of a tmpfs. */
 const INODE_BYTES = 1024;
 
@@ -49,7 +49,7 @@ export async function listProcesses(root: string): Promise<TreeProcess[]> {
     if (!(pid > 1)) continue;
     const folder = `${root}/proc/${pid}`;
     const status = readKernelFile(`${folder}/status`);
-    if (status !== '' && processes.push({ pid, folder, status }) % BATCH === 0) await yieldToLoop();
+    if (status !== '' && processes.push({ pid, folder, status }) % READS_PER_YIELD === 0) await yieldToLoop();
   }
   return processes;
 }
@@ -64,7 +64,7 @@ export async function listDescendants(supervisor: number): Promise<TreeProcess[]
     if (status !== '' && pid !== supervisor) processes.push({ pid, folder, status });
     for (const thread of namesIn(`${folder}/task`)) {
       for (const child of readKernelFile(`${folder}/task/${thread}/children`).match(/\d+/g) ?? []) pids.add(Number(child));
-      if ((visited += 1) % BATCH === 0) await yieldToLoop();
+      if ((visited += 1) % READS_PER_YIELD === 0) await yieldToLoop();
     }
   }
   return processes;
@@ -166,7 +166,7 @@ async function stoppedState(processes: readonly TreeProcess[]): Promise<string |
       // The state of a stopped process that the supervisor traces is `t`.
       if (!/^[TtZX]?$/.test(state) && !isInVfork) return null;
       const switches = ['voluntary_ctxt_switches', 'nonvoluntary_ctxt_switches'].map((name) => fieldOf(status, name));
-      if (threads.push([thread, ...switches].join(' ')) % BATCH === 0) await yieldToLoop();
+      if (threads.push([thread, ...switches].join(' ')) % READS_PER_YIELD === 0) await yieldToLoop();
     }
   }
   return threads.join();
@@ -185,7 +185,7 @@ export async function listOpenFiles(processes: readonly TreeProcess[], folders: 
   let visited = 0;
   for (const { folder } of processes) {
     for (const descriptor of namesIn(`${folder}/fd`)) {
-      if ((visited += 1) % BATCH === 0) await yieldToLoop();
+      if ((visited += 1) % READS_PER_YIELD === 0) await yieldToLoop();
       const link = `${folder}/fd/${descriptor}`;
       const path = targetOf(link);
       if (!folders.some((each) => path.startsWith(`${each}/`))) continue;

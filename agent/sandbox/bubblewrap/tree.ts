@@ -61,10 +61,10 @@ export interface TreeTools {
   readonly launch: Launcher;
   readonly arch: FilteredArch;
   readonly perl: Perl;
-  /** Without it there are no images. */
+  /** The machine's Perl, prepared to start inside a container image. Without it no image can run. */
   readonly hostPerl: HostPerl | undefined;
   readonly cgroups: Cgroups | undefined;
-  /** Without it /dev/shm has the kernel's default size, and only the memory limit bounds it. */
+  /** Whether bubblewrap can limit a tmpfs. If not, /dev/shm has the kernel's default size, and only the memory limit bounds it. */
   readonly sizesTmpfs: boolean;
 }
 

@@ -9,11 +9,11 @@ const SCRIPT = readFileSync(new URL('work-overlay.pl', import.meta.url), 'utf8')
 /** The overlay on the /work of one sandbox (decision 0089). work-overlay.pl mounts it. */
 export class WorkOverlay {
   readonly #mounter: ChildProcessWithoutNullStreams;
-  /** Resolves to the reason. */
+  /** Resolves when the mounting process has ended, to the reason. */
   readonly #ended: Promise<string>;
   #answer: ((problem: string | null) => void) | undefined;
   #problem: string | undefined;
-  /** It keeps the files readable after the sandbox has ended. */
+  /** An open descriptor of the mounted folder, which keeps its files readable after the sandbox has ended. */
   #descriptor: number | undefined;
 
   /** @param layers the number of folders in the /corpgrid/layers of the process `pid` */
@@ -41,7 +41,9 @@ export class WorkOverlay {
     return `/proc/self/fd/${this.#descriptor}`;
   }
 
-  /** Mounts it without the changes of the last command, of which no process may be left. Resolves to null, or to why that failed. */
+  /**
+   * Mounts the overlay anew, without the last command's changes. That command must have no process left. Resolves to null or the problem.
+   */
   async renew(): Promise<string | null> {
     this.#release();
     this.#mounter.stdin.write('m');
@@ -55,7 +57,7 @@ export class WorkOverlay {
   }
 
   async close(): Promise<void> {
-    // The kernel unmounts it in the process that lets go last, which should not be the agent.
+    // The kernel unmounts the overlay in the last process that closes it, which should not be the agent.
     this.#release();
     this.#mounter.stdin.end();
     await this.#ended;

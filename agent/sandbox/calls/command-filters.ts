@@ -28,7 +28,7 @@ import {
 
 interface Handled {
   readonly rule: Rule;
-  /** A key of `%HANDLERS`. */
+  /** A key of `%HANDLERS` in listener.pl. */
   readonly handler: string;
   /** The handler's second parameter. For a call with a path it is 1 if the descriptor of a folder precedes the path. */
   readonly option?: number;
@@ -38,7 +38,7 @@ const handled = (handler: string, calls: Calls, option = 0): Handled => ({ rule:
 
 const AT_EMPTY_PATH = 0x1000;
 
-/** The C library's `fstat` is such a call, without a path. */
+/** Notifies the supervisor unless argument number `flags` has AT_EMPTY_PATH, as in the C library's `fstat`, which names no path. */
 function lookUpUnlessEmpty(calls: Calls, flags: number): Handled {
   return { rule: [calls, [loadArgument(flags), ...answerIf(OP.anyBit, AT_EMPTY_PATH, ALLOW), answer(NOTIFY)]], handler: 'look', option: 1 };
 }
@@ -149,7 +149,7 @@ function filterOf(arch: FilteredArch, all: readonly Handled[], rules: readonly R
   return assemble(arch, [...all.map(({ rule }) => rule), ...rules]).toString('hex');
 }
 
-/** Under bubblewrap: the filters of the main command and of entered commands, in hexadecimal digits. */
+/** Under bubblewrap: the filters of the main command and of those of `corpgrid exec` (`entered`), in hexadecimal digits. */
 export function treeFilters(
   arch: FilteredArch,
   options: TreeOptions,
@@ -175,7 +175,7 @@ export function treeFilters(
   };
 }
 
-/** In the grade `own`. `view` is null if the supervisor cannot listen. */
+/** The filter for the sandbox grade `own`, which has no namespaces. `view` is null if the supervisor cannot get seccomp notifications. */
 export function ownFilter(
   arch: FilteredArch,
   rules: readonly Rule[],

@@ -16,7 +16,7 @@ export type FilteredArch = 'x64' | 'arm64';
 const ARCHITECTURE: Readonly<Record<FilteredArch, number>> = { x64: 0xc000003e, arm64: 0xc00000b7 };
 
 /** Newer calls return ENOSYS until they have been reviewed. Those of the x32 ABI have higher numbers too. */
-const NEWEST = 462;
+const NEWEST_REVIEWED_SYSCALL = 462;
 
 /** From the kernel's tables: arch/x86/entry/syscalls/syscall_64.tbl and include/uapi/asm-generic/unistd.h. */
 export type Calls = Readonly<Record<string, readonly [x64: number | null, arm64: number | null]>>;
@@ -65,7 +65,7 @@ export function assemble(arch: FilteredArch, rules: readonly Rule[]): Buffer {
     [OP.equal, 1, 0, ARCHITECTURE[arch]],
     answer(KILL),
     load(AT.number),
-    ...answerIf(OP.atLeast, NEWEST + 1, ENOSYS),
+    ...answerIf(OP.atLeast, NEWEST_REVIEWED_SYSCALL + 1, ENOSYS),
     ...rules.flatMap((rule) => instructionsOf(arch, rule)),
     answer(ALLOW),
   ];

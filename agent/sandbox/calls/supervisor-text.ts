@@ -22,8 +22,8 @@ const PROBED = { chdir: [80, 49] } as const;
 const probes = new Map<string, Promise<boolean>>();
 
 /**
- * Whether a supervisor can answer the calls of its command here. An old kernel prevents that, as do a policy against ptrace and a container
- * that has a listener of its own.
+ * Whether a supervisor, the Perl parent of a sandboxed command, can get seccomp notifications here. An old kernel prevents that, as do a
+ * policy against ptrace and a container that has a listener of its own.
  */
 export function canListen([perl = '', ...args]: readonly string[], arch: FilteredArch): Promise<boolean> {
   async function probe(): Promise<boolean> {

@@ -48,13 +48,13 @@ export function tmpOf({ root, tmp }: TreeFolders): string {
   return Buffer.byteLength(tmp) <= MAX_TMP_BYTES ? tmp : `/tmp/corpgrid-${path.basename(root)}`;
 }
 
-const PIDS = 2 ** 22;
+const PID_MAX_LIMIT = 2 ** 22;
 
 /**
  * A command's processes inherit this as their limit of file locks, which Linux does not use. It names their PID namespace and supervisor.
  */
 function markOf(supervisor: number): number {
-  return (2 ** 28 + (statSync('/proc/self/ns/pid').ino % 2 ** 28)) * PIDS + supervisor;
+  return (2 ** 28 + (statSync('/proc/self/ns/pid').ino % 2 ** 28)) * PID_MAX_LIMIT + supervisor;
 }
 
 /** Kills this user's commands whose supervisor was killed, also together with an earlier agent. */
@@ -65,7 +65,10 @@ export function killOrphans(): Promise<void> {
   function isOrphan(pid: number): boolean {
     const supervisor = Number(/^Max file locks +\d+ +(\d+) /m.exec(readKernelFile(`/proc/${pid}/limits`))?.[1]) - first;
     return (
-      supervisor > 0 && supervisor < PIDS && liveStatus(pid).includes(user) && !liveStatus(supervisor).startsWith('Name:\tcorpgrid-superv')
+      supervisor > 0 &&
+      supervisor < PID_MAX_LIMIT &&
+      liveStatus(pid).includes(user) &&
+      !liveStatus(supervisor).startsWith('Name:\tcorpgrid-superv')
     );
   }
   return killAll(() => readdirSync('/proc').map(Number).filter(isOrphan));

@@ -26,7 +26,7 @@ function unsupportedIn({ environment, sharedFolders = [], hasNetwork, binds }: T
 }
 
 /**
- * The client writes the commands of a job's own Python projects for ENVIRONMENT_PATH. Their length and time stay, so they count as
+ * Replaces ENVIRONMENT_PATH with `prefix` in the entry scripts of a job's own Python projects. Their length and time stay, so they count as
  * unchanged.
  */
 async function relocateCommands(work: string, prefix: string, { entries }: TreeOptions): Promise<void> {

@@ -53,7 +53,7 @@ export function parseNvidiaLine(line: string): { readonly gpu: FoundGpu; readonl
       backend: 'cuda',
       ...size,
       integrated: false,
-      driver: words(driver),
+      driver: availableText(driver),
       uuid,
       pci,
       ...(reservedBytes > 0 && { reservedBytes }),
@@ -85,7 +85,7 @@ function figure(text: string): number | null {
   return /^\d+(\.\d+)?$/.test(text) ? Number(text) : null;
 }
 
-function words(text: string): string | null {
+function availableText(text: string): string | null {
   return text === '' || text.startsWith('[') ? null : text;
 }
 
@@ -95,7 +95,7 @@ function times(value: number | null, factor: number): number | null {
 
 /** How often the driver is queried, and how long a reading is valid. */
 const EVERY_SECONDS = 5;
-const HOLDS_MS = 20_000;
+const READING_VALID_MS = 20_000;
 
 /** Readings of all NVIDIA GPUs from one long-running program. */
 export class NvidiaReadings {
@@ -120,7 +120,7 @@ export class NvidiaReadings {
   of(uuid: string): GpuReading {
     this.#program.keepRunning();
     const known = this.#readings.get(uuid);
-    return known !== undefined && this.#clock.now() - known.at <= HOLDS_MS ? known.reading : UNREAD;
+    return known !== undefined && this.#clock.now() - known.at <= READING_VALID_MS ? known.reading : UNREAD;
   }
 
   stop(): void {

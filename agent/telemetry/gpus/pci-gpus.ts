@@ -18,7 +18,7 @@ export interface PciGpus {
 const DEVICES = 'sys/bus/pci/devices';
 const MAKERS: Readonly<Record<string, string>> = { '1002': 'AMD', '8086': 'Intel' };
 const NVIDIA = '10de';
-/** No card has less memory. An APU may reserve more. */
+/** A GPU with less memory than this is integrated. An APU may also reserve more. */
 const INTEGRATED_BYTES = 1024 * MIB;
 /** Intel's integrated GPUs are on the root bus, at 00:02.0, and cards never are. */
 const ROOT_BUS = /^[0-9a-f]+:00:/;
@@ -84,7 +84,7 @@ async function isAccessible(root: string, folder: string): Promise<boolean> {
   );
 }
 
-/** amdgpu and early versions of xe report it in the device's folder, and i915 in the card's. */
+/** amdgpu and early versions of xe report the size of the GPU's memory in the device's folder, and i915 in the card's. */
 async function ownMemory(folder: string): Promise<number> {
   const amd = await numberOf(folder, 'mem_info_vram_total');
   if (amd !== null) return amd;
