@@ -8,7 +8,7 @@ import { refuseUrls } from './terminal/refuse-urls.ts';
 
 /** The top-level commands that one module adds, and the import of the function that adds them. */
 export type CommandModule = readonly [names: string, load: (table: CommandTable) => Promise<(program: Command) => void>];
-/** By their headings in the help. */
+/** The modules of the commands, keyed by their headings in the help. */
 export type CommandTable = Readonly<Record<string, readonly CommandModule[]>>;
 
 /**

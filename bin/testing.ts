@@ -20,10 +20,10 @@ import { memoryGrid } from './testing/memory-grid.ts';
 /** `corpgrid/testing`, whose types and description are in sdk/testing.ts. It joins the real DeploymentActor, workers and client. */
 
 const NAME = { tenant: 'default', name: 'test' };
-const BY = { tenant: NAME.tenant, name: 'test', role: 'submitter' } as const;
+const DEPLOYER = { tenant: NAME.tenant, name: 'test', role: 'submitter' } as const;
 const STEP_MS = 1;
 
-/** What the gateway makes of an error of an actor that has stopped. */
+/** Converts the error of a stopped actor into UNREACHABLE, as a client of a real grid would see it. */
 function asClientError(error: unknown): never {
   throw statusOf(error) === 503 ? new GridError('UNREACHABLE', messageOf(error)) : error;
 }
@@ -67,7 +67,7 @@ export const testDeployment: typeof Declared.testDeployment = async (first, opti
       limits: { timeoutSeconds: DEFAULT_TURN_SECONDS, ...limits },
     };
     const version = NewVersion.parse({ id: randomUUID(), spec: { version: 1, name: NAME.name, ...job }, retryForSeconds, skipTrial });
-    await deployments.deploy(NAME, version, BY);
+    await deployments.deploy(NAME, version, DEPLOYER);
     const stored = () => rows.row.versions?.find((one) => one.id === version.id);
     while (stored()?.state === 'loading') await pause(host, STEP_MS);
     if (stored()?.state === 'failed')
@@ -81,7 +81,7 @@ export const testDeployment: typeof Declared.testDeployment = async (first, opti
 
   const client = entityCalls({
     timers: {
-      // The client has a timer for as long as it waits for a call.
+      // The client has a timer for as long as it waits for a call, so virtual time passes until each timer fires or is cancelled.
       after(ms, due) {
         let end = (): void => {};
         void run(new Promise<void>((resolve) => void (end = resolve)));

@@ -305,7 +305,7 @@ function checkOptions(options: ConnectOptions): ConnectOptions {
   return { url, key, pin, transport };
 }
 
-/** The transport names the CLI's flags, such as `--url`. */
+/** Renames a CLI flag in an error's path, such as `--url`, to the option of `connect`. */
 function namingOption(error: unknown): unknown {
   if (!(error instanceof GridError) || error.path?.startsWith('--') !== true) return error;
   return new GridError(error.code, error.message, {

@@ -23,9 +23,9 @@ export interface Fleet {
     /** Replaces the tenants that the pool admits, or changes the `limits` of its devices; null removes a limit. */
     set(name: string, change: { readonly tenants?: readonly string[] } & Omit<PoolChange, 'tenants'>): Promise<PoolSummary>;
     add(name: string, devices: readonly string[]): Promise<void>;
-    /** A device that is left in no pool gets the work of every tenant that is bound to none. */
+    /** A device that is left in no pool gets the work of every tenant that is not restricted to pools. */
     remove(name: string, devices: readonly string[]): Promise<void>;
-    /** Deletes a pool. Its devices and tenants keep its name, which admits nobody. */
+    /** Deletes a pool. Its devices and tenants stay restricted to it until they are reassigned, and no work runs through it. */
     delete(name: string): Promise<void>;
   };
   readonly devices: {
@@ -38,7 +38,9 @@ export interface Fleet {
   readonly tenants: {
     /** Lists the tenants. Needs an admin key. */
     list(): Promise<TenantSummary[]>;
-    /** Changes what `change` names, and creates the tenant if it does not exist. An empty list of `pools` ends its binding. */
+    /**
+     * Changes what `change` names, and creates the tenant if it does not exist. An empty list of `pools` lifts its restriction to pools.
+     */
     set(name: string, change: PolicyChange): Promise<TenantSummary>;
   };
 }

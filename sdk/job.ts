@@ -94,7 +94,10 @@ export interface Job {
    * @throws GridError CONFLICT after the last one, if a result was replaced after it had been yielded because its device was revoked
    */
   stream(options?: Abortable): AsyncIterable<ShardResult>;
-  /** Waits for the end, and writes the outputs and receipts to a folder as `corpgrid results --partial` does. It counts shards. */
+  /**
+   * Waits for the end, and writes the outputs and receipts to a folder as `corpgrid results --partial` does. `outputs` and `missing` count
+   * shards.
+   */
   download(folder: string, options?: Abortable): Promise<{ readonly folder: string; readonly outputs: number; readonly missing: number }>;
   /**
    * Waits for the end, and has the grid write the accepted results to `s3://BUCKET/PREFIX`. A repeated call writes only what is missing.
@@ -122,7 +125,7 @@ export interface Job {
   exec(options?: ExecRequest): Promise<ExecSession & Omit<ExecStarted, 'session'>>;
   /** Makes ports of a shard available on 127.0.0.1, once it runs. This marks it as entered. @throws GridError CONFLICT; FORBIDDEN */
   publish(ports: readonly PortMapping[], options?: PublishOptions): Promise<PublishedPorts>;
-  /** A session first saves its files, and so ends a little later: use `wait` or `download`. */
+  /** An interactive job (one with `publish`) first saves its files, and so ends a little later: use `wait` or `download`. */
   cancel(): Promise<JobSummary>;
   /** Starts no further shards. With `now` it also suspends the running ones, and `suspension` says how many. */
   pause(options?: { readonly now?: boolean }): Promise<JobSummary & Partial<Pick<SuspendedJob, 'suspension'>>>;

@@ -21,7 +21,7 @@ import type { FinishedShard, NewShard, OpenJob, OpenJobDefinition } from './open
 
 const BUSY_PAUSE_MS = 100;
 
-/** @throws like `packDefinition` */
+/** Packs an open job, which is a job to which the client appends shards while it runs. @throws like `packDefinition` */
 export async function packOpenJob(definition: OpenJobDefinition, cwd: string, id: string): Promise<PackedJob> {
   const { idleSeconds, ...job } = { ...definition };
   const packed = await packDefinition(job, cwd, id);

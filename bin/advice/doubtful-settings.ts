@@ -14,9 +14,9 @@ import { VARIABLE_NAMES } from './variable-names.ts';
  */
 
 const PREFIX = /^corp_?grid_?/i;
-/** What a shard receives. A shard may run the CLI. */
-const OF_SHARDS = /^CORPGRID_(?:SHARDS?|INDEX|FILE|NAME|STEM|WORKER|CHECKPOINT_DIR|PARAM_\w*)$/;
-/** Options whose path need not exist, so that no error would show a foreign spelling. */
+/** The variables that an agent sets for a shard. They get no warning, because a shard may run the CLI. */
+const SHARD_VARIABLE = /^CORPGRID_(?:SHARDS?|INDEX|FILE|NAME|STEM|WORKER|CHECKPOINT_DIR|PARAM_\w*)$/;
+/** Options whose path need not exist, so no error would reveal that it is written for another operating system. */
 const DESTINATIONS = ['out', 'output', 'table', 'data', 'state'];
 
 const fullName = (name: string): string => `CORPGRID_${name}`;
@@ -40,7 +40,7 @@ async function adviceFor(variable: string, flags: readonly string[]): Promise<st
 }
 
 /**
- * @param flags those of the command that reads the environment
+ * @param flags the options of the command that reads the environment
  * @param isConfiguration whether the environment is the agent's configuration file, which has no variables of the user's own
  */
 export async function variableWarnings(
@@ -53,7 +53,7 @@ export async function variableWarnings(
     if (VARIABLE_NAMES.some((name) => fullName(name) === variable)) continue;
     const isOurs = isConfiguration
       ? PREFIX.test(variable) || VARIABLE_NAMES.includes(variable)
-      : PREFIX.test(variable) && !OF_SHARDS.test(variable);
+      : PREFIX.test(variable) && !SHARD_VARIABLE.test(variable);
     // Windows ignores the case of names.
     if (!isOurs || (process.platform === 'win32' && variable !== variable.toUpperCase())) continue;
     const advice = (await adviceFor(variable, flags)) ?? (isConfiguration ? 'docs/reference/configuration.md lists them' : null);

@@ -14,7 +14,10 @@ import { parseMiB } from '#sdk/client/run-flags/units.ts';
 const HEAD_BYTES = 65_536;
 const SBATCH = /^[ \t]*#SBATCH\s/m;
 
-/** By name, or by content for YAML. `FILE` stands for the file's name in its folder, and `PATH` for its path as typed. */
+/**
+ * Each kind is recognised by the file's name or content. In `fix`, `FILE` stands for the file's base name, `PATH` for its path as typed,
+ * and `OPTIONS` for the options that `run` needs.
+ */
 const KINDS: readonly (readonly [name: RegExp | null, content: RegExp | null, what: string, fix: string])[] = [
   [/\.py$/, /^#!.*python/, 'a Python program', 'corpgrid run OPTIONS-- python3 FILE'],
   [/\.(sbatch|slurm)$/, SBATCH, 'a Slurm script', 'corpgrid run OPTIONS-- bash FILE'],

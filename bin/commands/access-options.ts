@@ -32,7 +32,7 @@ export function parseHosts(values: readonly string[], flag = '--allow-host'): st
   const patterns = texts.flatMap((text) => {
     if (text === 'none') return [];
     const pattern = canonicalPattern(text);
-    // URLs read 8080, 10.1.2 and 010.1.2.3 as other addresses than a person means.
+    // The URL parser turns 8080, 10.1.2 and 010.1.2.3 into IPv4 addresses that the user does not mean, so these are refused.
     const [host] = splitPattern(pattern ?? '');
     if (pattern !== null && (!isIPv4(host) || text.split(':')[0] === host)) return pattern;
     const fix =

@@ -36,7 +36,7 @@ function parseSetting({ kind, schema, flag, reset }: Setting, text: string): unk
   return reset?.test(text) ? null : PARSERS[kind]?.(text, flag.replace(/ .*/, ''), minValue ?? 0, maxValue ?? Infinity);
 }
 
-/** Null where commander does not give a single text. */
+/** The parser of each kind of setting. Null for the kinds whose option yields a boolean or a list instead of a string. */
 const PARSERS: Readonly<Record<Setting['kind'], ((text: string, flag: string, min: number, max: number) => unknown) | null>> = {
   toggle: null,
   hosts: null,

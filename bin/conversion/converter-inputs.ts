@@ -34,7 +34,7 @@ export async function converterInputs(folder: string, workFolder: string): Promi
   return inputs;
 }
 
-/** The cache of `hf download` holds links. @throws GridError BAD_REQUEST if the sandbox's user cannot read the file */
+/** Resolves links, as in the cache of `hf download`. @throws GridError BAD_REQUEST if the sandbox's user cannot read the file */
 async function readablePath(file: string): Promise<string> {
   const real = await realpath(file);
   if (!switchesUser() || ((await stat(real)).mode & 0o004) !== 0) return real;

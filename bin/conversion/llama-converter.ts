@@ -22,7 +22,7 @@ import { installConverter } from './converter-install.ts';
 type OnStep = (step: string) => void;
 type Work = { readonly step: string; readonly maxBytes: number; readonly isProjector?: true };
 
-const AT = { environment: '/corpgrid/python', source: '/corpgrid/llama.cpp', model: '/corpgrid/model' };
+const MOUNTS = { environment: '/corpgrid/python', source: '/corpgrid/llama.cpp', model: '/corpgrid/model' };
 const OUTPUT = 'converted.gguf';
 /** The converter writes the header first. The largest known one has 16 MB. */
 const HEADER_BYTES = 64 * MIB;
@@ -64,19 +64,22 @@ async function run(folder: string, workFolder: string, work: Work, onStep: OnSte
   const sandbox = await findCommandSandbox();
   const { environment, source } = await installConverter(onStep);
   onStep(work.step);
-  const inputs = [...(await converterInputs(folder, workFolder))].map(([name, file]) => ({ source: file, target: `${AT.model}/${name}` }));
+  const inputs = [...(await converterInputs(folder, workFolder))].map(([name, file]) => ({
+    source: file,
+    target: `${MOUNTS.model}/${name}`,
+  }));
   const tree = await sandbox.openTree({
     scheduler: realHost().scheduler,
     parentFolder: workFolder,
     memoryBytes: totalmem(),
     tasks: MAX_TASKS,
     entries: [],
-    binds: [{ source: environment, target: AT.environment }, { source, target: AT.source }, ...inputs],
+    binds: [{ source: environment, target: MOUNTS.environment }, { source, target: MOUNTS.source }, ...inputs],
   });
   try {
     let log = '';
     const end = await tree.run({
-      argv: [`${AT.environment}/bin/python`, `${AT.source}/convert_hf_to_gguf.py`, AT.model, ...options, '--outfile', OUTPUT],
+      argv: [`${MOUNTS.environment}/bin/python`, `${MOUNTS.source}/convert_hf_to_gguf.py`, MOUNTS.model, ...options, '--outfile', OUTPUT],
       env: { ...tree.environment, ...ENVIRONMENT },
       entries: [],
       stdinPath: devNull,
@@ -125,5 +128,5 @@ function lastError(log: string): string {
   const errors = [...log.matchAll(/^(?:ERROR:[\w.-]+:|[\w.]*(?:Error|Exception)\b:? ?)(.*)$/gm)];
   const [line, message] = errors.at(-1) ?? [log.trim().split('\n').at(-1) ?? '', ''];
   // A KeyError has only the key as its message.
-  return (/\w \w/.test(message ?? '') ? (message ?? '') : line).replaceAll(`${AT.model}/`, '').slice(0, 500);
+  return (/\w \w/.test(message ?? '') ? (message ?? '') : line).replaceAll(`${MOUNTS.model}/`, '').slice(0, 500);
 }

@@ -5,12 +5,12 @@ import { createGridClient } from '#sdk/client/grid-client.ts';
 
 import { fail, type Finding, ok, warn } from './finding.ts';
 
-const WITHIN_MS = 5_000;
+const TIMEOUT_MS = 5_000;
 
 /** One finding for each of several coordinators. None without a key or a grid, which other checks report. */
 export async function checkCoordinators({ url, key, pin }: Connection & { readonly url: string }): Promise<Finding[]> {
   const coordinators = await createGridClient({ url, key, pin })
-    .coordinators(AbortSignal.timeout(WITHIN_MS))
+    .coordinators(AbortSignal.timeout(TIMEOUT_MS))
     .catch(() => []);
   if (coordinators.length < 2) return [];
   return coordinators.map((one) => {
@@ -21,10 +21,10 @@ export async function checkCoordinators({ url, key, pin }: Connection & { readon
   });
 }
 
-/** None without an admin key, or from a coordinator of version 0.2.0 or older. */
+/** Findings on the grid's maintenance, such as backups. None without an admin key, or from version 0.2.0 or older. */
 export async function checkMaintenance({ url, key, pin }: Connection & { readonly url: string }): Promise<Finding[]> {
   const lines = await createGridClient({ url, key, pin })
-    .maintenance(AbortSignal.timeout(WITHIN_MS))
+    .maintenance(AbortSignal.timeout(TIMEOUT_MS))
     .then(maintenanceLines, () => []);
   return lines.map(({ subject, text, fix }) => ({ check: subject.toLowerCase(), ...(fix === undefined ? ok(text) : warn(text, fix)) }));
 }

@@ -10,7 +10,7 @@ function describeHosts(owner: OwnerAccess | undefined): Verdict {
   return ok(owner.hosts.length === 0 ? 'jobs may reach no host; --allow-host changes that' : `jobs may ask for ${owner.hosts.join(', ')}`);
 }
 
-/** `owner`: the saved options of a joined machine. Other agents get theirs at each start. */
+/** Checks what jobs may reach. `owner` has the `--allow-host` and `--share` options, which only a joined machine has saved. */
 export function checkJobAccess(owner?: OwnerAccess): Promise<Finding[]> {
   const check = createFolderCheck(realHost().scheduler);
   const folders = (owner?.folders ?? []).map(({ name, path, tenants }) =>

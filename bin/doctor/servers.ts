@@ -26,10 +26,10 @@ async function connect(environment: Environment, dataFolder: string): Promise<Sq
   return url === null ? null : connectExternal(url);
 }
 
-const ELSEWHERE = 'set DATABASE_URL, REDIS_URL and S3_… to the coordinator’s values, and run this command again';
+const EXTERNAL_DATABASE_FIX = 'set DATABASE_URL, REDIS_URL and S3_… to the coordinator’s values, and run this command again';
 
 /** A coordinator has started in this folder without creating an embedded database. */
-function isElsewhere(dataFolder: string): boolean {
+function usesExternalDatabase(dataFolder: string): boolean {
   return existsSync(path.join(dataFolder, 'keys', 'grid.key')) && !hasCluster(dataFolder);
 }
 
@@ -41,7 +41,7 @@ export async function checkDatabase(environment: Environment, dataFolder: string
   const client = await connect(environment, dataFolder);
   if (client === null) {
     const exists = hasCluster(dataFolder);
-    if (isElsewhere(dataFolder)) return warn('the grid in this folder uses an external database', ELSEWHERE);
+    if (usesExternalDatabase(dataFolder)) return warn('the grid in this folder uses an external database', EXTERNAL_DATABASE_FIX);
     return ok(`the PostgreSQL ${MAJOR} that comes with CorpGrid; ${exists ? 'not running' : 'created at the first start'}`);
   }
   try {
@@ -57,7 +57,7 @@ export async function checkDatabase(environment: Environment, dataFolder: string
 
 export async function checkDatabaseClock(environment: Environment, dataFolder: string): Promise<Verdict> {
   const client = await connect(environment, dataFolder);
-  if (client === null && isElsewhere(dataFolder)) return warn('not compared: the database is external', ELSEWHERE);
+  if (client === null && usesExternalDatabase(dataFolder)) return warn('not compared: the database is external', EXTERNAL_DATABASE_FIX);
   if (client === null) return ok('the database is not running; it will use the clock of this machine');
   try {
     const before = Date.now();

@@ -6,7 +6,7 @@ const LARGE_HEAP_BYTES = 200e6;
 
 /**
  * Saves a client a full collection for every 64 MiB that it transfers; node-flags.js explains the flag. V8 refuses code that was cached with
- * other flags, so the flag is set only once there are many buffers, and its default returns before the compile cache is saved.
+ * other flags, so the flag is set only once there are many buffers, and its default is restored before the compile cache is saved.
  */
 export function collectBuffersEarly(): void {
   if (!process.version.startsWith('v24.')) return;

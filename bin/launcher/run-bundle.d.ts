@@ -1,7 +1,7 @@
-/** The first arguments that the bundle serves. The other commands start programs or servers, or need Node 24. */
+/** The commands that run from the CLI's JavaScript bundle. The others start programs or servers, or need Node 24. */
 export const BUNDLED_COMMANDS: readonly string[];
 export const BUNDLE_FILE: string;
-/** Differs after every change of the file. */
+/** A fingerprint of the file's metadata, which differs after every change of the file. */
 export function stampOf(file: string): [ctimeMs: number, ...others: number[]];
-/** Resolves to false if it has not run the command. `mayBuild` says that the launcher's work is done: this Node can run the sources. */
+/** Runs the command from the bundle, or resolves to false. `mayBuild`: this Node can run the sources, and so build the bundle. */
 export function runBundle(options: { readonly mayBuild: boolean }): Promise<boolean>;

@@ -29,6 +29,6 @@ export async function installRelease(folder: string, options: Downloads, known: 
   const verified = verifyPackage(await readFile(path.join(options.staging, 'agent.package')), options.gridKey);
   if (known?.release === verified.release) return { release: known.release, entry: known.entry, signedAt: known.signedAt };
   created.push(path.join(folder, releaseFolder(verified.release)));
-  // Unlike in an update, a user is present to run the join line again after a power cut.
+  // No fsync: unlike in an update, a user is present to repeat the installation after a power cut.
   return unpackRelease(folder, verified, { sync: false });
 }

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import type { CommandModule } from '#bin/program.ts';
 import { leftOut } from '#runtime/release/left-out.ts';
 
-/** Commands that the help does not list, and that say where they are available, whatever their arguments. */
+/** Hidden placeholders for the commands that this package lacks. Each fails with an error that says where it is available. */
 export function leftOutCommands(names: string): CommandModule {
   function add(program: Command): void {
     for (const name of names.split(' ')) {

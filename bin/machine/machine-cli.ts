@@ -81,7 +81,7 @@ const INSTALLERS: CommandTable = {
   ],
 };
 
-/** `corpgrid agent` runs with the options of the join line. A check gets all its options from its caller. */
+/** `corpgrid agent` runs with the options of the join line. `agent --check` gets all its options from its caller. */
 async function withSavedOptions(folder: string, args: readonly string[]): Promise<readonly string[]> {
   const [command, ...rest] = args;
   if (command !== 'agent' || rest[0]?.startsWith('-') === false || rest.includes('--check')) return args;
@@ -89,7 +89,10 @@ async function withSavedOptions(folder: string, args: readonly string[]): Promis
   return [command, ...((await readMachine(folder))?.args ?? []), ...rest];
 }
 
-/** Reading the authorities takes time and memory, so a machine that pins its grid skips it. The join line's check brings its own pin. */
+/**
+ * Whether to load the system's certificate authorities. That takes time and memory, so it is skipped if the grid's certificate is pinned.
+ * While the machine is joining, the pin is in the arguments instead of the state folder.
+ */
 async function needsAuthorities(folder: string, args: readonly string[]): Promise<boolean> {
   if (!['agent', 'engines', 'doctor', 'service'].includes(args[0] ?? '')) return false;
   if (args.some((arg) => arg.startsWith('--pin='))) return args.includes('--pin=none');

@@ -111,9 +111,9 @@ async function restart(folder: string): Promise<void> {
   process.exit(typeof code === 'number' ? code : 1);
 }
 
-/** The new release may have other versions of the engines. They are installed at the update's pace, while the old one is still working. */
+/** Installs the new release's engine versions, throttled like the update's download, while the old release is still working. */
 async function installEngines(release: string, paced: Transfer): Promise<void> {
-  // Beside a user, the large engines would delay the update for hours. The first model that needs one installs it.
+  // Downloads are slowed on a machine with a user (`isWatched`), so there a large engine waits for the first model that needs it.
   const early: readonly EngineName[] = paced.pace?.bulk.isWatched === true ? ['cpu', 'libstdcxx', 'webgpu'] : ENGINES;
   for (const engine of early.filter(isEngineInstalled))
     if (existsSync(pinsOf(engine, release))) await installEngine(engine, { ...paced, release });

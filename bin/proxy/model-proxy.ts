@@ -19,7 +19,7 @@ import { statelessBody } from './stateless-body.ts';
 /** Serves the grid's model APIs on loopback, to clients that have no key and do not trust the grid's certificate. */
 
 const LOOPBACK = '127.0.0.1';
-/** Neither the client's own key nor `x-corpgrid-keep`, with which the grid would store the stream. */
+/** The headers that the grid gets. They exclude the client's key, and `x-corpgrid-keep`, which would store the response. */
 const FORWARDED_HEADER = /^(?:accept|content-type|user-agent|anthropic-(?:version|beta))$/;
 /** A body up to this size is read first, so that it can be sent to a second coordinator. */
 const MAX_KEPT_BYTES = 1024 * 1024;
@@ -90,14 +90,14 @@ async function serve(
   if (path === undefined) throw managementRefusal(asked) ?? notPassed(method, asked);
 
   const body = usesStoredResponses(path) ? await statelessBody(incoming) : undefined;
-  const isKept = headers['transfer-encoding'] === undefined && Number(headers['content-length'] ?? 0) <= MAX_KEPT_BYTES;
+  const isBuffered = headers['transfer-encoding'] === undefined && Number(headers['content-length'] ?? 0) <= MAX_KEPT_BYTES;
   await grid.relay(
     { method, path: `${path}${new URL(url.slice(asked.length), `http://${LOOPBACK}`).search}` },
     {
       ...Object.fromEntries(Object.entries(headers).filter(([name]) => FORWARDED_HEADER.test(name))),
       ...(body === undefined ? framingHeaders(incoming) : { 'content-type': 'application/json', 'content-length': body.length }),
     },
-    body ?? (isKept ? await buffer(incoming) : incoming),
+    body ?? (isBuffered ? await buffer(incoming) : incoming),
     response,
   );
 }

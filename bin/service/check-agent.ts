@@ -7,7 +7,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { nodeFlags } from '../launcher/node-flags.js';
 
-/** What `corpgrid agent --check` prints once it is connected. Releases check each other by it, so it must not change. */
+/** What `corpgrid agent --check` prints once it is connected. During an update the old release looks for it, so it must not change. */
 export const CHECK_PASSED = 'connected to the grid';
 
 export interface AgentCheck {

@@ -18,7 +18,7 @@ const COORDINATOR_SETTINGS = /^(?:CORPGRID_|S3_|AWS_|HF_|(?:DATABASE|REDIS)_URL$
 /** What decides the package sources of a builder. */
 const BUILDER_SETTINGS =
   /^(?:UV_|PIP_|(?:MAMBA|CONDA)_(?:EXE|ROOT_PREFIX|CHANNEL_ALIAS|SSL_VERIFY|(?:\w+LIST_)?CHANNELS)$|(?:MAMBA|CONDA|NET)RC$|DOCKER_CONFIG$|REGISTRY_AUTH_FILE$|(?:REQUESTS|CURL)_CA_BUNDLE$|npm_config_(?:registry|userconfig|globalconfig|cafile|noproxy|(?:https_)?proxy)$)/i;
-/** Credentials of the user, and what an agent has saved in its state folder. */
+/** Variables that are not passed on: the user's credentials, and the values that an agent has saved in its state folder. */
 const NOT_SETTINGS = /^CORPGRID_(?:KEY|TOKEN|URL|PIN|COMMAND)$/i;
 /** What the proxy needs to find its login and reach the grid. */
 const PROXY_SETTINGS = /^(?:CORPGRID_(?:KEY|URL|PIN|CREDENTIALS)|XDG_CONFIG_HOME|SSL_CERT_(?:FILE|DIR)|(?:HTTPS?|NO)_PROXY)$/i;

@@ -41,7 +41,7 @@ function raisedLimits(failures: readonly ShardFailure[]): string {
 }
 
 /** The last lines of each stream of the shard's failed attempt, except the one that was `quoted` already. */
-async function lastWords(client: GridClient, job: string, report: ShardReport, quoted: LogStream | undefined): Promise<string[]> {
+async function logTailLines(client: GridClient, job: string, report: ShardReport, quoted: LogStream | undefined): Promise<string[]> {
   let last = -1;
   const tails = new Map<LogStream, Buffer>();
   await readLogs(client, job, { shard: report.shard }, ({ attempt, stream, base64 }) => {
@@ -66,7 +66,7 @@ async function lastWords(client: GridClient, job: string, report: ShardReport, q
 async function firstFailures(client: GridClient, job: JobSummary): Promise<ShardReport[]> {
   const count = job.counts.failed;
   if (count === 0) {
-    // A job that stops at its first failure leaves that shard open, and names it in its reason.
+    // A job that stops at its first failure does not count that shard as failed, but names it in the job's reason.
     const shard = failureOfJob(job)?.shard;
     const page = shard === undefined ? [] : await client.shardReports(job.id, shard, 1);
     return page.filter(({ reason }) => reason !== null);
@@ -110,7 +110,7 @@ export async function failureSummary(
       `  shard ${shard}${label === '' ? '' : ` (${label})`} on ${deviceName}: ${quotesLog && shard === first.shard ? headlineOf(failure) : reason}`,
     );
   });
-  const words = await lastWords(client, job.id, first, quotesLog ? undefined : failure.quote?.stream);
+  const words = await logTailLines(client, job.id, first, quotesLog ? undefined : failure.quote?.stream);
   const quote = quotesLog && words.length === 0 ? (failure.quote?.text ?? '') : '';
   const local = localCommand?.(first.shard);
   const advice = missingProgramAdvice(failure);

@@ -20,7 +20,7 @@ export function safeForTerminal(text: string): string {
 }
 
 /** A line that never ends is printed in pieces of this length. */
-const MAX_HELD_CHARACTERS = 16 * 1024;
+const MAX_PARTIAL_LINE_LENGTH = 16 * 1024;
 
 interface Source {
   readonly label: string;
@@ -77,7 +77,7 @@ export class LogPrinter {
     let text = source.decoder.write(bytes);
     if (labelled) {
       const lines = (source.held + text).split('\n');
-      source.held = (lines.at(-1) ?? '').length > MAX_HELD_CHARACTERS ? '' : (lines.pop() ?? '');
+      source.held = (lines.at(-1) ?? '').length > MAX_PARTIAL_LINE_LENGTH ? '' : (lines.pop() ?? '');
       text = lines.map((line) => `${source.label}${line}\n`).join('');
     }
     await writeTo(output, output.isTTY === true ? safeForTerminal(text) : text);

@@ -6,7 +6,7 @@ import { missedBy } from '#sdk/client/missed/job-misses.ts';
 
 import { note, onOneLine } from './print.ts';
 
-/** `step` names the job among several. */
+/** The lines about files that a job's program looked for but did not get. `step` names the job among several. */
 export function missedLines({ warnings, notes }: Missed, step?: string): string[] {
   const prefix = step === undefined ? '' : `${step}: `;
   return [...notes.map((text) => `note: ${prefix}${text}`), ...warnings.map((text) => `warning: ${prefix}${text}`)].map(onOneLine);

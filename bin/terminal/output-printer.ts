@@ -19,7 +19,7 @@ export class OutputPrinter {
     this.#signal = signal;
   }
 
-  /** Prints those that have a result, in this order. @throws what `outputBytes` throws */
+  /** Prints the output of each shard that has a result, in the given order. @throws what `outputBytes` throws */
   async print(reports: readonly ShardReport[]): Promise<void> {
     const block: Uint8Array[] = [];
     let size = 0;

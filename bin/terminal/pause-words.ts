@@ -1,6 +1,6 @@
 import type { Pause } from '#contract/agent/vitals.ts';
 
-/** Empty without an end. */
+/** The suffix ` until DATE`; empty if `until` is null. */
 export function untilWords(until: number | null): string {
   return until === null ? '' : ` until ${new Date(until).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'short' })}`;
 }

@@ -2,10 +2,10 @@ import { networkInterfaces } from 'node:os';
 
 import { tlsProblem } from '#runtime/net/pin.ts';
 
-const HERE = new Set(['127.0.0.1', 'localhost', '[::1]']);
+const LOOPBACK_HOSTS = new Set(['127.0.0.1', 'localhost', '[::1]']);
 const TIMEOUT_MS = 1_000;
 
-export const isLoopbackUrl = (url: string): boolean => HERE.has(URL.parse(url)?.hostname ?? '');
+export const isLoopbackUrl = (url: string): boolean => LOOPBACK_HOSTS.has(URL.parse(url)?.hostname ?? '');
 
 /** This machine's IPv4 addresses, apart from loopback. */
 export function ownAddresses(): string[] {

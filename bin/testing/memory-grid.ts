@@ -14,21 +14,21 @@ import type { Store } from '#store/store.ts';
 
 /** What a DeploymentActor needs of a grid, for one deployment in memory. Its workers are in this process. */
 
-/** Not 0, or an entity that keeps telling itself would stop the clock. */
+/** The virtual time that a batch takes. With 0, an entity that keeps sending itself messages would stop the clock. */
 const BATCH_MS = 1;
 
-const AT_ONCE: Writer = {
+const DIRECT_WRITER: Writer = {
   set: (row, changes) => void Object.assign(row, changes),
   put: (map, key, value) => void map.set(key, value),
   remove: (map, key) => void map.delete(key),
 };
 
-/** Tests share this process, so the network is blocked only for the code of a worker that is on trial. */
+/** A trial starts a new version on stored states, without a network. Tests share this process, so only that worker is blocked. */
 const running = new AsyncLocalStorage<TurnRunner>();
 const onTrial = new Set<TurnRunner | undefined>();
 let unblock = (): void => {};
 
-function tried(runner: TurnRunner, batch: Batch): Promise<Report> {
+function runTrial(runner: TurnRunner, batch: Batch): Promise<Report> {
   if (onTrial.add(runner).size === 1)
     unblock = blockNetwork(() => onTrial.has(running.getStore()) && running.getStore()?.trial.blocked() === true);
   return runner.run(batch).finally(() => onTrial.delete(runner) && onTrial.size === 0 && unblock());
@@ -40,7 +40,7 @@ function storeOf(rows: MemoryDeployment, jobs: ReadonlyMap<string, unknown>): Pa
     createDeployment: async () => {},
     claimDeployment: async () => rows.row,
     findDeployment: async () => listed(rows),
-    commitDeployment: async (_owner, commit) => commitTo(AT_ONCE, rows, commit),
+    commitDeployment: async (_owner, commit) => commitTo(DIRECT_WRITER, rows, commit),
     findCalls: async (_owner, keys) => ({ calls: keys.flatMap((key) => rows.calls.get(key) ?? []), revoked: [] }),
     pruneCalls: async (_deployment, before) =>
       [...rows.calls.values()].filter(({ key, at }) => at < before && rows.calls.delete(key)).length,
@@ -50,7 +50,7 @@ function storeOf(rows: MemoryDeployment, jobs: ReadonlyMap<string, unknown>): Pa
   };
 }
 
-/** @param modules those of the versions. The command of a version is its index here. */
+/** @param modules the module of each deployed version. The `run` field of a version's job holds an index into this list. */
 export function memoryGrid(
   host: Host,
   rows: MemoryDeployment,
@@ -64,7 +64,7 @@ export function memoryGrid(
     await new Promise<void>((resolve) => host.scheduler.after(BATCH_MS, resolve));
     if (runner === undefined || input === undefined) throw new Error('the worker has ended');
     const batch = JSON.parse(Buffer.from(input).toString()) as Batch;
-    return Buffer.from(JSON.stringify(await (batch.trial ? tried(runner, batch) : runner.run(batch))));
+    return Buffer.from(JSON.stringify(await (batch.trial ? runTrial(runner, batch) : runner.run(batch))));
   }
 
   const jobs: DeploymentArgs['jobs'] = {

@@ -8,7 +8,7 @@ let undici: Promise<typeof import('undici')> | undefined;
 
 /**
  * Sends a request through the dispatcher that `fetch` would use, and so with its connections and its proxy. It leaves out the web streams of
- * `fetch`, which take a fifth of a call to a warm worker. A body must be a string.
+ * `fetch`, which cost a fifth of the time of a call to a running worker. A body must be a string.
  */
 export async function directRequest(url: URL, init: RequestInit): Promise<Reply> {
   const { request } = await (undici ??= import('undici'));

@@ -5,7 +5,7 @@ import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import type { GridApi } from './grid-api.ts';
 
 /** A session continues through an outage of the grid, or of the machine's connection, of this length. */
-const OUTAGE_MS = 60_000;
+const MAX_OUTAGE_MS = 60_000;
 
 /** A command in the sandbox of a running shard. The session ends when `read` does. */
 export interface ExecSession {
@@ -23,7 +23,10 @@ export async function openExec(api: GridApi, job: string, request: ExecRequest) 
   return { ...started, ...execSession((step, signal) => api.execStep(session, step, signal)) };
 }
 
-/** Makes a stream of the steps of a session. This file also runs in a browser, whose errors have their code in `problem`. */
+/**
+ * Builds a session on `channel`, which sends one request (a step), such as a read or a write. This file also runs in a browser, whose
+ * errors have their code in `problem`.
+ */
 export function execSession(channel: (step: ExecStep, signal?: AbortSignal) => Promise<ExecAnswer>): ExecSession {
   const closed = new AbortController();
   const inOrder = oneAtATime();
@@ -32,7 +35,7 @@ export function execSession(channel: (step: ExecStep, signal?: AbortSignal) => P
   let closing: Promise<void> | undefined;
 
   /** Repeats the step until it is done, or the session is closed. */
-  async function send(step: ExecStep, deadline = Date.now() + OUTAGE_MS): Promise<ExecAnswer> {
+  async function send(step: ExecStep, deadline = Date.now() + MAX_OUTAGE_MS): Promise<ExecAnswer> {
     if (closed.signal.aborted) return {};
     try {
       const answer = await channel(step, closed.signal);

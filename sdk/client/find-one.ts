@@ -19,14 +19,18 @@ interface Named {
 }
 
 /** The number of recent jobs that are searched. An older job of a colleague needs its short or full id. */
-const RECENT = 1_000;
+const MAX_SEARCHED = 1_000;
 const JOB_NAME = /^[^\0]{1,120}$/u;
 
 async function searchedJobs(client: GridClient, given: string): Promise<JobSummary[]> {
   const prefix = given.slice(0, 8);
   // A coordinator up to data format 3 ignores the prefix.
-  const [recent, byId] = await Promise.all([client.jobs(RECENT), SHORT_ID.test(prefix) ? client.jobs(RECENT, undefined, { prefix }) : []]);
-  const own = recent.length === RECENT && JOB_NAME.test(given) ? await client.jobs(RECENT, undefined, { name: given, mine: 'true' }) : [];
+  const [recent, byId] = await Promise.all([
+    client.jobs(MAX_SEARCHED),
+    SHORT_ID.test(prefix) ? client.jobs(MAX_SEARCHED, undefined, { prefix }) : [],
+  ]);
+  const own =
+    recent.length === MAX_SEARCHED && JOB_NAME.test(given) ? await client.jobs(MAX_SEARCHED, undefined, { name: given, mine: 'true' }) : [];
   return [...new Map([...recent, ...own, ...byId].map((job) => [job.id, job])).values()];
 }
 
@@ -60,14 +64,14 @@ const matching =
     name === given || (given !== '' && id.startsWith(given));
 
 /** Picks the job that a command means among several with the same name, which are ordered newest first. */
-type Meaning = (jobs: readonly JobSummary[]) => JobSummary | undefined;
+type JobChooser = (jobs: readonly JobSummary[]) => JobSummary | undefined;
 
-export const newest: Meaning = ([job]) => job;
-export const newestDone: Meaning = (jobs) => jobs.find(({ state }) => state === 'done');
+export const newest: JobChooser = ([job]) => job;
+export const newestDone: JobChooser = (jobs) => jobs.find(({ state }) => state === 'done');
 /** The newest job that failed or was cancelled. It may have partial results, and can be retried. */
-export const newestCutShort: Meaning = (jobs) => jobs.find(({ state }) => state === 'failed' || state === 'cancelled');
+export const newestCutShort: JobChooser = (jobs) => jobs.find(({ state }) => state === 'failed' || state === 'cancelled');
 const onlyOneIn =
-  (...states: readonly JobState[]): Meaning =>
+  (...states: readonly JobState[]): JobChooser =>
   (jobs) => {
     const [one, ...others] = jobs.filter(({ state }) => states.includes(state));
     return others.length === 0 ? one : undefined;
@@ -85,11 +89,11 @@ type OnNote = (line: string) => void;
 /**
  * Resolves an id, id prefix or name to a job's id. A name means a colleague's job only if the caller has none of that name.
  *
- * @param meaning chooses among one tenant's jobs with the given name; without it, several matches are an error
+ * @param choose chooses among one tenant's jobs with the given name; without it, several matches are an error
  * @param onNote is told if the job is a colleague's, and if it is not the newest of that name
  * @throws GridError NOT_FOUND, or BAD_REQUEST if the text is ambiguous
  */
-export async function findJob(client: GridClient, given: string, meaning?: Meaning, onNote?: OnNote): Promise<string> {
+export async function findJob(client: GridClient, given: string, choose?: JobChooser, onNote?: OnNote): Promise<string> {
   if ((await idSchemas()).JobId.safeParse(given).success) {
     // The caller's next request reports a missing job or grid in its own terms.
     const found = onNote && (await Promise.all([client.whoami(), client.job(given)]).catch(() => undefined));
@@ -98,10 +102,10 @@ export async function findJob(client: GridClient, given: string, meaning?: Meani
   }
   const [caller, all] = await Promise.all([client.whoami(), searchedJobs(client, given)]);
   const named = all.filter((job) => job.name === given && hasSubmitted(caller, job));
-  const atHome = named.filter(({ tenant }) => tenant === caller.tenant);
-  const own = new Set(atHome.length > 0 ? atHome : named);
+  const inOwnTenant = named.filter(({ tenant }) => tenant === caller.tenant);
+  const own = new Set(inOwnTenant.length > 0 ? inOwnTenant : named);
   const jobs = own.size > 0 ? all.filter((job) => own.has(job) || job.id.startsWith(given)) : all;
-  const id = chooseJob(given, jobs, meaning) ?? findOne(given, jobs, { what: 'job', list: 'corpgrid jobs', about: aboutJob });
+  const id = chooseJob(given, jobs, choose) ?? findOne(given, jobs, { what: 'job', list: 'corpgrid jobs', about: aboutJob });
   const [latest, ...older] = jobs.filter(matching(given));
   const chosen = older.find((job) => job.id === id);
   if (latest !== undefined && chosen !== undefined)
@@ -112,7 +116,7 @@ export async function findJob(client: GridClient, given: string, meaning?: Meani
   return id;
 }
 
-/** Only admins see other tenants, and they also submit for them. */
+/** Ignores the tenant: only admins see the jobs of other tenants, and they may have submitted those. */
 function hasSubmitted(caller: Person, job: JobSummary): boolean {
   return ownerOf(job).name === personName(caller.name);
 }
@@ -123,11 +127,11 @@ function noteOwner(caller: Person, job: JobSummary | undefined, onNote: OnNote |
   onNote?.(`note: the job ${JSON.stringify(job.name)} (${shortId(job.id)}) belongs to ${job.submittedBy}${tenant}`);
 }
 
-/** Applies `meaning` if several jobs match and all have the given name and the same tenant. Otherwise returns null. */
-export function chooseJob(given: string, jobs: readonly JobSummary[], meaning: Meaning | undefined): string | null {
+/** Applies `choose` if several jobs match and all have the given name and the same tenant. Otherwise returns null. */
+export function chooseJob(given: string, jobs: readonly JobSummary[], choose: JobChooser | undefined): string | null {
   const found = jobs.filter(matching(given));
   const isOneName = found.length > 1 && found.every(({ name, tenant }) => name === given && tenant === found[0]?.tenant);
-  return isOneName ? (meaning?.(found)?.id ?? null) : null;
+  return isOneName ? (choose?.(found)?.id ?? null) : null;
 }
 
 function aboutJob({ state, submittedAt, submittedBy }: JobSummary): string {
@@ -155,7 +159,7 @@ export async function findEnvironment(client: GridClient, given: string, onNote?
 }
 
 /**
- * The lock of what `findEnvironment` finds. For a job it is that of the job's own environment, even if the request was built again since.
+ * The lock of what `findEnvironment` finds. For a job it is that of the job's own environment, even if that was rebuilt since.
  */
 export async function findLock(client: GridClient, given: string, onNote?: OnNote): Promise<EnvironmentLock> {
   if ((await idSchemas()).JobId.safeParse(given).success) return client.jobLock(given);
@@ -167,7 +171,7 @@ export async function findLock(client: GridClient, given: string, onNote?: OnNot
 /** Resolves an id, an id prefix, or else a job as in `findJob`, to an erasure's id. A deleted job has no name any more. */
 export async function findErasure(client: GridClient, given: string, onNote?: OnNote): Promise<string> {
   if ((await idSchemas()).JobId.safeParse(given).success) return given;
-  const named = (await client.erasures({ limit: RECENT })).map(({ id }) => ({ id, name: id }));
+  const named = (await client.erasures({ limit: MAX_SEARCHED })).map(({ id }) => ({ id, name: id }));
   if (!named.some(matching(given)) && (await searchedJobs(client, given)).some(matching(given)))
     return findJob(client, given, newest, onNote);
   return findOne(given, named, { what: 'erasure', list: 'corpgrid erasures' });

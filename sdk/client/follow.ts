@@ -60,6 +60,7 @@ const MAX_RESTARTS = 5;
 export interface RestartOptions {
   /** A cheap request that succeeds once the grid is back. */
   readonly probe: () => Promise<unknown>;
+  /** Whether the grid has answered before. If not, the address is probably wrong, and the request is not repeated. */
   readonly hasAnswered: () => boolean;
   readonly signal: AbortSignal | undefined;
   readonly onUnreachable: (() => void) | undefined;

@@ -138,7 +138,7 @@ async function jsonOf(response: Reply): Promise<unknown> {
   }
 }
 
-interface Patience extends Pick<ApiRequest, 'isSlow' | 'failoverMs'> {
+interface SendOptions extends Pick<ApiRequest, 'isSlow' | 'failoverMs'> {
   /** The attempt includes reading the body as text, so it may be repeated if that stalls. */
   readonly isText?: boolean;
 }
@@ -188,8 +188,8 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
   }
 
   /** Sends a request to the current coordinator, and to the others in turn while that is safe. */
-  async function send<R extends Reply>(fetch: Fetch<R>, at: string, init: RequestInit, patience: Patience): Promise<R> {
-    const { isSlow, failoverMs, isText = false } = patience;
+  async function send<R extends Reply>(fetch: Fetch<R>, at: string, init: RequestInit, sendOptions: SendOptions): Promise<R> {
+    const { isSlow, failoverMs, isText = false } = sendOptions;
     const isRepeatable = failoverMs !== undefined || (init.method ?? 'GET') === 'GET';
     const timeoutMs = failoverMs ?? (isSlow === true ? LONG_TIMEOUT_MS : TIMEOUT_MS);
     const untried = new Set(urls);

@@ -81,7 +81,7 @@ function accessText({ network, mounts, secrets }: JobDescription): string {
   return joined([named('hosts', network?.allow), models, named('shared folders', mounts), named('secrets', secrets)], '; ');
 }
 
-/** Without the command, and without what the job does not have. */
+/** The labelled lines that describe a job's settings, apart from its command. Empty ones are left out. */
 export function jobFacts(description: JobDescription, summary: JobSummary): JobFact[] {
   const variables = Object.entries(description.env ?? {}).map(([name, value]) => (value === null ? name : `${name}=${value}`));
   const { inputs = [], each, out } = summary.buckets ?? {};

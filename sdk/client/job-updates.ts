@@ -10,18 +10,18 @@ import { retrying } from './follow.ts';
 import type { GridApi } from './grid-api.ts';
 import { pollJob } from './legacy/poll-job.ts';
 
-/** Also the longest delay if the coordinator misses a notification from another. */
+/** How long one request waits for a change. It bounds the delay if the coordinator misses a notification from another. */
 const WAIT_MS = 5_000;
-/** The feed does not announce log entries, so they are read this often. */
+/** A new log entry does not end the wait for an update, so logs are polled at this interval. */
 const LOG_POLL_MS = 200;
-/** Attempts that the end of a job stops send their last report after that end. */
+/** Attempts that are stopped because their job has ended send their last log entries within this time. */
 const LAST_REPORTS_MS = 1_000;
 
 /** Passes each entry of a job's logs on once. */
 export interface LogReader {
-  /** Makes an update carry the next page. */
+  /** The query parameters with which a job update includes the next page of the logs. */
   query(): UpdateQuery;
-  /** Passes on that page, if there is one, and requests the remaining ones through `send`. */
+  /** Delivers the entries of `first`, the page from an update, and requests the remaining pages through `send`. */
   readOn(first?: LogPage, send?: (request: () => Promise<LogPage>) => Promise<LogPage>): Promise<void>;
 }
 

@@ -76,7 +76,7 @@ export interface PackedJob {
 }
 
 export const MAX_JOB_FILE_BYTES = MIB;
-const SEE = 'docs/reference/job-spec.md describes each field';
+const SEE_REFERENCE = 'docs/reference/job-spec.md describes each field';
 
 /**
  * Reads a job file, checks its modules, packs its files, and returns what to upload and submit. Files are never held in memory, and the
@@ -125,7 +125,7 @@ export async function packJobs(
     warnings,
   );
   const common = [...(parsed.notify ?? []), ...(overrides.notify ?? [])];
-  // Every step then has the field, so a coordinator up to data format 3 refuses the first one.
+  // If any step notifies, all get `notify`, so that a coordinator up to data format 3 refuses the first step instead of a later one.
   const notifies = common.length > 0 || Object.values(parsed.jobs).some(({ notify }) => notify !== undefined);
   for (const key of keys) {
     const work = parsed.jobs[key];
@@ -145,7 +145,7 @@ export async function packJobs(
   return packed;
 }
 
-/** The prefix of each step that has one. Steps that would replace each other's files get a folder each. Others keep their keys. */
+/** The prefix of each step that has one. Steps that would replace each other's files get a folder each. Others keep their prefix. */
 function separatePrefixes(
   steps: readonly { id: string; name: string; outputs: readonly string[]; out: string | undefined }[],
   warnings: string[],
@@ -345,5 +345,5 @@ function checked<T>(schema: z.ZodType<T>, value: unknown): T {
   const [first, ...others] = explainAll(result.error);
   const more = others.map(({ path: field, message }) => `\n  ${field === '' ? '' : `${field}: `}${message}`).join('');
   const at = first === undefined || first.path === '' ? {} : { path: first.path };
-  throw new GridError('BAD_SPEC', `${first?.message ?? 'the value is not what was expected'}${more}`, { ...at, fix: SEE });
+  throw new GridError('BAD_SPEC', `${first?.message ?? 'the value is not what was expected'}${more}`, { ...at, fix: SEE_REFERENCE });
 }

@@ -11,7 +11,7 @@ import type { GridApi } from './grid-api.ts';
  */
 export async function changePoolDevices(api: GridApi, name: string, action: 'add' | 'remove', given: readonly string[]) {
   const all = await api.devices();
-  // A machine that has joined again has a revoked namesake.
+  // Revoked devices match only by full id, because a machine that has joined again leaves a revoked device of the same name.
   const named = all.filter(({ id, state }) => state !== 'revoked' || given.includes(id));
   const ids = [...new Set(given.map((one) => findOne(one, named, { what: 'device', list: 'corpgrid devices' })))];
   if (ids.length === 0) throw new GridError('BAD_REQUEST', 'no device was given', { path: 'devices', fix: 'give ids or names of devices' });

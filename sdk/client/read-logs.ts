@@ -22,7 +22,7 @@ export function logReader(
 ): LogReader {
   let after: string | undefined;
   return {
-    // An update has the logs of all shards.
+    // A job update cannot filter logs by shard, so those of a single shard are requested separately.
     query: () => (shard === undefined ? { logs: stream ?? 'all', logsAfter: after } : {}),
     async readOn(first, send = (request) => request()) {
       const next = (): Promise<LogPage> => send(() => client.logs(job, { order, shard, stream, after }));

@@ -8,7 +8,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { bytesOf, type GridClient } from './grid-client.ts';
 import { outputBytes } from './results/shard-output.ts';
 
-/** An open job over the REST API. */
+/** The REST client of an open job, which is a job to which the client appends shards while it runs. */
 export class RemoteOpenJob extends OpenJobClient {
   readonly upload: (bytes: Uint8Array) => Promise<ObjectRef>;
   /** The output of a shard, checked against its hash. It is one request, and is not repeated. */

@@ -75,8 +75,8 @@ export async function submitPacked(client: SubmitClient, jobs: readonly PackedJo
 }
 
 /**
- * Whether the job's files have equal times, and no other warning says so. The coordinator removes the times if it needs an agent up to data
- * format 3.
+ * Whether the job's files have equal times, and no other warning says so. The coordinator removes the times if the job needs an agent up to
+ * data format 3.
  */
 async function lacksTimes(client: SubmitClient, id: string, { fileTimes, ...spec }: JobSpec): Promise<boolean> {
   if (startsBuildTool(spec)) return false;

@@ -1,6 +1,6 @@
 import type { ShardsWait } from '#contract/api/open-jobs.ts';
 
-/** One line on why the shards of an open job wait, with the progress of its build. */
+/** One line on why the shards that a client has appended to a job are waiting, with the progress of its environment's build. */
 export function waitingText({ text, build, queue, lacks }: ShardsWait): string {
   const causes = lacks ?? queue?.obstacles;
   if (causes !== undefined) return [text, ...causes.map((cause) => cause.text)].join('; ');

@@ -1,8 +1,8 @@
 import { Socket } from 'node:net';
 
 /**
- * Until the returned function is called, this process sends nothing for which `blocks` returns true. Such an attempt never ends, because an
- * error could not be told from one of the module's own.
+ * Until the returned function is called, each use of the network is blocked if `blocks` returns true. It hangs instead of failing, because
+ * an error could not be told from one of the module's own.
  */
 export function blockNetwork(blocks: () => boolean): () => void {
   const { fetch } = globalThis;

@@ -7,7 +7,7 @@ import { GridError } from '#runtime/errors.ts';
 import { brokenOff, bytesOf } from '../client/grid-client.ts';
 import { errorOfProblem } from '../client/problem.ts';
 
-/** The coordinator sends a comment every ten seconds. */
+/** A stream that is silent for this long is aborted. The coordinator sends a keep-alive comment every ten seconds. */
 const SILENCE_MS = 25_000;
 
 async function readEvents(response: Response, listener: PartListener, onBytes: () => void): Promise<CallOutcomes> {

@@ -3,7 +3,7 @@ import { GridError, messageOf } from '#runtime/errors.ts';
 
 import { encodeValue } from './message-values.ts';
 
-/** A request has the payload in a call, in a list, in an object. */
+/** A request nests the payload three levels deep: `{ calls: [{ payload }] }`. */
 const MAX_DEPTH = MAX_JSON_DEPTH - 3;
 
 function refusePrototypes(key: string, value: unknown): unknown {

@@ -6,7 +6,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { errorOfProblem } from '../client/problem.ts';
 
-const MAX_CALLS = 1_000;
+const MAX_CALLS_PER_REQUEST = 1_000;
 const REQUEST_LENGTH = 1024 * 1024;
 /** The coordinator responds after this time at the latest. The calls that have not ended are sent again. */
 const WAIT_MS = 5_000;
@@ -29,7 +29,7 @@ interface Waiting {
 export type Timers = Pick<Host['scheduler'], 'after'>;
 type Send = (calls: readonly Call[], timeoutMs: number, signal: AbortSignal) => Promise<CallOutcomes>;
 
-/** The errors are those of a local ref, where there is one. */
+/** Converts the error of a call. A refusal or a crash gives the same error as with an actor in this process. */
 function errorOf(error: NonNullable<CallOutcomes['outcomes'][number]['error']>): unknown {
   if (error.refusal !== undefined) return new Refusal(error.refusal, error.message);
   return error.code === 'ENTITY_CRASHED' ? new Refusal('ACTOR_CRASHED', error.message) : errorOfProblem(error, '');
@@ -97,7 +97,7 @@ export class CallQueue {
     let length = 0;
     for (const waiting of this.#waiting) {
       if (sent.length > 0 && (waiting.call.sendAlone ?? sent[0]?.call.sendAlone) !== undefined) break;
-      if (sent.push(waiting) === MAX_CALLS || (length += waiting.call.length) > REQUEST_LENGTH) break;
+      if (sent.push(waiting) === MAX_CALLS_PER_REQUEST || (length += waiting.call.length) > REQUEST_LENGTH) break;
     }
     this.#request = new AbortController();
     try {

@@ -49,7 +49,7 @@ function refOf<P extends Protocol>({ kinds, turn }: EntityScope, protocol: P, gi
 
 export function entityOf(scope: EntityScope): Entity<unknown> {
   const { id, kind, saved, turn } = scope;
-  function living(): OpenTurn {
+  function turnUnlessDeleted(): OpenTurn {
     if (turn().isDeleted) throw afterDeletion();
     return turn();
   }
@@ -62,13 +62,13 @@ export function entityOf(scope: EntityScope): Entity<unknown> {
         throw new RangeError(
           `the state of an entity has at most ${MAX_STATE_BYTES / 1024 / 1024} MiB, and this one has ${bytes.length} bytes`,
         );
-      living().state = bytes;
+      turnUnlessDeleted().state = bytes;
     },
     async setTimer(name, inMs, options) {
       const repeat = options?.repeat === true;
       if (!kind.description.asks.includes('timerDue')) throw new RangeError(`protocol '${kind.description.name}' has no ask 'timerDue'`);
       checkTimer(name, inMs, repeat);
-      living().setTimer(checked('the name of a timer', name), Math.min(Math.max(0, inMs), MAX_TIMER_MS), repeat);
+      turnUnlessDeleted().setTimer(checked('the name of a timer', name), Math.min(Math.max(0, inMs), MAX_TIMER_MS), repeat);
     },
     cancelTimer: async (name) => turn().setTimer(checked('the name of a timer', name), null),
     delete: async () => turn().delete(),

@@ -4,7 +4,10 @@ const MAX_HELD_LENGTH = 256 * 1024;
 
 type Write = (chunk: unknown, ...rest: unknown[]) => boolean;
 
-/** Begins each line that an entity prints with its name, and keeps the text that it prints between two shards, which the agent would drop. */
+/**
+ * Begins each line that an entity prints with its name. The worker gets each batch of turns as a shard, and the agent drops output between
+ * shards, so text is buffered from `hold` until `release`.
+ */
 export class EntityOutput {
   readonly #entity = new AsyncLocalStorage<string>();
   #held: (() => void)[] | null = null;

@@ -47,7 +47,7 @@ for (;;) {
   output.release();
   if (batch.trial) {
     blockNetwork(() => runner.trial.blocked());
-    // A start may leave a promise for its handlers to await, and none runs.
+    // A trial of a new version runs `start` but no handlers, so a promise that `start` leaves for them may reject unobserved.
     process.on('uncaughtException', (error) => console.error('the trial ignores an error that nothing has awaited:', error));
   }
   const report = await runner.run(batch);

@@ -1,8 +1,8 @@
-/** Takes the parts that a handler yields. */
+/** Receives the parts of a streamed reply: the values that an entity's handler yields. */
 export interface PartSink {
   /** The next part is not read before this has settled. */
   add(part: unknown): void | Promise<void>;
-  /** The reply of a handler that returns none. */
+  /** All parts as a list, which is the reply if the handler returns no value. */
   list(): unknown;
 }
 
@@ -21,7 +21,7 @@ async function drain(source: Source, sink: PartSink): Promise<unknown> {
   return reply === undefined ? sink.list() : reply;
 }
 
-/** The result of a handler. If that is a generator or an async iterable, or a promise of one, it is a promise of its reply. */
+/** Returns a handler's result. A generator or an async iterable is drained into the sink, and gives a promise of the reply. */
 export function withParts(result: unknown, sinkOf: () => PartSink, isSource = isStream): unknown {
   if (result instanceof Promise) return result.then((value: unknown) => withParts(value, sinkOf, isSource));
   return typeof result === 'object' && result !== null && isSource(result) ? drain(result as Source, sinkOf()) : result;

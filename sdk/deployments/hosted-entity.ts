@@ -27,7 +27,7 @@ export interface Worker {
   readonly host: Host;
   readonly system: System;
   readonly kinds: ReadonlyMap<string, LoadedKind>;
-  /** By the paths of their actors. */
+  /** The entities whose actors are running, by actor path. */
   readonly running: Map<string, HostedEntity>;
   /** Runs the user's code, so that what it prints is attributed to the entity. */
   readonly as: <T>(entity: string, run: () => T) => T;
@@ -53,6 +53,7 @@ export function crashOf(error: unknown): Outcome & { readonly type: 'crash' } {
 /** The copy of one entity in a worker: its actor, what it has saved, and the turns that it has not reported yet. */
 export class HostedEntity {
   readonly name: string;
+  /** Identifies this copy as of its last batch. The coordinator sends the tag instead of the state to continue with the copy. */
   tag = '';
   usedAt = 0;
   saved: Uint8Array | null;
@@ -80,7 +81,7 @@ export class HostedEntity {
     return this.#isRunning;
   }
 
-  /** Nothing more will happen before the coordinator has heard of it. */
+  /** Whether the entity is idle, or cannot continue until the worker has reported to the coordinator. */
   get isSettled(): boolean {
     return !this.#isRunning || this.#turn?.waits === true || this.#turn?.parts.isFull === true;
   }
@@ -99,7 +100,8 @@ export class HostedEntity {
   }
 
   /**
-   * The messages that it has not begun are dropped, and the coordinator sends them again. With `isDeferred`, its turns wait for a later
+   * Returns the entity's progress since the last report. Messages that it has not begun are dropped, and the coordinator sends them again.
+   * With `isDeferred`, its turns wait for a later
    * report.
    */
   report(isDeferred: boolean): Omit<Progress, 'tag'> {

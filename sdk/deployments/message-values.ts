@@ -24,7 +24,7 @@ export function encodeValue(value: unknown, asJson: boolean): string {
   );
 }
 
-/** The payload of a message to an entity, with its preview if that fits. @throws like `encodeValue` */
+/** The payload of a message to an entity, followed by a readable JSON excerpt if that fits. @throws like `encodeValue` */
 export function encodePreviewed(value: unknown): string {
   const text = encodeValue(value, false);
   const previewed = text === '' ? '' : `${text} ${previewOf(value, PAYLOAD_PREVIEW_LENGTH)}`;

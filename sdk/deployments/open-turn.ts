@@ -7,7 +7,7 @@ import { askAfterTell } from '#runtime/cluster/ask-graph.ts';
 import { decodeValue } from './message-values.ts';
 import { type Audience, TurnParts } from './turn-parts.ts';
 
-/** What an entity has done in its current turn. Only its asks and its parts leave the worker before the turn has ended. */
+/** What an entity has done in its current turn. Only its asks and the values that it yields leave the worker before the turn has ended. */
 export class OpenTurn {
   state: Uint8Array | undefined;
   isDeleted = false;
@@ -80,7 +80,7 @@ export class OpenTurn {
     });
   }
 
-  /** Also takes answers to requests that the turn will make, if it has run before. */
+  /** Settles the turn's asks. A repeated turn also gets the answers of its earlier run, which are kept until it asks again. */
   answer(answers: Step['answers']): void {
     for (const [key, outcome] of answers) {
       const settle = this.#awaited.get(key);
@@ -91,7 +91,7 @@ export class OpenTurn {
     if (!this.waits) this.#onAnswered?.();
   }
 
-  /** A turn ends only when its requests have arrived, also those that its handler did not await. */
+  /** Resolves when all asks of the turn have their answers, including those that its handler did not await. */
   async answered(): Promise<void> {
     while (this.waits) await new Promise<void>((resolve) => void (this.#onAnswered = resolve));
   }

@@ -5,7 +5,7 @@ import type { EntityStream } from './deployments.ts';
 
 const RESTART = Symbol('restart');
 
-/** The parts of one call, which wait here until they are read. */
+/** Buffers the parts of a streamed reply, which are the values that an entity's handler yields, until the caller reads them. */
 export class PartStream implements EntityStream {
   readonly reply: Promise<unknown>;
   readonly #parts: AsyncGenerator;
@@ -14,7 +14,7 @@ export class PartStream implements EntityStream {
   #isOver = false;
   #wake = (): void => {};
 
-  /** @param call its listener knows the position of the last part */
+  /** @param call makes the call. `listener.position` is that of the last part received, after which a repeated request resumes. */
   constructor(
     entity: string,
     onRestart: (() => void) | undefined,

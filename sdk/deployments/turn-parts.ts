@@ -4,18 +4,18 @@ import type { Parts } from '#contract/deployments/turns.ts';
 import type { PartSink } from './handler-parts.ts';
 import { decodeValue, encodeValue } from './message-values.ts';
 
-/** Who gets the reply of a turn. Only a client also gets its parts. */
+/** Who gets the reply of a turn. Only a client also gets its parts: the values that the handler yields. */
 export type Audience = 'client' | 'entity' | 'nobody';
 
 /** The parts that the handler of one turn has yielded. */
 export class TurnParts implements PartSink {
-  /** The number of those for a client, and the size of those among them that are not reported yet. */
+  /** The number of parts for a client, and the size of those that the worker has not yet reported to the coordinator. */
   count = 0;
   bytes = 0;
   readonly #audience: Audience;
   readonly #onPart: () => void;
   #unreported: string[] = [];
-  /** Null once they cannot be a reply any more. */
+  /** All parts, which are the reply if the handler returns no value. Null once they are too large for a reply. */
   #all: string[] | null = [];
   #allLength = 0;
   #isOver = false;
@@ -26,7 +26,7 @@ export class TurnParts implements PartSink {
     this.#onPart = onPart;
   }
 
-  /** The handler waits for the next report. */
+  /** Whether the handler must wait until the buffered parts have been reported. */
   get isFull(): boolean {
     return this.bytes >= MAX_UNREPORTED_PARTS;
   }
@@ -54,7 +54,7 @@ export class TurnParts implements PartSink {
     );
   }
 
-  /** For a report. */
+  /** Removes and returns the unreported parts, and lets a waiting handler continue. */
   take(): { readonly parts?: Parts } {
     const values = this.#unreported;
     this.#unreported = [];

@@ -9,10 +9,11 @@ import { HostedEntity, type Worker } from './hosted-entity.ts';
 import { previewOf } from './preview.ts';
 import { VersionTrial } from './version-trial.ts';
 
-/** After this time in a shard, the worker begins no further turn. */
+/** Each batch of turns arrives as a shard. After this time in a batch, the worker begins no further turn. */
 const BEGIN_MS = 100;
-/** A slow turn goes on between shards. Meanwhile other turns are reported once none has ended for a moment, and new messages wait this long. */
+/** A batch is reported after this time even if a slow turn is still running. That turn continues during later batches. */
 const HOLD_MS = 200;
+/** A batch that has something to report is reported earlier, once no turn has made progress for this time. */
 const QUIET_MS = 5;
 const REPORT_BYTES = 4 * 1024 * 1024;
 const WARM_BYTES = 64 * 1024 * 1024;
@@ -80,7 +81,7 @@ export class TurnRunner {
       entity?.close();
       entity = new HostedEntity(this.#worker, step, typeof state === 'string' ? Buffer.from(state, 'base64') : null);
     }
-    // The same shard may run again, and must not find the entity as it has left it.
+    // The tag changes with each batch, so that a repeated batch does not run on the state that its first run has left.
     entity.tag = `${this.#id}.${(this.#tags += 1).toString(36)}`;
     entity.usedAt = this.#worker.host.clock.now();
     this.#entities.delete(name);

@@ -5,7 +5,7 @@ import type { LoadedKind } from './entity-kinds.ts';
 import { crashOf, HostedEntity, MissingHandler, type Worker } from './hosted-entity.ts';
 import { OpenTurn } from './open-turn.ts';
 
-/** No start begins after this time, or half the limit of a turn, and one start gets half of that. */
+/** The trial starts no entity after this time, or after half a turn's time limit if that is less. Each gets half of the trial's time. */
 const TRIAL_MS = 10_000;
 
 /**
@@ -20,9 +20,9 @@ export class VersionTrial {
     this.#worker = { ...worker, as: (name, run) => worker.as(`trial of ${name}`, run), progressed: () => {} };
   }
 
-  /** The module has tried to have an effect, and will wait for it for ever. */
+  /** Call this when the module uses the network or asks an entity, which hangs during a trial. It gives up on the current entity. */
   blocked(): true {
-    // The start may still end without it.
+    // Yield first, because `start` may finish without awaiting the blocked call.
     this.#worker.host.scheduler.yieldThen(this.#giveUp);
     return true;
   }

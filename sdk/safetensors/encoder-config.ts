@@ -50,7 +50,7 @@ export async function readEncoderConfig(folder: string): Promise<EncoderConfig> 
   return readSentenceConfig(folder);
 }
 
-/** The part that holds for either engine. @throws GridError BAD_MODEL */
+/** Reads the settings that apply to both llama.cpp and ONNX Runtime. @throws GridError BAD_MODEL */
 export async function readSentenceConfig(folder: string): Promise<EncoderConfig> {
   const listed = (await readJson(folder, MODULES, Modules)) ?? [];
   const modules = new Map(listed.map((module) => [module.type.split('.').at(-1) ?? '', module.path]));

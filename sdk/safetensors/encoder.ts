@@ -31,7 +31,7 @@ const UNUSED_TOKEN = 5;
 const SEPARATOR = 'tokenizer.ggml.seperator_token_id';
 
 /** The content of a GGUF file, by key and by name. */
-interface Draft {
+interface GgufContent {
   readonly metadata: Map<string, ByteFile>;
   readonly tensors: Map<string, TensorToWrite>;
 }
@@ -61,7 +61,7 @@ export async function completeEncoder(converted: ByteFile, folder: string): Prom
   // A reranker with a template is a causal model, for which the converter is complete.
   if (frame.entries.has('tokenizer.chat_template.rerank')) return converted;
 
-  const draft: Draft = {
+  const content: GgufContent = {
     metadata: new Map(Array.from(frame.entryRanges, ([key, { start, end }]) => [key, sliceFile(converted, start, end - start)])),
     tensors: new Map(
       frame.tensors.map((one) => [one.name, { ...one, data: sliceFile(converted, frame.dataOffset + one.offset, one.size) }]),
@@ -70,21 +70,21 @@ export async function completeEncoder(converted: ByteFile, folder: string): Prom
   const architecture = architectureOf(frame);
   const trained = frame.entries.get(`${architecture}.context_length`);
   if (typeof trained === 'number' && config.maxLength !== null && config.maxLength < trained)
-    shorten(draft, architecture, config.maxLength);
+    shorten(content, architecture, config.maxLength);
   if (purpose !== 'scores') {
     // Sentence Transformers gives a model without modules mean pooling.
-    set(draft, `${architecture}.pooling_type`, { u32: config.pooling ?? POOLING.mean });
-    set(draft, ENCODER_KEYS.normalize, config.normalize);
-    set(draft, ENCODER_KEYS.trim, true);
-    set(draft, ENCODER_KEYS.lowercase, config.lowercase);
+    set(content, `${architecture}.pooling_type`, { u32: config.pooling ?? POOLING.mean });
+    set(content, ENCODER_KEYS.normalize, config.normalize);
+    set(content, ENCODER_KEYS.trim, true);
+    set(content, ENCODER_KEYS.lowercase, config.lowercase);
   } else if (architecture === 'bert') {
-    if (!draft.tensors.has('cls.weight')) await addPooler(draft, folder);
+    if (!content.tensors.has('cls.weight')) await addPooler(content, folder);
     const separator = frame.entries.get(SEPARATOR);
     // Only WordPiece tokenizers give the second text another token type.
     if (textOf(frame, 'tokenizer.ggml.model') === 'bert' && typeof separator === 'number')
-      await addSecondSegment(draft, readGgufTokens(header), separator);
+      await addSecondSegment(content, readGgufTokens(header), separator);
   }
-  return writeGguf({ metadata: [...draft.metadata.values()], tensors: [...draft.tensors.values()], alignment: frame.alignment });
+  return writeGguf({ metadata: [...content.metadata.values()], tensors: [...content.tensors.values()], alignment: frame.alignment });
 }
 
 async function headerOf(file: ByteFile): Promise<ByteSource> {
@@ -92,24 +92,24 @@ async function headerOf(file: ByteFile): Promise<ByteSource> {
   return { size: file.size, read: (into, position) => start.copy(into, 0, Math.min(position, start.length)) };
 }
 
-function set({ metadata }: Draft, key: string, value: MetadataValue): void {
+function set({ metadata }: GgufContent, key: string, value: MetadataValue): void {
   metadata.set(key, encodeEntry(key, value));
 }
 
 /** The engine requires one row of the position table for each token of the context. */
-function shorten(draft: Draft, architecture: string, length: number): void {
-  set(draft, `${architecture}.context_length`, { u32: length });
-  const positions = draft.tensors.get('position_embd.weight');
+function shorten(content: GgufContent, architecture: string, length: number): void {
+  set(content, `${architecture}.context_length`, { u32: length });
+  const positions = content.tensors.get('position_embd.weight');
   if (positions === undefined) return;
   const [width = 0, rows = 1] = positions.dimensions;
   const data = sliceFile(positions.data, 0, (positions.data.size / rows) * length);
-  draft.tensors.set(positions.name, { ...positions, dimensions: [width, length], data });
+  content.tensors.set(positions.name, { ...positions, dimensions: [width, length], data });
 }
 
 /**
  * BERT's classifier reads tanh(pooler(first token)). The engine computes that with the tensors `cls`, but the converter drops the pooler.
  */
-async function addPooler({ tensors }: Draft, folder: string): Promise<void> {
+async function addPooler({ tensors }: GgufContent, folder: string): Promise<void> {
   const stored = await readTensors(folder, (name) => name.includes('pooler.dense.'));
   for (const part of ['weight', 'bias']) {
     const found = stored.get(`bert.pooler.dense.${part}`) ?? stored.get(`pooler.dense.${part}`);
@@ -119,10 +119,13 @@ async function addPooler({ tensors }: Draft, folder: string): Promise<void> {
   }
 }
 
-/** See `EncoderSettings.secondSegment`. */
-async function addSecondSegment(draft: Draft, { pieces, types }: GgufTokens, separator: number): Promise<void> {
-  const words = draft.tensors.get('token_embd.weight');
-  const tokenTypes = draft.tensors.get('token_types.weight');
+/**
+ * The engine gives all tokens the first token type. For the second text of a pair, this appends a copy of the vocabulary whose embeddings
+ * include the difference to the second type. See `EncoderSettings.secondSegment`.
+ */
+async function addSecondSegment(content: GgufContent, { pieces, types }: GgufTokens, separator: number): Promise<void> {
+  const words = content.tensors.get('token_embd.weight');
+  const tokenTypes = content.tensors.get('token_types.weight');
   if (words === undefined || tokenTypes === undefined || (tokenTypes.dimensions[1] ?? 1) < 2) return;
   const [width = 0, count = 0] = words.dimensions;
   const first = await readRows(tokenTypes, 0, 1);
@@ -141,16 +144,16 @@ async function addSecondSegment(draft: Draft, { pieces, types }: GgufTokens, sep
       }
     },
   };
-  draft.tensors.set(words.name, { ...words, dimensions: [width, 2 * count], type: GGML_TYPE.F32, data });
+  content.tensors.set(words.name, { ...words, dimensions: [width, 2 * count], type: GGML_TYPE.F32, data });
   // The engine requires distinct pieces. WordPiece splits text at spaces, so it never finds these.
-  set(draft, 'tokenizer.ggml.tokens', [...pieces, ...pieces.map((_, token) => `[B ${token}]`)]);
-  set(draft, 'tokenizer.ggml.token_type', Int32Array.from([...types, ...types.map(() => UNUSED_TOKEN)]));
-  set(draft, ENCODER_KEYS.secondSegment, { u32: count });
+  set(content, 'tokenizer.ggml.tokens', [...pieces, ...pieces.map((_, token) => `[B ${token}]`)]);
+  set(content, 'tokenizer.ggml.token_type', Int32Array.from([...types, ...types.map(() => UNUSED_TOKEN)]));
+  set(content, ENCODER_KEYS.secondSegment, { u32: count });
   // An agent up to data format 2 would ignore the second segment and return wrong scores. Without a separator and an end token it refuses
   // the file.
-  set(draft, ENCODER_KEYS.separator, { u32: separator });
-  set(draft, SEPARATOR, { u32: NO_TOKEN });
-  draft.metadata.delete('tokenizer.ggml.eos_token_id');
+  set(content, ENCODER_KEYS.separator, { u32: separator });
+  set(content, SEPARATOR, { u32: NO_TOKEN });
+  content.metadata.delete('tokenizer.ggml.eos_token_id');
 }
 
 /** The rows of a matrix from `start` up to `end`, which is excluded. */

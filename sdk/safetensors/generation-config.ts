@@ -5,7 +5,7 @@ import { recommendedSampling } from '#contract/gguf/recommended-sampling.ts';
 
 import { readJson } from './model-folder.ts';
 
-/** Adds the folder's sampling values. They go only into the stored header, because users pin the file's hash. */
+/** Adds the sampling defaults of generation_config.json to the parsed header. The GGUF file stays unchanged: users pin its hash. */
 export async function withSampling(header: GgufHeader, folder: string): Promise<GgufHeader> {
   const config = header.purpose === 'text' ? await readJson(folder, 'generation_config.json', z.looseObject({})) : null;
   return { ...header, ...recommendedSampling(({ json }) => config?.[json]) };

@@ -11,6 +11,7 @@ import { diskFile } from '#runtime/files/disk-file.ts';
 import { POOLING, readSentenceConfig } from './encoder-config.ts';
 import { readJson, sizeOf, unsupported } from './model-folder.ts';
 
+/** The number of ggml's tensor type I8, with which a file is stored as a tensor of bytes. */
 const GGML_BYTES = 24;
 const CONFIG = 'config.json';
 const Config = z.looseObject({ architectures: z.array(z.string()).nullish() });

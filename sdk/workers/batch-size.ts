@@ -1,4 +1,4 @@
-/** Long enough that a shard's own cost is small, and short enough that the last shards of a map end together. */
+/** The target duration of a batch: long enough to hide a shard's overhead, and short enough that the last shards end together. */
 const TARGET_MS = 100;
 const TARGET_RESULT_BYTES = 4 * 1024 * 1024;
 const MAX_CALLS = 1_000;

@@ -15,7 +15,7 @@ import { type Batch, decode, encode } from './values.ts';
 import { type Output, WorkerOutput } from './worker-output.ts';
 
 /**
- * Packs calls into the shards of an open job, and settles them.
+ * Packs calls into shards, appends those to a running job, and settles each call with its result.
  *
  *   a call    queued ──▶ sent ──▶ settled
  *             sent ──its worker ends at another call──▶ queued
@@ -60,7 +60,7 @@ export interface PoolOptions {
   /** Submits another job with the same spec, and returns its id. */
   readonly submitAgain: () => Promise<string>;
   readonly output: Output;
-  /** False: the job has `open.calls`. */
+  /** Whether each batch is stored as a shard. If not, it goes straight to a leased worker (`open.calls` in the spec). */
   readonly durable: boolean;
   /** The job names several systems, so the coordinator may warn that one of them lacks a package. */
   readonly mayWarn?: boolean;
@@ -265,7 +265,7 @@ export class CallPool {
     this.#planFlush();
   }
 
-  /** The job has all the shards that it may have. */
+  /** Continues in a new job, because the current one has reached the maximum number of shards. */
   async #changeJob(): Promise<void> {
     this.#isChangingJob = true;
     await this.#closeJob();

@@ -7,13 +7,13 @@ import { endedError, JobStream, type ShardOutcome, unlessEnded } from './shard-s
 
 const LAST_LOG_MS = 1_000;
 
-/** For a job with `open.calls`: each input is one request to a leased worker. */
+/** Sends the calls of `grid.workers({ durable: false })`: each input is one request to a leased worker, and is not stored as a shard. */
 export class CallStream extends JobStream {
   #calls = 0;
   #open = 0;
   #shards = 0;
 
-  /** Each open call may still need a few leases, which are shards. */
+  /** Each lease of a worker counts as a shard of the job, so 1% of the limit is left for the calls that are in flight. */
   hasRoom(maxShards: number): boolean {
     return this.#open < MAX_OPEN_CALLS && this.#shards < 0.99 * maxShards;
   }

@@ -14,9 +14,12 @@ import { moduleFiles, pinnedPackage } from './module-files.ts';
 import { encode } from './values.ts';
 import type { WorkersOptions } from './workers.ts';
 
-/** Turns a module and its options into an open job whose persistent workers import it: for `grid.workers`, and for deployments. */
+/**
+ * Turns a module and its options into a job whose persistent workers import it, and to which shards are appended while it runs. Both
+ * `grid.workers` and deployments use such jobs.
+ */
 
-const OWN_FOLDER = '.corpgrid-worker';
+const PROGRAM_FOLDER = '.corpgrid-worker';
 const PROGRAM_FILES = {
   'worker.js': './worker.main.ts',
   'values.js': './values.ts',
@@ -32,13 +35,13 @@ const MODULE_OPTIONS = ['module', 'cwd', 'environment'];
 
 /** The program that imports the user's module in the sandbox. Its first argument is the module's path. */
 export interface WorkerProgram {
-  /** By their paths in its own folder, like `entry` and the further `args`. */
+  /** The program's files, keyed by their paths in PROGRAM_FOLDER. `entry` and each of `args` are such paths too. */
   readonly files: ReadonlyMap<string, Uint8Array>;
   readonly entry: string;
   readonly args: readonly string[];
-  /** The options that its caller takes besides those of the module and the job. */
+  /** The names of the options that the user may pass besides MODULE_OPTIONS and JOB_FIELDS. */
   readonly options: readonly string[];
-  /** An npm package that it supplies itself. */
+  /** An npm package that the program supplies to the module, and that is therefore left out of the environment. */
   readonly provides?: string;
 }
 
@@ -124,6 +127,7 @@ export async function packWorkers(options: WorkersOptions<string>): Promise<Pack
     args: ['data'],
     options: ['name', 'jobName', 'workerData', 'output', 'durable'],
   });
+  // With `open.calls`, calls go straight to leased workers and are not stored. `emptyInput` is an input that holds no call.
   return durable ? job : { ...job, spec: { ...job.spec, open: { idleSeconds: IDLE_SECONDS, calls: { emptyInput: '' } } } };
 }
 
@@ -138,7 +142,7 @@ export async function packModule(options: WorkersOptions<string>, jobName: strin
   const { cwd = '.' } = options;
   const { files, packages } = moduleFiles(entry);
   const placeOf = placeIn(statSync(cwd, { throwIfNoEntry: false }) ? realpathSync(cwd) : path.dirname(entry), [...files.keys()]);
-  const own = (name: string): string => `${OWN_FOLDER}/${name}`;
+  const own = (name: string): string => `${PROGRAM_FOLDER}/${name}`;
   const bundle = fileSetOf(
     new Map<string, Uint8Array>([
       ...Array.from(files, ([file, bytes]) => [placeOf(file), bytes] as const),
@@ -150,7 +154,7 @@ export async function packModule(options: WorkersOptions<string>, jobName: strin
     worker: {},
     ...Object.fromEntries(given.filter(([name, value]) => JOB_FIELDS.includes(name) && value !== undefined)),
     name: jobName ?? path.basename(entry),
-    // The packer would warn that the module is not among the files that it sends.
+    // The module's path is appended after packing. Otherwise the packer would warn that the command names a file that it does not send.
     run: command,
     workdir: false,
     environment: environmentOf(options.environment, new Map([...packages].filter(([name]) => name !== program.provides))),

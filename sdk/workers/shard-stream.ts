@@ -10,7 +10,7 @@ import { waitingText } from '../client/waiting-text.ts';
 /** The large inputs of one append are uploaded together. */
 const SHARDS_PER_APPEND = 64;
 const KEEP_ALIVE_MS = 60_000;
-/** As in the Python client. */
+/** How long requests are repeated while the grid is unreachable. The Python client has the same limit. */
 const MAX_OUTAGE_MS = 600_000;
 
 export type ShardOutcome = { readonly output: Uint8Array } | { readonly reason: string; readonly failure?: ShardFailure | undefined };
@@ -27,7 +27,7 @@ interface Unfinished {
 }
 
 /**
- * The client's side of one open job (docs/reference/open-jobs.md). It repeats requests through restarts of the coordinator, and delivers
+ * The client's side of a job that takes inputs while it runs (docs/reference/open-jobs.md). It retries through outages, and delivers
  * each outcome once. Without unfinished inputs it does not keep the process alive.
  */
 export abstract class JobStream {

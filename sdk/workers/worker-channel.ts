@@ -7,8 +7,8 @@ import { runInNewContext } from 'node:vm';
  * The worker's side of the worker protocol (docs/reference/workers.md). This file runs in the sandbox, so it imports nothing of CorpGrid.
  */
 
-const REQUESTS = 3;
-const REPLIES = 4;
+const REQUEST_FD = 3;
+const REPLY_FD = 4;
 /** A message of at most this size takes one system call. */
 const SMALL_BYTES = 16 * 1024;
 const readSome = promisify(read);
@@ -19,7 +19,7 @@ export function send(header: object, body: Uint8Array = new Uint8Array()): void 
   head.writeUInt32LE(head.length - 8, 0);
   head.writeUInt32LE(body.length, 4);
   const parts = body.length < SMALL_BYTES ? [Buffer.concat([head, body])] : [head, body];
-  for (const bytes of parts) for (let at = 0; at < bytes.length;) at += writeSync(REPLIES, bytes, at);
+  for (const bytes of parts) for (let at = 0; at < bytes.length;) at += writeSync(REPLY_FD, bytes, at);
 }
 
 let received: Buffer = Buffer.alloc(0);
@@ -29,7 +29,7 @@ async function receive(size: number): Promise<Buffer> {
   const bytes = received.length < size ? Buffer.allocUnsafe(Math.max(size, SMALL_BYTES)) : received;
   let at = bytes === received ? received.length : received.copy(bytes);
   while (at < size) {
-    const { bytesRead } = await readSome(REQUESTS, bytes, at, Math.min(bytes.length - at, 2 ** 30), null);
+    const { bytesRead } = await readSome(REQUEST_FD, bytes, at, Math.min(bytes.length - at, 2 ** 30), null);
     if (bytesRead === 0) process.exit(0);
     at += bytesRead;
   }

@@ -4,7 +4,10 @@ import { connectionOf } from '#sdk/client/credentials.ts';
 
 import { clientOf, type GridOptions } from '../settings.ts';
 
-/** The URL and the pin for a login line or a join line. `reachable` is null if only this machine can reach the grid. */
+/**
+ * The grid's URL and TLS certificate pin, for the commands that log another user in or join another machine. `reachable` is null if only
+ * this machine can reach the grid.
+ */
 export async function addressForOthers(
   options: GridOptions,
   url: string,

@@ -24,8 +24,8 @@ export interface AutoscaleOptions extends GridOptions {
 
 const POLL_MS = 1_000;
 const BACKOFF = { minMs: 5_000, maxMs: 900_000 };
-/** A machine that has used its token, and fails after this time, was cancelled or has expired. */
-const STARTED_MS = 60_000;
+/** A command that fails after this time, and whose machine has enrolled, was cancelled or timed out. It causes no backoff. */
+const MIN_HEALTHY_RUN_MS = 60_000;
 const OUTPUT_BYTES = 4_096;
 /** Trying again does not help with these errors. */
 const FINAL_CODES = new Set(['UNAUTHENTICATED', 'FORBIDDEN', 'NOT_FOUND', 'BAD_REQUEST']);
@@ -70,7 +70,7 @@ export async function autoscale(pool: string, command: readonly string[], option
   const run = randomUUID();
   let scale = await client.autoscalePool(pool, { run, max, isFailing: false });
   const inherited = Object.fromEntries(Object.entries(process.env).filter(([, value]) => key === undefined || !value?.includes(key)));
-  /** The tokens of failed commands, with the times of their requests. They count against the bound until the grid has revoked them. */
+  /** The tokens of failed commands, with the times of their requests. They count against `--max` until the grid has revoked them. */
   const failed = new Map<string, number>();
   let failures = 0;
   let failedAt = 0;
@@ -98,7 +98,7 @@ export async function autoscale(pool: string, command: readonly string[], option
 
   async function withdrawFailed(): Promise<void> {
     for (const [id, requestedAt] of failed) {
-      const isBroken = (await client.revokePoolToken(pool, id)).revoked || performance.now() - requestedAt < STARTED_MS;
+      const isBroken = (await client.revokePoolToken(pool, id)).revoked || performance.now() - requestedAt < MIN_HEALTHY_RUN_MS;
       // Machines that fail together, as when their queue is cancelled, count once.
       if (isBroken && requestedAt > failedAt) {
         failedAt = performance.now();

@@ -110,7 +110,7 @@ function printGpus({ gpus, models }: DeviceSummary): void {
   }
 }
 
-/** As job files name them; `inference` is for models. */
+/** Prints the device's peer addresses, its sandbox grade, and the kinds of jobs that it accepts (`inference` means models). */
 function printKinds({ kinds, sandbox, sandboxGrade = sandbox, peerAddresses }: DeviceSummary): void {
   if (peerAddresses !== undefined) print(`serves peers at ${peerAddresses.join(', ')}`);
   if (kinds !== null) print(`takes ${kinds.join(', ') || 'nothing'}${sandbox === undefined ? '' : `; sandbox: ${sandboxGrade}`}`);

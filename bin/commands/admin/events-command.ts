@@ -11,7 +11,7 @@ import { parseSeconds } from '#sdk/client/run-flags/units.ts';
 import { withGrid } from '../jobs/job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 
-const PAGE = 1_000;
+const PAGE_SIZE = 1_000;
 
 interface EventsOptions extends GridOptions {
   readonly tenant?: string;
@@ -71,7 +71,7 @@ function printRequests(events: readonly AuditEvent[]): void {
   );
 }
 
-/** The filters that both routes have. */
+/** The filters that `readActs` and `readRequests` share. */
 function filterOf({ tenant, of: key, target, action, failed, since, before }: EventsOptions) {
   return {
     tenant,
@@ -84,13 +84,14 @@ function filterOf({ tenant, of: key, target, action, failed, since, before }: Ev
   };
 }
 
+/** An act is an audit event described in words. Requests that are only steps of a larger act are hidden unless `steps` is set. */
 async function readActs(client: GridClient, options: EventsOptions, limit: number): Promise<AuditAct[]> {
   const { action, find, kind } = options;
-  // A filter by route means that route, even if it is only a step.
+  // `--action` names a route, so its requests are shown even if they are only steps.
   const filter = { ...filterOf(options), find, kind, steps: options.json ?? options.requests ?? action !== undefined };
   const acts: AuditAct[] = [];
   for (;;) {
-    const page = await client.acts({ ...filter, limit: Math.min(PAGE, limit - acts.length) });
+    const page = await client.acts({ ...filter, limit: Math.min(PAGE_SIZE, limit - acts.length) });
     acts.push(...page.acts);
     if (page.before === null || acts.length >= limit) return acts;
     filter.before = page.before;
@@ -105,9 +106,9 @@ async function readRequests(client: GridClient, options: EventsOptions, limit: n
   const filter = filterOf(options);
   const events: AuditEvent[] = [];
   for (;;) {
-    const page = await client.events({ ...filter, limit: Math.min(PAGE, limit - events.length) });
+    const page = await client.events({ ...filter, limit: Math.min(PAGE_SIZE, limit - events.length) });
     events.push(...page);
-    if (page.length < PAGE || events.length >= limit) return events;
+    if (page.length < PAGE_SIZE || events.length >= limit) return events;
     filter.before = page.at(-1)?.id;
   }
 }

@@ -14,7 +14,7 @@ export async function revokeKey(given: string, options: GridOptions & { readonly
   const issuers = new Set(options.all ? (await client.tokens()).map((token) => token.issuedBy) : []);
   // Running jobs call models through an expired key until it is revoked, and the tokens of a session outlast its sign-out.
   const due = named.filter((k) => k.revokedAt === null || issuers.has(k.id));
-  // The newest go first, because a login takes the keys that it has created with it, and a key cannot be revoked twice.
+  // Revoke the newest first: revoking a login also revokes the keys that it created, and a key cannot be revoked twice.
   const ids = due.toSorted((a, b) => b.createdAt - a.createdAt).map((k) => k.id);
   const answers: { readonly work?: KeyWork }[] = [];
   for (const id of ids.length > 0 ? ids : [await findKey(client, given)]) {
@@ -22,7 +22,7 @@ export async function revokeKey(given: string, options: GridOptions & { readonly
     if (!options.json) print(`revoked ${id}`);
   }
   if (options.json) return printJson(options.all ? answers : answers[0]);
-  // Version 0.2.0 reports no work.
+  // `work` lists the key's tokens, schedules, deployments and jobs. A coordinator of version 0.2.0 omits it.
   for (const line of new Set(answers.flatMap(({ work }) => (work === undefined ? [] : workLines(work))))) print(onOneLine(line));
 }
 

@@ -17,7 +17,7 @@ type LimitOptions = GridOptions & { readonly requests?: string; readonly tokens?
 type UsageOptions = TotalsOptions &
   StorageOptions & { readonly now?: true; readonly jobs?: true; readonly since?: string; readonly from?: string; readonly to?: string };
 
-const MAX_A_MINUTE = 0x7fff_ffff;
+const MAX_PER_MINUTE = 0x7fff_ffff;
 
 /** `keys limit` sets a key's limits on model usage, and its person's limits on jobs. */
 export function limitCommand(keys: Command): void {
@@ -38,13 +38,13 @@ async function limitKey(given: string, options: LimitOptions): Promise<void> {
   const changesJobs = Object.keys(change).length > 0;
   const changesModels = [options.requests, options.tokens, options.monthly].some((value) => value !== undefined);
   const keys = await client.keys();
-  // Any key identifies its person, also a sign-in that has ended.
+  // Job limits belong to a person, meaning all keys of one name and tenant. Any of those keys will do, even an expired one.
   const named = changesJobs && !changesModels ? keys.filter(({ name }) => name === given) : [];
   const id = named.findLast((key) => named.every(({ tenant }) => tenant === key.tenant))?.id ?? (await findKey(client, given));
   const before = await client.keyLimits(id);
   const limits = {
-    requestsPerMinute: limitOf(options.requests, '--requests', MAX_A_MINUTE, before.requestsPerMinute),
-    tokensPerMinute: limitOf(options.tokens, '--tokens', MAX_A_MINUTE, before.tokensPerMinute),
+    requestsPerMinute: limitOf(options.requests, '--requests', MAX_PER_MINUTE, before.requestsPerMinute),
+    tokensPerMinute: limitOf(options.tokens, '--tokens', MAX_PER_MINUTE, before.tokensPerMinute),
     monthlyTokens: limitOf(options.monthly, '--monthly', Number.MAX_SAFE_INTEGER, before.monthlyTokens),
   };
   const changed = changesJobs ? await client.setJobLimits(id, change) : undefined;
@@ -63,7 +63,7 @@ async function limitKey(given: string, options: LimitOptions): Promise<void> {
   if (changesModels) print('the new limits take effect within a few seconds');
 }
 
-const NOT_NOW = ['storage', 'discardUploads', 'by', 'of', 'pool', 'device', 'since', 'from', 'to'];
+const OPTIONS_CONFLICTING_WITH_NOW = ['storage', 'discardUploads', 'by', 'of', 'pool', 'device', 'since', 'from', 'to'];
 
 export function usageCommand(program: Command): void {
   withGrid(
@@ -71,7 +71,11 @@ export function usageCommand(program: Command): void {
       .command('usage')
       .description('show model usage by tenant, key and model, or with --jobs all that the grid delivered (default: this month)'),
   )
-    .addOption(new Option('--now', 'show the running cores and GPUs, and the waiting jobs, by person and tenant').conflicts(NOT_NOW))
+    .addOption(
+      new Option('--now', 'show the running cores and GPUs, and the waiting jobs, by person and tenant').conflicts(
+        OPTIONS_CONFLICTING_WITH_NOW,
+      ),
+    )
     .option('--jobs', 'show core-hours, GPU-hours, tokens, lost work and their worth, in whole days (UTC)')
     .option('--storage', 'show the stored bytes, the quota, and the largest things to delete')
     .option('--discard-uploads', 'stop counting the uploads that no job uses; implies --storage')

@@ -29,7 +29,7 @@ async function ask<Reply extends object>({ folder, isRunning }: LocalAgent, verb
   throw new GridError('CONFLICT', `the agent could not carry out \`${verb}\`: ${reply.error}`, { fix: 'check its log, and try again' });
 }
 
-/** What the state folder alone shows. */
+/** The status of an agent that does not answer, read from its state folder. */
 async function storedStatus({ folder, paused, isRunning }: LocalAgent): Promise<AgentStatus> {
   const caches = {} as Record<CacheName, number>;
   for (const [name, place] of Object.entries(CACHE_FOLDERS)) caches[name as CacheName] = await folderBytes(path.join(folder, place));

@@ -132,7 +132,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
   const [url, ...more] = given.trim() === '' ? [] : checkGridUrls(given);
   const peers = peerPortOf(options.peers, options.peersAddress);
   let refused = false;
-  // Slurm repeats its SIGTERM, and no later run would deliver the results of an agent that ends by itself.
+  // A second SIGTERM, as Slurm sends, must not cut short the shutdown of a time-limited agent: no restart would deliver its results.
   const stopping = untilStopped(
     process,
     undefined,
@@ -165,7 +165,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     site: options.site ?? (process.env['CORPGRID_SITE'] || undefined),
     access: ownerAccessOf(options),
     software: softwareOf(options),
-    // A check may run beside the service, which has the port.
+    // `--check` may run while the agent's service is listening on the peer port.
     peers: checkOnly ? undefined : peers,
     models: options.models,
     jobs: options.jobs === undefined ? undefined : parseKinds(options.jobs),

@@ -28,7 +28,7 @@ interface Result {
 }
 
 const POLL_MS = 500;
-/** Beyond the time to connect: for the old agent to stop, and for the one that stays to start. */
+/** Added to `--timeout`: the time for the old agent to stop, and for the new or rolled-back one to start. */
 const RESTART_SECONDS = 120;
 
 async function readPackage(file: string): Promise<Buffer> {
@@ -37,7 +37,7 @@ async function readPackage(file: string): Promise<Buffer> {
   throw new GridError('BAD_CONFIGURATION', `${file} is not an agent package`, { fix: 'create one with `corpgrid release create`' });
 }
 
-/** A device has a load from the first heartbeat of its session. */
+/** `load` is null until the first heartbeat of the device's current connection. */
 const isConnected = ({ load }: DeviceSummary): boolean => load !== null;
 
 /** Why a device would refuse the package, or null. The device checks again. */
@@ -61,7 +61,7 @@ function createCheck(bytes: Buffer): (device: DeviceSummary) => string | null {
 
 type End = readonly [outcome: Result['outcome'], reason?: string];
 
-/** A download has a reason only while it waits for a pause, which must not delay the rest of the fleet. */
+/** Skips a device whose download is paused (only then is `reason` set), so that it does not delay the other devices. */
 function postponed({ update }: DeviceSummary): End | null {
   if (update?.state !== 'downloading' || update.reason === undefined) return null;
   return ['skipped', `${update.reason}; its download continues afterwards, so run this command again then`];

@@ -24,7 +24,10 @@ export function endingOf({ idleExit, lifetime }: EndingOptions, end: EndConditio
   return { idleMs: msOf(idleExit, '--idle-exit'), at: lifetimeMs === Infinity ? undefined : stopTime(startedAt, lifetimeMs), end };
 }
 
-/** The agents of a cluster may share a home folder, and no erasure reaches a retired device. Each has its own folder, and deletes it. */
+/**
+ * Creates a state folder that is deleted on disposal. Temporary agents may share a home folder, so each needs its own, and the grid cannot
+ * erase job data from a device whose agent has ended for good.
+ */
 export async function temporaryStateFolder(parent = tmpdir()): Promise<{ readonly path: string } & AsyncDisposable> {
   await mkdir(parent, { recursive: true });
   const folder = await mkdtemp(path.join(parent, 'corpgrid-agent-'));

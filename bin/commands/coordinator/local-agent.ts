@@ -28,7 +28,10 @@ export interface LocalAgentOptions {
   readonly args: readonly string[];
 }
 
-/** The agent's options for hosts and folders. Its owner is the admin, so by default it adds no limit to theirs. @throws GridError */
+/**
+ * The agent's options for hosts and folders. The admin runs this agent, so by default only the tenants' lists limit hosts. @throws
+ * GridError
+ */
 export function accessArguments(options: AccessOptions & { readonly withAgent?: boolean }): string[] {
   const { allowHost = process.platform === 'linux' ? ['*'] : [], share = [] } = options;
   if (options.withAgent !== true && (options.allowHost ?? options.share) !== undefined) {
@@ -50,7 +53,7 @@ export async function softwareArguments(options: AccessOptions & { readonly with
 
 export interface LocalSandbox {
   readonly isOwn: boolean;
-  /** For the agent. */
+  /** The sandbox options for the agent's command line. */
   readonly args: readonly string[];
   /** For the start banner, unless commands have the full sandbox. */
   readonly notice?: string;
@@ -58,7 +61,7 @@ export interface LocalSandbox {
 
 /** Installs and tests the sandbox that the agent will use. Never rejects. */
 export async function findLocalSandbox(isOwnAsked: boolean, isPrivate: boolean): Promise<LocalSandbox> {
-  // Elsewhere the agent's log reports it: a self-test on Windows changes access lists.
+  // Other systems leave the test to the agent, which logs its result. On Windows the test changes access control lists.
   if (process.platform !== 'linux') return { isOwn: false, args: [] };
   const found = await findSandbox({
     installForSandbox,

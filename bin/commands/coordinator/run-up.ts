@@ -60,10 +60,10 @@ export async function runUp(options: UpOptions): Promise<void> {
   const proxies = options.trustProxy ?? process.env['CORPGRID_TRUST_PROXY'];
   const trustedProxies = proxies ? parseTrustedProxies(proxies, '--trust-proxy') : undefined;
   const auditShare = auditShareOf(process.env['CORPGRID_AUDIT_SHARE']);
-  const keepMs = msOf(DAYS, options.keepDays);
-  const keepAnswersMs = msOf(MINUTES, options.keepAnswers);
+  const keepMs = msOf(KEEP_DAYS, options.keepDays);
+  const keepAnswersMs = msOf(KEEP_ANSWERS, options.keepAnswers);
   const tls = tlsOptionOf(options, process.env);
-  const keepEventsMs = msOf(EVENT_DAYS, options.keepEvents);
+  const keepEventsMs = msOf(KEEP_EVENTS, options.keepEvents);
   const oidc = oidcSettingsOf(process.env);
   const access = [...accessArguments(options), ...(await softwareArguments(options, options.data))];
   if (options.sandbox !== undefined && options.withAgent !== true)
@@ -176,12 +176,12 @@ function smtpOf({ CORPGRID_SMTP_URL: text, CORPGRID_SMTP_FROM: from = '' }: Node
 }
 
 /** The retention settings, each with its flag, variable, unit and maximum. */
-const DAYS = { flag: '--keep-days', variable: 'CORPGRID_KEEP_DAYS', unitMs: 86_400_000, most: 36_500 };
-const EVENT_DAYS = { ...DAYS, flag: '--keep-events', variable: 'CORPGRID_KEEP_EVENTS' };
-const MINUTES = { flag: '--keep-answers', variable: 'CORPGRID_KEEP_ANSWERS', unitMs: 60_000, most: 1_440 };
+const KEEP_DAYS = { flag: '--keep-days', variable: 'CORPGRID_KEEP_DAYS', unitMs: 86_400_000, most: 36_500 };
+const KEEP_EVENTS = { ...KEEP_DAYS, flag: '--keep-events', variable: 'CORPGRID_KEEP_EVENTS' };
+const KEEP_ANSWERS = { flag: '--keep-answers', variable: 'CORPGRID_KEEP_ANSWERS', unitMs: 60_000, most: 1_440 };
 
 /** Undefined if neither the flag nor the variable is set. @throws GridError BAD_CONFIGURATION */
-function msOf({ flag, variable, unitMs, most }: typeof DAYS, given: string | undefined): number | undefined {
+function msOf({ flag, variable, unitMs, most }: typeof KEEP_DAYS, given: string | undefined): number | undefined {
   if (given !== undefined) return parseWhole(given, flag, 1, most) * unitMs;
   const text = process.env[variable];
   return text === undefined || text === '' ? undefined : parseWhole(text, variable, 1, most) * unitMs;

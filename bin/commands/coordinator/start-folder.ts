@@ -14,7 +14,7 @@ export interface StartFolder {
   discard(): Promise<void>;
 }
 
-const OWNER = 'start.owner';
+const LOCK_NAME = 'start.owner';
 
 /**
  * Creates the folder if necessary, and lets only one process at a time start in a new one. If the creator finds files in it, another start
@@ -24,15 +24,15 @@ const OWNER = 'start.owner';
  */
 export async function beginIn(dataFolder: string): Promise<StartFolder> {
   const made = await mkdir(dataFolder, { recursive: true, mode: 0o700 });
-  const owner = path.join(dataFolder, OWNER);
-  const isOld = made === undefined && (await readdir(dataFolder)).some((name) => !name.startsWith(OWNER));
+  const owner = path.join(dataFolder, LOCK_NAME);
+  const isOld = made === undefined && (await readdir(dataFolder)).some((name) => !name.startsWith(LOCK_NAME));
   if (isOld && (await folderOwner(owner)) === null) return { keep: async () => {}, discard: async () => {} };
   const release = await claimFolder(owner, (who) => inUse(dataFolder, who));
   let isOurs = made !== undefined && (await readdir(dataFolder)).length === 1;
 
   async function empty(): Promise<void> {
     const state = await readClusterState(clusterFolder(dataFolder).state).catch(() => null);
-    const names = (await readdir(dataFolder)).filter((name) => name !== OWNER).map((name) => path.join(dataFolder, name));
+    const names = (await readdir(dataFolder)).filter((name) => name !== LOCK_NAME).map((name) => path.join(dataFolder, name));
     for (const entry of [...names, state?.place ?? []].flat()) await rm(entry, { recursive: true, force: true });
   }
 

@@ -37,7 +37,7 @@ function payloadOf(text: string | undefined): unknown {
   }
 }
 
-/** Prints text as it is, and other parts as lines of JSON. The reply is printed if the parts do not stand for it. */
+/** Prints text as it is, and other parts as lines of JSON. The reply is printed only if no part was. */
 async function printStream(open: (options: { onRestart: () => void }) => EntityStream): Promise<void> {
   let last: string | undefined;
   const endLine = (): void => void (last === undefined || last.endsWith('\n') || process.stdout.write('\n'));
@@ -71,7 +71,7 @@ async function call(operands: readonly string[], options: Options<{ idempotencyK
     ...(idempotencyKey !== undefined && { idempotencyKey }),
   };
   const value = payloadOf(payload);
-  // The call would wait for a grid that is not there.
+  // Fail at once if the grid is unreachable. The call itself would retry until its timeout.
   await clientOf(options).whoami();
   try {
     const deployment = handleOf(name, options);

@@ -17,21 +17,20 @@ import { saveFile } from '#sdk/client/save-file.ts';
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions, parseWhole } from '../settings.ts';
 
-/** The fields of an OpenAI batch object that the CLI shows. */
 interface RunOptions extends GridOptions {
   readonly endpoint?: string;
   readonly out?: string;
   readonly wait: boolean;
 }
 
-const OUT = 'folder for output.jsonl and, if requests failed, errors.jsonl; existing files with these names are replaced';
+const OUT_HELP = 'folder for output.jsonl and, if requests failed, errors.jsonl; existing files with these names are replaced';
 
 function answersIn(folder: string): { readonly output: string; readonly errors: string } {
   return { output: path.join(folder, 'output.jsonl'), errors: path.join(folder, 'errors.jsonl') };
 }
 
-const USUAL = '/v1/chat/completions';
-const ENDS = new Set(['completed', 'failed', 'expired', 'cancelled']);
+const DEFAULT_ENDPOINT = '/v1/chat/completions';
+const FINAL_STATUSES = new Set(['completed', 'failed', 'expired', 'cancelled']);
 
 export function batchCommands(program: Command): void {
   const batches = program.command('batches').description('run batches of model requests on spare capacity');
@@ -48,16 +47,16 @@ export function batchCommands(program: Command): void {
   withGrid(batches.command('run').argument('<file>', 'a file with one request per line, in the format of OpenAI’s Batch API'))
     .description('run all requests of a file as a batch')
     .option('--endpoint <path>', 'endpoint of the requests (default: that of the first request)')
-    .option('--out <dir>', OUT)
+    .option('--out <dir>', OUT_HELP)
     .option('--no-wait', 'return once the batch is submitted; download the responses later with `corpgrid batches results`')
     .action(run);
 
   withGrid(batches.command('results').argument('<id>').description('download the responses of a finished batch'))
-    .requiredOption('--out <dir>', OUT)
+    .requiredOption('--out <dir>', OUT_HELP)
     .action(async (id: string, options: GridOptions & { out: string }) => {
       const client = clientOf(options);
       const batch = await client.batch(id);
-      if (!ENDS.has(batch.status)) {
+      if (!FINAL_STATUSES.has(batch.status)) {
         throw new GridError('CONFLICT', `${lineOf(batch)}: its responses are available once it has finished`, {
           fix: '`corpgrid batches` shows its progress',
         });
@@ -83,7 +82,7 @@ async function run(file: string, options: RunOptions): Promise<void> {
     () => false,
   );
   if (!isFile) throw new GridError('BAD_REQUEST', `there is no file ${file}`, { path: 'file' });
-  if (options.out !== undefined) await checkKept(file, options.out);
+  if (options.out !== undefined) await refuseOverwritingRequests(file, options.out);
   const endpoint = options.endpoint ?? (await endpointOf(file));
   const form = new FormData();
   form.set('purpose', 'batch');
@@ -92,7 +91,7 @@ async function run(file: string, options: RunOptions): Promise<void> {
   const created = await client.createBatch({ input_file_id: id, endpoint, completion_window: '24h' });
   if (!options.wait) return printBatch(created, options);
   const poll = (): Promise<Batch> => client.batch(created.id);
-  const ended = await withProgress((progress) => follow(poll, ({ status }) => ENDS.has(status), listenerOf(progress, lineOf)));
+  const ended = await withProgress((progress) => follow(poll, ({ status }) => FINAL_STATUSES.has(status), listenerOf(progress, lineOf)));
   await finish(client, ended, options);
 }
 
@@ -103,16 +102,16 @@ async function endpointOf(file: string): Promise<string> {
       const first = lines.find((line) => line.trim() !== '');
       if (first === undefined) continue;
       const { url } = JSON.parse(first) as { url?: unknown };
-      return typeof url === 'string' ? url : USUAL;
+      return typeof url === 'string' ? url : DEFAULT_ENDPOINT;
     }
   } catch {
     // The gateway reports what is wrong with the file.
   }
-  return USUAL;
+  return DEFAULT_ENDPOINT;
 }
 
 /** @throws GridError BAD_REQUEST if the responses saved in this folder would overwrite the request file */
-async function checkKept(requests: string, folder: string): Promise<void> {
+async function refuseOverwritingRequests(requests: string, folder: string): Promise<void> {
   const kept = await realpath(requests);
   for (const file of Object.values(answersIn(folder))) {
     if ((await realpath(file).catch(() => null)) !== kept) continue;

@@ -11,13 +11,13 @@ import { printColumns, printResult } from '../../terminal/print.ts';
 import { withGrid } from './job-commands.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 
-const SHORT_ID = 12;
+const SHORT_ID_LENGTH = 12;
 const ID = 'id or id prefix of an environment, or the id or name of a job that has one';
 
 const timeText = (at: number): string => `${new Date(at).toISOString().slice(0, 16)}Z`;
 
 function printEnvironment({ id, name, tenant, platform, state, build, built, builder, createdAt, usedAt }: EnvironmentSummary): void {
-  const short = id.slice(0, SHORT_ID);
+  const short = id.slice(0, SHORT_ID_LENGTH);
   print(`${onOneLine(name)} (${id})`);
   print(`  ${state}, for ${platform}, of the tenant ${tenant}; requested ${timeText(createdAt)}, last used ${timeText(usedAt)}`);
   if (built !== null)
@@ -43,7 +43,7 @@ export function environmentCommands(program: Command): void {
       if (options.json) return printJson(all);
       if (all.length === 0) return print(`no environments yet; \`${CLI} run --conda PACKAGE -- COMMAND\` builds one`);
       printColumns(all, {
-        ID: (e) => e.id.slice(0, SHORT_ID),
+        ID: (e) => e.id.slice(0, SHORT_ID_LENGTH),
         STATE: (e) => e.state,
         PLATFORM: (e) => e.platform,
         SIZE: (e) => e.built && sizeText(e.built.archive.size),
@@ -72,7 +72,7 @@ export function environmentCommands(program: Command): void {
     const client = clientOf(options);
     const id = await findEnvironment(client, given, note);
     const deleted = await client.deleteEnvironment(id);
-    printResult(options, deleted, `deleted the environment ${id.slice(0, SHORT_ID)}`);
+    printResult(options, deleted, `deleted the environment ${id.slice(0, SHORT_ID_LENGTH)}`);
   });
 
   const builders = program.command('builders').description('list and choose the devices that build environments');

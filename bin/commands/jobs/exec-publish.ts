@@ -22,7 +22,7 @@ export async function execPublish(
   await interruptible(async (signal) => {
     note('connecting as soon as the shard runs; Ctrl-C disconnects, and the job continues');
     const served = new AbortController();
-    // `servePorts` reports the errors that both meet.
+    // Errors of the log are ignored, because `servePorts` gets the same ones and reports them.
     const logs = showSessionLog(client, job, AbortSignal.any([signal, served.signal])).catch(() => undefined);
     await servePorts(client, job, local, {
       shard,
@@ -45,7 +45,7 @@ export async function execPublish(
   });
 }
 
-/** The log of a session has its program's token, and the warnings before its end. */
+/** Follows the log of a session (a job of `run --publish`). It shows the program's access token, and warns before the job ends. */
 async function showSessionLog(client: GridClient, id: string, signal: AbortSignal): Promise<void> {
   const job = await client.job(id);
   if (job.session === undefined) return;

@@ -44,7 +44,7 @@ export async function finishRun(
     printJob(submitted);
     return print(`  results: ${returnCommand(submitted.id, options)}`);
   }
-  // The only full id of a run, for scripts and the API.
+  // This is the only line with the job's full id, which scripts and the API need.
   note(`job ${submitted.id}${isSingle(submitted) ? '' : `; live output: ${CLI} logs ${shortId(submitted.id)} --follow`}`);
   await deliver(client, submitted, { ...options, cancels: true });
 }
@@ -80,7 +80,7 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
       ])
         note(line);
       const missed = await showMissed(client, job);
-      // The coordinator has written to the job's own prefix, or has failed the job for it.
+      // If the job was submitted with this bucket prefix, the coordinator has written the results there already, or failed the job.
       const isWritten = prefix === job.buckets?.out && (options.cancels || (job.state === 'done' && options.prune !== true));
       const exports = prefix !== undefined && !isWritten && job.counts.provisional + job.counts.sealed > 0;
       const exported = exports ? await exportTo(client, job.id, prefix, signal, options.prune) : undefined;
@@ -89,7 +89,7 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
       for (const line of table === undefined ? [] : tableLines(table)) note(line);
       if (options.json === true) printJson({ ...job, ...missed, results: results ?? exported, table });
       exitFor(job);
-      // Saved files are always those of the seal, but printed output cannot be taken back.
+      // A result was replaced before the job was sealed. Saved files are the final ones, but printed output cannot be taken back.
       if (prints && followed instanceof ResultsChanged) {
         printError(followed);
         process.exitCode = EXIT.failed;
@@ -158,7 +158,7 @@ export async function followWithLogs(client: GridClient, job: JobSummary, { sign
   const keep = async (page: readonly ShardReport[]): Promise<void> => void reports.push(...page);
   const show = (): Promise<JobSummary> => showJobProgress(client, job.id, { signal, onlyWaiting: true, logs, onReports: keep });
   const summary = await (job.session ? follow(show, isOver, {}, { maxOutageMs: Infinity, signal }) : show());
-  // After its messages, so that the two do not mix on a terminal.
+  // The shard's output is printed after its log, so that the two do not mix on a terminal.
   await onReports?.(reports, summary);
   return summary;
 }

@@ -20,7 +20,7 @@ import type { ResultsOptions } from './results-command.ts';
 import type { RetryOptions } from './retry-command.ts';
 import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
 
-const OF_NEW_JOB = ['failed', 'update', 'workdir', 'cpus', 'memory', 'time', 'processes', 'scratch', 'maxOutput', 'out', 'table'];
+const NEW_JOB_OPTIONS = ['failed', 'update', 'workdir', 'cpus', 'memory', 'time', 'processes', 'scratch', 'maxOutput', 'out', 'table'];
 
 type JobsOptions = GridOptions & Omit<JobFilter, 'limit'> & { limit: string; why?: boolean; shard?: string; priority?: string };
 
@@ -138,7 +138,9 @@ export function jobCommands(program: Command): void {
 
   withGrid(program.command('retry').argument('<id...>').description('run jobs that failed or were cancelled again, as new jobs'))
     .addOption(
-      new Option('--shard <n>', 'instead, restart this running shard within its job; that uses none of its retries').conflicts(OF_NEW_JOB),
+      new Option('--shard <n>', 'instead, restart this running shard within its job; that uses none of its retries').conflicts(
+        NEW_JOB_OPTIONS,
+      ),
     )
     .option('--failed', 'run only the shards that have no result; the new job inherits the others')
     .option('--update', 'use the present files of the working directory, the shared inputs and the shards')

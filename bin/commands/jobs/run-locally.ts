@@ -104,7 +104,7 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
   }
 }
 
-/** The user's own command may run in the grade `own`, if Landlock works. @throws GridError BAD_CONFIGURATION */
+/** Without the full sandbox, a local run uses the weaker grade `own` (Landlock, no namespaces). @throws GridError BAD_CONFIGURATION */
 async function findSandboxFor({ spec }: PackedJob, { shell }: LocalRun): Promise<FoundSandbox> {
   const found = await findSandbox({ installForSandbox, own: 'fallback' });
   if (found.sandbox.own === undefined) return found;
@@ -122,7 +122,7 @@ async function findSandboxFor({ spec }: PackedJob, { shell }: LocalRun): Promise
   return found;
 }
 
-/** A shard that is run again must not replace the results of its job. */
+/** The folder for the outputs. A shard that is repeated locally must not overwrite the downloaded results of its job. */
 function targetOf({ out, shard }: LocalRun): string {
   const hasJob = [RECORDS.receipts, RECORDS.partial].some((name) => existsSync(path.join(DEFAULT_OUT, name)));
   return path.resolve(out ?? (shard !== undefined && hasJob ? path.join(DEFAULT_OUT, 'local') : DEFAULT_OUT));

@@ -41,7 +41,7 @@ export async function showJob(client: GridClient, id: string, asJson: boolean): 
     return null;
   });
   if (asJson) return printJson({ ...job, ...(description && { command: description.command, description }) });
-  // Neither a build nor an open job can be retried, or submitted again with other flags.
+  // A build, or a job to which a client appends shards (`open`), cannot be retried or submitted again with other flags.
   const hasFlags = description?.kind !== 'build' && job.open === undefined;
   const hints = { quotesLog: true, isStep: !hasFlags };
   const { lines: failures } = description === null ? { lines: [] } : await failureSummary(client, job, hints);

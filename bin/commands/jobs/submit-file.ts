@@ -102,7 +102,7 @@ export async function followJobs(client: GridClient, submitted: readonly JobSumm
   for (const summary of summaries) exitFor(summary);
 }
 
-/** The grid has refused a step, so the steps that it accepted before are of no use. One that has failed stays, because it has the reason. */
+/** Deletes the accepted steps of a pipeline after the grid has refused one. A failed step stays, so that its error can be read. */
 async function withdraw(client: GridClient, jobs: readonly PackedJob[]): Promise<void> {
   for (const { id } of jobs.toReversed()) {
     const job = await client.control(id, 'cancel').catch(() => client.job(id).catch(() => null));

@@ -36,8 +36,8 @@ export async function step<T>(work: (update: (text: string) => void, end: () => 
 }
 
 /**
- * A long list of files makes V8 grow its young generation to 64 MiB, which does not make packing faster. V8 refuses compiled code from under
- * other flags, so a short packing does without this, and the default returns before the launcher saves its compile cache.
+ * A long list of files makes V8 grow its young generation to 64 MiB, which does not make packing faster. V8 rejects code cached under
+ * other flags, so only a long packing sets the flag, and the default is restored before the launcher saves its compile cache.
  */
 function limitYoungGeneration(): void {
   const { setFlagsFromString } = process.getBuiltinModule('node:v8');

@@ -61,7 +61,7 @@ function readImage(file: string): Promise<Uint8Array> {
   });
 }
 
-async function readInHand({ answer, image }: VerifyOptions): Promise<AnswerInHand> {
+async function readCompletionFiles({ answer, image }: VerifyOptions): Promise<AnswerInHand> {
   return {
     ...(answer !== undefined && { text: await readAnswer(answer) }),
     ...(image !== undefined && { images: await Promise.all(image.map(readImage)) }),
@@ -108,7 +108,7 @@ export function verifyCommand(program: Command): void {
       const files = isFolder ? await ResultsCheck.of(given) : null;
       const formerKeys = options.keys === undefined ? undefined : await readKeys(options.keys);
       const tools = { sha256, verify, ...(gridKey === undefined ? {} : { gridKey }), ...(formerKeys === undefined ? {} : { formerKeys }) };
-      const inHand = await readInHand(options);
+      const completionFiles = await readCompletionFiles(options);
       const verdicts: ReceiptVerdict[] = [];
       const environments = new Map<string, string | undefined>();
       const named = new Map<string, SealedSource>();
@@ -118,7 +118,7 @@ export function verifyCommand(program: Command): void {
         const parsed = Receipt.safeParse(receipt).data;
         const manifest = parsed?.manifest;
         shards ??= manifest?.shards;
-        const verdict = isAnswerReceipt(receipt) ? verifyAnswerReceipt(receipt, tools, inHand) : verifyReceipt(receipt, tools);
+        const verdict = isAnswerReceipt(receipt) ? verifyAnswerReceipt(receipt, tools, completionFiles) : verifyReceipt(receipt, tools);
         for (const { id, platform } of verdict.ok && parsed ? environmentsIn(parsed, sha256) : []) environments.set(id, platform);
         for (const source of (verdict.ok && manifest?.sources) || []) named.set(source.manifest, source);
         if (verdict.ok && manifest) imported ??= await verifyImported(isFolder ? given : null, manifest);

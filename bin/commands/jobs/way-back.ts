@@ -52,7 +52,7 @@ export async function whileFollowing(
   work: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
   const command = returnCommand(shortId(job.id), options);
-  // A terminal that has closed cannot show it any more.
+  // The hint is printed in advance, because it cannot be shown once the terminal has closed.
   if (options.cancels && process.stderr.isTTY) note(`Ctrl-C cancels it. After a lost connection, return with: ${command}`);
   if (outlivesTerminal()) process.once('SIGHUP', () => note(`hangup ignored; if this process ends, return with: ${command}`));
   await interruptible(async (signal) => {

@@ -32,7 +32,7 @@ function startOf(file: string): string {
   }
 }
 
-/** A table replaces only an earlier table: a slip must not cost the user the file of `--csv`. @throws GridError BAD_REQUEST */
+/** A table replaces only an earlier table: a typo must not overwrite the input file of `--csv`. @throws GridError BAD_REQUEST */
 export function checkTableFile(file: string): void {
   if (file === TO_STDOUT) return;
   if (file === '' || /(\.(xlsx?|ods|json|jsonl|tsv|parquet)|\/)$/i.test(file))
@@ -72,7 +72,7 @@ export function writeTable(client: GridClient, job: string, file: string, signal
       unread: count(TABLE_HEADERS.unread),
     };
   }
-  // What was printed cannot be taken back.
+  // `hasAnswered` permits retries. A table on stdout gets none, because its first rows may have been printed.
   return throughRestarts(write, { probe: () => client.whoami(), hasAnswered: () => file !== TO_STDOUT, signal, onUnreachable: undefined });
 }
 

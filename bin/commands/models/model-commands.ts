@@ -121,7 +121,7 @@ function loadOf({ speed: { tokensPerSecond, firstTokenMs }, queued }: ModelRepor
   return [tokensPerSecond?.toFixed(1) ?? null, firstTokenMs === null ? null : `${Math.round(firstTokenMs)} ms`, queued];
 }
 
-/** From one sequence to the usual number of them. */
+/** The memory that the model needs, as a range from one parallel sequence to the usual number of them. */
 function needsOf({ needsBytes, minBytes }: ModelReport): string | null {
   if (needsBytes === null) return null;
   return [...new Set([modelSize(minBytes ?? needsBytes), modelSize(needsBytes)])].join(' to ');

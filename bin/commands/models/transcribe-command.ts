@@ -20,7 +20,7 @@ import { clientOf, type GridOptions } from '../settings.ts';
 const FORMATS = { txt: 'text', srt: 'srt', vtt: 'vtt', json: 'verbose_json' } as const satisfies Record<string, TranscriptFormat>;
 type Extension = keyof typeof FORMATS;
 
-/** A short recording is one piece, so only several files together use several machines. */
+/** A short recording is not split among machines, so several files are sent at once. */
 const PARALLEL_FILES = 8;
 
 interface Options extends GridOptions, Pick<TranscribeOptions, 'language' | 'prompt' | 'translate' | 'words'> {

@@ -31,7 +31,7 @@ function isWritable(file: string): boolean {
 }
 
 /** The other accounts to which a file's access list allows anything. */
-function strangersOf(win32: Win32, file: string): string[] {
+function otherAccountsOf(win32: Win32, file: string): string[] {
   const descriptor: [Pointer] = [null];
   const text: [Pointer] = [null];
   const part = WIN.DACL_SECURITY_INFORMATION;
@@ -51,7 +51,7 @@ export function checkServiceRights(secrets = [SYSTEM_FOLDER, CONFIGURATION_FILE]
   const problems = [
     ...(privileges > 1 ? [`the service has ${privileges} privileges instead of one`] : []),
     ...(isWritable(path.join(ROOT, 'package.json')) ? [`the service can change its program in ${ROOT}`] : []),
-    ...secrets.flatMap((file) => strangersOf(win32, file).map((account) => `the access list of ${file} admits ${account}`)),
+    ...secrets.flatMap((file) => otherAccountsOf(win32, file).map((account) => `the access list of ${file} admits ${account}`)),
   ];
   if (problems.length === 0) return ok('one privilege; it cannot change its program, and users cannot read its key or its token');
   return fail(problems.join('; '), `install the MSI again, and check that no policy changes the service ${SERVICE} or its folders`);

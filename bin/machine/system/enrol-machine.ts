@@ -22,8 +22,8 @@ import { differingMarks, MachineMarks, readMarks } from './machine-marks.ts';
 import { readWindowsMarks } from './windows/marks.ts';
 import { readSettingsText } from './windows/settings.ts';
 
-/** Every user can read the agent's arguments, and the machine's user could undo `--owner-any`. */
-const NOT_OPTIONS: Readonly<Record<string, string>> = {
+/** The fix for each refused option. Every user can read the agent's arguments, and the machine's user could undo `--owner-any`. */
+const REFUSED_OPTIONS: Readonly<Record<string, string>> = {
   '--token': 'set CORPGRID_TOKEN instead',
   '--url': 'set CORPGRID_URL instead',
   '--pin': 'set CORPGRID_PIN instead',
@@ -33,6 +33,7 @@ const NOT_OPTIONS: Readonly<Record<string, string>> = {
 
 export interface Enrolment {
   readonly stateFolder: string;
+  /** The hardware and system ids that distinguish this machine from a clone of its disk. */
   readonly marks: MachineMarks;
   /** The settings of the configuration file. */
   readonly environment: NodeJS.ProcessEnv;
@@ -53,7 +54,7 @@ export interface Enrolment {
  */
 export async function ensureIdentity({ stateFolder, marks, environment, args }: Enrolment): Promise<string | null> {
   const given = parseOptionsOf(agentCommand, args);
-  for (const [flag, fix] of Object.entries(NOT_OPTIONS)) {
+  for (const [flag, fix] of Object.entries(REFUSED_OPTIONS)) {
     if (given.has(flag)) throw new GridError('BAD_CONFIGURATION', `the service does not accept ${flag}`, { path: 'CORPGRID_OPTIONS', fix });
   }
   adminLimitsOf(environment);

@@ -24,7 +24,7 @@ const CLIENT_MS = 10_000;
 const IDLE_MS = 30_000;
 /** Beyond this many unfinished requests, the oldest is dropped, so that idle connections never keep a new client out. */
 export const MAX_WAITING = 256;
-/** Each command is a process. */
+/** The most commands that run at once. Each is a process. */
 const MAX_RUNNING = 16;
 /** The listening socket that systemd passes (sd_listen_fds). */
 const SOCKET_FD = 3;

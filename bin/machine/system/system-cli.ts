@@ -69,7 +69,7 @@ export function runSystemCli(): Promise<void> {
   const args = process.argv.slice(2);
   const [first = ''] = args;
   return runCli(async () => {
-    // What the Debian package's launcher does with systemd-run.
+    // On Windows the service runs these commands under its account. The Debian package's launcher uses systemd-run for that.
     const needsService = ['doctor', 'engines'].includes(first) && !args.includes('--help') && !args.includes('-h');
     if (isWindows && needsService && !ownsSystemFolder()) return askService(ADMIN_PIPE, args);
     const program = await createProgram(first, UNIT_COMMANDS.includes(first) ? FOR_UNITS : FOR_USERS);

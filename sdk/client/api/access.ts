@@ -32,7 +32,7 @@ export function accessRoutes({ call }: RouteCalls) {
     deleteSecret: (name: string, tenant?: string) => call('DELETE /api/secrets/:name', { params: { name }, query: { tenant } }),
     /** Newest first. */
     events: (query: Query) => call('GET /api/events', { query }),
-    /** The audit log in words. */
+    /** The audit log as "acts": events with a readable description of who did what. */
     acts: (query: Query) => call('GET /api/events/acts', { query }),
   };
 }

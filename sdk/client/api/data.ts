@@ -13,7 +13,7 @@ export function dataRoutes({ call, open }: RouteCalls) {
     /** Writes the results of a sealed job to a bucket. A repeated request continues an interrupted one. */
     exportResults: (id: string, out: string, signal?: AbortSignal, prune = false) =>
       call('POST /api/jobs/:id/export', { params: { id }, body: { out, ...(prune && { prune }) }, isSlow: true, signal }),
-    /** The list of the objects that a job has read from buckets, with the bytes that its manifest names. */
+    /** The list of the objects that a job has read from buckets. It is not parsed, because the job's manifest has its hash. */
     openImported: (id: string) => open('GET /api/jobs/:id/imported', { params: { id } }),
     /** For an admin key all tenants, or the named one; other keys see their own. */
     tenantStorage: (tenant?: string) => call('GET /api/storage', { query: { tenant } }),

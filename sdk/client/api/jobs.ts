@@ -37,7 +37,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
     /** Newest first. */
     jobHistory: (id: string, query: Query) => call('GET /api/jobs/:id/log', { params: { id }, query }),
     logs: (id: string, query: Query) => call('GET /api/jobs/:id/logs', { params: { id }, query }),
-    /** Version 0.2.0 answers NOT_FOUND. */
+    /** The record of the files that the job's shards looked for. Version 0.2.0 answers NOT_FOUND. */
     watchRecord: (id: string, signal?: AbortSignal) => call('GET /api/jobs/:id/record', { params: { id }, signal }),
     shard: (id: string, index: number) => call('GET /api/jobs/:id/shards/:index', { params: { id, index } }),
     why: (id: string, index?: number) =>
@@ -60,7 +60,7 @@ export function jobRoutes({ call, open }: RouteCalls) {
     pipeline: (id: string) => call('GET /api/jobs/:id/pipeline', { params: { id } }),
     reuse: (id: string) => call('GET /api/jobs/:id/reuse', { params: { id } }),
 
-    /** Adds shards to an open job. The request can be repeated. */
+    /** Adds shards to an open job, which is one that accepts shards while it runs. The request can be repeated. */
     appendShards: (id: string, append: Append) => call('POST /api/jobs/:id/shards', { params: { id }, body: append, isCall: true }),
     /** Waits for the results of an open job that `cursor` does not cover. */
     nextResults: (id: string, query: Partial<ResultsQuery>, signal?: AbortSignal) =>

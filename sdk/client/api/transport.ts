@@ -17,7 +17,7 @@ export interface ApiRequest {
   readonly headers?: Readonly<Record<string, string>>;
   /** The grid may take up to an hour before it responds. */
   readonly isSlow?: boolean;
-  /** A call to a warm worker, for which the client's own overhead matters. */
+  /** A call to a worker that is already running. It is so short that the client uses a faster way to send it than `fetch`. */
   readonly isCall?: boolean;
   /** Repeating the request is safe. Another coordinator gets it if there is no response after this time. */
   readonly failoverMs?: number | undefined;

@@ -26,7 +26,10 @@ import { byPath, type FoundFile } from '../pack/walk-files.ts';
 import { locateProgram, SHELL_WORD, type Variables } from './locate-program.ts';
 import { foundFile } from './system-tree.ts';
 
-/** Gives a command the packages of the user's active virtual or conda environment. The Python client's code chooses how each travels. */
+/**
+ * Gives a command the packages of the user's active virtual or conda environment. The Python client's `_describe.py` decides which packages
+ * the grid installs, and which are copied from this machine.
+ */
 
 const DESCRIBE = path.join(ROOT, 'sdk/python/src/corpgrid/_describe.py');
 const KINDS = { VIRTUAL_ENV: 'virtual', CONDA_PREFIX: 'conda' };
@@ -71,11 +74,11 @@ function findActive(root: string, run: NonNullable<FileWork['run']>, variables: 
   return undefined;
 }
 
-async function describe({ prefix }: Active, workdir: string | null, isAlike: boolean, variables: Variables): Promise<Described> {
+async function describe({ prefix }: Active, workdir: string | null, isSamePlatform: boolean, variables: Variables): Promise<Described> {
   const own = locateProgram('python', '.', { PATH: programFolders(prefix).join(path.delimiter) });
   const python = own ?? (variables['CONDA_PYTHON_EXE'] || locateProgram('python3', '.', variables));
   if (python === undefined) throw new GridError('NOT_FOUND', 'listing its packages needs python3 on this machine');
-  const args = ['-E', '-B', DESCRIBE, JSON.stringify({ prefix, workdir, is_alike: isAlike })];
+  const args = ['-E', '-B', DESCRIBE, JSON.stringify({ prefix, workdir, is_alike: isSamePlatform })];
   const { stdout } = await promisify(execFile)(python, args, { env: variables, maxBuffer: Infinity }).catch(
     (cause: Error & { readonly stderr?: string }) => {
       throw new GridError('BAD_CONFIGURATION', cause.stderr?.trim().split('\n').at(-1) || `${python} does not start`, { cause });

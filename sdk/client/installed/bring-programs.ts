@@ -59,7 +59,7 @@ function variablesOf(tree: SystemTree, files: ProgramFiles, variables: Variables
     const real = /^(?!CORPGRID_|TMP)[A-Z]\w*(HOME|ROOT|DIR|PREFIX)$/.test(name) && path.isAbsolute(value) ? realOf(value) : '';
     return tree.has(real) && (files.isInstalled(real) || tree.has(`${real}/bin/java`)) ? [[name, placeOf(real)] as const] : [];
   });
-  // The loader's cache in /etc is not sent, and a run path does not lead to a moved folder.
+  // These folders need LD_LIBRARY_PATH: the loader's cache is not sent, and an RPATH misses a folder that has another path in a shard.
   const unlisted = [...files.libraryFolders].filter((folder) => !files.isInstalled(folder) || placeOf(folder) !== folder);
   const configured = [...tree.files.keys()]
     .filter((file) => file.startsWith('/etc/ld.so.conf.d/'))
@@ -74,7 +74,7 @@ function variablesOf(tree: SystemTree, files: ProgramFiles, variables: Variables
   };
 }
 
-/** The command with the paths that brought files have in a shard. @throws GridError if it starts a program that is not brought */
+/** The command, with the paths that the files of `--bring` have in a shard. @throws GridError if its program is not among them */
 function commandOf({ folder, options }: Packing, { run, env }: FileWork, tree: SystemTree, searchPath = ''): FileWork['run'] {
   const isSent = (location: string): boolean => tree.files.has(realOf(location)) && tree.follow(location) !== undefined;
   const placed = (text: string): string =>

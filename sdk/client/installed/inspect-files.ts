@@ -11,7 +11,7 @@ import { Scan } from '../pack/scan.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
 import type { Variables } from './locate-program.ts';
 
-/** Reads the files that no package describes, to learn what they need and which of them look secret. */
+/** Reads installed files that belong to no Debian package, to find their libraries and interpreters, and those that look secret. */
 
 export interface Findings {
   readonly secrets: string[];
@@ -27,7 +27,7 @@ const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY[A-Z ]*-----(\s|\\n)+([\w+/]{4
 const SECRET_SETTING =
   /^[ \t]*(export )?"?[\w.-]*(password|passwd|secret|_token(?=.{20})|(api|access|secret)[_-]?key)"? *[=:] *["']?\w[^\s(]{5,}\r?$/im;
 const EMBEDDED_PASSWORD = /\w:\/\/[^/\s:@]+:[^/\s@$]+@|<(password|passphrase)>[^<$]/i;
-/** A program's code has secret-looking names too, as in token.go and secrets.py. */
+/** Only these files are searched for secret settings, because code has secret-looking names too, as in token.go and secrets.py. */
 const SETTINGS_FILE = /\/\.?[^./]+$|\.(txt|json|ya?ml|toml|ini|cfg|conf|properties|xml|csv|sh|env|bak)$/i;
 
 export function startOf(location: string): string {

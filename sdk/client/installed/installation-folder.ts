@@ -7,7 +7,7 @@ import { ifPossible } from '#runtime/errors.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 
 const HOME = /^(\/var)?\/home(\/[^/]+)?$|^\/root$/;
-const OF_SYSTEM = /^\/(usr(\/local)?(\/(s?bin|lib\w*|share))?|var(\/[^/]+)?|opt|tmp|mnt|media|srv|run|(etc|proc|sys|dev)(\/.*)?)?$/;
+const SYSTEM_FOLDER = /^\/(usr(\/local)?(\/(s?bin|lib\w*|share))?|var(\/[^/]+)?|opt|tmp|mnt|media|srv|run|(etc|proc|sys|dev)(\/.*)?)?$/;
 const FIRST_USER_ID = 1000;
 
 /** The home folders of people. A service's account often has its installation as its home. */
@@ -20,7 +20,7 @@ function homeFolders(): string[] {
 /** Why the folder with this real path is never sent whole, as the rest of a sentence. */
 export function sharedReason(folder: string): string | undefined {
   const homes = homeFolders();
-  if (OF_SYSTEM.test(folder)) return 'is a folder of the system';
+  if (SYSTEM_FOLDER.test(folder)) return 'is a folder of the system';
   if (HOME.test(folder) || homes.some((home) => pathBelow(folder, home) !== null)) return 'is or contains a home folder';
   const holdsSettings = homes.some((home) => /^\.(local(\/share|\/state)?|config|cache)$/.test(pathBelow(home, folder) ?? ''));
   return holdsSettings ? 'holds the data of many programs' : undefined;
@@ -50,7 +50,8 @@ export function installationOf(program: string): string | undefined {
 }
 
 /**
- * What is sent of a folder that the user did not name. A project, a checkout and a folder such as ~/Documents also hold the user's data.
+ * The paths to send of an installation folder that was inferred from a program. A project, a checkout and a folder such as ~/Documents also
+ * hold the user's data, so only their software subfolders are sent.
  */
 export function softwareIn(folder: string, project: string): string[] {
   const holdsData =

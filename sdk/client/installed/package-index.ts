@@ -45,7 +45,7 @@ export class PackageIndex {
   }
 
   /**
-   * What a user means by the program of these packages, although it does not depend on it: the packages that they recommend, and those that add
+   * Adds the optional parts of the program that `owners` install: the packages that they recommend, and those that add
    * files to the program's folders, such as /usr/lib/libreoffice or /usr/lib/R. `names` are what these folders may be called.
    */
   withExtensions(owners: readonly DebianPackage[]): { readonly packages: DebianPackage[]; readonly names: ReadonlySet<string> } {

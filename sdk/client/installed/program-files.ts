@@ -19,7 +19,7 @@ const DOCUMENTATION = /^\/usr\/share\/(doc|man|info|lintian|bug)\//;
 const NEVER_SENT = new Set(['.git', '.hg', '.svn', '__pycache__']);
 /** Where the installation of a package generates files. Other folders of /var hold the data of users. */
 const GENERATED = /^\/(usr\/(lib|libexec|share)\/|opt\/|var\/lib\/(texmf|ghostscript|libreoffice|aspell)\b)/;
-/** Where it creates links that choose among installed files, such as alternatives and font settings. */
+/** Where the installation of a package creates links that choose among installed files, such as alternatives and font settings. */
 const LINKED = /^\/(usr\/(?!local\b)|etc\/(?!alternatives\b|systemd\b|rc.\.d\b))/;
 
 /** Collects the files that installed programs need (decision 0094). */

@@ -10,14 +10,14 @@ import { unreadableReason } from '../pack/packing.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
 
 /** A sandbox has its own folders at these paths. */
-const TAKEN = /^\/(tmp|run|work|data)(\/|$)/;
+const SANDBOX_FOLDERS = /^\/(tmp|run|work|data)(\/|$)/;
 const NEVER_SENT = /^\/(proc|sys|dev|corpgrid)(\/|$)/;
 const AUTHORITY_LISTS = /^\/etc\/ssl\/certs\/(ca-certificates\.crt|java\/cacerts)$/;
 const MAX_LINKS = 40;
 
-/** Where a shard sees a brought file. */
+/** The path at which a shard sees a file that `--bring` sends: its own path, or that path below /brought if the sandbox uses it. */
 export function placeOf(location: string): string {
-  return TAKEN.test(location) ? `/brought${location}` : location;
+  return SANDBOX_FOLDERS.test(location) ? `/brought${location}` : location;
 }
 
 export function foundFile(name: string, location: string, { size, mtimeMs, ctimeMs, ino, mode }: Stats): FoundFile {
@@ -29,7 +29,7 @@ export class SystemTree {
   readonly files = new Map<string, FoundFile>();
   readonly links = new Map<string, string>();
   readonly folders = new Set<string>();
-  /** With the reason. */
+  /** The paths that are not sent, each with the reason. */
   readonly refused = new Map<string, string>();
   readonly #settings: ReadonlyMap<string, PackagedSetting>;
 

@@ -29,7 +29,10 @@ interface Machine {
   readonly variables?: Readonly<Record<string, string | undefined>>;
 }
 
-/** The comparison only reads files, and its result stays on this machine. */
+/**
+ * Compares the record of the files and programs that a job's shards looked for with this machine. The comparison only reads files, and its
+ * result stays on this machine.
+ */
 export function compareRecord(record: JobWatchRecord, origin: JobOrigin, machine: Machine = {}): Missed {
   const { home = homedir(), mounts, variables = process.env } = machine;
   const disk = new LocalDisk(origin.root, mounts);

@@ -11,9 +11,9 @@ import { pathBelow } from '../pack/find-inputs.ts';
 import { SYSTEM_PATH } from './find-misses.ts';
 import type { Miss, Surroundings } from './miss.ts';
 
-/** Says what shards missed, why they lacked it, and which option fixes that. */
+/** Describes the local files that shards looked for but did not have: why they were not sent, and which option sends them. */
 
-const MAX_NAMED = 8;
+const MAX_NAMED_FILES = 8;
 const MAX_OPTIONS = 32;
 /** A larger folder is not searched for secrets, and so is not recommended. */
 const MAX_FOLDER_ENTRIES = 50_000;
@@ -40,7 +40,7 @@ export function describeMisses(misses: readonly Miss[], around: Surroundings): s
     const { kind, shard } = first.miss.observation;
     const names = listed(
       group.map(({ miss: { name, stats } }) => (stats.isDirectory() ? `${name}/` : name)),
-      MAX_NAMED,
+      MAX_NAMED_FILES,
     );
     const who = `shard ${shard}${group.some(({ miss }) => miss.observation.shard !== shard) ? ' and others' : ''}`;
     const cause = group.length === 1 ? first.cause : first.cause.replace(/^which (?=was|is|looks)/, 'each of which ');
@@ -59,7 +59,7 @@ export function mayBring({ software }: Surroundings['origin']): boolean {
   return process.platform === 'linux' && (software === 'machine' || software === 'brought');
 }
 
-/** Whether a file must not be recommended for sending. A forged record could name it to make the user send it. */
+/** Whether a file must not be recommended for sending. A dishonest device could report it as missing to make the user send it. */
 function isPrivate(location: string, { origin: { root }, disk }: Surroundings): boolean {
   return [location, disk.find(location)?.real ?? location].some((file) => {
     const name = path.relative(root, file).split(path.sep).join('/');
@@ -127,7 +127,7 @@ function optionsFor(group: readonly Explained[], around: Surroundings): string {
     if (send === undefined || chosen.size >= MAX_OPTIONS) continue;
     const [flag, location] = send;
     // A program that has failed at one file of a folder usually needs the next one too.
-    const limit = group.length > MAX_NAMED ? Infinity : miss.observation.failed ? SMALL_FOLDER_BYTES : 0;
+    const limit = group.length > MAX_NAMED_FILES ? Infinity : miss.observation.failed ? SMALL_FOLDER_BYTES : 0;
     if (folder !== undefined && limit > 0 && (bytesOf(folder) ?? Infinity) < limit) chosen.set(folder, flag);
     else if (bytesOf(location) !== null) chosen.set(location, flag);
   }

@@ -25,7 +25,7 @@ export class MissFinder {
   readonly #around: Surroundings;
   readonly #observations: readonly JobObservation[];
   readonly #listings: Listings;
-  /** The local folders of inputs from elsewhere: by their folder's place, or at the top by `./` and their stem. */
+  /** The local folder of each input that has another path in the shard, keyed by `movedKeyOf` of that path. */
   readonly #moved: ReadonlyMap<string, string>;
   readonly #isOutput: (name: string) => boolean;
   readonly #usesGit: boolean;
@@ -61,7 +61,7 @@ export class MissFinder {
     return missing.flatMap(({ subject }) => this.#placesOf(subject).find(isUnchecked)?.name ?? []);
   }
 
-  /** What a path of a record may mean on this machine. */
+  /** The local paths that may correspond to a path that a shard looked for. */
   #placesOf(subject: string): Place[] {
     const { origin, home } = this.#around;
     if (/^(\.\.\/){0,3}(\.\.|(?<=\/)[a-z]{3,4})$/.test(subject))
@@ -105,14 +105,14 @@ export class MissFinder {
     if (origin.software === 'image' && SYSTEM_PATH.test(name)) return 'none';
     if (kind === 'created') return stats.isDirectory() ? 'none' : 'doubtful';
     if (/(^|\/)\.git\w*(\/|$)/.test(name)) return this.#usesGit && area !== 'home' ? 'likely' : 'doubtful';
-    const isAround = area === 'home' || (area === 'absolute' && (SYSTEM_PATH.test(name) || name.lastIndexOf('/') === 0));
-    if (isAround && stats.isDirectory() && (/^~\/\.(config|local(\/\w+)?)$/.test(name) || disk.namesIn(location).length === 0))
+    const isHomeOrSystem = area === 'home' || (area === 'absolute' && (SYSTEM_PATH.test(name) || name.lastIndexOf('/') === 0));
+    if (isHomeOrSystem && stats.isDirectory() && (/^~\/\.(config|local(\/\w+)?)$/.test(name) || disk.namesIn(location).length === 0))
       return 'none';
     // Libraries try many optional settings.
     if (failed) return /^\/(etc|var)\//.test(name) ? 'doubtful' : 'likely';
     // The job's environment provides the packages.
     if (/(^|\/)node_modules(\/|$)/.test(name)) return 'none';
-    return this.#isOutput(name) || (isAround && (area === 'absolute' || stats.isDirectory())) ? 'doubtful' : 'likely';
+    return this.#isOutput(name) || (isHomeOrSystem && (area === 'absolute' || stats.isDirectory())) ? 'doubtful' : 'likely';
   }
 
   /** The entries of a listed folder that no shard had. */
@@ -124,7 +124,7 @@ export class MissFinder {
     const folders = this.#placesOf(`${subject}/entry`).map(({ location }) => path.dirname(location));
     if (prefix === '') for (const [key, folder] of this.#moved) if (key.startsWith('./')) folders.push(folder);
     const names = [...new Set(folders)].flatMap((folder) => disk.namesIn(folder));
-    // Of a large folder the record has only the size.
+    // For a large folder, `detail` has only the number of entries. If the local folder has as many, none was missing.
     if (detail === String(names.filter((name) => !name.startsWith('.')).length)) return [];
     return names.flatMap((name) => {
       const miss = this.#listings.had(prefix + name) ? undefined : this.#missOf(observation, prefix + name);
@@ -136,6 +136,7 @@ export class MissFinder {
   }
 }
 
+/** Equal for paths in a shard that probably come from one local folder: their folder, or at the top level `./` and their stem. */
 function movedKeyOf(place: string): string {
   return place.includes('/') ? path.posix.dirname(place) : `./${stemOf(place)}`;
 }

@@ -7,9 +7,12 @@ import type { GridClient } from '../grid-client.ts';
 import { JobOrigin } from '../pack/job-origin.ts';
 import { compareRecord, type Missed } from './compare-record.ts';
 
-/** Compares a job's stored record with the folder that the job came from, also days later and from another folder. */
+/**
+ * Compares the paths that a job's shards looked for with its origin: the local folder from which it was submitted. The origin is cached on
+ * disk, so this also works days later and from another folder.
+ */
 
-/** For a user whose cache cannot be written. */
+/** The latest origins by job id, in case the cache on disk cannot be written. */
 const recent = new Map<string, JobOrigin>();
 const MAX_RECENT = 64;
 
@@ -50,7 +53,7 @@ export async function missedBy(
   const origin = recallOrigin(id);
   try {
     const missed = compareRecord(await client.watchRecord(id, signal), origin ?? assumedOrigin());
-    // The user of a session has seen its results, and JupyterLab looks for the settings of tools that it does not need.
+    // An interactive job gets only notes: its user has seen the results, and JupyterLab looks for settings that it does not need.
     return session && state === 'done' ? { warnings: [], notes: [...missed.warnings, ...missed.notes] } : missed;
   } catch (error) {
     if (!(error instanceof GridError) || signal?.aborted === true) throw error;

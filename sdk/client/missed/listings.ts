@@ -7,7 +7,10 @@ import { parentsOf, pathProblem } from '#runtime/files/relative-path.ts';
 
 import type { Miss, Surroundings, Weight } from './miss.ts';
 
-/** A listing does not show what a program searched for. This judges an absent entry by what the program did with the others. */
+/**
+ * When a program lists a folder, it is unknown which entries it wants. This file judges whether a local entry that the shard lacked
+ * mattered, by what the program did with the entries that it had.
+ */
 
 const BY_PRODUCT = /(\.(log|out|err|o|d|tmp|bak|orig|swp)|~)$/;
 const MAX_SOURCES = 200;
@@ -20,7 +23,7 @@ interface Folder {
   readonly usedStems: Set<string>;
   readonly usedTypes: Set<string>;
   readonly skippedTypes: Set<string>;
-  /** The shards had a subfolder, and listed one. */
+  /** Whether the folder had a subfolder in a shard, and whether the program listed one. */
   hasSubfolder: boolean;
   isDescended: boolean;
 }
@@ -65,7 +68,7 @@ export class Listings {
     const isAtTop = !name.includes('/');
     const type = path.extname(name);
     if (observation.kind === 'imported') return this.#weightOfModule(miss);
-    // The upload has named the hidden files, and most programs skip them. One that takes every entry may not.
+    // The submission has reported the hidden files as left out. They matter only if the program used every other entry.
     if (path.basename(name).startsWith('.'))
       return isAtTop || isBare || used.size === 0 || skippedTypes.size > 0 || /\/\.(git\w*|keep|DS_Store)$/.test(name) ? 'none' : 'likely';
     if (stats.isDirectory()) return isDescended || !(hasSubfolder || isAtTop) ? 'likely' : 'doubtful';

@@ -7,19 +7,23 @@ import type { LocalDisk, LocalFile } from './local-disk.ts';
 /** Whether the absence of a file has changed a result. A doubtful one gets a note, and a likely one a warning. */
 export type Weight = 'none' | 'doubtful' | 'likely';
 
+/** A local path that may correspond to a path that a shard looked for. */
 export interface Place {
+  /** `project`: in the working directory. `above`: reached from it by `..`. `moved`: beside an input that has another path in shards. */
   readonly area: 'project' | 'moved' | 'above' | 'home' | 'absolute';
   /** The path as the user would write it. */
   readonly name: string;
   readonly location: string;
 }
 
+/** A file of this machine that a shard looked for but did not have. */
 export interface Miss extends Place, LocalFile {
   readonly observation: JobObservation;
   /** Programs often look for such a file without needing it. */
   readonly isDoubtful: boolean;
 }
 
+/** What is known of the machine and the folder from which the job was submitted. */
 export interface Surroundings {
   readonly origin: JobOrigin;
   readonly disk: LocalDisk;

@@ -26,7 +26,7 @@ import { type FoundFile, isFolder } from './walk-files.ts';
  */
 
 const SCRIPT_BYTES = 64 * 1024;
-/** Further words are usually more files of the same kind. */
+/** The most words of a command that are reviewed. Further ones are usually more files of the same kind. */
 const MAX_WORDS = 200;
 const WRAPPER = /^(\w+=.*|exec|env|time|nice|nohup|then|do|else)$/;
 /** More words that may precede the name of a program. */
@@ -52,7 +52,7 @@ interface Reviewed {
   readonly sent: ReadonlySet<string>;
 }
 
-/** Call it when the job's files are listed. */
+/** Returns the warnings about a job's command. Call it after `packing` has listed the job's files. */
 export function reviewCommand(packing: Packing, job: FileWork, shardFiles: readonly FoundFile[]): string[] {
   const values = 'grid' in job.shards ? gridWarnings(job.shards.grid) : [];
   if (job.run === undefined) return values;

@@ -6,7 +6,7 @@ import { doubtAbout, NUMBER, shown } from './value-doubts.ts';
 /** Finds the rows of a CSV file that are probably not meant as shards, and the values that are probably mistyped. It changes none. */
 
 const TOTAL = /^((grand |sub-?)?totals?|totaal|totale|(gesamt|zwischen)?summe|gesamt(ergebnis)?)\s*(:|\(.*\))?$/i;
-/** These words also name methods, so they count only in a last row with gaps. */
+/** These words are also common parameter values, so they mark a total only in a last row with empty cells. */
 const STATISTIC = /^(sum|mean|average|avg|median|count)\s*:?$/i;
 const COMMENT = /^(#\s|#[a-z]{2}[a-z]*\s|\/\/\s)/i;
 /** Programs take these words in place of a number. */

@@ -11,7 +11,10 @@ async function isShardList({ path, location }: FoundFile): Promise<boolean> {
   return false;
 }
 
-/** Warns of each results folder among the files of a working directory. `isNamed`: the user chose the directory, and so means its top level. */
+/**
+ * Warns of each results folder among the files of a working directory. `isNamed`: the user named the directory, so results at its top level
+ * are intended.
+ */
 export async function warnOfEarlierResults(packing: Packing, files: readonly FoundFile[], isNamed: boolean): Promise<void> {
   const named = packing.options.fromFlags === true ? '--input' : '`inputs`';
   for (const list of files.filter(({ path }) => path.endsWith(RECORDS.shards))) {

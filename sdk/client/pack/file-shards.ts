@@ -23,7 +23,7 @@ const LABEL = 'input files';
 const CHUNK_BYTES = 256 * 1024;
 /** A file of this size or more is an object of its own, unless that would make too many objects. */
 const LARGE_FILE_BYTES = 256 * 1024;
-/** The size of a pack, as a multiple of the size at which a file is large. */
+/** A pack is an object that holds files end to end. Its maximum size is this multiple of the size at which a file is large. */
 const PACK_FACTOR = 16;
 const NEWLINE = Buffer.from('\n');
 
@@ -43,7 +43,7 @@ interface Pack {
   list?: ChunkList | undefined;
 }
 
-/** Returns a hash from the last scan of the unchanged files, or else computes it. Both must ask for the same hashes in the same order. */
+/** Returns a hash from the last scan of the unchanged files, or else computes it. Hashes are cached by the order of the calls. */
 type Remember = (compute: () => Promise<string> | string) => Promise<string>;
 
 function partsOf(file: Input): Part[] {
@@ -115,8 +115,8 @@ export async function packFileGroups(packing: Packing, files: readonly FoundFile
 }
 
 /**
- * Assigns the files that are not empty to at most `maxPacks` packs. Most packs end at a file that its name selects, so a file that grows or
- * is added changes few other packs.
+ * Assigns the files that are not empty to at most `maxPacks` packs. Most packs end at a file chosen by its path's hash, so a file that
+ * grows or is added changes few other packs.
  */
 export function planPacks(files: readonly FoundFile[], maxPacks = MAX_PACKS): FoundFile[][] {
   for (let large = LARGE_FILE_BYTES; large <= OBJECT_LIMIT; large *= 2) {

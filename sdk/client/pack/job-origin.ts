@@ -8,18 +8,20 @@ import { placeOf } from './find-inputs.ts';
 import type { Packing } from './packing.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
 
-/** Beyond this number, a message about another shard's file only lacks its reason. */
+/** The most shard files that are recorded. For further ones, a warning cannot say that the file belongs to another shard. */
 const MAX_FILES = 10_000;
 
-/** Where a job's files came from. It stays on this machine, for the comparison with what the job's shards missed. Paths are absolute. */
+/**
+ * Where a job's files came from. It stays on this machine, for the comparison with what the job's shards missed. Local paths are absolute.
+ */
 export const JobOrigin = z.object({
   /** The folder that stands for the working directory, and the one that the job's paths start from. */
   root: z.string(),
   folder: z.string(),
-  /** The places of the shared inputs, and of the shards' own files. */
+  /** The paths in a shard's working directory of the shared inputs, and of the shards' own files. */
   inputs: z.array(z.string()),
   shardFiles: z.array(z.string()),
-  /** The place and the location of each input that does not come from its place below `root`. */
+  /** For each input that is not at the same path below `root`: its path in a shard, and its local path. */
   moved: z.array(z.tuple([z.string(), z.string()])),
   outFolders: z.array(z.string()),
   outputs: z.array(z.string()),

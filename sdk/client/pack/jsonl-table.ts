@@ -12,6 +12,7 @@ import type { Packing } from './packing.ts';
 import { lineError, readLines, type TextSource } from './read-lines.ts';
 import { TableWriter } from './table-writer.ts';
 
+/** A pack is an object that holds, end to end, the lines that are too long for the shard table. This is its initial size limit. */
 const PACK_BYTES = 4 * MIB;
 /** Once the table is this large, short lines go into packs too, which keeps the table within its limit. */
 const MAX_INLINE_TABLE_BYTES = 64 * MIB;

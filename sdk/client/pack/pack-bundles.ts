@@ -74,7 +74,7 @@ function reportReplaced({ folder, leftOut }: Packing, { given }: Input, { files 
   }
 }
 
-/** With `cache`, a new row must not change the working directory of the other shards. */
+/** The CSV or JSONL file to leave out of the working directory: with `cache`, a new row must not invalidate the other shards. */
 function tableFileOf(packing: Packing, { cache, shards }: FileWork): Placed[] {
   const name = 'csv' in shards ? shards.csv : 'jsonl' in shards ? shards.jsonl : null;
   if (cache !== true || name === null) return [];
@@ -183,7 +183,10 @@ async function packWorkdir(
   return isEmpty(tree) ? null : addTree(packing, WORKDIR, tree);
 }
 
-/** With `cache`, each of these would make a step run again although nothing that it reads has changed, or add stale files to its input. */
+/**
+ * Whether a file is left out of a pipeline step's working directory. It would add stale files to the step's input or, with `cache`, make
+ * the step run again although nothing that it reads has changed.
+ */
 function isKeptFromStep({ options: { pipeline }, leftOut }: Packing, location: string, name: string, isDirectory: boolean): boolean {
   if (pipeline === undefined) return false;
   if (name === pipeline.file) return true;

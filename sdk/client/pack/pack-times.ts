@@ -6,7 +6,7 @@ import { comparePaths } from '#runtime/files/relative-path.ts';
 import { bytesObject, type PackedObject } from './packed-object.ts';
 import type { Packing } from './packing.ts';
 
-/** A list of more files would hardly fit, so it is not built. */
+/** The times of more files would almost certainly exceed MAX_FILE_TIMES_BYTES, so their list is not built. */
 const MAX_FILES = 250_000;
 
 /** The object for a job's `fileTimes`. Undefined if it has no files, or too many. */

@@ -12,7 +12,7 @@ import type { Tree } from './walk-tree.ts';
 
 const CONCURRENT_READS = 8;
 
-/** A file may grow after it was hashed, as a log does: the set has its start. */
+/** A listing followed by the contents of its files. If a file grows after it was hashed, as a log does, only the hashed part is read. */
 interface FileSet extends ByteFile {
   /** All bytes, with a check of each file's hash. */
   readonly open: PackedObject['open'];

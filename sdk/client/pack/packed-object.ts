@@ -7,7 +7,7 @@ import { createSha256, sha256Of } from '#runtime/files/file-platform.ts';
 /** An object to upload. Its bytes are read again for each use, and may have changed since they were hashed: the grid checks them. */
 export interface PackedObject {
   readonly ref: ObjectRef;
-  /** Absent if the object is small, or if it was not read. */
+  /** The object's chunks, of which only those that the grid lacks are uploaded. Absent if the object is small, or was not read. */
   readonly list?: ChunkList | undefined;
   /** All bytes. It fails with CONFLICT if it notices that the files have changed. */
   open(): AsyncIterable<Uint8Array>;
@@ -16,7 +16,7 @@ export interface PackedObject {
   readonly onChanged?: () => void;
 }
 
-/** The object with this name in `file`. */
+/** The object `ref`, whose bytes are read from `file`. */
 export function objectIn(ref: ObjectRef, file: Pick<ByteFile, 'read'>): PackedObject {
   return {
     ref,

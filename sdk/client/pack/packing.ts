@@ -60,7 +60,7 @@ export interface LeftOut {
 const TOOL_FILE =
   /(^|\/)\.(git(ignore|attributes|modules|keep|hub|lab.*)?|hg.*|svn|DS_Store|idea|vscode|editorconfig|dockerignore|pre-commit.*|.*\.sw.)\/?$/;
 
-/** Hidden files may be settings, and those at the top most often are. Hidden folders are usually caches. */
+/** Sorts left-out paths by how likely a command needs them. Top-level hidden files are often settings; hidden folders are caches. */
 function rankOf(path: string): number {
   if (TOOL_FILE.test(path)) return 3;
   if (/(^|\/)\.[^/]*\/$/.test(path)) return 2;
@@ -129,7 +129,7 @@ export class Packing {
     return spool;
   }
 
-  /** For loops whose steps take less time than an `await`. */
+  /** Whether `pause` would yield now. A tight loop checks this first, to save the cost of an `await`. */
   get isPauseDue(): boolean {
     return performance.now() - this.#pausedAt >= PAUSE_EVERY_MS;
   }

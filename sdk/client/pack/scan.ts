@@ -5,9 +5,9 @@ import { readScan, removeScan, writeScan } from '#runtime/files/scan-cache.ts';
 import type { Packing } from './packing.ts';
 import type { FoundFile } from './walk-files.ts';
 
-/** A file that is written again within the resolution of its times keeps them. FAT's is the coarsest. */
+/** Files younger than this are not cached: a second write within the timestamp resolution (2 s on FAT) would go unnoticed. */
 const SETTLED_MS = 2_000;
-/** Less is read about as fast as the cache is. */
+/** Below both limits nothing is cached, because reading the files is about as fast as reading the cache. */
 const MIN_BYTES = 4 * MIB;
 const MIN_FILES = 200;
 
@@ -19,7 +19,7 @@ export class Scan {
   /** What an earlier scan of the unchanged files has saved, or null. */
   readonly known: readonly string[] | null = null;
   readonly #files: readonly FoundFile[];
-  /** Null if a change of the files might not show, or if they are few. */
+  /** The key of the cache entry. Null if a change of the files might not show in their times, or if they are few and small. */
   readonly #name: string | null = null;
 
   /** `context` is everything else that the values depend on. */

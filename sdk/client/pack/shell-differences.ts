@@ -8,7 +8,7 @@ import type { Packing } from './packing.ts';
 
 /** In shell text, Python, R, Ruby, Perl, awk, Lua and JavaScript. */
 const VARIABLE = /(?:\$\{?|\b(?:environ(?:\.get)?|getenv|ENV(?:IRON)?)[[({]["']?|\bprocess\.env\.)([A-Z][A-Z\d_]+)\b/g;
-/** A shard has its own value, which serves the same purpose. */
+/** Variables that get no warning, because a shard has its own value that serves the same purpose. */
 const PROVIDED = /^(PATH|(OLD)?PWD|TMPDIR|SHLVL|LANG|HOME|USER|CORPGRID_\w+|CUDA_VISIBLE_DEVICES|\w+_NUM_THREADS|OPENAI_\w+|\w+_PROXY)$/;
 /** Programs that read variables which the command does not name. */
 const READERS: readonly (readonly [RegExp, RegExp])[] = [

@@ -28,7 +28,7 @@ export interface Translation {
   readonly dropped: readonly string[];
 }
 
-/** By long name. As in Slurm, the last value counts, and a directive after the first command does not. */
+/** The script's directives by long name. As in Slurm, the last value counts, and a directive after the first command does not. */
 function directivesOf(script: string): Map<string, { readonly text: string; readonly value: string }> {
   const directives = new Map<string, { text: string; value: string }>();
   let isHeader = true;

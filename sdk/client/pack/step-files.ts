@@ -96,7 +96,7 @@ export async function stepFilesOf(folder: string, step: FileWork): Promise<StepF
   const named = new Set<string>();
   const texts = [{ text: command.join(' '), base: folder, isCommand: true }];
   for (const { text, base, isCommand } of texts) {
-    // In a script, a lone `*` is more often a product than a pattern.
+    // In a script, a lone `*` is more often a multiplication than a pattern.
     const own = isCommand ? [...wordsOf(text), ...command] : wordsOf(text).filter((word) => /[\p{L}\p{N}]/u.test(word));
     for (const name of new Set([...own, ...modulesOf(text), ...own.flatMap((word) => IMPLIED.get(word) ?? [])])) {
       words.add(name);

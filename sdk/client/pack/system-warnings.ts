@@ -12,7 +12,7 @@ import { isFolder } from './walk-files.ts';
  * Warns of what does not suit the systems that may run a job.
  *
  * @param root the local folder that stands for the working directory
- * @param words those of the command
+ * @param words the words of the command
  * @param sent the locations of the job's files
  */
 export function systemWarnings(job: FileWork, root: string, words: readonly string[], sent: ReadonlySet<string>): string[] {

@@ -50,7 +50,7 @@ export async function packArchive(packing: Packing, location: string, name: stri
       await packing.pause();
     }
     const entries = archive.finish();
-    // Inputs take precedence, and are listed before.
+    // A shared input replaces an entry with the same path, and its time is already recorded.
     for (const [path, time] of archive.times) if (!packing.times.has(path)) packing.times.set(path, time);
     const listing = encodeListing(entries);
     const files = entries.filter((entry) => entry.type === 'file');
@@ -75,7 +75,7 @@ async function inspect(location: string): Promise<{ readonly size: number; reado
 
 /** The entries of an archive, validated as its uncompressed bytes are written. */
 class Archive {
-  /** By path, in milliseconds. */
+  /** The modification time of each entry by its path, in milliseconds. */
   readonly times = new Map<string, number>();
   readonly #name: string;
   readonly #spool: Spool;

@@ -102,7 +102,7 @@ export async function servePorts(client: GridClient, job: string, local: LocalPo
     const started = await client.startPublish(job, { ports, shard });
     const closed = runTunnel(client, started.session, local, { signal, onProblem, onOpen: () => onOpen(started) });
     if (!started.runsAgain) return closed.then(() => false);
-    // Entering the attempt that replaces this one would discard that too, and the job would never end.
+    // This job discards and repeats each attempt that a user connects to, so reconnecting automatically would keep it from ending.
     if ((await closed.catch(() => undefined)) === ATTEMPT_ENDED) return true;
     throw new GridError('CONFLICT', 'the tunnel was lost, and this job discards every attempt that is entered', { fix: 'connect again' });
   }
@@ -143,7 +143,7 @@ async function runTunnel(
   local: LocalPorts,
   { signal, onOpen, onProblem }: TunnelEvents,
 ): Promise<unknown> {
-  // A mask protects proxies that can read the bytes. Under TLS, it would only cost CPU time.
+  // WebSocket masking protects proxies that can read the bytes. Under TLS, it would only cost CPU time.
   const mask = client.url.startsWith('https:') && { generateMask: (key: Buffer) => void key.fill(0) };
   const ws = await client.openSocket(TUNNEL_PATH + session, { ...mask, maxPayload: MAX_FRAME_BYTES, handshakeTimeout: SILENT_MS });
   const tunnel = new TunnelEnd({

@@ -19,7 +19,7 @@ async function joined(files: readonly string[]): Promise<ByteFile> {
 
 const namesIn = (folder: string): Promise<string[]> => readdir(folder).catch(() => []);
 
-/** The most that one of the interrupted downloads has left. Each has a folder in `tries`, with files that are numbered in their order. */
+/** The longest partial output of the interrupted downloads. Each has a folder in `tries`, with files numbered in their order. */
 export async function interruptedIn(tries: string): Promise<ByteFile> {
   let longest = concatFiles([]);
   for (const name of await namesIn(tries)) {

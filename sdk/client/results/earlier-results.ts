@@ -15,7 +15,7 @@ const CONCURRENT_READS = 8;
 export interface EarlierResults {
   /** Relative paths of the outputs that it deletes. It may replace or delete no other file. */
   readonly files: ReadonlySet<string>;
-  /** The latest other job among them. */
+  /** The latest other job whose outputs are in `files`. */
   readonly job: string | null;
   /** Outputs that were edited since their download. They are the user's now. */
   readonly edited: ReadonlySet<string>;
@@ -27,7 +27,7 @@ export interface EarlierResults {
 
 export interface NewResults {
   readonly job: string;
-  /** The names under which `protectInputs` may have recorded the job. */
+  /** The ids and hashes under which `protectInputs` may have recorded this job as a reader of the folder's files. */
   readonly users: readonly string[];
   readonly hasFiles: boolean;
 }
@@ -36,7 +36,7 @@ export interface NewResults {
  * A job that read outputs from the folder is a later step: it keeps those outputs and the steps before them. A job without files keeps
  * everything but the files of failed shards. Any other job replaces all that is unedited.
  *
- * @throws GridError BAD_REQUEST if a file with the name of a record is not one
+ * @throws GridError BAD_REQUEST if a file has the name of a record, such as shards.json, but CorpGrid did not write it
  */
 export async function readEarlierResults(folder: string, { job, users, hasFiles }: NewResults): Promise<EarlierResults> {
   const downloads = await downloadsIn(folder);

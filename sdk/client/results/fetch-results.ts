@@ -73,7 +73,7 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
   const hasEnded = job.state === 'failed' || job.state === 'cancelled';
   if (!hasReceipts && !(options.partial === true && hasEnded)) throw notFinalError(job);
   const { signal, staging } = options;
-  // Receipts start again after an outage: their proofs change as the log grows.
+  // After an outage the receipts are downloaded from the start, because their proofs change as the manifest log grows.
   const writeReceipts = (file: string): Promise<void> =>
     retrying(async () => writeFile(file, bytesOf(await client.openReceipts(job.id), signal)), signal);
   const source: ResultSource = {
@@ -101,7 +101,7 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     receipts: hasReceipts ? outputs : 0,
     ...(hasEnded && { missing }),
     ...(job.hasOutputs && files),
-    // A session need not change any file.
+    // An interactive job (`session`) need not change any file, so empty outputs get no warning.
     ...(job.session && { empty: 0 }),
     ...(replaced !== null && { replaced }),
     ...(kept && { kept }),

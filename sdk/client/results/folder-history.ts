@@ -41,7 +41,7 @@ export async function* keptFilesIn(folder: string): AsyncGenerator<KeptFile> {
 /**
  * The downloads whose outputs a folder has according to its records, oldest first.
  *
- * @throws GridError BAD_REQUEST if a file with the name of a record is not one
+ * @throws GridError BAD_REQUEST if a file has the name of a record, such as shards.json, but CorpGrid did not write it
  */
 export async function downloadsIn(folder: string): Promise<Download[]> {
   const jobs = new Map<string, Map<string, string | null>>();

@@ -54,7 +54,7 @@ async function* linesOf(chunks: AsyncIterable<string>): AsyncGenerator<string> {
   yield unfinished;
 }
 
-/** A pipe has the size 0, and cannot be read twice. */
+/** A file up to this size is parsed whole. That includes a pipe, which has the size 0 and cannot be read twice. */
 const SMALL_BYTES = 1024 * 1024;
 
 async function startsLineLayout(handle: Awaited<ReturnType<typeof open>>): Promise<boolean> {

@@ -8,7 +8,7 @@ import { brokenOff, bytesOf, TIMERS } from '../grid-client.ts';
 import type { OpenOutput } from './shard-output.ts';
 
 /** A download fails when it has broken off this many times in a row without a new byte. */
-const MAX_FRUITLESS = 5;
+const MAX_TRIES_WITHOUT_PROGRESS = 5;
 const STALL = { ...TIMERS, stallMs: 300_000, stallMessage: (ms: number) => `the grid sent nothing for ${ms} ms` };
 
 export interface ResumeOptions {
@@ -19,7 +19,7 @@ export interface ResumeOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Opens outputs whose download continues behind its last byte after an outage of the grid. The reader checks the hash of the whole. */
+/** Opens outputs whose download resumes after its last byte after an outage of the grid. The reader checks the hash of the whole. */
 export function resumingOpener(
   request: (shard: number, signal: AbortSignal, range: string) => Promise<Response>,
   { untilOver, requestList, signal = new AbortController().signal }: ResumeOptions,
@@ -28,7 +28,7 @@ export function resumingOpener(
     let hasWaited = false;
     async function recover(error: unknown, failures: number): Promise<void> {
       if (!(error instanceof GridError)) {
-        if (failures < MAX_FRUITLESS) return;
+        if (failures < MAX_TRIES_WITHOUT_PROGRESS) return;
         throw brokenOff(error);
       }
       if (error.code !== 'NOT_FOUND' || untilOver === undefined || hasWaited) throw error;

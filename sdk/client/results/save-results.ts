@@ -191,10 +191,10 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
   await removeEarlierResults(folder, earlier);
   await recordKept({ folder, staging, earlier }, source);
   for (const name of [RECORDS.receipts, RECORDS.partial]) await rm(path.join(folder, name), { force: true });
-  // The list goes first: after an interruption, the next download knows which files are its own.
+  // shards.json is moved first: after an interruption, the next download knows which files are its own.
   await rename(path.join(staging, RECORDS.shards), path.join(folder, RECORDS.shards));
   const made = new Set([folder]);
-  // The order of the download means nothing, and make would rebuild what came before its sources.
+  // All outputs get the same time. Otherwise `make` would rebuild a file that happened to be downloaded before its sources.
   const now = new Date();
   for (const { staged, name } of moves) {
     const target = path.join(folder, name);

@@ -192,7 +192,7 @@ async function shardFilesOf(client: GridClient, job: JobSummary): Promise<string
   return names;
 }
 
-/** The job may have been downloaded to any of them. */
+/** The subfolders that hold downloaded results. They are left out, because any of them may have this job's outputs. */
 function resultsFoldersIn(folder: string): string[] {
   const has = (name: string, record: string): boolean => existsSync(path.join(folder, name, record));
   return readdirSync(folder)

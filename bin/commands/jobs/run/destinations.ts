@@ -16,7 +16,7 @@ export function writtenPaths({ out = DEFAULT_OUT, table }: Destinations): string
   ];
 }
 
-/** The file behind `> log` or `nohup`, where the system tells. */
+/** The file to which the descriptor is redirected, as by `> log` or `nohup`. Empty on systems without /proc. */
 function redirectionOf(descriptor: number): string[] {
   return ifPossible(() => [realpathSync(`/proc/self/fd/${descriptor}`)]) ?? [];
 }

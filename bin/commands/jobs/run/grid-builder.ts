@@ -10,7 +10,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import type { EnvironmentBuilder } from '#sdk/client/pack/packing.ts';
 
-/** A builder that is only busy is worth the wait. */
+/** The `--why` reasons for which the CLI gives up on a build. It does wait for a builder that is only busy. */
 const UNAVAILABLE: ReadonlySet<string> = new Set(['absent', 'draining', 'paused', 'hours']);
 
 /** Waits until the grid has the environment. `follow` returns a build job when it has ended. @throws GridError CONFLICT if it has failed */
@@ -41,7 +41,7 @@ async function followIfPossible(client: GridClient, build: string): Promise<JobS
   return showJobProgress(client, build, { signal: impossible.signal, onJob }).finally(() => impossible.signal.throwIfAborted());
 }
 
-/** `beforePrint` ends the progress line. */
+/** Has the grid build the environment of a job that is being packed. `beforePrint` ends the progress line. */
 export function gridBuilder(
   options: GridOptions & { readonly local?: boolean; readonly wait?: boolean },
   beforePrint: () => void,

@@ -8,7 +8,7 @@ import { connectionOf } from '#sdk/client/credentials.ts';
 import { checkGridUrls } from '#sdk/client/grid-client.ts';
 
 /**
- * The access of `corpgrid run --local`, whose user is both admin and owner. Secrets come from the user's environment, as the grid never
+ * Gives a shard of `corpgrid run --local` all hosts and secrets it asks for. Secrets come from the user's environment, as the grid never
  * returns them, and models are called with the user's key.
  *
  * @throws GridError BAD_CONFIGURATION

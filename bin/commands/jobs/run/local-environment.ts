@@ -16,7 +16,7 @@ import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { obtainEnvironment } from './grid-builder.ts';
 
 export interface EnvironmentPlace {
-  /** A temporary folder of this run. A cache that outlived it could not be shared with other local runs. */
+  /** A temporary folder of this run. It holds the environment cache, because concurrent local runs cannot share one. */
   readonly folder: string;
   readonly signal: AbortSignal;
   readonly grid: GridOptions;
@@ -43,6 +43,7 @@ export async function withLocalEnvironment<T>(
   return cache.with({ ...source, signal }, use);
 }
 
+/** The environment that `--bring` has packed from this machine's programs, if the job has one. */
 function broughtBy({ spec: { builtEnvironment: built }, objects }: PackedJob): Source | undefined {
   const object = objects.find(({ ref }) => ref.sha256 === built?.archive.sha256);
   if (built === undefined || object === undefined) return undefined;

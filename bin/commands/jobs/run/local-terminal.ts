@@ -9,7 +9,10 @@ import type { RunOptions } from './run-options.ts';
 /** A shell without a script. */
 const INTERACTIVE = /^(\S*\/)?(ba|da|z|k|a)?sh( -[il]+| --(login|norc|noprofile))*$/;
 
-/** In a local run, an interactive shell gets the terminal after a command that only prepares the sandbox. `--shell` gets it after a failure. */
+/**
+ * Decides when a local run attaches the terminal to the sandbox. If the command is an interactive shell, the shard runs the no-op `-c :` to
+ * set up the sandbox, and the shell starts if that succeeds. With `--shell`, a shell starts if the shard fails.
+ */
 export function planTerminal(typed: readonly string[], { local, shell: isAsked, stdin, jsonl, print }: RunOptions) {
   const isPossible = local === true && process.platform === 'linux' && terminalSize() !== undefined;
   if (isAsked && !isPossible) throw badFlag('--shell', 'it needs --local, Linux and a terminal', 'add --local, or use `corpgrid exec`');

@@ -25,7 +25,10 @@ export function listenFor(mappings: readonly string[]): Promise<LocalPorts> {
   return LocalPorts.listen(mappings.map(parsePortMapping));
 }
 
-/** Serves the ports of a session while `work` follows it and delivers its files. Ctrl-C ends the session, and lets `work` continue. */
+/**
+ * Serves the ports of a session (a job of `run --publish`) while `work` follows it and delivers its files. Ctrl-C ends the session, and
+ * lets `work` continue.
+ */
 export async function whileInSession(
   client: GridClient,
   { id, session }: JobSummary,

@@ -13,7 +13,7 @@ import type { Conversation } from './conversation.ts';
 const PROMPT = '>>> ';
 const CONTINUATION_PROMPT = '... ';
 /** Opens and closes a message of several lines. */
-const FENCE = '"""';
+const BLOCK_QUOTES = '"""';
 /** A path such as `/etc/hosts` is not a command. */
 const COMMAND = /^\/(?<name>[a-z?]+)(?:\s+(?<argument>.*))?$/s;
 
@@ -23,7 +23,7 @@ const HELP = `/clear            forget the conversation
 /set NAME [VALUE] set or reset ${CHAT_SETTINGS.map(({ name }) => name).join(', ')}
 /model NAME       continue with another model
 /exit             leave, as does Ctrl-D
-${FENCE}               begin and end a message of several lines
+${BLOCK_QUOTES}               begin and end a message of several lines
 Ctrl-C stops a reply.`;
 
 /** @throws GridError NOT_FOUND */
@@ -107,11 +107,11 @@ export async function interactiveChat(client: GridClient, conversation: Conversa
 
   /** Returns the complete message, or null while a `"""` message is open. */
   function messageOf(line: string): string | null {
-    if (block === null && !line.startsWith(FENCE)) return line;
-    const rest = block === null ? line.slice(FENCE.length) : line;
+    if (block === null && !line.startsWith(BLOCK_QUOTES)) return line;
+    const rest = block === null ? line.slice(BLOCK_QUOTES.length) : line;
     block = [...(block ?? []), rest];
-    if (!rest.endsWith(FENCE)) return null;
-    const message = block.join('\n').slice(0, -FENCE.length);
+    if (!rest.endsWith(BLOCK_QUOTES)) return null;
+    const message = block.join('\n').slice(0, -BLOCK_QUOTES.length);
     block = null;
     return message.replaceAll(/^\n|\n$/g, '');
   }

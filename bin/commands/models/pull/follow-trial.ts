@@ -11,7 +11,7 @@ import { arrivalsOf, listedModel } from '../load-model.ts';
 const STALL_MS = 30_000;
 
 /**
- * Has a pulled model loaded if a machine can hold it now, and waits for its trial.
+ * Has a pulled model loaded if a machine can hold it now, and waits for its trial: the grid's test that it loads and answers.
  *
  * @throws GridError MODEL_FAILED if the model does not load or answer
  */
@@ -24,7 +24,7 @@ export async function followTrial(client: GridClient, pulled: ModelReport, progr
       if (!(error instanceof GridError)) throw error;
     });
   }
-  // A load that has a reason waits for memory.
+  // A replica with a `reason` is waiting for memory, and the pull does not wait for it.
   const stepOf = (now: ModelReport): string | undefined =>
     now.trial?.isRunning
       ? `checking its ${now.trial.results.length > 1 ? 'images' : 'answers'}`

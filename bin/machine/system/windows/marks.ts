@@ -28,7 +28,10 @@ export function firmwareMarks(table: Buffer): MachineMarks {
   return marks;
 }
 
-/** Any account can read these. Network adapters are left out, because Node cannot tell a built-in one from that of a dock or a VPN. */
+/**
+ * Reads the ids that distinguish this machine from a clone of its disk, which needs no privilege. Network adapters are left out, because
+ * Node cannot tell a built-in one from that of a dock or a VPN.
+ */
 export function readWindowsMarks(): MachineMarks {
   const win32 = loadWin32();
   const table = Buffer.alloc(win32.call('GetSystemFirmwareTable', SMBIOS, 0, null, 0));

@@ -62,6 +62,7 @@ async function run(args: readonly string[], env: NodeJS.ProcessEnv, stop: AbortS
 async function findProxy(settings: Settings): Promise<Settings> {
   const environment = environmentOf(settings);
   if (Object.entries(environment).some(([name, value]) => /^https?_proxy$/i.test(name) && value)) return {};
+  // With a dummy proxy, `proxyFor` tells which URLs would use a proxy at all.
   const any = readProxySettings({ HTTP_PROXY: 'proxy' }, log);
   const urls = (settings['CORPGRID_URL'] ?? '').split(',').flatMap((text) => URL.parse(text.trim()) ?? []);
   const [first, ...more] = urls.filter((url) => proxyFor(url, any) !== undefined);

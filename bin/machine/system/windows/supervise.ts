@@ -6,7 +6,7 @@ import { messageOf } from '#runtime/errors.ts';
 import { type Settings, splitOptions } from './settings.ts';
 
 /**
- * Does for the MSI what the unit and `prepare` do for the Debian package:
+ * Does for the MSI what the systemd unit and its `prepare` script do for the Debian package:
  *
  *   enrolling ──enrolled──▶ running ──the agent ends──▶ waiting ──RETRY_MS──▶ enrolling
  *   enrolling ──fails──▶ waiting
@@ -15,7 +15,7 @@ import { type Settings, splitOptions } from './settings.ts';
  */
 
 const RETRY_MS = 30_000;
-const PROXY_MS = 60_000;
+const PROXY_POLL_MS = 60_000;
 
 export interface Machine {
   readSettings(): Promise<Settings>;
@@ -29,10 +29,13 @@ export interface Machine {
   log(text: string): void;
 }
 
-/** Resolves when two readings in a row differ from the proxy in use, or the signal aborts. One may be a script that failed to load. */
+/**
+ * Resolves when two readings in a row differ from the proxy in use, or the signal aborts. A single reading may differ only because the
+ * proxy auto-config script failed to load.
+ */
 async function untilProxyChanges(machine: Machine, settings: Settings, inUse: Settings, stop: AbortSignal): Promise<void> {
   for (let differing = 0; differing < 2;) {
-    await machine.wait(PROXY_MS, stop);
+    await machine.wait(PROXY_POLL_MS, stop);
     if (stop.aborted) return;
     differing = isDeepStrictEqual(await machine.findProxy(settings).catch(() => inUse), inUse) ? 0 : differing + 1;
   }
