@@ -8,7 +8,7 @@ import type { HttpSession } from '#actors/model-download/http-session.ts';
 import { resolveSource } from '#actors/model-download/hub-repository.ts';
 import { inspectRemoteModel } from '#actors/model-download/inspect-remote.ts';
 import { hubOf, parseModelSource } from '#actors/model-download/model-source.ts';
-import { partialFile } from '#actors/model-download/partial-files.ts';
+import { partialFile, workFolder } from '#actors/model-download/partial-files.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { encodeGguf, type GgufContent } from '#tests/support/gguf/gguf-writer.ts';
 import { splitGguf } from '#tests/support/gguf/split-gguf.ts';
@@ -169,17 +169,28 @@ it('an unsupported model is refused as soon as its header has arrived', async ()
 });
 
 describe('a preview', () => {
+  /** A GGUF file needs neither a choice of engine nor a conversion. */
+  function preview(session: HttpSession, options: { withProjector?: boolean } = {}): ReturnType<typeof inspectRemoteModel> {
+    const place = {
+      converter: { inspect: () => expect.unreachable(), convert: () => expect.unreachable() },
+      partOf: (index: number) => partialFile(folder, 'm', index),
+      workFolder: workFolder(folder, 'm'),
+    };
+    const source = parseModelSource('hf:o/parts', hub.url);
+    return inspectRemoteModel(session, source, { ...options, machines: () => expect.unreachable() }, place);
+  }
+
   it('joins the headers of a multi-part model, and counts its projector', async () => {
     hub.repositories.set('o/parts', { files: { ...splitGguf('m-Q4_K_M', modelOf(), 3), 'mmproj-F16.gguf': Buffer.alloc(7) } });
-    const source = parseModelSource('hf:o/parts', hub.url);
-    const retrying = { ...sessionWith(), after: () => ({ cancel() {} }) };
-    expect(await inspectRemoteModel(retrying, source, {})).toMatchObject({
+    const withoutTimeout = { ...sessionWith(), after: () => ({ cancel() {} }) };
+    expect(await preview(withoutTimeout)).toMatchObject({
       file: 'm-Q4_K_M-00001-of-00003.gguf',
       header: { tensorCount: 6, weightBytes: 240 },
       projector: { size: 7 },
     });
-    expect((await inspectRemoteModel(retrying, source, { withProjector: false })).projector).toBeUndefined();
-    await expect(inspectRemoteModel(sessionWith(), source, {})).rejects.toMatchObject({
+    expect((await preview(withoutTimeout, { withProjector: false })).projector).toBeUndefined();
+    expect(readdirSync(folder)).toEqual([]);
+    await expect(preview(sessionWith())).rejects.toMatchObject({
       code: 'MODEL_FAILED',
       message: expect.stringContaining('45 s'),
     });
