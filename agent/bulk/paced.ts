@@ -38,7 +38,7 @@ export function limitedStream(paced: Paced, channel: BulkChannel, source: Readab
 
 /**
  * Runs a transfer while it is allowed. When it has to wait, the signal of `run` aborts, and `run` is called again afterwards. A waiting
- * transfer therefore has no connection, no timeout, and no place in a server's queue.
+ * transfer therefore has no connection and no timeout.
  */
 export async function* interruptible<T>(
   { pace, signal }: Paced,

@@ -44,8 +44,6 @@ export class ExpiredCredentialsError extends AddressError {}
 const STALL_MS = 10_000;
 /** The consecutive failures without progress that end a transfer: enough for a coordinator to restart. */
 const TRIES = 8;
-/** The size of a range under a bandwidth limit. A longer one would occupy a download slot of the coordinator, and delay faster machines. */
-const LIMITED_RANGE_BYTES = 8 * 1024 ** 2;
 const BACKOFF = { minMs: 200, maxMs: 5_000, jitter: 0.5 };
 
 /** Retries after network and server errors, so that a brief outage wastes no work. It gives up with a TransferError or an OutageError. */
@@ -88,12 +86,9 @@ export function storedBytes(
   let { start } = span;
   return interruptible(transfer, 'download', async function* (signal) {
     const own = { ...transfer, signal };
-    for (let end = start; start === end && end < span.end;) {
-      end = Number.isFinite(transfer.pace?.bulk.bandwidth) ? Math.min(span.end, start + LIMITED_RANGE_BYTES) : span.end;
-      for await (const piece of limited(own, 'download', download(retryPolicy(own), request, { ...span, start, end }))) {
-        start += piece.length;
-        yield piece;
-      }
+    for await (const piece of limited(own, 'download', download(retryPolicy(own), request, { ...span, start }))) {
+      start += piece.length;
+      yield piece;
     }
   });
 }

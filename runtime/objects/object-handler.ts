@@ -3,11 +3,9 @@ import { pipeline } from 'node:stream/promises';
 
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
-import { realHost } from '#runtime/host.ts';
 import { FOLLOWS_REDIRECTS } from '#runtime/net/redirects.ts';
 
 import { parseRange } from './byte-range.ts';
-import { DownloadTurns, TURN_BYTES } from './download-turns.ts';
 import type { ObjectRef, Objects, SignedRequest } from './objects.ts';
 import type { SignedTarget, UrlSigner } from './signed-url.ts';
 
@@ -40,8 +38,6 @@ const DRAIN_BYTES = 4 * 1024 * 1024;
 const JSON_HEADERS = { 'content-type': 'application/json', 'cache-control': 'no-store' };
 
 export function createObjectHandler({ objects, store, redirect, signer, onDefect }: ObjectHandlerOptions) {
-  const turns = new DownloadTurns(realHost());
-
   async function put(request: IncomingMessage, response: ServerResponse, { area, ...ref }: SignedTarget): Promise<void> {
     const announced = request.headers['content-length'];
     if (announced !== undefined && Number(announced) > ref.size) {
@@ -78,7 +74,7 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
       'cache-control': 'private, max-age=31536000, immutable',
       // Objects are user content, so a browser must never render one as a page of this site.
       'x-content-type-options': 'nosniff',
-      // Otherwise nginx would buffer a large download on its disk, and hide the speed of the link from the turns.
+      // Otherwise nginx would buffer a large download on its disk.
       'x-accel-buffering': 'no',
       etag: `"${sha256}"`,
       ...(range === null ? {} : { 'content-range': `bytes ${range.first}-${range.last}/${found.size}` }),
@@ -91,13 +87,7 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
     const opened = await objects.open(sha256, range ?? undefined);
     if (opened === null) throw missing(sha256);
     response.writeHead(status, headers);
-    // A relayed download would keep its connection to the store idle while it waits.
-    if (headers['content-length'] < TURN_BYTES || redirect !== undefined) return pipeline(opened.stream, response);
-    const closed = new AbortController();
-    response.once('close', () => closed.abort());
-    response.flushHeaders();
-    const span = { object: sha256, start: range?.first ?? 0, length: headers['content-length'] };
-    await pipeline(opened.stream, (source: AsyncIterable<Uint8Array>) => turns.pace(span, source, closed.signal), response);
+    await pipeline(opened.stream, response);
   }
 
   async function refuse(request: IncomingMessage, response: ServerResponse, error: unknown): Promise<void> {

@@ -6,7 +6,7 @@ import { type AddressInfo, connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 
 import { type DiskObjects, openDiskObjects } from '#runtime/objects/disk-objects.ts';
 import { createUrlSigner } from '#runtime/objects/signed-url.ts';
@@ -81,6 +81,16 @@ async function makeDisk(options: { maxSize?: number; reserveBytes?: number } = {
 }
 
 objectsContract('files on disk', () => makeDisk());
+
+it('serves a large object while other readers of it have stalled', async () => {
+  const disk = await makeDisk();
+  onTestFinished(() => disk.dispose());
+  // Larger than the socket buffers, so that an unread response stays open.
+  const ref = await disk.objects.put(randomBytes(20e6));
+  const get = await disk.objects.presignGet(ref, 60);
+  const stalled = await Promise.all([send(get), send(get)]);
+  for (const response of [await send(get), ...stalled]) expect(refOf(Buffer.from(await response.arrayBuffer()))).toEqual(ref);
+});
 
 describe('the disk store with bad requests and faults', () => {
   let disk: DiskUnderTest;
