@@ -2,14 +2,14 @@
 const CODES = Array.from('0123456789abcdef', (digit) => digit.charCodeAt(0));
 
 /** The most bytes per `String.fromCharCode` call; each byte is two arguments. */
-const AT_ONCE = 4_096;
+const MAX_BYTES_PER_CALL = 4_096;
 
-/** Reused by every call: it almost always has the length of a digest. */
+/** A buffer of character codes that every call reuses: the input almost always has the length of a digest. */
 const written: number[] = [];
 
 /** Lower-case hex of bytes. Pure and safe in browsers. */
 export function toHex(bytes: Uint8Array): string {
-  if (bytes.length > AT_ONCE) return toHex(bytes.subarray(0, AT_ONCE)) + toHex(bytes.subarray(AT_ONCE));
+  if (bytes.length > MAX_BYTES_PER_CALL) return toHex(bytes.subarray(0, MAX_BYTES_PER_CALL)) + toHex(bytes.subarray(MAX_BYTES_PER_CALL));
   written.length = 2 * bytes.length;
   for (let i = 0; i < bytes.length; i++) {
     const byte = bytes[i] ?? 0;

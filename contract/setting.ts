@@ -27,7 +27,7 @@ export type Settings = Readonly<Record<string, Setting>>;
 type Amount = 'cores' | 'count' | 'priority' | 'weight' | 'mib' | 'bytes' | 'mbit' | 'cacheTime';
 /** `allow` or `forbid`, and `on` or `off`. They are stored as these words. */
 type Choice = 'permission' | 'onOff';
-/** Booleans. Their flags take `on|off`, take `forbid|allow`, and have a negated form, in this order. Only true is stored. */
+/** Booleans. The flag of a `switch` takes `on|off`, that of a `ban` `forbid|allow`; a `toggle` has a `--no-` form. Only true is stored. */
 type YesNo = 'switch' | 'ban' | 'toggle';
 
 export const NONE = /^none$/i;

@@ -3,10 +3,10 @@ import { z } from 'zod';
 /** The most unknown fields that a message lists. */
 const MAX_NAMED = 5;
 /** The maximum edit distance for a suggestion, and the same for names of up to four letters. */
-const MAX_WRONG = 2;
-const MAX_WRONG_IN_SHORT = 1;
+const MAX_DISTANCE = 2;
+const MAX_DISTANCE_IF_SHORT = 1;
 /** The minimum length of a prefix that counts as a near match. */
-const MIN_COMMON = 3;
+const MIN_PREFIX_LENGTH = 3;
 
 /** The message for unknown fields. It suggests the intended names, or else lists the valid ones. */
 export function unknownFields(keys: readonly string[], known: readonly string[]): string {
@@ -20,16 +20,16 @@ export function unknownFields(keys: readonly string[], known: readonly string[])
 /** The known name of which `name` is probably a misspelling. */
 export function nearest(name: string, known: readonly string[]): string | undefined {
   const given = name.toLowerCase();
-  const max = given.length > 4 ? MAX_WRONG : MAX_WRONG_IN_SHORT;
+  const max = given.length > 4 ? MAX_DISTANCE : MAX_DISTANCE_IF_SHORT;
   return known
-    .map((field) => ({ field, wrong: wrongLetters(given, field.toLowerCase(), max) }))
+    .map((field) => ({ field, wrong: editDistance(given, field.toLowerCase(), max) }))
     .filter(({ wrong }) => wrong <= max)
     .sort((a, b) => a.wrong - b.wrong)[0]?.field;
 }
 
 /** The edit distance (Levenshtein), or infinity when it must be more than `max`; a name and the beginning of it are 1 apart. */
-function wrongLetters(a: string, b: string, max: number): number {
-  if (a !== b && Math.min(a.length, b.length) >= MIN_COMMON && (a.startsWith(b) || b.startsWith(a))) return 1;
+function editDistance(a: string, b: string, max: number): number {
+  if (a !== b && Math.min(a.length, b.length) >= MIN_PREFIX_LENGTH && (a.startsWith(b) || b.startsWith(a))) return 1;
   // Names come from untrusted clients, and may be very long.
   if (Math.abs(a.length - b.length) > max) return Number.POSITIVE_INFINITY;
   let row = Array.from({ length: b.length + 1 }, (_, j) => j);

@@ -86,13 +86,13 @@ function hasManyTools({ toolUse, messages = [] }: GenerationRequest): boolean {
   return messages.some(({ toolCalls = [] }) => toolCalls.length > FEW_TOOLS);
 }
 
-/** The feature of agents that judge a stop by the epoch of its sender. Others go by the epoch of the lease. */
+/** The feature of agents that check the sender's epoch in an order to stop an attempt. Other agents check the lease's epoch. */
 export const STOP_EPOCHS = 'stop-epochs';
 
 /** The feature of agents that keep acknowledged votes, and send them again on request. */
 export const RECALL = 'recall';
 
-const FIRST_VERSION = new Set(['messages', 'sampling', 'maxTokens', 'temperature', 'topP', 'seed', 'stop']);
+const FIRST_VERSION_FIELDS = new Set(['messages', 'sampling', 'maxTokens', 'temperature', 'topP', 'seed', 'stop']);
 
 /**
  * Adapts a request to the agent: every agent ends the session when it receives an unknown field. Null if such a field
@@ -121,7 +121,7 @@ export function requestFor(request: GenerationRequest, features: ReadonlySet<str
   const { seedPerPosition: _seedPerPosition, ...sampling } = request.sampling;
   const { priority: _priority, ...plain } = { ...request, sampling };
   const given = Object.entries({ ...plain, ...sampling }).filter(([, value]) => value !== undefined);
-  return given.every(([name]) => FIRST_VERSION.has(name)) ? plain : null;
+  return given.every(([name]) => FIRST_VERSION_FIELDS.has(name)) ? plain : null;
 }
 
 /** The prompt's tenant, for an agent that separates the caches of tenants. */
@@ -179,7 +179,7 @@ export function commandFor(command: AttemptSpec, features: ReadonlySet<string>):
   return {
     ...plain,
     ...(chunkLists !== undefined && takesChunks ? { chunkLists } : {}),
-    // Only a build reaches such an agent with a higher limit.
+    // Only an environment build reaches an agent without `chunks` with an output limit above that of a single upload.
     ...(plain.limits.outputMiB > outputMiB && !takesChunks ? { limits: { ...plain.limits, outputMiB } } : {}),
     // Placement gives an agent without this feature only jobs that need no process spec.
     ...(process !== undefined && features.has(PROCESS_TREE) ? { process } : {}),
@@ -204,7 +204,7 @@ export function commandFor(command: AttemptSpec, features: ReadonlySet<string>):
  * Whether an agent samples this request as auditors do. If not, it serves the request but neither signs nor audits the completion, because
  * honest devices would get strikes. Accumulated penalties can ban a token, which matters only under a grammar.
  */
-function drawsAlike({ sampling, grammar, toolUse }: GenerationRequest, features: ReadonlySet<string>): boolean {
+function samplesLikeAuditors({ sampling, grammar, toolUse }: GenerationRequest, features: ReadonlySet<string>): boolean {
   // An extreme repetition penalty rounds probabilities to 0, and an audit cannot rank those tokens when a grammar allows no others.
   const { penalty = 1 } = sampling.repetition ?? {};
   if ((penalty < 0.8 || penalty > 2) && (grammar !== undefined || toolUse !== undefined)) return false;
@@ -217,12 +217,12 @@ type AuthorTraits = Pick<Extract<ModelTask, { kind: 'audit' }>, 'kvCache' | 'has
 /** Whether an agent can judge a completion of this request. */
 export function canAudit(request: GenerationRequest, features: ReadonlySet<string>, author: AuthorTraits = {}): boolean {
   if ((author.kvCache ?? author.hasNewAttention) !== undefined && !features.has(LOAD_PLANS)) return false;
-  return features.has(RECEIPTS) && drawsAlike(request, features) && requestFor(request, features) !== null;
+  return features.has(RECEIPTS) && samplesLikeAuditors(request, features) && requestFor(request, features) !== null;
 }
 
 /** Requests the newest version of the signed statement that the agent supports. */
 export function receiptOrderFor(request: GenerationRequest, features: ReadonlySet<string>): { receipt?: true | 2 } {
-  if (!drawsAlike(request, features)) return {};
+  if (!samplesLikeAuditors(request, features)) return {};
   if (features.has(RECEIPTS_2)) return { receipt: 2 };
   return features.has(RECEIPTS) ? { receipt: true } : {};
 }

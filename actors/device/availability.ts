@@ -9,7 +9,7 @@ import { SUSPECT_MS } from './device.state.ts';
 import { ResourceSeries } from './resource-series.ts';
 import { SleepRecord } from './sleep-record.ts';
 
-/** How often long attempts are reported again. */
+/** How often attempts that still run are reported to their jobs again. */
 const REPORT_AGAIN_MS = 30_000;
 
 /** Applies what makes a device take more or less work: heartbeats, drains, updates of its agent, and the loss of its connection. */

@@ -8,7 +8,7 @@ import type { Stay } from './models/open-generations.ts';
 
 /**
  * On a slow connection, a release may be queued behind results, and arrive after the heartbeat that reports the machine as available again.
- * Releases are excused for this long afterwards.
+ * For this long after that heartbeat, a release does not count as a failure.
  */
 const RELEASE_RACE_MS = 30_000;
 
@@ -56,11 +56,12 @@ export class Condition {
     return this.#draining.on || this.wantedBack || isDiskFull(this.#vitals) || this.#now() < this.#excusedUntil;
   }
 
-  /** Draining or pausing a device also frees its memory. A device that is too hot starts nothing new, even if no other device can. */
+  /** Whether the device takes no new model work, even if no other device can serve it. */
   get takesNothing(): boolean {
     return this.#draining.on || this.paused || this.#tooHot || this.modelBar === 'models';
   }
 
+  /** Why the machine's limits forbid loading a model now; undefined if they do not. */
   get modelBar(): ModelBar | undefined {
     return modelBarOf(this.#vitals);
   }
@@ -75,7 +76,10 @@ export class Condition {
     return this.#tooHot && !this.#draining.on && !this.paused;
   }
 
-  /** On a machine that is in use or on battery, completions stay if no other device has free capacity (decision 0023). */
+  /**
+   * Whether running completions must move. On a machine that is in use or on battery, they stay if no other device has free capacity
+   * (decision 0023).
+   */
   get stay(): Stay {
     if (this.takesNothing) return 'leave';
     if (this.isDisconnected) return 'unheard';

@@ -21,7 +21,7 @@ export interface DeviceArgs {
   readonly hello: AgentHello;
   /** The rest of the grace period, if the device is draining. */
   readonly graceSeconds: number;
-  /** The settings and rules at the start of the session. Later ones arrive as `assigned`. */
+  /** The device's settings and the rules of the pools at the start of the session. Changes arrive in the message `assigned`. */
   readonly assignment: PoolAssignment;
   readonly pools: Pick<PoolWatch, 'hasChanges' | 'scopeOf'>;
   readonly peers: { readonly tracker: PeerTracker; readonly accessOf: ReturnType<typeof objectAccess> };
@@ -30,5 +30,6 @@ export interface DeviceArgs {
   readonly placement: () => PlacementRef;
   readonly models: () => ModelsRef;
   readonly feed: FeedRef;
+  /** Takes over a completion that the agent began for another coordinator, or in an earlier session. */
   readonly revive: Revive;
 }

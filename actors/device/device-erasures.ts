@@ -23,7 +23,7 @@ export interface DeviceErasuresOptions {
   readonly now: () => number;
   /** Stores confirmations. If that fails, the orders stay open and are sent again. */
   readonly confirm: (ids: readonly string[]) => void;
-  /** Stores an order, which then arrives like any other. */
+  /** Stores an order to erase a scope (a tenant and the pools of its job). The periodic scan then passes it to `offer`. */
   readonly order: (scope: DataScope) => void;
 }
 

@@ -5,7 +5,7 @@ import type { Reply } from '#runtime/actor/actor.ts';
 import type { InferenceParts } from './models/device-inference.ts';
 import type { TunnelRef } from './tunnel.protocol.ts';
 
-const MAX_PENDING = 1_024;
+const MAX_PENDING_REQUESTS = 1_024;
 
 /** Passes the orders of `corpgrid exec` to the agent, and its answers back, and the same for the frames of tunnels. */
 export function deviceExecs({ context, args, status, downlink }: Omit<InferenceParts, 'erasures'>) {
@@ -22,15 +22,15 @@ export function deviceExecs({ context, args, status, downlink }: Omit<InferenceP
     if (!status.features.has(EXEC)) return reply.resolve({ refusal: args.hello.capabilities.os === 'linux' ? 'too-old' : 'not-linux' });
     if (status.gate.ownSandbox !== undefined) return reply.resolve({ refusal: 'own-sandbox' });
     if ('ports' in order && !status.features.has(TUNNELS)) return reply.resolve({ refusal: 'too-old' });
-    if (pending.size >= MAX_PENDING) return reply.resolve({ refusal: 'busy' });
-    // With the epoch, a late answer from an earlier session matches no request of this one.
+    if (pending.size >= MAX_PENDING_REQUESTS) return reply.resolve({ refusal: 'busy' });
+    // With the epoch, a late answer from an earlier session of the device matches no request of this one.
     const request = `${args.session.sessionEpoch}.${(requests += 1)}`;
     pending.set(request, reply);
     context.after(EXEC_WAIT_MS + 5_000, () => answered(request, { pending: true }));
     downlink.send({ type: 'exec', request, order });
   }
 
-  /** A session has one tunnel, and ends with it. The session also ends if a second client attaches. */
+  /** An exec session that publishes ports has one tunnel, and ends with it. The session also ends if a second client attaches. */
   function attach(session: string, client: TunnelRef): void {
     const close = (): void => ask({ session, step: { action: 'close' } }, { resolve: () => undefined });
     if (tunnels.has(session) || !status.features.has(TUNNELS)) return close();

@@ -3,7 +3,7 @@ import { type OwnSandbox, ownSandboxBar } from '#contract/pools/own-sandbox.ts';
 import { haveSamePools, mayHave, type Membership, type WorkScope } from '#contract/pools/pool-rules.ts';
 import type { DeviceSettings } from '#store/pools.ts';
 
-/** The reason of an attempt or a completion that is taken from a device. */
+/** The reason that is reported when an attempt or a completion is taken from a device that may no longer run it. */
 export const NOT_ALLOWED = 'the pools or the trust of the device no longer allow this work';
 
 /**

@@ -22,6 +22,7 @@ export interface DeviceParts extends InferenceParts {
   readonly attempts: DeviceAttempts;
   readonly peers: DevicePeers;
   readonly execs: ReturnType<typeof deviceExecs>;
+  /** Postpones the time at which the session ends for lack of heartbeats. */
   readonly renewLease: () => void;
 }
 

@@ -11,7 +11,7 @@ import { PoolLimits } from './pool-limits.ts';
 import type { PoolAssignment } from './pool-watch.ts';
 import { featuresOf } from './shared-features.ts';
 
-/** What a session knows about its device: what admins have decided, what the agent reports, and whether the feed has yet to learn of it. */
+/** What a session knows about its device: what admins have decided, what the agent reports, and whether a change is still unpublished. */
 export class DeviceStatus {
   readonly features: ReadonlySet<string>;
   readonly slots: number;
@@ -46,7 +46,7 @@ export class DeviceStatus {
     return this.#gate;
   }
 
-  /** An update of the agent drains the device too, but is not counted here. */
+  /** An admin has drained the device, or its agent only tests its connection. The drain for an agent update is not included. */
   get mustDrain(): boolean {
     return this.#row.state === 'draining' || this.#isCheckOnly;
   }

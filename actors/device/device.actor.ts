@@ -68,7 +68,7 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   },
   run: ({ status, attempts }, commands) => attempts.run(commands.map((one) => status.limits.restrict(one))),
   erase({ erasures, attempts }, orders) {
-    // A command that is still in a batch must not follow the order.
+    // Send batched run commands first: after the erasure, they would bring the data back.
     attempts.flush();
     erasures.offer(orders);
   },

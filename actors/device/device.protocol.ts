@@ -115,7 +115,9 @@ export const DeviceProtocol = protocol('device', {
   stageCapacity: ask<{ model: string; table: string | undefined; claimant?: Urgency['claimant'] }, StageCapacity>(),
   /** A request needs a stage of this size here, and shards hold the memory of its plan. Repeated for as long as the request waits. */
   awaitStage: tell<{ model: string; bytes: number }>(),
-  /** Reserves memory for a stage, or claims an equal orphan. Nothing is loaded yet. Refused with CONFLICT. */
+  /**
+   * Reserves memory for a stage, or takes over an equal loaded stage that has no pipeline. Nothing is loaded yet. Refused with CONFLICT.
+   */
   reserveStage: ask<
     { spec: StageSpec; pool: ModelPoolRef; pipeline: string; bytes: number; devicePools?: readonly string[]; waits?: boolean | undefined },
     StageStatus
@@ -123,7 +125,7 @@ export const DeviceProtocol = protocol('device', {
   loadStage: tell<StageClaim & { slice: SliceDelivery; readBytes: number }>(),
   /** From now on the stage's frames go to `next`. False if the pipeline has no ready stage here. */
   routeStage: ask<StageClaim & { route: number; next: DeviceRef; stages: readonly RouteStage[] }, boolean>(),
-  /** To the head: its route is broken, so its generations wait. */
+  /** To the head (last stage) of a split model: the route through its stages is broken, so its generations wait. */
   holdStage: tell<StageClaim>(),
   /** Ends a pipeline's claim on a stage. Also releases a stage that belongs to no pipeline. */
   releaseStage: tell<StageClaim & { keepsWeights: boolean }>(),
@@ -147,7 +149,7 @@ export const DeviceProtocol = protocol('device', {
     home?: ModelPoolRef;
     note?: string;
     receipt: boolean;
-    /** The owner accepts `ending`. Coordinators up to data format 2 omit it. */
+    /** The actor `owner` accepts the message `ending`. Coordinators up to data format 2 omit it. */
     announceEnd?: boolean;
     /** Permits speculative decoding. Coordinators up to data format 3 omit it. */
     drafts?: boolean;

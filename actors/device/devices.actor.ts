@@ -19,13 +19,14 @@ import { strayLeaseScan } from './attempts/stray-leases.ts';
 /** The heartbeats of all sessions are written in one statement at this interval. */
 const HEARTBEAT_FLUSH_MS = 5_000;
 /** The interval for comparing the stored leases with those that sessions hold. */
-const LEASES_MS = 5_000;
+const LEASE_SCAN_MS = 5_000;
 /** How often the pools are checked for a change that this coordinator was not told of. */
-const POOLS_MS = 5_000;
+const POOL_POLL_MS = 5_000;
 /** How long the tenant and the pools of a job are cached at most. */
-const SCOPES_MS = 600_000;
+const SCOPE_CACHE_MS = 600_000;
 /** The interval for reading the erasures that connected devices have not confirmed. */
-const ERASURES_MS = 3_000;
+const ERASURE_POLL_MS = 3_000;
+/** The interval for retiring temporary devices that have fallen silent. */
 const RETIRE_MS = 60_000;
 
 type ErasureMethods = 'openErasures' | 'confirmErasures' | 'orderScopeErasure';
@@ -60,12 +61,12 @@ export const devicesActor = defineActor({
     const shared = { pools, peers, sleepNotes: services.store, devices: context.self };
 
     await services.retrying(() => pools.refresh());
-    context.every(POOLS_MS, () => {
+    context.every(POOL_POLL_MS, () => {
       context.pipe(pools.refresh(), (result) => {
         if (!result.ok) services.log.warn({ error: result.error }, 'pools could not be read');
       });
     });
-    context.every(SCOPES_MS, () => pools.forgetScopes());
+    context.every(SCOPE_CACHE_MS, () => pools.forgetScopes());
 
     context.every(HEARTBEAT_FLUSH_MS, () =>
       records.flush((device, sessionEpoch) => {
@@ -74,8 +75,8 @@ export const devicesActor = defineActor({
       }),
     );
     context.every(RETIRE_MS, () => records.retireSilent());
-    context.every(LEASES_MS, strayLeaseScan(context, services, live));
-    context.every(ERASURES_MS, () => {
+    context.every(LEASE_SCAN_MS, strayLeaseScan(context, services, live));
+    context.every(ERASURE_POLL_MS, () => {
       const devices = [...live].flatMap(([device, { erases }]) => (erases ? [device] : []));
       if (devices.length === 0) return;
       context.pipe(services.store.openErasures(devices, MAX_ERASE_ORDERS), (result) => {

@@ -3,7 +3,7 @@ import type { FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkSession } from '#runtime/link/session.ts';
 
-/** How many commands may wait for space in the window, and how long one may wait. */
+/** How many commands may wait for space in the link's flow-control window, and how long one may wait. */
 const MAX_WAITING = 16_384;
 const STALLED_MS = 10_000;
 

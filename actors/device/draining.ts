@@ -8,12 +8,12 @@ export const GRACE_SECONDS = 120;
 
 /** The drain state of one session. */
 export class Draining {
-  readonly #answers: boolean;
+  readonly #agentReportsDrained: boolean;
   #on: boolean;
   #answered = false;
 
   constructor(features: ReadonlySet<string>, on: boolean) {
-    this.#answers = features.has(DRAIN);
+    this.#agentReportsDrained = features.has(DRAIN);
     this.#on = on;
   }
 
@@ -33,12 +33,12 @@ export class Draining {
   set(on: boolean, graceSeconds: number | undefined): ToAgent {
     this.#on = on;
     this.#answered = graceSeconds === undefined;
-    return { type: 'drain', on, ...(on && this.#answers && graceSeconds !== undefined ? { graceSeconds } : {}) };
+    return { type: 'drain', on, ...(on && this.#agentReportsDrained && graceSeconds !== undefined ? { graceSeconds } : {}) };
   }
 
   /** Whether the drain is complete. `left` is the number of attempts and completions that the coordinator still counts. */
   isDrained(left: number): boolean {
-    return this.#on && left === 0 && (this.#answered || !this.#answers);
+    return this.#on && left === 0 && (this.#answered || !this.#agentReportsDrained);
   }
 }
 

@@ -7,8 +7,9 @@ import type { Vitals } from '#contract/agent/vitals.ts';
 import type { Membership } from '#contract/pools/pool-rules.ts';
 
 /**
- * The limits of one device's pools. An agent with the feature `machine-limits` enforces them, and repeats them in its vitals. Until then,
- * and always for an agent up to data format 2, the coordinator adds them to the vitals itself, and reads the hours in its own time zone.
+ * The limits of one device's pools. An agent with the feature `machine-limits` enforces them, and reports them back in its vitals. Until
+ * then, and always for an agent up to data format 2, the coordinator adds them to the vitals itself, and reads the hours in its own time
+ * zone.
  */
 export class PoolLimits {
   readonly #isEnforcedByAgent: boolean;
@@ -22,19 +23,19 @@ export class PoolLimits {
     this.#features = features;
     this.#isEnforcedByAgent = isEnforcedByAgent;
     this.#reported = vitals;
-    this.#sent = this.#repeated();
+    this.#sent = this.#reportedPoolLimits();
     this.assign(membership);
   }
 
   assign({ pools, rules }: Membership): void {
     const sets: LimitSet[] = pools.map((pool) => ({ ...rules.limits?.get(pool), pool }));
-    // An agent that does not know a limit would never repeat its set.
+    // An agent that does not know a limit would never report an equal set back.
     for (const [name, { feature }] of Object.entries(MACHINE_SETTINGS))
       if (feature !== null && !this.#features.has(feature)) for (const set of sets) delete set[name as keyof LimitSet];
     this.#sets = sets.filter((set) => !limitsNothing(set));
   }
 
-  /** Sends the limits if the agent has others. */
+  /** Sends the limits if they differ from those that the agent has. */
   tell(send: (message: ToAgent) => boolean): void {
     if (!this.#isEnforcedByAgent || isDeepStrictEqual(this.#sent, this.#sets)) return;
     if (send({ type: 'limits', limits: [...this.#sets] })) this.#sent = this.#sets;
@@ -42,7 +43,7 @@ export class PoolLimits {
 
   /** @param now wall clock, ms */
   vitals(now: number): Vitals {
-    if (this.#isRepeated()) return this.#reported;
+    if (this.#agentHasCurrentLimits()) return this.#reported;
     const { limits = [], ...sensed } = this.#reported;
     const own = limits.filter(({ pool }) => pool === undefined);
     return limitedBy(own.length === 0 ? sensed : { ...sensed, limits: own }, this.#sets, now);
@@ -51,7 +52,7 @@ export class PoolLimits {
   /** Takes the vitals of a heartbeat, and returns those that apply; undefined if they cannot have changed. */
   beat(vitals: Vitals | undefined, now: number): Vitals | undefined {
     this.#reported = vitals ?? this.#reported;
-    return this.#isRepeated() ? vitals : this.vitals(now);
+    return this.#agentHasCurrentLimits() ? vitals : this.vitals(now);
   }
 
   /** An agent up to data format 2 knows of no ban on `owner: any`, so its commands must not exempt the attempt. */
@@ -60,11 +61,11 @@ export class PoolLimits {
     return { ...command, through: command.through.filter((disturbance) => disturbance !== 'owner') };
   }
 
-  #repeated(): LimitSet[] {
+  #reportedPoolLimits(): LimitSet[] {
     return this.#reported.limits?.filter(({ pool }) => pool !== undefined) ?? [];
   }
 
-  #isRepeated(): boolean {
-    return this.#reported.limits === undefined ? this.#sets.length === 0 : isDeepStrictEqual(this.#repeated(), this.#sets);
+  #agentHasCurrentLimits(): boolean {
+    return this.#reported.limits === undefined ? this.#sets.length === 0 : isDeepStrictEqual(this.#reportedPoolLimits(), this.#sets);
   }
 }

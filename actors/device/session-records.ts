@@ -27,7 +27,7 @@ export interface SessionRecords {
 
 export function sessionRecords(context: Context<typeof DevicesProtocol>, services: Services<RecordMethods>, feed: FeedRef): SessionRecords {
   const heartbeats = new Map<string, number>();
-  /** Silence says nothing about a device while its heartbeats cannot be stored, or if the clock has jumped. Monotonic, ms. */
+  /** Since when heartbeats have been stored without a failure or a clock jump (monotonic, ms). Earlier silence retires no device. */
   let storingSince = context.clock.now();
   const jumped = jumpMeter(context.clock);
 

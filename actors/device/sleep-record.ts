@@ -2,7 +2,10 @@ import type { SleepNote } from '#store/rows.ts';
 
 import type { DeviceParts } from './device-parts.ts';
 
-/** Keeps a device's stored sleep note current, because a machine falls asleep without notice, perhaps while no coordinator runs. */
+/**
+ * Keeps a device's stored sleep note (whether and how the grid may wake it) current, because a machine falls asleep without notice, perhaps
+ * while no coordinator runs.
+ */
 export class SleepRecord {
   readonly #parts: DeviceParts;
   /** The last written record, as JSON. Null after a failed write, which the next heartbeat repeats. */

@@ -4,6 +4,7 @@ import { messageSize } from '#runtime/link/message-size.ts';
 
 /** The target size of a message. The link fragments larger ones, and refuses those above 8 MiB. */
 const MAX_MESSAGE_BYTES = 1_048_576;
+/** The estimated size of one reference to an object in a command, with its download URL. */
 const BODY_BYTES = 1_024;
 
 function bytesOf({ input, args, process }: AttemptSpec): number {

@@ -1,7 +1,7 @@
 import { protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
-/** The client of published ports, on any coordinator. */
+/** The actor, on any coordinator, that passes an agent's frames to a user who is connected to the published ports of a shard. */
 export const TunnelProtocol = protocol('tunnel', {
   fromAgent: tell<Uint8Array>(),
 });

@@ -1,4 +1,4 @@
-/** The first limit of a command whose submitter gave none. Its spec has `autoMemory` (actors/services/scheduling/memory.ts). */
+/** The initial memory limit of a command whose submitter gave none. Its spec has `autoMemory` (actors/services/scheduling/memory.ts). */
 export const DEFAULT_RUN_MIB = 2048;
 
 /** Why an agent releases an attempt that uses more than its reservation. */
@@ -9,7 +9,7 @@ export type AttemptMemory = Readonly<{ limitMiB: number; reservedMiB: number }>;
 
 type MemoryFields = Readonly<{ run?: unknown; autoMemory?: true | undefined; limits?: { readonly memoryMiB: number } }>;
 
-/** A limit that was changed in a copy of such a spec counts as given. */
+/** Whether the grid chooses the job's memory limit. It does not if someone copied the spec and changed the limit. */
 export function hasAutoMemory({ run, autoMemory, limits }: MemoryFields): boolean {
   return autoMemory === true && run !== undefined && limits?.memoryMiB === DEFAULT_RUN_MIB;
 }

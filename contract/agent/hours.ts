@@ -9,8 +9,8 @@ const MAX_LENGTH = 400;
 
 /** In the order of `Date.getDay`. */
 const DAYS = ['sunday', 'monday', 'tuesday', 'wednesday', 'thursday', 'friday', 'saturday'];
-const DAY = 24 * 60;
-const WEEK = 7 * DAY;
+const DAY_MINUTES = 24 * 60;
+const WEEK_MINUTES = 7 * DAY_MINUTES;
 const MINUTE_MS = 60_000;
 const ENTRY = /^(?:([a-z]+)(?: ?- ?([a-z]+))?)? ?(?:(\d\d?:\d\d) ?- ?(\d\d?:\d\d))?$/;
 
@@ -37,11 +37,11 @@ function periodsOfEntry(entry: string): Period[] {
   if (matched === '') throw new RangeError(`${JSON.stringify(entry)} is not a range of days or times`);
   const firstDay = dayOf(first ?? 'sun');
   const lastDay = dayOf(last ?? 'sat');
-  const start = minuteOf(from, DAY - 1);
-  const end = minuteOf(to, DAY);
+  const start = minuteOf(from, DAY_MINUTES - 1);
+  const end = minuteOf(to, DAY_MINUTES);
   if (start === end) throw new RangeError(`${from}-${to} is empty; omit the times for whole days`);
-  const length = end > start ? end - start : end + DAY - start;
-  return Array.from({ length: ((lastDay - firstDay + 7) % 7) + 1 }, (_, n) => ({ start: (firstDay + n) * DAY + start, length }));
+  const length = end > start ? end - start : end + DAY_MINUTES - start;
+  return Array.from({ length: ((lastDay - firstDay + 7) % 7) + 1 }, (_, n) => ({ start: (firstDay + n) * DAY_MINUTES + start, length }));
 }
 
 /** @throws RangeError */
@@ -87,15 +87,15 @@ export function describeHours(hours: string): string {
 export function nextClosing(hours: readonly string[], now: number): { readonly at: number; readonly until: number } | undefined {
   const all = hours.map(periodsOf);
   const date = new Date(now);
-  const minute = date.getDay() * DAY + date.getHours() * 60 + date.getMinutes();
+  const minute = date.getDay() * DAY_MINUTES + date.getHours() * 60 + date.getMinutes();
   const isOpenIn = (wait: number): boolean =>
-    all.every((periods) => periods.some(({ start, length }) => (minute + wait - start + 2 * WEEK) % WEEK < length));
+    all.every((periods) => periods.some(({ start, length }) => (minute + wait - start + 2 * WEEK_MINUTES) % WEEK_MINUTES < length));
   const edges = all.flat().flatMap(({ start, length }) => [start, start + length]);
-  const waits = edges.map((edge) => (edge - minute + WEEK) % WEEK || WEEK).sort((a, b) => a - b);
+  const waits = edges.map((edge) => (edge - minute + WEEK_MINUTES) % WEEK_MINUTES || WEEK_MINUTES).sort((a, b) => a - b);
   const closes = waits.find((wait) => !isOpenIn(wait));
   if (closes === undefined) return undefined;
   const timeOf = (wait: number): number => (Math.floor(now / MINUTE_MS) + wait) * MINUTE_MS;
-  return { at: timeOf(closes), until: timeOf(waits.find((wait) => wait > closes && isOpenIn(wait)) ?? WEEK) };
+  return { at: timeOf(closes), until: timeOf(waits.find((wait) => wait > closes && isOpenIn(wait)) ?? WEEK_MINUTES) };
 }
 
 /**
@@ -108,17 +108,17 @@ export function outsideHours(hours: readonly string[], now: number): { readonly 
   /** A lower bound of the local minutes until all are open. */
   const minutesToWait = (at: number): number => {
     const date = new Date(at);
-    const minute = date.getDay() * DAY + date.getHours() * 60 + date.getMinutes();
+    const minute = date.getDay() * DAY_MINUTES + date.getHours() * 60 + date.getMinutes();
     const waitFor = ({ start, length }: Period): number => {
-      const since = (minute - start + 2 * WEEK) % WEEK;
-      return since < length ? 0 : WEEK - since;
+      const since = (minute - start + 2 * WEEK_MINUTES) % WEEK_MINUTES;
+      return since < length ? 0 : WEEK_MINUTES - since;
     };
     return Math.max(0, ...all.map((periods) => Math.min(...periods.map(waitFor))));
   };
   let at = Math.floor(now / MINUTE_MS) * MINUTE_MS;
   if (minutesToWait(at) === 0) return null;
   // Two weeks, because a clock change may skip the only period of one week.
-  while (at < now + 2 * WEEK * MINUTE_MS) {
+  while (at < now + 2 * WEEK_MINUTES * MINUTE_MS) {
     const wait = minutesToWait(at);
     if (wait === 0) return { until: at };
     // Clocks change on a quarter of an hour, so no step passes one.

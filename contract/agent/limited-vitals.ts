@@ -3,7 +3,8 @@ import { type LimitSet, limitsNothing } from './machine-limits.ts';
 import type { Vitals } from './vitals.ts';
 
 /**
- * The vitals with more limits. Outside its hours a machine counts as paused, so everything that obeys a pause obeys the hours.
+ * Adds the limits in `sets` to a machine's telemetry. Outside its working hours a machine counts as paused, so everything that obeys a
+ * pause obeys the hours.
  *
  * @param now ms since 1970
  */

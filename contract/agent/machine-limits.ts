@@ -11,7 +11,7 @@ import { BULK_LIMITS, LONG_SUSPENSIONS, STAY_AWAKE, WAKE } from './protocol-leve
 export const MACHINE_LIMITS = 'machine-limits';
 
 interface MachineSetting extends Setting {
-  /** A value without words limits nothing. A set that has only such values is not sent to agents. */
+  /** Describes a value for users. A value without a description limits nothing, and a set of only such values is not sent to agents. */
   readonly words: NonNullable<Setting['words']>;
   /** Sets the admin's limit in the configuration of a system package. */
   readonly variable: string;
@@ -19,19 +19,19 @@ interface MachineSetting extends Setting {
   readonly feature: string | null;
 }
 
-const RATE = 'expected Mbit/s from 0.1 to 1000000, such as 20';
-const CORES = 'expected a whole number of cores from 1 to 4096, such as 4';
-const SIZE = 'expected a whole number of MiB, such as 8192';
+const RATE_ERROR = 'expected Mbit/s from 0.1 to 1000000, such as 20';
+const CORES_ERROR = 'expected a whole number of cores from 1 to 4096, such as 4';
+const SIZE_ERROR = 'expected a whole number of MiB, such as 8192';
 const MAX_MIB = 1024 ** 3;
 export const OR_NONE = ', or none to remove the limit';
 const mibFrom = (min: number) =>
-  ({ kind: 'mib', schema: z.number(SIZE).int(SIZE).min(min, SIZE).max(MAX_MIB, SIZE), reset: NONE }) as const;
+  ({ kind: 'mib', schema: z.number(SIZE_ERROR).int(SIZE_ERROR).min(min, SIZE_ERROR).max(MAX_MIB, SIZE_ERROR), reset: NONE }) as const;
 
 /** The settings that a machine's user, its admin and its pools can each give it. */
 export const MACHINE_SETTINGS = {
   cores: {
     kind: 'cores',
-    schema: z.number(CORES).int(CORES).min(1, CORES).max(4096, CORES),
+    schema: z.number(CORES_ERROR).int(CORES_ERROR).min(1, CORES_ERROR).max(4096, CORES_ERROR),
     reset: NONE,
     flag: '--cores <n>',
     help: `cores for shards and models${OR_NONE}`,
@@ -81,7 +81,7 @@ export const MACHINE_SETTINGS = {
   },
   bandwidthMbit: {
     kind: 'mbit',
-    schema: z.number(RATE).min(0.1, RATE).max(1e6, RATE),
+    schema: z.number(RATE_ERROR).min(0.1, RATE_ERROR).max(1e6, RATE_ERROR),
     reset: NONE,
     flag: '--bandwidth <rate>',
     help: `speed of the agent’s downloads, and of its uploads, such as 20Mbit or 2MB/s${OR_NONE}`,

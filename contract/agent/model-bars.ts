@@ -1,7 +1,7 @@
 import { forbidsOwnerAny } from './machine-limits.ts';
 import { isMeteredOut, isWantedBack, type Vitals } from './vitals.ts';
 
-/** Why a machine loads no model now. With `models`, the loaded ones leave too. */
+/** Why a machine loads no model now. With `models`, the loaded models are unloaded too. */
 export const MODEL_BARS = {
   models: 'the machine is in use or on battery, and its limits forbid models then (--models-in-use forbid)',
   ownerAny: 'the machine is in use or on battery, and its limits forbid loading a model then (--owner-any forbid)',
@@ -9,7 +9,7 @@ export const MODEL_BARS = {
 } as const;
 export type ModelBar = keyof typeof MODEL_BARS;
 
-/** Undefined during a pause, which has its own rules and hides the user's presence. */
+/** The reason that applies to this machine, if any. Undefined during a pause, which has its own rules and hides the user's presence. */
 export function modelBarOf(vitals: Vitals): ModelBar | undefined {
   const { paused, owner, limits } = vitals;
   if (paused !== undefined) return undefined;

@@ -1,7 +1,7 @@
 /**
- * An agent states its age as one number, the protocol level. Coordinators of version 0.1.0 refuse a hello with more than 64 features, so
- * that list must not grow. What every agent of a version supports goes into a level. What depends on the machine gets a field in
- * `Capabilities`, which those coordinators ignore.
+ * An agent states what its version supports as one number, the protocol level. Coordinators of version 0.1.0 refuse a hello with more than
+ * 64 features, so that list must not grow. What every agent of a version supports goes into a level. What depends on the machine gets a
+ * field in `Capabilities`, which those coordinators ignore.
  */
 
 /** Every input of a command is a regular file that the command may change, at any count and size. */

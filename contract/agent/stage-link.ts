@@ -9,7 +9,8 @@ import { Bytes, Count, Label, Sha256 } from '../primitives.ts';
 
 /**
  * The link messages of split models. A coordinator sends them only to agents with the feature `stages`, and an agent sends them only about
- * a stage that a command of the same session has numbered. A machine holds at most one stage of a model.
+ * a stage that a command of the same session has numbered. A machine holds at most one stage of a model. The head is the last stage, and a
+ * route is one numbered chain of all stages.
  */
 
 export const STAGES = 'stages';

@@ -19,7 +19,7 @@ export const Vitals = z.object({
   metered: z.literal(true).optional(),
   /** `unwatched`: the machine has no user, so its agent does not check for one. `unknown` counts as present. */
   owner: z.enum(['away', 'present', 'unwatched', 'unknown']),
-  /** The hottest sensor; null if none can be read. Above 84 °C it is lasting heat, on a scale on which the chip's own limit is 98. */
+  /** The hottest sensor; null if none can be read. Above 84 °C only sustained heat counts, rescaled so that the chip's limit is 98. */
   celsius: z.number().min(-100).max(500).nullable(),
   /** The hottest sensor's present reading, for display; absent if it equals `celsius`. */
   measuredCelsius: z.number().min(-100).max(500).optional(),

@@ -14,7 +14,7 @@ export const OBSERVATION_KINDS = [
   'created',
   /** A path such as `../lib`, which led the command to a folder of the sandbox itself. */
   'shadowed',
-  /** The grade `own` did not let the command write to this path. */
+  /** The sandbox grade `own` did not let the command write to this path. */
   'denied',
   /** The command listed this folder. The detail is the number of its visible entries, if they are too many for `present`. */
   'listed',
@@ -73,14 +73,14 @@ export interface JobObservation {
   readonly kind: string;
   readonly subject: string;
   readonly detail: string;
-  /** The first failed shard that has it, or else the first shard. */
+  /** The first failed shard with this observation, or else the first shard with it. */
   readonly shard: number;
   readonly failed: boolean;
 }
 
 /** The records of a job's shards together. The failed attempts of a shard that succeeded later are left out. */
 export interface JobWatchRecord {
-  /** Each one once, in the order of their shards. If they are too many, one of them is `incomplete` with the subject `bound`. */
+  /** Distinct observations, in the order of their shards. If they are too many, one of them is `incomplete` with the subject `bound`. */
   readonly observations: readonly JobObservation[];
   /** The shards that ran to their end and have no record. Zero if the job did not ask for one. */
   readonly unwatched: number;
@@ -100,7 +100,7 @@ export function recordOfShard(shard: number, record: WatchRecord | undefined, se
 /** A shorter delay is not worth a message. */
 const NOTICEABLE_SECONDS = 0.25;
 
-/** What a record says without a look at the user's machine. `off` is the reader's setting that ends watching. */
+/** The notes for the user that follow from the record alone. `off` is the option that disables watching in the user's client. */
 export function recordNotes({ observations, unwatched, watchSeconds, seconds }: JobWatchRecord, off = '--watch off'): string[] {
   const incomplete = (why: string): JobObservation | undefined =>
     observations.find(({ kind, subject }) => kind === 'incomplete' && subject === why);

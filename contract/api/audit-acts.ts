@@ -27,7 +27,7 @@ export interface AuditActsPage {
   readonly before: number | null;
 }
 
-/** The act without its subject. */
+/** The sentence for an audit event, without `who`. */
 export function actText({ did, name, rest }: Pick<AuditAct, 'did' | 'name' | 'rest'>): string {
   return [did, name, rest].filter(Boolean).join(' ');
 }

@@ -31,7 +31,7 @@ export interface MapCell {
 
 export type MapDevice = readonly [id: string, name: string, site: string | null];
 
-/** `devices[i]` has the cell at `i * CELL_BYTES`. Indexes are valid for one `epoch`. */
+/** `devices[i]` has the cell at `i * CELL_BYTES`. Indexes are valid while `epoch`, which identifies this numbering, stays the same. */
 export interface MapSnapshot {
   readonly epoch: string;
   readonly seq: number;

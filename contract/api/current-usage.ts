@@ -9,7 +9,7 @@ export const CurrentFigures = z.strictObject({
   suspended: z.number().int(),
   /** The jobs of which no shard runs. */
   waitingJobs: z.number().int(),
-  /** Without unplaceable jobs, and those that wait for their owner's other jobs. */
+  /** Ignores jobs that no device can run, and jobs that wait behind others of the same person. */
   longestWaitSeconds: z.number(),
 });
 export type CurrentFigures = z.infer<typeof CurrentFigures>;

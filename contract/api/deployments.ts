@@ -43,7 +43,7 @@ export type DeploymentLimits = z.infer<typeof DeploymentLimits>;
 export const LimitsChange = DeploymentLimits.partial();
 export type LimitsChange = z.infer<typeof LimitsChange>;
 
-/** `left`: the messages that stay set aside, because their mailboxes are full. */
+/** `left`: the failed messages that could not be queued again, because their mailboxes are full. */
 export const Retried = z.strictObject({ retried: z.number().int(), left: z.number().int() });
 export type Retried = z.infer<typeof Retried>;
 
@@ -71,7 +71,7 @@ export const DeploymentSummary = z.strictObject({
   pools: z.array(z.string()).optional(),
   /** The retry time of the current version, if it names one. */
   retryForSeconds: z.number().optional(),
-  /** The number of messages that are set aside. */
+  /** The number of messages that were taken out of their mailboxes after repeated failures. */
   setAside: z.number().int(),
   /** Newest first. */
   versions: z.array(VersionSummary),
@@ -113,22 +113,22 @@ export const EntitySummary = z.strictObject({
 export type EntitySummary = z.infer<typeof EntitySummary>;
 
 /** A payload or a state as JSON text for display, which is cut if it is very long. */
-const Shown = z.string();
+const DisplayJson = z.string();
 
 export const SetAsideMessage = z.strictObject({
   number: z.number().int(),
   kind: z.string(),
   id: z.string(),
   message: z.string(),
-  payload: Shown,
+  payload: DisplayJson,
   error: z.string(),
 });
 export type SetAsideMessage = z.infer<typeof SetAsideMessage>;
 
 /** Each list has its first 100 entries. */
 export const EntityDetail = EntitySummary.extend({
-  state: Shown.nullable(),
-  mailbox: z.array(z.strictObject({ message: z.string(), payload: Shown, crashes: z.number().int() })),
+  state: DisplayJson.nullable(),
+  mailbox: z.array(z.strictObject({ message: z.string(), payload: DisplayJson, crashes: z.number().int() })),
   /** `everyMs`: the period of one that repeats. `crashes`: its failed turns in a row. */
   timers: z.array(
     z.strictObject({ name: z.string(), dueAt: z.number(), everyMs: z.number().optional(), crashes: z.number().int().optional() }),

@@ -10,7 +10,7 @@ export const EnvironmentSummary = z.strictObject({
   /** The same tenant, platform and request always have the same id. */
   id: Sha256,
   tenant: z.string(),
-  /** The request in one line. */
+  /** A one-line description of the requested environment. */
   name: z.string(),
   platform: EnvironmentPlatform,
   state: z.enum(['building', 'ready']),

@@ -2,7 +2,7 @@ import type { AttemptMarks, JobInterruptions, JobSummary } from './live.ts';
 
 /** The words for suspensions, copies, restarts and the time left, which all clients and notices share. */
 
-const some = (n: number, one: string, several = `${one}s`): string | false => n > 0 && `${n} ${n === 1 ? one : several}`;
+const countText = (n: number, one: string, several = `${one}s`): string | false => n > 0 && `${n} ${n === 1 ? one : several}`;
 const joined = (parts: readonly (string | false | undefined)[]): string | null => parts.filter(Boolean).join(', ') || null;
 
 export function roughDuration(seconds: number): string {
@@ -10,7 +10,7 @@ export function roughDuration(seconds: number): string {
   return seconds < 90 * 60 ? `${Math.round(seconds / 60)} min` : `${(seconds / 3600).toFixed(1)} h`;
 }
 
-/** The open shards by what they do now. Their stored states do not tell that. */
+/** Counts the unfinished shards by what they do now. Their stored states do not tell that. */
 export function shardActivity({ counts, interruptions, waiting }: Pick<JobSummary, 'counts' | 'interruptions' | 'waiting'>) {
   const started = counts.leased + counts.voting;
   const suspended = Math.min(started, interruptions?.suspended ?? 0);
@@ -25,9 +25,9 @@ export function isSuspended(job: Pick<JobSummary, 'state' | 'counts' | 'interrup
   return job.state === 'running' && suspended > 0 && running === 0;
 }
 
-/** For a running job. `displaced` is part of `shards`. */
+/** Explains why `shards` shards of a running job are suspended. `displaced` of them made room for other work. */
 export function suspensionText(shards: number, displaced = 0): string {
-  const madeRoom = `${some(displaced, 'shard is', 'shards are')} suspended to make room for other work`;
+  const madeRoom = `${countText(displaced, 'shard is', 'shards are')} suspended to make room for other work`;
   if (displaced > 0) return shards > displaced ? `${madeRoom}, and ${suspensionText(shards - displaced)}` : madeRoom;
   const subject = shards === 1 ? '1 shard is suspended while its machine is' : `${shards} shards are suspended while their machines are`;
   return `${subject} in use or unavailable`;
@@ -36,12 +36,12 @@ export function suspensionText(shards: number, displaced = 0): string {
 /** Null unless a shard has run more than once, or will. */
 export function repetitionsText({ copies = 0, restarts = 0, lostSeconds = 0 }: Partial<JobInterruptions> = {}): string | null {
   const lost = lostSeconds > 0 && `${roughDuration(lostSeconds)} of work lost`;
-  return joined([some(copies, 'copy', 'copies'), some(restarts, 'restart'), lost]);
+  return joined([countText(copies, 'copy', 'copies'), countText(restarts, 'restart'), lost]);
 }
 
 export function interruptionsText({ suspended = 0, suspendedSeconds = 0, ...others }: Partial<JobInterruptions> = {}): string | null {
   const past = suspendedSeconds > 0 && `suspended for ${roughDuration(suspendedSeconds)} in total`;
-  return joined([some(suspended, 'shard suspended', 'shards suspended') || past, repetitionsText(others) ?? false]);
+  return joined([countText(suspended, 'shard suspended', 'shards suspended') || past, repetitionsText(others) ?? false]);
 }
 
 export function attemptText(stateWord: string, { copy, overruled, suspended, suspendedSeconds = 0 }: AttemptMarks): string {

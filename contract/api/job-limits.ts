@@ -36,7 +36,7 @@ export function jobLimitsText({ maxPriority, maxCores }: JobLimits): string {
 export interface ResourceSummary {
   readonly name: string;
   readonly count: number;
-  /** By all tenants. */
+  /** The units of the resource that the jobs of all tenants hold. */
   readonly used: number;
   /** The jobs that hold a part of it. Only an admin gets those of other tenants. */
   readonly holders: readonly ResourceHolder[];

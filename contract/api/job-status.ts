@@ -27,7 +27,7 @@ export function isGrowing({ open, finishedAt }: Pick<JobSummary, 'open' | 'finis
   return open?.closed === false && finishedAt === null;
 }
 
-/** Follows the number of a job's shards in a text. */
+/** The suffix for a shard count that may still grow, as in "12 shards so far". */
 export function soFar(job: Pick<JobSummary, 'open' | 'finishedAt'>): string {
   return isGrowing(job) ? ' so far' : '';
 }
@@ -45,7 +45,7 @@ export function jobStatusNote(job: JobSummary): string | null {
   return waiting?.text ?? reasons[0]?.reason ?? interruptionsText(job.interruptions);
 }
 
-/** How long the job has run nothing. It is 0 for an unplaceable job, and for one that waits for its owner's other jobs. */
+/** How long the job has run nothing. It is 0 for an unplaceable job, and for one that waits for other jobs of the same person. */
 export function waitedSeconds({ waiting, waitingSince }: JobSummary, now: number): number {
   if (waiting?.status !== 'waiting' || waiting.queue?.isBehindOwn === true) return 0;
   return Math.max(0, now - (waitingSince ?? now)) / 1_000;

@@ -17,7 +17,7 @@ const Target = z.strictObject({ to: Address, on: z.enum(['end', 'failure'], 'exp
 /** In responses, `to` is a webhook's host without the rest of its URL, or `mailto:ADDRESS`. */
 export type NoticeTarget = z.output<typeof Target>;
 
-/** Text stands for a target that gets every end. */
+/** A plain address is short for a target with `on: 'end'`, which is notified however the job ends. */
 export const Notify = z.array(z.union([Address.transform((to) => Target.parse({ to })), Target], EXPECTED)).max(MAX_TARGETS);
 
 export function shownTargets(targets: readonly NoticeTarget[]): NoticeTarget[] {

@@ -24,7 +24,10 @@ export interface OpenJobRoutes {
   repeat<T>(request: () => Promise<T>): Promise<T>;
 }
 
-/** What all clients of an open job share: it numbers the appended shards, and returns each result once. One append runs at a time. */
+/**
+ * What all clients of an open job (one that accepts further shards while it runs) share: it numbers the appended shards, and returns each
+ * result once. One append runs at a time.
+ */
 export class OpenJobClient {
   /** The number of shards that the grid has confirmed. A client that appends lost shards again sets it back. */
   shards = 0;

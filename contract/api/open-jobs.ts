@@ -6,7 +6,7 @@ import { Bundle, MAX_BUNDLES } from '../jobs/process-fields.ts';
 import { JobWait } from '../jobs/why-pending.ts';
 import { DeviceId, JobId, MAX_SHARDS, ObjectRef } from '../primitives.ts';
 
-/** The requests and responses of open jobs (docs/reference/open-jobs.md). */
+/** The requests and responses of open jobs, which accept further shards while they run (docs/reference/open-jobs.md). */
 
 export const MAX_APPENDED_SHARDS = 1_000;
 export const MAX_INLINE_INPUT_BYTES = 64 * 1024;

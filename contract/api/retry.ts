@@ -10,7 +10,7 @@ import type { ObjectRef } from '../primitives.ts';
 
 /** What a retry does differently from its job. */
 export const RetryChanges = z.strictObject({
-  /** The limits that are left out stay. */
+  /** Omitted limits keep the values of the original job. */
   limits: z
     .strictObject({
       memoryMiB: Limits.shape.memoryMiB.unwrap().optional(),

@@ -8,7 +8,7 @@ export const MAX_SECRET_BYTES = 16 * 1024;
 
 const bytesOf = (text: string): number => new TextEncoder().encode(text).length;
 
-/** No message quotes the value. */
+/** The validation errors never quote the value. */
 export const SecretValue = z
   .string()
   .refine(

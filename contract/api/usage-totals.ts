@@ -60,7 +60,7 @@ export const UsageFigures = z.strictObject({
   requests: z.number(),
   promptTokens: z.number(),
   completionTokens: z.number(),
-  /** At the current prices; null if none are set. */
+  /** The monetary value of this usage at the current prices; null if none are set. */
   worth: z.number().nullable(),
 });
 export type UsageFigures = z.infer<typeof UsageFigures>;

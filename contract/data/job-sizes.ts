@@ -15,7 +15,7 @@ function sharedSizes(spec: JobSpec): number[] {
 }
 
 function ownSizes({ shards, stdin, received }: JobSpec): number[] {
-  // The packs of a table that was made from other jobs' outputs are those whole outputs.
+  // Packs hold the input files of a shard table. Those from other jobs are whole outputs, and would overstate one shard's input.
   const packs = 'table' in shards && received?.each === undefined ? shards.table.packs : [];
   return [stdin?.size ?? 0, received?.largestInput ?? largestOf(sizesOf('inputs' in shards ? shards.inputs : packs))];
 }
@@ -36,8 +36,8 @@ export interface InputSpace {
 const MIN_CHECKED_MIB = 64;
 
 /**
- * Whether the disk has room for the inputs. An agent up to data format 3 does not report its caches, which may have those that shards
- * share.
+ * Whether the disk has room for the inputs. An agent up to data format 3 does not report its caches, which may already hold the shared
+ * inputs, so only the shard's own input is checked for it.
  */
 export function holdsInputs(vitals: Vitals, { cachedMiB = 0, inputMiB = 0 }: InputSpace, reservedMiB: number): boolean {
   const needed = inputMiB + (vitals.diskRoomBytes === undefined ? 0 : cachedMiB);

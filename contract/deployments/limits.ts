@@ -4,10 +4,10 @@ export const MAX_ID_LENGTH = 200;
 export const MAX_STATE_BYTES = 1024 * 1024;
 /** The maximum encoded size of a payload or a reply. */
 export const MAX_VALUE_BYTES = 256 * 1024;
-/** The tells and timers of one turn together, and their payloads. */
+/** The most tells (one-way messages) and timers that one turn may create together, and the most bytes of their payloads. */
 export const MAX_TURN_EFFECTS = 1_000;
 export const MAX_TURN_BYTES = 2 * 1024 * 1024;
-/** The asks that one turn may have open. */
+/** The most asks (messages that expect a reply) that one turn may wait for at a time. */
 export const MAX_OPEN_ASKS = 1_000;
 /** What the API shows of a state, and of the payload of a message between entities. */
 export const STATE_PREVIEW_LENGTH = 16_000;
@@ -28,7 +28,10 @@ export const DEFAULT_ASK_MS = 60_000;
 export const DEFAULT_TURN_SECONDS = 60;
 /** The longest that one request waits for its calls. */
 export const MAX_WAIT_MS = 600_000;
-/** A worker stops reading a handler's parts while this much of them is not reported. Each counts `PART_OVERHEAD` more than its length. */
+/**
+ * A worker stops reading the parts of a streamed reply while their unreported length reaches this. Each part counts `PART_OVERHEAD` more
+ * than its length.
+ */
 export const MAX_UNREPORTED_PARTS = 256 * 1024;
 export const PART_OVERHEAD = 16;
 /** The limits of a new deployment: its stored entities, and the bytes of their states. */

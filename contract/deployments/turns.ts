@@ -77,7 +77,7 @@ const Turn = z.strictObject({
 export type Turn = z.infer<typeof Turn>;
 
 const Progress = z.strictObject({
-  /** Names this copy of the entity at this moment. */
+  /** Identifies the entity's current in-memory state in this worker. A later step names it to continue from there. */
   tag: z.string().max(100),
   /** One for each message that was handled, from the first on. Only the last one can be a crash. */
   turns: z.array(Turn),
@@ -102,7 +102,7 @@ export const Report = z.strictObject({
   worker: z.string().max(100),
   /** The answer to a batch without steps. */
   kinds: z.array(EntityKind).min(1).max(1_000).optional(),
-  /** The process has run a trial. What that has left running or in the module's variables must not reach a turn, so it gets none. */
+  /** The process has tried a new version on stored states. That may leave side effects in it, so it gets no real turns. */
   trial: z.strictObject({ failure: ErrorText.optional() }).optional(),
   /** `unknown`: the worker does not have the tag. `skipped`: it had no time left to begin. */
   steps: z.array(z.union([Progress, z.enum(['unknown', 'skipped'])])),

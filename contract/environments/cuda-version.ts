@@ -9,7 +9,7 @@ const FIRST_DRIVERS: ReadonlyMap<number, number> = new Map([
   [13, 580],
 ]);
 
-/** Zero for a version that is not known here. */
+/** The oldest driver version that runs this major version of CUDA; 0 for a version that is not in the table. */
 export function firstDriverOf(cuda: number): number {
   return FIRST_DRIVERS.get(cuda) ?? 0;
 }

@@ -15,7 +15,9 @@ export function wasEntered(job: { spec: JobSpec; entered?: readonly EnteredAttem
 
 export const REPLACED = 'the session has continued on another machine';
 
-/** Whether the user of a session has entered a later attempt. The files of this one must not overwrite that work. */
+/**
+ * Whether the user of a session (a job with `publish`) has entered a later attempt. The files of this attempt must not overwrite that work.
+ */
 export function isReplaced(job: { spec: JobSpec; entered?: readonly EnteredAttempt[] }, { seq }: { seq: number }): boolean {
   return job.spec.publish !== undefined && job.entered?.some(({ attempt }) => attempt > seq) === true;
 }

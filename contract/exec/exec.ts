@@ -7,7 +7,7 @@ import { Ports } from './publish.ts';
 /** A command in the sandbox of a running shard (decision 0087): its requests in the API, and their messages on the agent link. */
 
 export const MAX_INPUT_BYTES = 65_536;
-/** The longest wait of a step. */
+/** How long a request within a session (an `ExecStep`) waits before it returns `pending`. */
 export const EXEC_WAIT_MS = 20_000;
 /** The agent ends a session that has had no request for this long. */
 export const EXEC_IDLE_MS = 120_000;
@@ -18,7 +18,7 @@ export type TerminalSize = z.infer<typeof TerminalSize>;
 
 const Argument = z.string().regex(/^[^\0]*$/, 'an argument cannot contain a NUL character');
 const Command = z.array(Argument).refine((words) => words.join(' ').length <= 100_000, 'the command is longer than 100,000 characters');
-/** Without a `command` it is bash, or else sh. With a `terminal` in place of pipes, all its output is `stdout`. */
+/** The default `command` is bash, or sh if bash is missing. With a `terminal` in place of pipes, all its output is `stdout`. */
 const ExecCommand = z.strictObject({ command: Command.optional(), terminal: TerminalSize.optional() });
 export type ExecCommand = z.infer<typeof ExecCommand>;
 
@@ -26,7 +26,7 @@ export type ExecCommand = z.infer<typeof ExecCommand>;
 export const ExecRequest = ExecCommand.extend({ shard: z.int().min(0).max(MAX_SHARDS).optional() });
 export type ExecRequest = z.infer<typeof ExecRequest>;
 
-/** `runsAgain`: the job verifies its results, so that of this attempt is discarded. */
+/** `runsAgain`: the job verifies its results, so this attempt's result is discarded and the shard runs again. */
 export const ExecStarted = z.object({ session: z.string(), shard: z.int(), deviceName: z.string(), runsAgain: z.boolean() });
 export type ExecStarted = z.infer<typeof ExecStarted>;
 

@@ -6,7 +6,7 @@ import { Ports } from './publish.ts';
 /** A session is a job with `publish`: one command that a person works with (decision 0105). */
 
 export const DEFAULT_IDLE_SECONDS = 3_600;
-/** A session loses its memory when it starts again, so it waits this long for a machine that has lost its network. */
+/** A restart loses the state of the session's program, so the coordinator waits this long for a machine that has lost its network. */
 export const RETURN_MS = 60_000;
 export const SESSION_DEFAULTS = { outputs: ['.'], checkpoint: { everySeconds: 120 } };
 

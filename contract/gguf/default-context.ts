@@ -11,14 +11,14 @@ export interface MachineMemory {
 /** Parallel sequences of a model unless its settings or the agent's options give another number. */
 export const DEFAULT_SEQUENCES = 4;
 
-/** Used only if it costs no parallel sequences. */
+/** The largest default context, in tokens. It is chosen only if the full number of parallel sequences still fits. */
 export const LARGE_CONTEXT = 65_536;
 /** Coding agents send 10,000 to 20,000 tokens of instructions and tools before the first message. */
 export const CONTEXTS = [LARGE_CONTEXT, 32_768, 16_384, 8_192];
 export const MIN_CONTEXT = 4_096;
 /** A smaller context is not worth keeping a model on a GPU. */
 export const MIN_GPU_CONTEXT = 16_384;
-/** The rest is for the operating system and other programs. */
+/** The shares of main and GPU memory that a model may fill. The remainder is for the operating system and other programs. */
 export const MAIN_MEMORY_SHARE = 0.6;
 export const GPU_SHARE = 0.95;
 /** Assumed while no machine is connected. */

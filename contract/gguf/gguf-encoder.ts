@@ -24,7 +24,7 @@ export interface EncoderSettings {
   readonly separator: number | null;
 }
 
-/** The defaults are those of a file from another source. */
+/** Reads these settings. A file that CorpGrid did not convert has none of the keys, and gets the defaults. */
 export function encoderSettingsOf({ entries }: Pick<GgufFrame, 'entries'>): EncoderSettings {
   const count = (key: string): number | null => {
     const value = entries.get(key);

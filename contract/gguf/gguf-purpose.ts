@@ -6,7 +6,7 @@ import { WHISPER } from './gguf-whisper.ts';
 export type ModelPurpose = 'text' | 'vectors' | 'scores' | 'speech';
 
 /** Embedding architectures whose files do not declare non-causal attention. */
-const READERS: ReadonlySet<string> = new Set(['gemma-embedding', 'wavtokenizer-dec', 't5encoder']);
+const ENCODER_ARCHITECTURES: ReadonlySet<string> = new Set(['gemma-embedding', 'wavtokenizer-dec', 't5encoder']);
 
 /** Rerankers have a classification head. Embedding models declare a pooling type or non-causal attention, and cannot generate text. */
 export function purposeOf(frame: GgufFrame): ModelPurpose {
@@ -15,6 +15,6 @@ export function purposeOf(frame: GgufFrame): ModelPurpose {
   if (architecture === ONNX) return onnxPoolingOf(frame) === ONNX_POOLING.rank ? 'scores' : 'vectors';
   if (frame.tensors.some(({ name }) => name === 'cls.weight' || name === 'cls.output.weight')) return 'scores';
   const pooling = frame.entries.get(`${architecture}.pooling_type`);
-  const readsOnly = frame.entries.get(`${architecture}.attention.causal`) === false || READERS.has(architecture);
-  return readsOnly || (typeof pooling === 'number' && pooling > 0) ? 'vectors' : 'text';
+  const isEncoder = frame.entries.get(`${architecture}.attention.causal`) === false || ENCODER_ARCHITECTURES.has(architecture);
+  return isEncoder || (typeof pooling === 'number' && pooling > 0) ? 'vectors' : 'text';
 }

@@ -41,7 +41,7 @@ export function writeGguf(content: GgufToWrite): ByteFile {
   return concatFiles(ggufParts(content));
 }
 
-/** The given parts in the order of the file, between the generated ones. */
+/** All parts of the file in order: the given metadata and tensor data, and the generated header, tensor index and padding. */
 export function ggufParts<Part extends { readonly size: number }>(content: GgufToWrite<Part>): (Part | ByteFile)[] {
   const { metadata, tensors, alignment = 32 } = content;
   const padding = (length: number): ByteFile => bytesFile(new Uint8Array((alignment - (length % alignment)) % alignment));

@@ -16,7 +16,7 @@ const CACHE_PADDING = 256;
 const BATCH_SIZE = 512;
 /** The engine's process without a model: measured at 60 to 90 MB. */
 export const ENGINE_BYTES = 96 * 1024 * 1024;
-/** A sequence keeps as many checkpoints as fit into these bytes, within these numbers. A chat with tool calls needs two. */
+/** A sequence keeps as many cache checkpoints as fit into `bytes`, but from `min` to `max`. A chat with tool calls needs two. */
 export const CHECKPOINTS = { bytes: 512 * 1024 * 1024, min: 2, max: 4 };
 /** A checkpoint also has headers, and the position of each token of a window. */
 const CHECKPOINT_HEADER_BYTES = 256 * 1024;

@@ -78,8 +78,8 @@ export const ToolUse = z.strictObject({
   /** Whether one completion may contain several calls. */
   parallel: z.boolean(),
   /**
-   * The grammar of a call allows its arguments in any order, and the family's closing mark within a string. Only with `nativeTemplate`, and
-   * only for agents with the feature `free-arguments`.
+   * The grammar of a call allows its arguments in any order, and the model's end-of-call marker within a string. Only with
+   * `nativeTemplate`, and only for agents with the feature `free-arguments`.
    */
   freeArguments: z.literal(true).optional(),
 });

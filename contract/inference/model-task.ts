@@ -80,7 +80,10 @@ export const ModelTask = z.discriminatedUnion('kind', [
     likelihoods: AnswerStatement.shape.likelihoods,
     /** Asks for hashes of the decoded text, split at this position. Only for agents with the feature `text-audits`. */
     textFrom: Count.optional(),
-    /** The author's KV cache type, if not `f16`. A replica of another type refuses. Only for agents with the feature `load-plans`. */
+    /**
+     * The KV cache type of the author (the replica that generated the completion), if not `f16`. A replica of another type refuses. Only
+     * for agents with the feature `load-plans`.
+     */
     kvCache: KvCache.optional(),
     /** The author's `EngineTraits.hasNewAttention`. A replica with that trait refuses a task without it. Only for agents with the feature `load-plans`. */
     hasNewAttention: z.literal(true).optional(),

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-/** The trial of a model on the first machine that loads it. */
+/** A model's trial: the checks that the first machine to load it runs, to find out which of its features work. */
 
 /** The result of one check. A model gets only the checks that apply to it. */
 export const TrialResult = z.strictObject({
@@ -22,9 +22,9 @@ export interface ModelTrial {
 /** Precedes the engine's own message in the reason of a failed load. */
 export const ENGINE_REFUSES = 'the engine cannot load the file';
 
-const OTHER_FILE =
+const OTHER_FILE_FIX =
   'remove the model, and pull its publisher’s safetensors or a GGUF file made for llama.cpp; some of Ollama’s files load only in Ollama';
-const NEWER_SERVER =
+const NEWER_SERVER_FIX =
   'if no build knows the model, update CorpGrid, or give one machine a newer one with `corpgrid agent --llama-server PATH`, which also runs that machine’s text, without receipts';
 
 const WORDS: Readonly<Record<TrialResult['check'], readonly [works: string, fails: string]>> = {
@@ -38,7 +38,7 @@ const WORDS: Readonly<Record<TrialResult['check'], readonly [works: string, fail
 
 /** The fix for a failure whose cause is the model's file; undefined for any other. */
 export function fileFixOf(reason: string): string | undefined {
-  return reason.includes(ENGINE_REFUSES) ? OTHER_FILE : undefined;
+  return reason.includes(ENGINE_REFUSES) ? OTHER_FILE_FIX : undefined;
 }
 
 /** Undefined if the check has not run. */
@@ -59,8 +59,8 @@ export function problemsOf(model: string, { device, results }: ModelTrial): { me
     .filter(({ works }) => !works)
     .map(({ check, detail = '' }) => {
       const isFatal = (check === 'load' && detail.includes(ENGINE_REFUSES)) || check === 'answer';
-      const fix = check === 'load' ? (fileFixOf(detail) ?? machine) : check === 'images' ? NEWER_SERVER : template;
+      const fix = check === 'load' ? (fileFixOf(detail) ?? machine) : check === 'images' ? NEWER_SERVER_FIX : template;
       const message = `model ${model} ${WORDS[check][1]} on ${device}: ${detail}`;
-      return { message, fix: check === 'answer' ? `${fix}; otherwise ${OTHER_FILE}` : fix, isFatal };
+      return { message, fix: check === 'answer' ? `${fix}; otherwise ${OTHER_FILE_FIX}` : fix, isFatal };
     });
 }

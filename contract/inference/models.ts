@@ -46,7 +46,7 @@ export const PullModel = z.strictObject({
   ...AsProjector,
   /** False: do not download the projector that the repository has for the model. */
   withProjector: z.boolean().optional(),
-  /** Ends the pull with a load `forTrial`. Otherwise the trial follows the first load. */
+  /** Loads the model after the download, to check which of its features work. Otherwise that trial follows the first load. */
   trial: z.boolean().optional(),
   /** For a repository: its GGUF file of this type, or else its safetensors converted to this type. */
   quantize: Quantization.optional(),

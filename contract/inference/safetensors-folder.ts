@@ -40,7 +40,7 @@ export function descriptionFilesOf(paths: readonly string[]): string[] {
 /**
  * The weights among a folder's files.
  *
- * @param index the content of `WEIGHT_INDEX`, which tells the shards from other copies of the weights
+ * @param index the content of `WEIGHT_INDEX`, which tells the parts of a multi-file model from other copies of the weights
  */
 export function weightFilesOf(paths: readonly string[], index: unknown): string[] {
   if (paths.includes(SINGLE_FILE)) return [SINGLE_FILE];

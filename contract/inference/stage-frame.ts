@@ -5,8 +5,9 @@
  *   frame:    version u16 | segments u16 | route u32 | index u32 | the segments | whole rows of `width` 32-bit floats
  *   segment:  position u32 | sequence u16 | rows u16 | flags u32
  *
- * Only the first frame of a batch has segments. `index` counts the frames of a route from 0. A frame of a higher route than the previous one
- * tells a stage to forget its caches, and frames of lower routes are dropped.
+ * A route is one numbered chain of stages, and its head is the stage that samples. Only the first frame of a batch has segments. `index`
+ * counts the frames of a route from 0. A frame of a higher route than the previous one tells a stage to forget its caches, and frames of
+ * lower routes are dropped.
  */
 
 export const MAX_FRAME_BYTES = 1024 * 1024;

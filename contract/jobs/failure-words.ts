@@ -2,7 +2,7 @@ import type { ShardFailure } from './failure.ts';
 
 /** Writes the reason of a failure from its fields. It needs no schema, so that the CLI starts without zod. */
 
-/** Where a worker failed: during its start-up, at a marked item, or in a shard without a mark. */
+/** Where a worker failed: during its start-up, at the item whose number it reported last, or (null) in a shard with no such report. */
 export type FailurePlace = 'start' | number | null;
 
 /** Clients up to data format 3 parse these words. */

@@ -25,7 +25,7 @@ export const ShardFailure = z.object({
   message: Text,
   /** Present if a persistent worker failed: during its start-up, or while it had the shard. */
   worker: z.enum(['start', 'shard']).optional().catch(undefined),
-  /** The item that the worker marked last. */
+  /** The number of the input item that the worker last reported working on. */
   item: z.uint32().optional(),
   signal: z.string().max(32).optional(),
   /** Present if the program never started: the system's error, such as `ENOENT`. */

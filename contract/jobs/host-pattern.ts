@@ -51,7 +51,7 @@ export function namesHost(patterns: readonly string[], target: string): boolean 
 }
 
 /**
- * The nearest scope that the addresses of `target` may have; null if `hosts` do not cover it. `namedHosts` are the tenant's, and
+ * The most sensitive kind of address that `target` may resolve to; null if `hosts` do not cover it. `namedHosts` are the tenant's, and
  * `ownerHosts` those of the machine's owner. A wildcard reaches only the internet, because a tenant may control what such a name resolves to.
  */
 export function scopeFor(

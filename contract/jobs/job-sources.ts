@@ -42,7 +42,9 @@ export interface Received {
   readonly largestInput?: number | undefined;
   /** The list of the objects that were read from buckets. */
   readonly imported?: ObjectRef | undefined;
-  /** Lists like `fileTimes`. `own` has the received files, and votes sign it. `all` adds the uploaded files, and agents get it. */
+  /**
+   * Lists of file modification times. `own` has the received files, and votes sign it. `all` adds the uploaded files, and agents get it.
+   */
   readonly times?: { readonly own: ObjectRef; readonly all: ObjectRef } | undefined;
 }
 

@@ -101,7 +101,7 @@ const Fields = z.strictObject({
   maxParallel: z.number().int().min(1).max(MAX_SHARDS).optional(),
   /** False: a suspended or overdue shard gets no spare copy. */
   copies: z.boolean().optional(),
-  /** False: the sandbox does not record what a command missed. */
+  /** False: the sandbox does not record which files a command looked for and did not find. */
   watch: z.boolean().optional(),
   retry: Retry.optional(),
   checkpoint: CheckpointRule.optional(),
@@ -231,7 +231,7 @@ export function continuesOnFailure({ onFailure, run }: Pick<JobSpec, 'onFailure'
   return onFailure === undefined ? run !== undefined : onFailure === 'continue';
 }
 
-/** Whether agents are asked to record what the job's command missed. Nobody would read the records of the grid's own jobs. */
+/** Whether agents are asked to record which files the job's command did not find. Nobody would read the records of the grid's own jobs. */
 export function isWatched({ id, spec }: { readonly id: string; readonly spec: JobSpec }): boolean {
   const isInternal = spec.build !== undefined || spec.deployment !== undefined || isPrivateJob(id);
   return spec.run !== undefined && spec.watch !== false && !isInternal;

@@ -36,7 +36,7 @@ export function needsLinux(spec: JobSpec): boolean {
   return module !== undefined || merge !== undefined || hasImage || hasAccess(spec) || isLinuxOnlyWorker(run);
 }
 
-/** Whether it is a command, or the build of an image, for which the sandbox grade `own` lacks the namespaces. */
+/** Whether the job needs Linux namespaces, for an image, shared folders or a network. The reduced sandbox (grade `own`) has none. */
 export function needsFullSandbox(spec: JobSpec): boolean {
   const { kind, mounts = [], network, build, environment = build?.request, builtEnvironment } = spec;
   const hasImage = builtEnvironment?.layout === 'root' || (environment !== undefined && imageOf(environment) !== undefined);

@@ -18,7 +18,7 @@ export type ProgramVerdict =
   { readonly ok: true; readonly arch: ProgramArch | null } | { readonly ok: false; readonly reason: string };
 
 /** The magic numbers of files that are often mistaken for a Linux program. */
-const OTHERS: readonly (readonly [magic: string, reason: string])[] = [
+const OTHER_FORMATS: readonly (readonly [magic: string, reason: string])[] = [
   ['0061736d', 'this is a WebAssembly module: remove `kind: process`'],
   ['4d5a', 'this is a program for Windows: programs run on Linux machines'],
   ['cffaedfe', 'this is a program for macOS: programs run on Linux machines'],
@@ -45,14 +45,14 @@ export function readProgram(head: Uint8Array): ProgramVerdict {
   if (lineEnd !== undefined) return { ok: true, arch: null };
   const magic = bytes.toString('hex', 0, 4);
   if (magic !== '7f454c46' || bytes.length < PROGRAM_HEAD_BYTES) {
-    const known = OTHERS.find(([start]) => magic.startsWith(start));
+    const known = OTHER_FORMATS.find(([start]) => magic.startsWith(start));
     return {
       ok: false,
       reason: known?.[1] ?? 'this is neither a Linux program (ELF) nor a script that begins with #! and the path of its interpreter',
     };
   }
-  const isWide = bytes.readUInt8(4) === 2 && bytes.readUInt8(5) === 1;
-  const arch = isWide ? ARCH_OF.get(bytes.readUInt16LE(18)) : undefined;
+  const is64BitLittleEndian = bytes.readUInt8(4) === 2 && bytes.readUInt8(5) === 1;
+  const arch = is64BitLittleEndian ? ARCH_OF.get(bytes.readUInt16LE(18)) : undefined;
   if (arch === undefined) return { ok: false, reason: 'the program is built for a processor other than x64 or arm64' };
   if (!EXECUTABLE_TYPES.has(bytes.readUInt16LE(16))) return { ok: false, reason: 'this is an object file, not a program: link it' };
   return { ok: true, arch };

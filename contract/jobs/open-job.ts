@@ -9,8 +9,8 @@ export const OpenSettings = z.strictObject({
   /** The job is cancelled when its client has not been heard for this long. */
   idleSeconds: z.number().int().min(5).max(86_400).default(300),
   /**
-   * The job takes calls instead of appends, and leases its workers for them. `emptyInput` is an input for which its worker does nothing: an
-   * agent without leases runs that in place of a lease.
+   * The job takes calls, which go straight to a leased worker, instead of appended shards. `emptyInput` is an input for which the worker
+   * does nothing: an agent too old for worker leases runs that in place of a lease.
    */
   calls: z.strictObject({ emptyInput: z.string().max(1_000).default('') }).optional(),
 });
@@ -54,7 +54,7 @@ export function takesShards({ shards }: Pick<OpenFields, 'shards'>): boolean {
   return 'appended' in shards;
 }
 
-/** A closed job stays closed if its spec is replaced by one that was derived from it before. */
+/** Returns `next`, with the final shard count of `current` if the job was closed after `next` was derived from its spec. */
 export function keepingClosed<Spec extends Pick<OpenFields, 'shards'>>(current: Spec, next: Spec): Spec {
   return takesShards(next) && !takesShards(current) ? { ...next, shards: current.shards } : next;
 }

@@ -21,7 +21,7 @@ const HIDDEN_PREFIX = '.corpgrid-';
 export const STAGING_PREFIX = `${HIDDEN_PREFIX}download-`;
 export const KEPT_RECORD = `${HIDDEN_PREFIX}kept.json`;
 export const INPUTS_RECORD = `${HIDDEN_PREFIX}inputs`;
-/** An empty file in a results folder that jobs get as an empty folder, because it existed before the first download. */
+/** An empty marker file in a results folder that existed before the first download. Later jobs get that folder without its files. */
 export const OUTPUT_FOLDER_RECORD = `${HIDDEN_PREFIX}output-folder`;
 export const SOURCE_PREFIX = `${HIDDEN_PREFIX}source-`;
 

@@ -22,7 +22,9 @@ function causeOf({ cache, fileTimes, received }: Pick<JobSpec, 'cache' | 'fileTi
   return `All files have the same modification time (${why})`;
 }
 
-/** For a command that starts a build tool among files with equal times. A stale target need not be an output, as in `make test`. */
+/**
+ * A warning for a command that starts a build tool among files with equal times. A stale target need not be an output, as in `make test`.
+ */
 export function equalTimesWarning(spec: JobSpec): string | null {
   const hasFiles = spec.bundles !== undefined || ('table' in spec.shards && spec.shards.table.placeFiles === true);
   const command = [spec.run ?? []].flat().join(' ');
@@ -31,7 +33,10 @@ export function equalTimesWarning(spec: JobSpec): string | null {
   return `${causeOf({ cache: spec.cache })}, so ${tool} takes any uploaded target for up to date. If there is one, remove it or force the rebuild (make -B)`;
 }
 
-/** For files from buckets and earlier jobs that lack their real times. The steps of a pipeline with `cache` are expected to. */
+/**
+ * A warning for files from buckets and earlier jobs that lack their real times. A pipeline step with `cache` gets no warning, because that
+ * is expected.
+ */
 export function fixedTimesWarning({ received, cache, worker, open }: JobSpec): string | null {
   if (received === undefined || received.times !== undefined || (cache === true && received.imported === undefined)) return null;
   const why =

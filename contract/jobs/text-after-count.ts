@@ -10,10 +10,10 @@ const SINGULAR: Readonly<Record<string, string>> = {
   report: 'reports',
   their: 'its',
 };
-/** A verb whose subject is the devices begins a clause. */
+/** The words to make singular. Only a verb at the start of a clause has the devices as its subject. */
 const PLURAL = /(?<=^|, |, or | and )(?:are not builders|are|were|have|do|run|keep|accept|report)(?= )|(?<= )their(?= )/g;
 
-/** The text of a reason as it continues its count: "2 have no free slot", "1 has no free slot". */
+/** Makes the reason why devices cannot run a job agree with their number: "2 have no free slot", "1 has no free slot". */
 export function textAfterCount({ devices, text }: { readonly devices: number; readonly text: string }): string {
   return devices === 1 ? text.replaceAll(PLURAL, (words) => SINGULAR[words] ?? words) : text;
 }

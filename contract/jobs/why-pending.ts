@@ -136,7 +136,7 @@ export const QueuePlace = z.strictObject({
   ahead: z.string().optional(),
   /** The jobs that run on those devices. */
   holders: z.string(),
-  /** The job's owner already runs at least as many shards on those devices as the average person. */
+  /** The job's submitter already runs at least as many shards on those devices as the average person. */
   isBehindOwn: z.boolean(),
   /** When its next shard starts, or on what that depends. */
   start: z.string(),
@@ -147,7 +147,7 @@ export type QueuePlace = z.infer<typeof QueuePlace>;
 
 export const WhyPending = z.strictObject({
   job: JobId,
-  /** The shard that was asked about or, if no shard is untouched, one that needs another vote. Null means any untouched shard. */
+  /** The shard that was asked about or, if all have started, one that needs another vote. Null means any shard that has not started. */
   shard: z.number().int().nullable(),
   /** The number of shards that wait for their first lease, or for their merge. */
   pending: z.number().int(),

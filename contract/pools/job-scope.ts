@@ -5,7 +5,7 @@ import { scopeOfJob, type WorkScope } from './pool-rules.ts';
 /** The facts about a job that decide whether a device may keep its attempts after an admin has changed the device. */
 export interface JobScope extends WorkScope {
   readonly needsTrust: boolean;
-  /** For a command, a function, a deployment or a build. */
+  /** Present if the job runs a native program. It decides whether a device with the reduced sandbox (grade `own`) may run the job. */
   readonly program?: { readonly isByAdmin: boolean; readonly needsFullSandbox: boolean; readonly needsGpu?: boolean };
 }
 

@@ -11,7 +11,7 @@ import { ALL_TENANTS, type Membership } from './pool-rules.ts';
 export const OwnSandbox = z.object({
   /** `admins` for the agent of `up --with-agent`. Any other serves the single tenant of its pools. */
   serves: z.enum(['admins', 'tenant']),
-  /** False without Landlock. */
+  /** Whether the sandbox restricts access to the machine's files, which needs Linux's Landlock. */
   protectsFiles: z.boolean(),
   /** Absent for version 0.2.0, which gives commands no GPU in this grade. */
   givesGpus: z.boolean().optional(),

@@ -13,7 +13,7 @@ export const ALL_TENANTS = '*';
 export interface PoolRules {
   /** The tenants that each existing pool admits. */
   readonly admitted: ReadonlyMap<string, readonly string[]>;
-  /** The pools of each bound tenant. No list is empty. */
+  /** For each tenant whose work an admin has restricted to certain pools: those pools. No list is empty. */
   readonly bound: ReadonlyMap<string, readonly string[]>;
   /** The limits of the pools that have any; absent if none has. */
   readonly limits?: ReadonlyMap<string, MachineLimits>;
@@ -42,7 +42,7 @@ export const UNPOOLED: Membership = { pools: [], rules: NO_RULES };
 
 /**
  * Whether a device may have this work. One of its pools must admit the tenant, and be among the pools of the tenant and of the job, if they
- * have any. A device in no pool gets only work that is limited to none.
+ * have any. A device in no pool gets only work that is not limited to any pools.
  */
 export function mayHave({ pools, rules }: Membership, work: WorkScope): boolean {
   const bound = rules.bound.get(work.tenant);

@@ -2,12 +2,12 @@ import { admits, type PoolRules, type WorkScope } from './pool-rules.ts';
 
 /** How messages name the pools that limit some work. */
 
-const MAX_NAMED = 5;
+const MAX_NAMED_POOLS = 5;
 
 /** As in "the pool a" or "the pools a, b". */
 export function poolsText(pools: readonly string[]): string {
-  const more = pools.length > MAX_NAMED ? ` and ${pools.length - MAX_NAMED} more` : '';
-  return `the ${pools.length === 1 ? 'pool' : 'pools'} ${pools.slice(0, MAX_NAMED).join(', ')}${more}`;
+  const more = pools.length > MAX_NAMED_POOLS ? ` and ${pools.length - MAX_NAMED_POOLS} more` : '';
+  return `the ${pools.length === 1 ? 'pool' : 'pools'} ${pools.slice(0, MAX_NAMED_POOLS).join(', ')}${more}`;
 }
 
 /** The pools to which the job or its tenant limits the work. Undefined if it may also run on devices in no pool. */

@@ -6,7 +6,7 @@ import type { Receipt } from './receipt.ts';
 
 /**
  * How a receipt names its environment if the job has one for each of several platforms. Verifiers of every version refuse unknown fields,
- * so this uses entries of `outputs`, as same-owner.ts does. The manifest's `environment` is the hash of one entry, which lists the ids by
+ * so this uses entries of `outputs`, as notes.ts does. The manifest's `environment` is the hash of one entry, which lists the ids by
  * platform. Further entries, which are not signed, name the platforms that computed the shard.
  */
 

@@ -40,9 +40,9 @@ export const RotateRequest = z.strictObject({
   device: DeviceId,
   from: PublicKey,
   to: PublicKey,
-  /** By `from`. */
+  /** The signature by the old key, `from`. */
   leave: Signature,
-  /** By `to`. */
+  /** The signature by the new key, `to`. */
   enter: Signature,
 });
 export type RotateRequest = z.infer<typeof RotateRequest>;

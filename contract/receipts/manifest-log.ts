@@ -9,12 +9,12 @@ import { verifyConsistency } from './merkle-consistency.ts';
 import { type Sha256Function, verifyInclusion } from './merkle.ts';
 
 /**
- * The manifest log: an append-only Merkle tree with one leaf per sealed job. The grid signs its head. Anyone who kept an older head can
- * verify that nothing was changed or removed since, and a receipt proves that its manifest is in the log. A grid therefore cannot show
- * different results to different users undetected.
+ * The manifest log: an append-only Merkle tree with one leaf per sealed job. The grid signs its head: its size and root hash. Anyone who
+ * kept an older head can verify that nothing was changed or removed since, and a receipt proves that its manifest is in the log. A grid
+ * therefore cannot show different results to different users undetected.
  */
 
-const MAX_PATH = 64;
+const MAX_PROOF_HASHES = 64;
 
 export const LogHead = z.strictObject({
   version: z.literal(1),
@@ -34,7 +34,7 @@ export type SignedHead = z.infer<typeof SignedHead>;
 export const LogProof = z.strictObject({
   position: z.number().int().nonnegative(),
   log: SignedHead,
-  proof: z.array(Sha256).max(MAX_PATH),
+  proof: z.array(Sha256).max(MAX_PROOF_HASHES),
 });
 export type LogProof = z.infer<typeof LogProof>;
 
@@ -42,7 +42,7 @@ export type LogProof = z.infer<typeof LogProof>;
 export const LogGrowth = z.strictObject({
   from: z.number().int().min(1),
   log: SignedHead,
-  proof: z.array(Sha256).max(2 * MAX_PATH),
+  proof: z.array(Sha256).max(2 * MAX_PROOF_HASHES),
 });
 export type LogGrowth = z.infer<typeof LogGrowth>;
 

@@ -56,9 +56,9 @@ const EventQuery = z.strictObject({
 });
 const ActsQuery = EventQuery.extend({
   kind: z.enum(ACT_KINDS).optional(),
-  /** Words that must all occur in the act, in any case. */
+  /** Words that must all occur in the event's description, in any case. */
   find: z.string().max(200).optional(),
-  /** `true`: also the requests that only prepare or complete an act, such as the uploads of a job. */
+  /** `true`: also the requests that only prepare or complete a user's action, such as the uploads of a job. */
   steps: z.enum(['true', 'false']).optional(),
 });
 const Code = z.strictObject({ code: z.string().min(1).max(100) });

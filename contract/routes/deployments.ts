@@ -93,7 +93,7 @@ export const DEPLOYMENT_ROUTES = {
     response: DeploymentSummary,
     audit: ['jobs', 'roll/rolled back the deployment {target}'],
   },
-  // The deployment checks the key of a call in the query with which it admits the call.
+  // `usesCachedKey` is safe here: the deployment checks the API key again in the database query that admits the call.
   'POST /api/deployments/:name/:kind/:id/:message': {
     id: 'callEntity',
     summary: 'Send a message to an entity, and get its reply',

@@ -22,7 +22,7 @@ import { ByJob, ByShard, PageSize } from './parameters.ts';
 import { BINARY, json, NO_KEY, type Routes, SUBMITTERS, VIEWERS } from './route.ts';
 
 /** A client-chosen id for the new job makes the request idempotent. */
-const Again = z.strictObject({ id: JobId.optional(), failed: z.boolean().optional(), ...RetryChanges.shape });
+const RetryRequest = z.strictObject({ id: JobId.optional(), failed: z.boolean().optional(), ...RetryChanges.shape });
 const NewPriority = z.strictObject({ priority: z.number().int().min(-100).max(100) });
 const Listing = z.object({
   limit: PageSize,
@@ -75,7 +75,7 @@ const TableQuery = z.object({
   format: z.enum(['json', 'csv']).default('json'),
   limit: z.coerce.number().int().min(1).optional(),
 });
-const SUBMIT =
+const SUBMIT_DESCRIPTION =
   'The caller chooses `id`, so repeating a request creates one job. The defaults shown are those of a spec with `module`; docs/reference/job-spec.md has those of a spec with `run`.';
 
 export const JOB_ROUTES = {
@@ -83,7 +83,7 @@ export const JOB_ROUTES = {
     id: 'submitJob',
     summary: 'Submit a job',
     roles: SUBMITTERS,
-    description: SUBMIT,
+    description: SUBMIT_DESCRIPTION,
     body: Submission,
     status: 201,
     response: JobSummary,
@@ -262,7 +262,7 @@ export const JOB_ROUTES = {
     summary: 'Run a failed or cancelled job again, as a new job',
     roles: SUBMITTERS,
     params: ByJob,
-    body: Again,
+    body: RetryRequest,
     status: 201,
     response: JobSummary,
     audit: ['jobs', 'retry/retried the job {job}'],

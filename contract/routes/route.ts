@@ -56,7 +56,7 @@ export interface Route extends Action {
   readonly response?: z.ZodType | readonly string[];
   /** A token may replace the key, so the handler authenticates the caller. */
   readonly acceptsToken?: true;
-  /** A write that does not read its key from the database again. */
+  /** The route trusts the cached API key. Other routes that write read the key from the database again. */
   readonly usesCachedKey?: true;
   /** A coordinator on standby serves it too, so that an operator can find the cause. */
   readonly onStandby?: true;

@@ -57,7 +57,7 @@ export interface ScheduleSummary
 export interface ScheduleRun {
   readonly dueAt: number;
   readonly jobs: readonly string[];
-  /** The status of the run's first open job, or else of its first job that is not done. Null if no job exists. */
+  /** The status of the run's first unfinished job, or else of its first job that is not done. Null if no job exists. */
   readonly status: JobStatus | null;
 }
 

@@ -6,7 +6,7 @@
 export const SAMPLE_RATE = 16_000;
 export const SAMPLE_BYTES = 2;
 export const MAX_RECORDING_HOURS = 24;
-/** Whisper reads this much at once. */
+/** A recording is split into pieces of at most this length, which is what Whisper reads at once. */
 export const MAX_PIECE_SECONDS = 30;
 
 /** Samples from `start` up to `end`, which is excluded. */

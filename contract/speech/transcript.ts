@@ -16,7 +16,7 @@ export interface TranscriptWord {
 export interface TranscriptSegment {
   /** Counts from 0. */
   readonly id: number;
-  /** The start of the segment's piece, in hundredths of a second. */
+  /** The start of the piece of audio in which the segment was transcribed, in hundredths of a second. */
   readonly seek: number;
   readonly start: number;
   readonly end: number;

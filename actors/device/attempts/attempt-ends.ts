@@ -7,7 +7,10 @@ import { type AttemptMemory, CROWDED } from '#contract/agent/auto-memory.ts';
 
 type Ended = Extract<FromAgent, { type: 'attemptFailed' | 'attemptReleased' }>;
 
-/** Whether the end may be due to a reservation below the limit. The shard then reserves its whole limit, so this excuses one release. */
+/**
+ * Whether the attempt may have ended because less memory was reserved for it than its limit. That does not count as a failure. It happens
+ * only once, because the shard's next attempt reserves the whole limit.
+ */
 export function isCrowdedOut(message: Ended, memory: AttemptMemory | undefined, mayRelease: boolean): boolean {
   if (memory === undefined || memory.reservedMiB >= memory.limitMiB) return false;
   return message.type === 'attemptReleased' ? message.reason === CROWDED || !mayRelease : message.fault === 'machine';

@@ -9,8 +9,8 @@ export interface GrantedLease extends Pick<AttemptSpec, 'fence' | 'job' | 'gpus'
   readonly memory?: AttemptMemory | undefined;
 }
 
-/** What the session has learnt about an attempt before its command. */
-interface Marks {
+/** What the session has learnt about an attempt before its run command arrives. */
+interface LeaseFlags {
   /** The attempt is the lease of a worker. */
   readonly isLease?: true;
   /** Placement has already asked for the end of that lease. */
@@ -19,7 +19,7 @@ interface Marks {
 
 /** Leases that placement has counted, but whose command the job has not sent yet. */
 export class AwaitedCommands {
-  readonly #leases = new Map<string, GrantedLease & Marks>();
+  readonly #leases = new Map<string, GrantedLease & LeaseFlags>();
 
   add(grants: readonly GrantedLease[]): void {
     for (const grant of grants) this.#leases.set(fenceText(grant.fence), grant);
@@ -30,13 +30,13 @@ export class AwaitedCommands {
   }
 
   /** Does nothing if the command is not awaited. */
-  mark(fence: Fence, marks: Marks): void {
+  mark(fence: Fence, marks: LeaseFlags): void {
     const grant = this.#leases.get(fenceText(fence));
     if (grant !== undefined) this.#leases.set(fenceText(fence), { ...grant, ...marks });
   }
 
   /** Stops waiting for this lease's command. Returns undefined if it was not awaited. */
-  take(fence: Fence): (GrantedLease & Marks) | undefined {
+  take(fence: Fence): (GrantedLease & LeaseFlags) | undefined {
     const grant = this.#leases.get(fenceText(fence));
     this.#leases.delete(fenceText(fence));
     return grant;

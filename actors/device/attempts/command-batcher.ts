@@ -7,7 +7,7 @@ import { inRunBatches } from './run-batches.ts';
 /** The feature of an agent that takes many commands, and the acknowledgements of many votes, in one message. */
 const BATCHES = 'batches';
 
-/** An acknowledgement waits at most this long for the agent's next commands: a message costs more than its contents. */
+/** An acknowledgement waits at most this long for the agent's next commands: a message for each vote would cost more. */
 const ACCEPTED_WITHIN_MS = 50;
 
 export interface CommandBatcherOptions {

@@ -29,7 +29,7 @@ import { createVoteRelay, type VoteRelay } from './vote-relay.ts';
 
 /** The job that a slot was leased for may be restarting; after this time the slot is released to other jobs. */
 const COMMAND_TIMEOUT_MS = 10_000;
-/** An agent lists its attempts before its finished results, which need no stop, and no machine has more slots than this. */
+/** The most stops that `stopUnleased` sends. An agent lists its running attempts first, and no machine has more slots than this. */
 const MAX_UNLEASED_STOPS = 4_096;
 
 type AttemptMessage = Extract<FromAgent, { type: 'vote' | 'votes' | 'offer' | 'attemptReport' | 'checkpoint' | 'offerFailedFiles' }>;
@@ -101,7 +101,7 @@ export class DeviceAttempts {
     const atAgent = new Set(hello.held.map(fenceText));
     for (const { job, index, fence, leasedAt } of leased) {
       const key = fenceText(fence);
-      // The agent states only a lower bound, and a long attempt must not be released as young.
+      // The agent states only a lower bound, and placement must not mistake a long attempt for one that is cheap to release.
       const ranMs = Math.max(hello.ranMs?.[fence.seq] ?? 0, wall() - leasedAt);
       // A false claim gains the agent nothing, because it could as well have omitted the attempt.
       const wasDisplaced = hello.vitals.displaced?.includes(fence.seq) === true;
@@ -113,13 +113,13 @@ export class DeviceAttempts {
       ranMs: hello.ranMs?.[attempt.fence.seq],
       held: atAgent.has(fenceText(attempt.fence)),
     }));
-    this.#awaitAdoption();
+    this.#tellPlacementOfReturn();
     if (found.length > 0) jobs().report(found);
   }
 
-  /** The session has resumed, and its attempts may have become suspect meanwhile. The agent has ended the leases of workers. */
+  /** After a reconnection: tells the jobs that their attempts still run. The agent has ended the leases of workers meanwhile. */
   returned(): void {
-    this.#awaitAdoption();
+    this.#tellPlacementOfReturn();
     this.heldReports.send(this.#held.all().filter(({ isLease }) => isLease !== true));
   }
 
@@ -292,14 +292,16 @@ export class DeviceAttempts {
    */
   evict(adopted: ReadonlyMap<string, JobScope | null> = new Map()): boolean {
     const { gate, jobs } = this.#options;
-    const barred = this.#held.all().filter(({ job, voted, scope = adopted.get(job) }) => !voted && scope != null && !gate().allows(scope));
-    for (const { job, index, fence } of barred) {
+    const disallowed = this.#held
+      .all()
+      .filter(({ job, voted, scope = adopted.get(job) }) => !voted && scope != null && !gate().allows(scope));
+    for (const { job, index, fence } of disallowed) {
       const partition = partitionOf(job);
       this.stop({ partition, fence, epoch: Math.max(fence.epoch, this.#epochs.highest(partition) ?? 0), reason: 'cancelled' });
       jobs().attempt({ job, index, fence, event: 'released', reason: NOT_ALLOWED });
     }
     for (const [job, scope] of this.#workerJobs) if (!gate().allows(scope)) this.#endWorkers(job);
-    return barred.length > 0;
+    return disallowed.length > 0;
   }
 
   votesAccepted(fences: readonly Fence[]): void {
@@ -362,7 +364,7 @@ export class DeviceAttempts {
     for (const { job, index, fence } of this.#held.all().filter(chosen)) jobs().attempt({ job, index, fence, event, reason, sessionEpoch });
   }
 
-  #awaitAdoption(): void {
+  #tellPlacementOfReturn(): void {
     const jobs = new Set(this.#held.all().flatMap(({ job, isLease }) => (isLease === true ? [] : job)));
     for (const job of jobs) this.#options.placement().returned({ job, device: this.#options.voter.device });
   }
@@ -435,7 +437,8 @@ function inputSpaceOf(command: AttemptSpec): InputSpace {
 }
 
 /**
- * Callers wait for a lease, so it is never suspended. One that was recalled before it began still serves one call, so that it progresses.
+ * Turns the command into a worker's lease, which is never suspended because callers wait for it. A lease that was recalled before it began
+ * still serves one call, so that it progresses.
  */
 function asLease(command: AttemptSpec, isRecalled: boolean): AttemptSpec {
   const { process } = command;

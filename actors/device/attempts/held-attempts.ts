@@ -28,7 +28,7 @@ export interface HeldAttempt {
   uploadBytes?: number;
   /** The run time in its last report. */
   seconds?: number;
-  /** Present if its job adapts its memory. */
+  /** The attempt's memory limit and reservation, if the grid chooses them for its job. */
   readonly memory?: AttemptMemory | undefined;
   peakMiB?: number;
   /** The memory use that placement last learnt. */
@@ -40,9 +40,9 @@ export interface HeldAttempt {
   resources?: ResourceSeries;
 }
 
-/** An agent keeps this many acknowledged votes. */
+/** The most recalled votes (those that the agent was asked to resend) to remember. An agent keeps no more acknowledged votes. */
 const MAX_RECALLED = 10_000;
-/** A quarter of what an agent's journal keeps. */
+/** The most output bytes that attempts may be uploading after giving up their slots: a quarter of what an agent's journal keeps. */
 const MAX_UPLOAD_BYTES = 2 * 1024 ** 3;
 
 /** The attempts of one session, each with the latest message that its job must answer. A job that restarts receives it again. */

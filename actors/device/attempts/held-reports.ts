@@ -40,7 +40,10 @@ export function createHeldReports(options: ReportingSession, attempts: HeldAttem
     if (held.length > 0) jobs().report(held.map((attempt) => ({ ...reportOf(attempt), isRoutine })));
   }
 
-  /** Reports what was suspended or resumed. `again` adds the long attempts, because a report or a stop can be lost between coordinators. */
+  /**
+   * Reports what was suspended or resumed. `again` adds the attempts that were held at the last periodic report too, because a report or a
+   * stop can be lost between coordinators.
+   */
   function sendSuspensions(again: boolean): void {
     const before = suspended;
     const displacedBefore = displaced;
@@ -60,7 +63,7 @@ export function createHeldReports(options: ReportingSession, attempts: HeldAttem
     (attempt.resources ??= new ResourceSeries()).add(wall(), sample);
     const usedMiB = Math.ceil(sample.memoryBytes / MIB);
     const knownMiB = attempt.usedMiB ?? 0;
-    // Paging does not make a suspended attempt smaller.
+    // Ignore changes up to 10%, and a decrease during a suspension, which may only mean that memory was swapped out.
     if (Math.abs(usedMiB - knownMiB) <= knownMiB / 10 || (usedMiB < knownMiB && suspended.has(fence.seq))) return;
     attempt.usedMiB = usedMiB;
     placement().progressed({ fence, usedMiB });

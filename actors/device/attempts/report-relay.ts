@@ -5,13 +5,13 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 
 import type { HeldAttempt } from './held-attempts.ts';
 
-/** An attempt that was stopped sends its last report after the session has released it. No machine has more slots than this. */
+/** The most released attempts to remember, because a stopped attempt sends its last report late. No machine has more slots. */
 const MAX_RELEASED = 4_096;
 
 interface Reporting extends HeldAttempt {
   /** The offset up to which each stream has arrived. */
   readonly ends: Record<LogStream, number>;
-  /** The only object that its last report may refer to. */
+  /** The uploaded files of a failed attempt, as its job accepted them. The last report may name no other object. */
   permitted?: ObjectRef;
 }
 

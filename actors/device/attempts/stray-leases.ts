@@ -8,7 +8,10 @@ import { partitionOf } from '#store/rules/partition.ts';
 import type { DeviceRef } from '../device.protocol.ts';
 import type { DevicesProtocol } from '../devices.protocol.ts';
 
-/** Limits the leases of absent devices per scan: after a long outage they may exceed the ledger's capacity. Later scans take the rest. */
+/**
+ * Limits the leases of absent devices per scan: after a long outage they may exceed the capacity of `services.ledger`, which queues writes
+ * to the store. Later scans expire the other leases.
+ */
 const TAKEN_BACK_AT_ONCE = 500;
 
 /**
@@ -24,6 +27,7 @@ export function strayLeaseScan(
   sessions: ReadonlyMap<string, { readonly ref: DeviceRef }>,
 ): () => void {
   let before: ReadonlySet<string> = new Set();
+  /** By fence number: until when a lease is kept for a device that is expected to reconnect. */
   let awaitedUntil: ReadonlyMap<number, number> = new Map();
   return () =>
     context.pipe(services.store.leasedAttempts([...sessions.keys()]), (result) => {
@@ -46,7 +50,7 @@ export function strayLeaseScan(
     });
 }
 
-/** This may fail, for example while the partition is moving; the next scan retries. */
+/** Expires a lease in the store. This may fail, for example while the partition is moving; the next scan retries. */
 export async function takeBack(
   services: Pick<Services, 'ledger' | 'epochs' | 'log'>,
   { fence, job }: LeasedAttempt,

@@ -15,7 +15,7 @@ import { DeviceStages } from './device-stages.ts';
 import { OpenGenerations } from './open-generations.ts';
 
 /** The number of completions is published at most this often. */
-const COMPLETIONS_MS = 1_000;
+const PUBLISH_INTERVAL_MS = 1_000;
 
 export interface InferenceParts {
   readonly context: Context<typeof DeviceProtocol>;
@@ -51,7 +51,7 @@ export class DeviceInference {
         // A gap between two completions does not mean that the device is idle: the next heartbeat decides.
         if (by > 0) link.rest(false);
         if (by < 0 && status.draining.on) status.changed();
-        publishAfter(COMPLETIONS_MS);
+        publishAfter(PUBLISH_INTERVAL_MS);
       },
       // A termination signal overtakes queued messages, so the actor sends itself a message, which arrives after them.
       watch: (ref, generation) => context.watch(ref, () => void context.self.orphaned(generation)),
@@ -86,7 +86,7 @@ export class DeviceInference {
     });
   }
 
-  /** At the start of a session: offers the agent's own models, and the heads of split models that it still has. */
+  /** At the start of a session: offers the agent's own models, and the heads (last stages) of split models that it still has. */
   open(): void {
     const { context, args, status } = this.#parts;
     const { models } = args.hello.capabilities;

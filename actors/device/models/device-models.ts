@@ -98,7 +98,7 @@ export class DeviceModels {
     this.limit(vitals);
   }
 
-  /** Applies the machine's memory limit, and its GPUs without an engine, to further loads. */
+  /** Makes further loads obey the machine's memory limit, and avoid the GPUs whose engine does not work. */
   limit({ limits, gpuUnused }: Vitals): void {
     for (const pool of this.#memories) pool.hasNoEngine = typeof gpuUnused?.[pool.gpu ?? -1] === 'string';
     this.#limitBytes = ceilingsOf(limits).memoryMiB * MIB;
@@ -204,7 +204,7 @@ export class DeviceModels {
 
   state(report: Extract<FromAgent, { type: 'modelState' }>): void {
     const { model, state, memoryBytes, reason, gpus, receivedBytes, sequences, cpuBytes, placement } = report;
-    // Both parts of a model on a GPU without a pool count as main memory.
+    // A GPU that shares main memory has no memory pool, so the model's GPU bytes and CPU bytes both count as main memory.
     const sharedBytes = gpus?.every((at) => this.#memories.every(({ gpu }) => gpu !== at)) === true ? (cpuBytes ?? 0) : 0;
     const served = this.#served.get(model);
     const isNews = this.memory.state(model, state, memoryBytes + sharedBytes, gpus, cpuBytes);

@@ -43,8 +43,8 @@ import { StageRoute } from './stage-route.ts';
  *   wanted ──the ledger grants memory──▶ reserved ──loadStage──▶ downloading ──▶ loading ──▶ ready ⇄ ready, without an owner (orphan)
  *   any ──released, failed, evicted──▶ gone
  *
- * A pipeline owns a stage from its reservation on. An orphan keeps its weights for the next pipeline, for example after the loss of a head
- * or a coordinator, and is unloaded like an idle model.
+ * A pipeline (one split replica) owns a stage from its reservation on. An orphan keeps its weights for the next pipeline, for example after
+ * the loss of a head (the last stage) or a coordinator, and is unloaded like an idle model.
  */
 interface Stage {
   readonly id: number;
@@ -101,8 +101,8 @@ export interface DeviceStagesArgs {
   readonly announce: () => void;
 }
 
-const REVIEW_MS = 5_000;
-/** A pool repeats `awaitStage` about every second. */
+const EXPIRY_CHECK_MS = 5_000;
+/** How long an `awaitStage` message stays in effect. A model's pool repeats it about every second. */
 const AWAITED_MS = 5_000;
 const ORPHAN_MS = 30 * 60_000;
 /** A machine that its user needs keeps an orphan only for a failover that is already in progress. */
@@ -120,7 +120,7 @@ export class DeviceStages {
   #handlers: StageHandlers | undefined;
   readonly #speeds: StageInventory['speeds'];
   #cached: readonly CachedSlice[];
-  #isReviewing = false;
+  #checksExpiries = false;
   #ids = 0;
   readonly #isSupported: boolean;
 
@@ -199,7 +199,7 @@ export class DeviceStages {
     const stage = [...this.#stages.values()].find(({ id }) => id === message.stage);
     if (message.type === 'frame' && stage !== undefined) return this.#forward(stage, message.frame, consumed);
     consumed();
-    if (message.type === 'stageState') return stage === undefined ? this.#left(message) : this.#state(stage, message);
+    if (message.type === 'stageState') return stage === undefined ? this.#confirmUnload(message) : this.#state(stage, message);
     if (stage === undefined) return;
     if (message.type === 'routeFailed') {
       const { type, route, code, reason } = message;
@@ -355,8 +355,8 @@ export class DeviceStages {
       busyAt: null,
     };
     this.#stages.set(spec.model, stage);
-    if (!this.#isReviewing) context.every(REVIEW_MS, () => this.#review());
-    this.#isReviewing = true;
+    if (!this.#checksExpiries) context.every(EXPIRY_CHECK_MS, () => this.#checkExpiries());
+    this.#checksExpiries = true;
     return stage;
   }
 
@@ -365,11 +365,11 @@ export class DeviceStages {
     return stage?.owner?.pipeline === pipeline ? stage : undefined;
   }
 
-  #review(): void {
+  #checkExpiries(): void {
     const now = this.#args.context.clock.now();
     const orphanMs = this.#args.condition().avoided ? AVOIDED_ORPHAN_MS : ORPHAN_MS;
     for (const stage of this.#stages.values()) {
-      if (stage.busyAt !== null && now - stage.busyAt >= REVIEW_MS) this.#rest(stage);
+      if (stage.busyAt !== null && now - stage.busyAt >= EXPIRY_CHECK_MS) this.#markIdle(stage);
       if (stage.owner === null && now - stage.since >= orphanMs) this.#unload(stage);
       else if (stage.owner !== null && now - stage.since >= CLAIM_MS) this.#orphan(stage);
     }
@@ -383,7 +383,7 @@ export class DeviceStages {
     this.#args.changed();
   }
 
-  #rest(stage: Stage): void {
+  #markIdle(stage: Stage): void {
     if (stage.busyAt === null) return;
     stage.busyAt = null;
     this.#memory.use(stageKeyOf(stage.spec.model), -1);
@@ -427,7 +427,7 @@ export class DeviceStages {
     this.#args.changed();
   }
 
-  #left({ stage: id, state }: Extract<StageMessage, { type: 'stageState' }>): void {
+  #confirmUnload({ stage: id, state }: Extract<StageMessage, { type: 'stageState' }>): void {
     const model = this.#leaving.get(id);
     if (model === undefined || state !== 'unloaded') return;
     this.#leaving.delete(id);
@@ -441,7 +441,7 @@ export class DeviceStages {
     this.#args.command({ type: 'releaseStage', model: stage.spec.model });
     // A pipeline that was asked to free the memory cannot reply any more.
     this.#memory.keeps(stageKeyOf(stage.spec.model));
-    this.#rest(stage);
+    this.#markIdle(stage);
     this.#args.changed();
   }
 

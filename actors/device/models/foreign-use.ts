@@ -4,8 +4,9 @@ import type { MemoryUse } from '#actors/services/scheduling/machine-ledger.ts';
 const READING_AGE_MS = 6_000;
 
 /**
- * Maintains the ledger's estimate of what other programs use of one memory: the machine's reading minus the grid's share. It is unknown whether
- * the reading already includes a recent allocation by the grid, so the figure moves only as far as both cases require. Times are monotonic, in ms.
+ * Maintains the ledger's estimate of what other programs use of the main memory or of one GPU: the machine's reading minus the grid's
+ * share. It is unknown whether the reading already includes a recent allocation by the grid, so the estimate changes only if it is wrong in
+ * both cases. Times are monotonic, in ms.
  */
 export class ForeignUse {
   readonly #use: MemoryUse;

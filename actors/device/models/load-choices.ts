@@ -20,7 +20,7 @@ export interface LoadNeed extends MemoryNeed {
 /** The memory that a load gets. */
 export interface MemoryGrant {
   readonly debit: Debit;
-  /** Absent: the requested number. */
+  /** The number of parallel sequences, if it is below the requested one. */
   readonly sequences?: number;
   /** What the GPUs give to a model that is partly in main memory. */
   readonly gpuBytes?: number;
@@ -34,7 +34,7 @@ export const MIN_GPU_SHARE = 1 / 3;
 /** Idle models are evicted if that raises the model's share on the GPUs to the next of these steps. */
 const GPU_SHARES = [0.9, 0.7, 0.5, MIN_GPU_SHARE];
 
-/** @param mayHaveMore as for `placeModel` */
+/** @param mayHaveMore whether the engine may find more free memory in the pool with this index than the ledger shows */
 export function loadChoicesOf(need: LoadNeed, pools: readonly MemoryPool[], mayHaveMore: (at: number) => boolean): LoadChoice[] {
   const { layers, fewer = [], mayOffload = false } = need;
   const first = { bytes: need.bytes };

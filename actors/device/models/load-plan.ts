@@ -13,8 +13,8 @@ export interface PlannedLoad {
 }
 
 /**
- * What an order takes on a device. An agent of data format 1 ignores the model's settings: it loads its own number of sequences with a
- * 16-bit cache.
+ * Computes the memory that an order to load a model needs on a device. An agent of data format 1 ignores the model's settings: it loads its
+ * own number of sequences with a 16-bit cache.
  */
 export function planLoad(
   { needsBytes, layers, sizing, isOnnx }: Pick<LoadOrder, 'needsBytes' | 'layers' | 'sizing' | 'isOnnx'>,

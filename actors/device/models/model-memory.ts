@@ -38,7 +38,7 @@ export interface ModelMemoryEvents {
   askToGo(model: string, to?: MemoryClaimant): void;
   /** The load for which the model was asked to go is no longer wanted. */
   mayStay?(model: string): void;
-  /** With a `hold`, the load may fit later. */
+  /** With a `hold`, which says what occupies the memory, the load may fit later. */
   refuse(model: string, reason: string, hold?: MemoryObstacle): void;
   waits?(model: string, reason: string, hold: MemoryObstacle): void;
 }
@@ -73,8 +73,8 @@ interface ShardWait {
 }
 
 /** Limits the models that a device can report, because it could invent any number of names. */
-const MAX_HELD = 1_024;
-/** A batch does not take the memory that jobs had, or asked for, this recently: it would be evicted again for the next shard. */
+const MAX_RESIDENT_MODELS = 1_024;
+/** Batch inference does not take memory that jobs had, or asked for, this recently: the next shard would evict the model again. */
 const BETWEEN_SHARDS_MS = 30_000;
 /** During a load and for this long after it, readings may show the memory of models as that of other programs. */
 const UNSETTLED_MS = 10_000;
@@ -90,7 +90,7 @@ export class ModelMemory {
   /** By GPU; null for the main memory. */
   readonly #foreign: ReadonlyMap<number | null, ForeignUse>;
   readonly #now: () => number;
-  /** What shards had at the last notification, and at their last peak. */
+  /** The memory of shards at the last call of `shardsChanged`, and at its last peak. */
   #lastJobs: Debit = [];
   #recentJobs = { debit: this.#lastJobs, at: -Infinity };
   #loadedAt = -Infinity;
@@ -251,7 +251,7 @@ export class ModelMemory {
       return !again;
     }
     if (state === 'ready') {
-      if (held === undefined && this.#held.size >= MAX_HELD) return true;
+      if (held === undefined && this.#held.size >= MAX_RESIDENT_MODELS) return true;
       const debit = this.#corrected(held?.debit, bytes, gpus, cpuBytes);
       // A model that was not requested was loaded for an earlier session.
       if (held === undefined) {
@@ -300,7 +300,7 @@ export class ModelMemory {
     for (const [gpu, foreign] of this.#foreign) {
       const before = foreign.mib;
       const bytes = gpu === null ? mainBytes : (gpuBytes[gpu] ?? null);
-      // Only the readings of GPUs are older than the claims of shards.
+      // The main-memory reading is current, so shards are subtracted here. GPU readings lag, so `ForeignUse` subtracts them.
       foreign.read(bytes === null ? null : bytes / MIB - (gpu === null ? this.#ledger.main.shardsMiB : 0), this.#now());
       hasMoreRoom ||= foreign.mib < before;
     }

@@ -20,15 +20,15 @@ type Command = Extract<ToAgent, { type: 'generate' | 'compute' }>;
  */
 export type Stay = 'back' | 'makeWay' | 'leave' | 'unheard';
 
-/** An agent's first reconnection starts within 30 ms. */
+/** The shortest wait in the state `unheard`. An agent's first reconnection starts within 30 ms. */
 const MIN_WAIT_MS = 60;
-/** A connection that has been lost for this long rarely returns soon. */
+/** The longest wait in the state `unheard`. A connection that has been lost for this long rarely returns soon. */
 const MAX_WAIT_MS = 1_000;
 
 /** An agent keeps a finished completion for this long. */
 const KEPT_MS = 300_000;
 
-/** A request that breaks this many routes in a row may be the cause. */
+/** A request that sees more routes (chains of the stages of a split model) break in a row may be the cause, and is ended. */
 const MAX_BROKEN_ROUTES = 3;
 
 /** The actor of a generation, and whose prompt it has. */
@@ -38,7 +38,7 @@ export interface Owned {
 }
 
 interface Open extends Owned {
-  /** An actor that lives as long as its coordinator. */
+  /** The model's pool on the client's coordinator. It is watched to detect the loss of that coordinator. */
   readonly home: ModelPoolRef | undefined;
   readonly model: string;
   /** The agent keeps the token log, so that another coordinator can resume the generation. */
@@ -171,13 +171,13 @@ export class OpenGenerations {
 
   /** Ends the generations that the device may no longer have, so that they resume elsewhere. Returns whether there were any. */
   evict(command: (message: ToAgent) => boolean): boolean {
-    const barred = [...this.#open].filter(([, { scope }]) => !this.#events.allows(scope));
-    for (const [generation, { owner }] of barred) {
+    const disallowed = [...this.#open].filter(([, { scope }]) => !this.#events.allows(scope));
+    for (const [generation, { owner }] of disallowed) {
       this.close(generation);
       command({ type: 'cancelGeneration', generation });
       refuse(generation, owner, 'DEVICE_LOST', NOT_ALLOWED);
     }
-    return barred.length > 0;
+    return disallowed.length > 0;
   }
 
   /** Sets what running and future generations are told. */

@@ -9,7 +9,7 @@ import type { StageBackend } from './stage-claim.ts';
 const ASSUMED_SPEEDS: Readonly<Record<ModelEngine | 'cpu', number>> = { cpu: 20e9, metal: 100e9, vulkan: 150e9, cuda: 250e9 };
 
 /** A stage on several GPUs is divided by whole layers, which leaves a part of each unused. */
-const SHARE_OF_SEVERAL = 0.9;
+const MULTI_GPU_USABLE_SHARE = 0.9;
 
 /** The engine of a stage on these GPUs. If `used` is empty, the agent prefers a GPU that shares main memory. */
 export function engineOn(gpus: Capabilities['gpus'], used: readonly number[]): ModelEngine | null {
@@ -32,7 +32,7 @@ export function backendsOf(
     const bytes = group.reduce((sum, at) => sum + (free[at] ?? 0), 0);
     return {
       engine,
-      freeBytes: Math.floor(group.length > 1 ? Math.max(SHARE_OF_SEVERAL * bytes, ...group.map((at) => free[at] ?? 0)) : bytes),
+      freeBytes: Math.floor(group.length > 1 ? Math.max(MULTI_GPU_USABLE_SHARE * bytes, ...group.map((at) => free[at] ?? 0)) : bytes),
       bytesPerSecond: (engine === null ? speeds.cpu : speeds.gpu) ?? ASSUMED_SPEEDS[engine ?? 'cpu'],
     };
   });

@@ -41,6 +41,7 @@ export interface StageCapacity {
 }
 
 export interface StageCondition {
+  /** The machine is in use, on battery or too hot, so other machines are preferred. */
   readonly avoided: boolean;
   readonly draining: boolean;
   readonly isDisconnected: boolean;
@@ -51,7 +52,7 @@ export interface StageStatus extends StageCondition {
   readonly progress: number | undefined;
   readonly engine: ModelEngine | null;
   readonly memoryBytes: number;
-  /** The highest route that the stage has been on. */
+  /** The number of the stage's latest route: the chain of stages through which frames pass. */
   readonly route: number;
   /** The stage has been sent frames of the current route that it has not answered. */
   readonly owesFrames: boolean;

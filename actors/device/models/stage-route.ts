@@ -3,15 +3,16 @@ import { BadFrame, MAX_BYTES_IN_FLIGHT, MAX_FRAME_BYTES, routeOf } from '#contra
 import type { DeviceRef } from '../device.protocol.ts';
 import type { StageEvent } from './stage-claim.ts';
 
-/** A head sends one more batch, of at most half the limit, while it is just below the limit. */
+/** The head (last stage) of a split model may send one more batch, of up to half of MAX_BYTES_IN_FLIGHT, just below that limit. */
 const MAX_HEAD_BYTES = 1.5 * MAX_BYTES_IN_FLIGHT + MAX_FRAME_BYTES;
 /** A head has at most 17 batches in flight. Each has one frame that may be small, and its other frames are more than half full. */
 export const MAX_HEAD_FRAMES = 256;
 
 /**
- * A stage's place in the current route. A stage answers each frame with one of the same size, so the coordinator can enforce the head's
- * flow control: the head may be ahead of its input by a fixed amount, and no other stage may be ahead at all. That bounds all buffers of
- * the ring. Frames are counted as well as bytes, because the queues of the next device are limited by their number of messages.
+ * A stage's place in the current route, the ring of stages through which frames of hidden states pass. A stage answers each frame with one
+ * of the same size, so the coordinator can enforce the head's flow control: the head may be ahead of its input by a fixed amount, and no
+ * other stage may be ahead at all. That bounds all buffers of the ring. Frames are counted as well as bytes, because the queues of the next
+ * device are limited by their number of messages.
  */
 export class StageRoute {
   readonly number: number;

@@ -6,9 +6,9 @@ import type { ObjectAccess } from './object-access.ts';
 import { type Participant, peerPoolsOf } from './peer-tracker.ts';
 
 /** The reports of one session that may wait for the store at a time. */
-const MAX_PENDING = 8_192;
-/** How often an agent is told the time, by which it judges tickets. */
-const CLOCK_MS = 3_600_000;
+const MAX_PENDING_REPORTS = 8_192;
+/** How often an agent is told the time, by which it checks the expiry of tickets (signed permissions to read from a peer). */
+const CLOCK_SYNC_MS = 3_600_000;
 
 /** One session's part in the transfers between peers. It exists for the tracker only while one of the device's pools has peers. */
 export class DevicePeers {
@@ -16,7 +16,7 @@ export class DevicePeers {
   #participant: Participant | null = null;
   #clock: Timer | undefined;
   #addresses: readonly string[] = [];
-  /** By object: the newest report whose work is being looked up. */
+  /** By object: the newest report whose job or model is being looked up. */
   readonly #pending = new Map<string, Holding>();
 
   constructor(parts: InferenceParts) {
@@ -36,7 +36,7 @@ export class DevicePeers {
     const tell = (): void => void downlink.send({ type: 'peering', serve, now: Math.floor(context.clock.wall()) });
     tell();
     if (!serve) return this.end();
-    this.#clock = context.every(CLOCK_MS, tell);
+    this.#clock = context.every(CLOCK_SYNC_MS, tell);
     this.#participant = {
       device: status.row.id,
       key: status.row.publicKey,
@@ -60,7 +60,7 @@ export class DevicePeers {
     const { context, args, status, downlink } = this.#parts;
     const { tracker, accessOf } = args.peers;
     const participant = this.#participant;
-    if (participant === null || this.#pending.size >= MAX_PENDING) return;
+    if (participant === null || this.#pending.size >= MAX_PENDING_REPORTS) return;
     if (report.type === 'serving') {
       this.#addresses = report.addresses;
       return status.changed();

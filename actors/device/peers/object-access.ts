@@ -15,16 +15,16 @@ import type { DeviceGate } from '../device-gate.ts';
 
 export type AccessServices = Services<'listStoredModels' | 'listModelSettings' | 'tenantPolicies' | 'noteSeed'>;
 
-/** A change of a model's pools, sites or trust reaches its swarms after this time. */
-const MODELS_MS = 2_000;
+/** A change of a model's pools, sites or trust applies to transfers between peers after at most this time. */
+const MODEL_CACHE_MS = 2_000;
 const SEED_URL_SECONDS = 72 * 3_600;
 
 /** Which devices may have an object: those that could get its job or its model. */
 export interface ObjectAccess {
-  /** Equal for the same rule. */
+  /** Identifies the access rule: objects with equal keys are allowed on the same devices. */
   readonly key: string;
   allows(gate: DeviceGate, site: string | undefined): boolean;
-  /** The order that has this device fetch the object. Null if the job has ended, or an object is missing. */
+  /** The order that has this device fetch the object for its peers. Null if the job has ended, or an object is missing. */
   seedOrder(device: string): Promise<SeedOrder | null>;
 }
 
@@ -47,7 +47,7 @@ export function objectAccess(
   }
 
   async function ofModel(object: string, model: string): Promise<ObjectAccess | null> {
-    if (models === undefined || clock.now() - models.at >= MODELS_MS)
+    if (models === undefined || clock.now() - models.at >= MODEL_CACHE_MS)
       models = { at: clock.now(), read: Promise.all([store.listStoredModels(), store.listModelSettings()]) };
     const [rows, settings] = await models.read;
     const row = rows.find(({ name }) => name === model);

@@ -7,11 +7,12 @@ import type { DeviceGate } from '../device-gate.ts';
 import type { ObjectAccess } from './object-access.ts';
 import { Swarm } from './swarm.state.ts';
 
+/** The lifetime of a ticket: the signed permission for one device to read one object from another. */
 const TICKET_MS = 60_000;
-/** Within this time, so many devices are asked to fetch an object for others. Each may refuse, and the receivers wait meanwhile. */
+/** Within `ms`, up to `most` devices are asked to fetch an object for others. Each may refuse, and the receivers wait meanwhile. */
 const SEEDS = { ms: 300_000, most: 3 };
-/** The most objects of one device. */
-const MAX_HOLDINGS = 4_096;
+/** Further objects of a device are not tracked. */
+const MAX_OBJECTS_PER_DEVICE = 4_096;
 
 /** A connected device, as the tracker sees it. */
 export interface Participant {
@@ -98,7 +99,7 @@ export class PeerTracker {
     const name = JSON.stringify([object, access.key, participant.site]);
     const objects = this.#objectsOf(participant);
     if (objects?.get(object)?.name !== name) this.drop(participant, object);
-    if (objects === undefined || (objects.size >= MAX_HOLDINGS && !objects.has(object))) return undefined;
+    if (objects === undefined || (objects.size >= MAX_OBJECTS_PER_DEVICE && !objects.has(object))) return undefined;
     const tracked: Tracked = this.#swarms.get(name) ?? {
       name,
       access,

@@ -38,9 +38,9 @@ interface Member {
   /** Until when this member avoids each device. A device can lie, so its report of a failure affects only itself. */
   readonly avoided: Map<string, number>;
   slowUntil: number;
-  /** In its last window, in bytes per millisecond. */
+  /** The member's download rate in its last window, in bytes per millisecond. */
   rate?: number;
-  /** `ahead` is the position that its source had then. */
+  /** The start of the current measuring window: its time, the member's byte position, and that of its source (`ahead`). */
   window: { readonly at: number; readonly position: number; readonly ahead: number };
 }
 
@@ -110,7 +110,7 @@ export class Swarm {
     member.window = { at: now, position: member.position, ahead: source?.position ?? 0 };
   }
 
-  /** Finds the slow end of the member's link. One that has caught up with its source only waits for it, and shows nothing. */
+  /** Decides whether the member or its source is slow. The rate of a member that has caught up with its source shows neither. */
   #measure(member: Member, now: number): void {
     const { source, window, receivers } = member;
     const rate = (member.rate = (member.position - window.position) / (now - window.at));

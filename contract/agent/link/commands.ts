@@ -130,7 +130,7 @@ export const AttemptSpec = z.strictObject({
   samples: z.literal(true).optional(),
   /** The coordinator wants `record` in the attempt's last report. For agents with the feature `watch-records`. */
   watch: z.literal(true).optional(),
-  /** The result is compared with those of other machines, so the program must count only the job's cores. For the same agents. */
+  /** The result is compared with those of other machines, so the program must count only the job's cores. Needs `watch-records` too. */
   exactCores: z.literal(true).optional(),
   /** For agents with the feature `erasure`. */
   terms: DataTerms.optional(),
@@ -183,7 +183,7 @@ export function resultTimeoutMs({ timeoutSeconds }: Limits, worker?: WorkerSetti
 export const MAX_SUSPENSION_MS = 7 * 24 * 3_600_000;
 
 /** The fields that differ between the shards of a job. */
-const OF_SHARD = {
+const PER_SHARD_FIELDS = {
   fence: true,
   shard: true,
   args: true,
@@ -198,16 +198,16 @@ const OF_SHARD = {
 
 /** Runs many shards of one job, with the shared fields sent once. For agents with the feature `batches`. */
 export const AttemptSpecs = z.strictObject({
-  ...AttemptSpec.omit(OF_SHARD).shape,
+  ...AttemptSpec.omit(PER_SHARD_FIELDS).shape,
   type: z.literal('runs'),
-  shards: z.array(AttemptSpec.pick(OF_SHARD)).max(4096),
+  shards: z.array(AttemptSpec.pick(PER_SHARD_FIELDS)).max(4096),
 });
 export type AttemptSpecs = z.infer<typeof AttemptSpecs>;
 
 /** Packs commands that have the shared fields of `first`. */
 export function batchOf(first: AttemptSpec, commands: readonly AttemptSpec[]): AttemptSpecs {
   const part = (command: AttemptSpec, isOfShard: boolean): unknown =>
-    Object.fromEntries(Object.entries(command).filter(([name]) => name in OF_SHARD === isOfShard));
+    Object.fromEntries(Object.entries(command).filter(([name]) => name in PER_SHARD_FIELDS === isOfShard));
   return { ...(part(first, false) as object), type: 'runs', shards: commands.map((command) => part(command, true)) } as AttemptSpecs;
 }
 

@@ -109,8 +109,8 @@ export function takesShards(capabilities: { readonly kinds: readonly JobKind[] }
 }
 
 /**
- * A coordinator of version 0.1.0 would give an agent of the grade `own` everyone's programs, so that agent leaves their kind out of its
- * hello.
+ * A coordinator of version 0.1.0 would give everyone's programs to an agent with the sandbox grade `own`. Such an agent therefore omits the
+ * job kind `process` from its hello, and this function adds it back.
  */
 function withOwnPrograms(capabilities: Capabilities): Capabilities {
   const { ownSandbox, kinds } = capabilities;

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 const BackupStatus = z.object({
-  /** Null: there is none yet. */
+  /** The time of the last backup; null if there is none yet. */
   lastAt: z.number().nullable(),
   /** Why the last try failed, or what its backup lacks. */
   problem: z.string().nullable(),

@@ -7,7 +7,7 @@ export type SweepOrder = z.infer<typeof SweepOrder>;
 /** What a sweep deleted, or would delete. */
 export interface SweepReport {
   readonly dryRun: boolean;
-  /** Recent jumps of the clock, sleep and downtime, which do not count towards the age of data yet. */
+  /** How long deletions are postponed, because recent clock jumps, sleep and downtime do not count towards the age of data yet. */
   readonly heldMs?: number;
   /** The number of records deleted because they exceeded the retention period: jobs, completions, usage entries and batches. */
   readonly jobs: number;

@@ -85,7 +85,8 @@ function grammarOf(
   };
   gbnf.define('root', callable === undefined ? (json ?? '""') : callsIn(gbnf, callable, json, parametersOf));
   if (isLoose) gbnf.notes.add('unenforced=schema');
-  // Where a family writes strings without quotes, one with such limits cannot contain the first character of its closing mark.
+  // Some models write string arguments without quotes. A string with a pattern or length bounds then cannot contain the first character of
+  // the marker that ends it.
   const isLimited = (shape: ValueShape): boolean =>
     shape.type === 'string' && (shape.automaton !== undefined || Number.isFinite(shape.max) || (shape.min ?? 0) > 0);
   if (callable?.tools.some(({ strict }) => strict) && [...gbnf.shapes.values()].some(isLimited)) gbnf.notes.add('narrowed=strict');

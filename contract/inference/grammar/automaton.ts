@@ -28,9 +28,9 @@ export function sizeOf({ sets, states }: Automaton): number {
   return [...sets, ...states.map(({ moves }) => moves)].reduce((sum, { length }) => sum + length, states.length);
 }
 
-/** All but surrogates. */
+/** All Unicode code points except surrogates. */
 const CHARACTERS: readonly Range[] = without([[0xd800, 0xdfff]]);
-/** See `Gbnf.isLegacy`. */
+/** The characters that the grammars of version 0.2.0 allow. */
 const LEGACY_CHARACTERS: readonly Range[] = [
   [0x09, 0x0a],
   [0x0d, 0x0d],
@@ -156,8 +156,8 @@ function partsOf(pattern: Pattern): readonly Pattern[] {
 }
 
 /** Whether the pattern consists only of assertions, and consumes no character. */
-function isPlace(pattern: Pattern): boolean {
-  if (pattern.type === 'sequence' || pattern.type === 'choice') return pattern.parts.every(isPlace);
+function isZeroWidth(pattern: Pattern): boolean {
+  if (pattern.type === 'sequence' || pattern.type === 'choice') return pattern.parts.every(isZeroWidth);
   return ['begin', 'end', 'ahead'].includes(pattern.type);
 }
 
@@ -193,7 +193,7 @@ class Writer {
       case 'set':
         return languages.followed(languages.set(this.#alphabet.bitsOf(pattern.ranges)), rest);
       case 'sequence': {
-        const characters = pattern.parts.findIndex((part) => !isPlace(part));
+        const characters = pattern.parts.findIndex((part) => !isZeroWidth(part));
         const isFirst = (at: number): boolean => first && (characters < 0 || at <= characters);
         if (pattern.parts.some((part, at) => characters >= 0 && at > characters && has(part, 'begin')))
           throw new UnreadPattern("it has a '^' that is not at the start");

@@ -44,7 +44,18 @@ const JOINS: Readonly<Record<string, Join>> = {
   maxProperties: smaller,
 };
 /** Annotations, which do not constrain the value. */
-const WORDS = new Set(['$schema', '$id', '$comment', '$defs', 'definitions', 'title', 'description', 'default', 'examples', 'deprecated']);
+const ANNOTATIONS = new Set([
+  '$schema',
+  '$id',
+  '$comment',
+  '$defs',
+  'definitions',
+  'title',
+  'description',
+  'default',
+  'examples',
+  'deprecated',
+]);
 
 /** The minimum cost of a value, in characters. */
 const CHARACTERS_IN_VALUE = 25;
@@ -95,7 +106,7 @@ export function combined(a: unknown, b: unknown, effort: Effort): unknown {
   for (const [key, value] of added) {
     const known = Object.hasOwn(made, key) ? made[key] : undefined;
     if (known === undefined) made[key] = value;
-    else if (key !== 'properties' && key !== 'additionalProperties' && !WORDS.has(key)) {
+    else if (key !== 'properties' && key !== 'additionalProperties' && !ANNOTATIONS.has(key)) {
       if (jsonOf(known, effort) === jsonOf(value, effort)) continue;
       const joined = Object.hasOwn(JOINS, key) ? (JOINS[key]?.(known, value, effort) ?? null) : null;
       if (joined === null) return null;

@@ -1,4 +1,4 @@
-/** Only an input that was designed to be slow needs more than this. */
+/** Building a grammar has exceeded its work budget. Only an input that was designed to be slow does that. */
 export class TooComplex extends Error {}
 
 /**

@@ -19,10 +19,10 @@ const REST = String.raw`(/${PATH})?(\?${PATH})?(#${PATH})?`;
 const WEB = String.raw`(https?|wss?|ftp)://((${PLAIN_LABEL}\.)*${LAST_LABEL}|${IPV4})(:([1-5]\d{4}|[1-9]\d{0,3}))?${REST}`;
 const OTHER = String.raw`(?!(https?|wss?|ftp|file):)[a-z][a-z0-9+-]+:(//[A-Za-z0-9][A-Za-z0-9._-]*${REST}|[A-Za-z0-9]${PATH})`;
 
-/** Eight groups, or two colons in the place of one or more. */
+/** An IPv6 address has eight groups, or two colons in the place of one or more. */
 const GROUP = '[0-9A-Fa-f]{1,4}';
-const CUT = Array.from({ length: 6 }, (_, at) => `(${GROUP}:){${at + 1}}(:${GROUP}){1,${6 - at}}`).join('|');
-const IPV6 = `((${GROUP}:){7}${GROUP}|::(${GROUP}(:${GROUP}){0,6})?|(${GROUP}:){1,7}:|${CUT})`;
+const COMPRESSED_IPV6 = Array.from({ length: 6 }, (_, at) => `(${GROUP}:){${at + 1}}(:${GROUP}){1,${6 - at}}`).join('|');
+const IPV6 = `((${GROUP}:){7}${GROUP}|::(${GROUP}(:${GROUP}){0,6})?|(${GROUP}:){1,7}:|${COMPRESSED_IPV6})`;
 
 const FORMATS: Readonly<Record<string, string>> = {
   date: DATE,

@@ -72,7 +72,7 @@ const KEYWORDS: ReadonlySet<string> = new Set(Object.values(KNOWN).flat());
 /** The types that are inferred from the keywords of a schema without `type`. */
 const IMPLIED = ['object', 'array', 'string', 'number'] as const;
 const MAX_REPEATS = 2_000;
-/** A second spelling of a longer `enum` could exceed the size of a grammar. */
+/** An `enum` of up to this many values is also allowed with `\u` escapes. For more, the grammar could get too large. */
 const MAX_ESCAPED_VALUES = 500;
 export const MAX_SCHEMA_DEPTH = 64;
 

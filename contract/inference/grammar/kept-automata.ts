@@ -12,9 +12,9 @@ export interface Compiled {
 /** The effort limit for the patterns of one string. */
 const MAX_STEPS = 60_000;
 /** The cache's limit in characters, or the equivalent memory: some megabytes. */
-const MAX_KEPT = 10_000_000;
+const MAX_CACHE_SIZE = 10_000_000;
 /** The memory of a state, a move or a range, in characters. */
-const CHARACTERS_IN_PLACE = 100;
+const CHARACTERS_PER_ELEMENT = 100;
 
 /** A cache of automata by their patterns, because each request of a conversation repeats the same tools. The oldest are evicted first. */
 export class KeptAutomata {
@@ -35,7 +35,7 @@ export class KeptAutomata {
     this.#known.set(key, made);
     this.#size += weightOf(key, made);
     for (const [oldest, old] of this.#known) {
-      if (this.#size <= MAX_KEPT) break;
+      if (this.#size <= MAX_CACHE_SIZE) break;
       this.#known.delete(oldest);
       this.#size -= weightOf(oldest, old);
     }
@@ -56,5 +56,5 @@ function compiled(patterns: readonly string[], isLegacy: boolean): Compiled {
 }
 
 function weightOf(key: string, { automaton }: Compiled): number {
-  return key.length + CHARACTERS_IN_PLACE * (1 + (typeof automaton === 'string' ? 0 : sizeOf(automaton)));
+  return key.length + CHARACTERS_PER_ELEMENT * (1 + (typeof automaton === 'string' ? 0 : sizeOf(automaton)));
 }

@@ -1,6 +1,6 @@
 import { either, literal } from './gbnf.ts';
 
-/** A shorter list is written as it is. */
+/** Up to this many texts are written as plain alternatives, without sharing prefixes. */
 const MAX_FLAT = 16;
 /** Each level is a pair of parentheses, which the engine parses recursively. */
 const MAX_LEVELS = 32;

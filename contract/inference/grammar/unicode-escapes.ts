@@ -1,7 +1,7 @@
 import { either } from './gbnf.ts';
 import { type Range, without } from './pattern.ts';
 
-/** JSON's `\u` escapes. A surrogate pair is one character, and half of one is none. */
+/** JSON's `\u` escapes. A surrogate pair is one character, and a lone surrogate is not allowed. */
 
 const HEX = '[0-9a-fA-F]';
 const PAIR = String.raw`[dD] [89abAB] ${HEX}{2} "\\u" [dD] [c-fC-F] ${HEX}{2}`;
@@ -10,7 +10,10 @@ const ASTRAL: Range = [0x1_0000, 0x10_ffff];
 
 export const ANY_ESCAPE = escapeOf(without([])) ?? '';
 
-/** The grammar of the escape of one of these characters, after its backslash. It has pairs only for a set with all of them. */
+/**
+ * The grammar of the escape of one of these characters, after its backslash. It allows surrogate pairs only if the ranges include every
+ * character above U+FFFF.
+ */
 export function escapeOf(ranges: readonly Range[]): string | undefined {
   const basic = without([...without(ranges), SURROGATES, ASTRAL]);
   const hasPairs = ranges.some(([from, to]) => from <= ASTRAL[0] && to >= ASTRAL[1]);

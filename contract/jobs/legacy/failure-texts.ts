@@ -3,8 +3,8 @@ import { type FailurePlace, placeFields } from '../failure-words.ts';
 import type { JobFailure, LimitName, ShardFailure } from '../failure.ts';
 
 /**
- * Agents and coordinators up to data format 3, and the rows that they stored, have only a failure's `reason`. These functions read its
- * fields there.
+ * Agents and coordinators up to data format 3, and the rows that they stored, have only a failure's `reason`. These functions parse the
+ * structured fields out of that text.
  */
 
 const QUOTE = /; its (std(?:err|out)) ends: /;
@@ -56,7 +56,7 @@ export function startErrorOf({ startError, cause, message }: ShardFailure): stri
 
 const MISSING_PROGRAM = /^the command "([^"\\/]+|\/(?!work\/)[^"\\]+)" was not found: it must be (?:installed|in the working)/;
 
-/** Agents up to version 0.2.0 name it only in the message. */
+/** Agents up to version 0.2.0 name a missing program only in the message. */
 export function missingProgramOf({ missingProgram, message }: ShardFailure): string | undefined {
   return missingProgram ?? MISSING_PROGRAM.exec(message)?.[1];
 }

@@ -12,10 +12,10 @@ import type { Constraints } from '../requirements.ts';
  * - `comparator`: decides whether two outputs are equivalent. By default their bytes are compared.
  * - `homogeneous`: all attempts of a shard run on machines of one class, which round in the same way.
  */
-const SAME = { comparator: Comparator.optional(), homogeneous: ClassBy.optional() };
+const COMPARISON_FIELDS = { comparator: Comparator.optional(), homogeneous: ClassBy.optional() };
 export const Trust = z.union([
-  z.strictObject({ maxError: z.number().min(1e-5).max(0.5), ...SAME }),
-  z.strictObject({ quorum: z.number().int().min(1).max(9), ...SAME }),
+  z.strictObject({ maxError: z.number().min(1e-5).max(0.5), ...COMPARISON_FIELDS }),
+  z.strictObject({ quorum: z.number().int().min(1).max(9), ...COMPARISON_FIELDS }),
 ]);
 export type Trust = z.infer<typeof Trust>;
 

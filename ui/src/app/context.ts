@@ -7,6 +7,7 @@ import type { Themes } from './theme.ts';
 
 /** The contexts that App.svelte and Shell.svelte provide to every page. */
 export const [useSession, provideSession] = createContext<Session>();
+/** Tells whether the signed-in key may use an API route. */
 export const [useMay, provideMay] = createContext<May>();
 export const [useRouter, provideRouter] = createContext<Router>();
 export const [useThemes, provideThemes] = createContext<Themes>();

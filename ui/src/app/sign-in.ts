@@ -9,7 +9,7 @@ import type { Storage } from './storage.ts';
 
 /** The page to which the OpenID provider sends the browser back. */
 const CALLBACK_PATH = '/sign-in';
-const PENDING = 'corpgrid.sign-in';
+const PENDING_STORAGE_KEY = 'corpgrid.sign-in';
 
 type Address = Pick<URL, 'pathname' | 'search' | 'hash'>;
 
@@ -38,7 +38,7 @@ export interface SignIn {
   end(key: string): Promise<void>;
 }
 
-/** @param storage of this tab; it holds the verifier while the browser is at the provider */
+/** @param storage of this tab; it holds the PKCE verifier while the browser is at the provider */
 export function createSignIn({ fetch, storage }: { readonly fetch: Fetch; readonly storage: Storage }): SignIn {
   const routesOf = (key?: string) =>
     signInRoutes(async (request) => {
@@ -51,7 +51,7 @@ export function createSignIn({ fetch, storage }: { readonly fetch: Fetch; readon
 
   async function start(then: { readonly returnTo: string; readonly request?: string }): Promise<string> {
     const { url, verifier } = await routes.startOidc();
-    storage.setItem(PENDING, JSON.stringify({ verifier, ...then }));
+    storage.setItem(PENDING_STORAGE_KEY, JSON.stringify({ verifier, ...then }));
     return url;
   }
 
@@ -66,15 +66,18 @@ export function createSignIn({ fetch, storage }: { readonly fetch: Fetch; readon
         return { request: CLI_SECRET.test(request) ? request : null };
       }
       if (pathname !== CALLBACK_PATH) return null;
-      const { verifier = '', request } = JSON.parse(storage.getItem(PENDING) ?? '{}') as { verifier?: string; request?: string };
+      const { verifier = '', request } = JSON.parse(storage.getItem(PENDING_STORAGE_KEY) ?? '{}') as {
+        verifier?: string;
+        request?: string;
+      };
       if (request === undefined) return null;
-      storage.removeItem(PENDING);
+      storage.removeItem(PENDING_STORAGE_KEY);
       return { request, approval: routes.approveCli(search, verifier, request) };
     },
     finishOidc({ pathname, search }) {
       if (pathname !== CALLBACK_PATH) return null;
-      const pending = storage.getItem(PENDING);
-      storage.removeItem(PENDING);
+      const pending = storage.getItem(PENDING_STORAGE_KEY);
+      storage.removeItem(PENDING_STORAGE_KEY);
       if (pending === null) {
         const problem = {
           code: 'BAD_REQUEST',

@@ -6,7 +6,7 @@ export interface Storage {
 
 /** Storage that never throws. If the browser blocks it or it is full, values last as long as the page. */
 export function tolerantStorage(open: () => Storage): Storage {
-  /** Null: removed. */
+  /** The changes that the browser's storage refused. Null stands for a removal. */
   const unsaved = new Map<string, string | null>();
   function write(name: string, value: string | null): void {
     try {

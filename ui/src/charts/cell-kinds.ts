@@ -1,9 +1,10 @@
 import { SHARD_STATES, type JobState, type ShardState } from '#contract/jobs/job-states.ts';
 
 /**
- * The looks of a cell. Each has its own pattern, so that colour is never the only difference.
+ * The looks of a cell, the small square that stands for a shard or a device in charts. Each has its own pattern, so that colour is never
+ * the only difference.
  *
- * agreed: solid verdigris · voting: outline · running: cobalt lower half · retrying: hatched ·
+ * agreed: solid green · voting: outline · running: blue lower half · retrying: hatched ·
  * dissent: split triangle · failed: cross · blocked: hollow · waiting: empty · idle: grey · draining: sky-blue lower half
  */
 export const CELL_KINDS = [

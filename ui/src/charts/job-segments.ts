@@ -8,7 +8,10 @@ export interface Segment {
   readonly cells: number;
 }
 
-/** A job's shards in the order of the bar: accepted first, pending last. Empty segments are left out. `stopped`: see `isStopped`. */
+/**
+ * A job's shards in the order of the bar: accepted first, pending last. Empty segments are left out. `stopped`: the job has failed or was
+ * cancelled.
+ */
 export function segmentsOf(counts: ShardCounts, stopped = false): Segment[] {
   const accepted: Segment = { kind: 'agreed', cells: acceptedOf(counts) };
   const all: Segment[] = stopped

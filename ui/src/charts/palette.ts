@@ -1,4 +1,7 @@
-/** The design tokens for canvases. They are read from the style sheet, so that both themes are defined in one place. */
+/**
+ * The design tokens for canvases. They are read from the style sheet, so that both themes are defined in one place. `verdigris` is the
+ * green of success, `wash` its faint variant, and `signal` the colour of failure.
+ */
 export interface Palette {
   readonly bg: string;
   readonly line: string;

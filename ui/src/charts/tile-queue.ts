@@ -19,29 +19,29 @@ export interface TileQueueOptions {
   readonly atOnce?: number;
 }
 
-const FIRST_REST_MS = 1_000;
-const LONGEST_REST_MS = 30_000;
+const FIRST_BACKOFF_MS = 1_000;
+const MAX_BACKOFF_MS = 30_000;
 
 export function createTileQueue({ timing, fetch, arrived, failed, atOnce = 6 }: TileQueueOptions): TileQueue {
   const wanted = new Set<number>();
   const waiting = new Set<number>();
   const stop = new AbortController();
   let running = 0;
-  let restMs = FIRST_REST_MS;
-  let isResting = false;
-  let cancelRest = (): void => {};
+  let backoffMs = FIRST_BACKOFF_MS;
+  let isBackingOff = false;
+  let cancelBackoff = (): void => {};
 
   async function load(shard: number): Promise<void> {
     running += 1;
     try {
       const bytes = await fetch(shard, stop.signal);
-      restMs = FIRST_REST_MS;
+      backoffMs = FIRST_BACKOFF_MS;
       if (!stop.signal.aborted) arrived(shard, bytes);
     } catch (error) {
       // A withdrawn result is not retried.
       if (!stop.signal.aborted && wanted.has(shard)) {
         waiting.add(shard);
-        rest();
+        backOff();
         failed(shard, error);
       }
     } finally {
@@ -51,18 +51,18 @@ export function createTileQueue({ timing, fetch, arrived, failed, atOnce = 6 }: 
   }
 
   /** Concurrent requests fail together, so they share one backoff. */
-  function rest(): void {
-    if (isResting) return;
-    isResting = true;
-    cancelRest = timing.after(restMs, () => {
-      isResting = false;
+  function backOff(): void {
+    if (isBackingOff) return;
+    isBackingOff = true;
+    cancelBackoff = timing.after(backoffMs, () => {
+      isBackingOff = false;
       pump();
     });
-    restMs = Math.min(2 * restMs, LONGEST_REST_MS);
+    backoffMs = Math.min(2 * backoffMs, MAX_BACKOFF_MS);
   }
 
   function pump(): void {
-    if (isResting) return;
+    if (isBackingOff) return;
     while (running < atOnce && !stop.signal.aborted) {
       const [shard] = waiting;
       if (shard === undefined) return;
@@ -87,7 +87,7 @@ export function createTileQueue({ timing, fetch, arrived, failed, atOnce = 6 }: 
     },
     close() {
       stop.abort();
-      cancelRest();
+      cancelBackoff();
       waiting.clear();
     },
   };

@@ -82,7 +82,7 @@ export function watchJob(options: { socket: GridSocket; timing: Timing; job: str
       if (!isCurrent()) return;
       const problem = asProblem(error, unsupportedFormat('The grid described this job'));
       if (!isTransient(problem)) return show({ phase: 'failed', problem });
-      // The shell reports a lost connection.
+      // The page's banner reports a lost connection.
       if (problem.code !== UNREACHABLE.code) show({ problem });
       reloader.retrySoon();
     }

@@ -105,7 +105,7 @@ export function createKeyedList<T>(options: KeyedListOptions<T>): KeyedList<T> {
         early = null;
         return show('failed', problem);
       }
-      // The shell's banner reports a lost connection.
+      // The page's banner reports a lost connection.
       if (problem.code !== UNREACHABLE.code) show(view.get().phase, problem);
       reloader.retrySoon();
     }

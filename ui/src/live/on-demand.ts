@@ -6,10 +6,12 @@ export interface LiveView<T> {
   close(): void;
 }
 
-/** The next page may need the same view, and its code takes a moment to load. */
+/** How long a view stays open after its last subscriber leaves: the next page may need it, and takes a moment to load. */
 const LINGER_MS = 2_000;
 
-/** A live view that is open only while it has subscribers, for feeds that are expensive on a large grid. It is `closed` otherwise. */
+/**
+ * A live view that is open only while it has subscribers, for feeds that are expensive on a large grid. Otherwise its value is `closed`.
+ */
 export function onDemand<T>(timing: Timing, closed: T, open: () => LiveView<T>): LiveView<T> {
   const value = createSource(closed);
   let opened: LiveView<T> | null = null;

@@ -2,7 +2,10 @@ import type { Storage } from '../app/storage.ts';
 
 /** The grid's public key as this browser stored it: trust on first use, and a warning when it changes. */
 export interface PinnedKey {
-  /** `first` keeps the key; `changed` keeps the old one, so that the warning stays until the user trusts the new key. */
+  /**
+   * Compares a key with the stored one. `first` stores the key; `changed` keeps the old one, so that the warning stays until the user
+   * trusts the new key.
+   */
   see(key: string): 'first' | 'same' | 'changed';
   /** Pins this key. */
   trust(key: string): void;

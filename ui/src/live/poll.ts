@@ -14,7 +14,7 @@ export interface PollOptions<T> {
   /** The pause after a success. After a failure it is 3 s. */
   readonly everyMs?: number | undefined;
   readonly onValue: (value: T) => void;
-  /** Not called for an unreachable coordinator, which the shell's banner reports. */
+  /** Not called for an unreachable coordinator, which the page's banner reports. */
   readonly onProblem: (problem: ProblemJson) => void;
 }
 

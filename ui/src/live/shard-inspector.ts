@@ -34,7 +34,9 @@ export interface ShardInspector {
   readonly view: Source<ShardView>;
   /** Chooses a shard, or none. The same shard again changes nothing. */
   choose(index: number | null): void;
-  /** The job changed: `state` is the chosen shard's byte, and `version` changes with the job's votes and interruptions. */
+  /**
+   * The job changed: `state` is the chosen shard's index into SHARD_STATES, and `version` changes with the job's votes and interruptions.
+   */
   touch(state: number | undefined, version: number | string, hasFailed?: boolean): void;
   close(): void;
 }

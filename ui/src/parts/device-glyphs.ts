@@ -2,7 +2,10 @@ import type { DeviceStatus } from '#contract/api/device-status.ts';
 
 import type { CellKind } from '../charts/cell-kinds.ts';
 
-/** The cell of each status, in the order in which legends list them. All reasons for which a device takes no work share one pattern. */
+/**
+ * The icon of each device status, named after the shard state that has the same look, in the order in which legends list them. All reasons
+ * for which a device takes no work share one pattern.
+ */
 export const STATUS_GLYPHS: Readonly<Record<DeviceStatus, CellKind>> = {
   busy: 'agreed',
   idle: 'idle',

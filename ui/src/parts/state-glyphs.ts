@@ -2,6 +2,7 @@ import type { JobStatus } from '#contract/api/job-status.ts';
 
 import type { CellKind } from '../charts/cell-kinds.ts';
 
+/** The icon of a job's status. Icons are named after the shard states that have the same look. */
 export function glyphOfJob(state: JobStatus): CellKind {
   switch (state) {
     case 'queued':

@@ -11,6 +11,7 @@ export interface RowViewport {
   readonly rowHeight: number;
   /** How far the first row has scrolled above the top of the viewport; negative when it is below. */
   readonly scrolled: number;
+  /** The height of the viewport. */
   readonly seen: number;
 }
 

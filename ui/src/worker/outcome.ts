@@ -3,7 +3,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { asProblem } from '../live/problem.ts';
 
-/** Errors lose their fields on the way out of a worker. */
+/** The result of a call to a Web Worker. A failure is returned as data, because a thrown error loses its fields on the way. */
 export type Outcome<T> = { readonly value: T } | { readonly problem: ProblemJson };
 
 export async function outcomeOf<T>(work: () => Promise<T>): Promise<Outcome<T>> {

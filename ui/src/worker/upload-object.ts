@@ -8,7 +8,7 @@ import { uploadObject } from '#sdk/client/upload-object.ts';
 import { asProblem, isTransient, RETRY_MS, UNREACHABLE } from '../live/problem.ts';
 
 const BLOB_PART_BYTES = 8 * 1024 * 1024;
-/** An upload that has begun waits this often in a row for the coordinator, which makes about a minute. */
+/** The most consecutive transient failures that an upload retries. That covers an outage of about a minute. */
 const MAX_FAILURES = 30;
 
 /** Browsers cannot stream a request body over HTTP/1.1. They keep a large blob on disk. */

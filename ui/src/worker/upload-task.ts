@@ -3,7 +3,7 @@ import { type Remote, wrap } from 'comlink';
 import { GridProblem } from '../live/problem.ts';
 import type { Outcome } from './outcome.ts';
 
-/** A worker that reads and uploads files, as the page sees it. */
+/** The page's handle on a Web Worker that reads and uploads files. */
 export class UploadTask<Api> {
   readonly #worker: Worker;
   readonly #remote: Remote<Api>;

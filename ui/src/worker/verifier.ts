@@ -5,7 +5,7 @@ import type { FileCheck, FileCheckOptions } from './file-check.ts';
 import type { Claim, ReceiptFinding } from './receipt-check.ts';
 import type { VerifyApi } from './verify.worker.ts';
 
-/** Verifies receipts in a worker, which starts with the first call. */
+/** Verifies receipts in a Web Worker, which starts with the first call. */
 export interface Verifier {
   verify(receipt: unknown, claim: Claim): Promise<ReceiptFinding>;
   verifyCompletion(receipt: unknown, claim: CompletionClaim): Promise<CompletionFinding>;

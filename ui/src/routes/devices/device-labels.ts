@@ -40,7 +40,7 @@ export function withUnit(value: number | null | undefined, unit: string): string
   return value === null || value === undefined ? DASH : `${Math.round(value).toLocaleString('en')} ${unit}`;
 }
 
-/** The map's format ends a little above this load. */
+/** Higher loads are not shown exactly, because the cluster map encodes a load in one byte. */
 const MAX_LOAD_PERCENT = 250;
 
 /** The load of all programs in percent of the device's cores. Above 100, processes wait for a core. */

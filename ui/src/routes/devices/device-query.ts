@@ -4,7 +4,7 @@ import { param } from '../../app/query-params.ts';
 import { DEVICE_FILTERS, DEVICE_SORTS } from './device-order.ts';
 import { COLOURINGS } from './map/colourings.ts';
 
-/** The address of the Devices page. The list and the map share `status`, `site` and `find`. */
+/** The query parameters of the Devices page. The list and the map share `status`, `site` and `find`. */
 export const DEVICE_QUERY = {
   view: param.oneOf(['list', 'map'], 'list'),
   status: param.oneOf(['all', ...DEVICE_STATUSES], 'all'),

@@ -28,7 +28,10 @@ export function eventsQuery(filter: EventFilter, limit: number, before: number |
   return Object.fromEntries(given) as Query;
 }
 
-/** All matching acts, newest first. It rejects if there are too many, because a cut-off audit log would pass for a complete one. */
+/**
+ * All matching audit events with their descriptions, newest first. It rejects if there are too many, because a cut-off audit log would pass
+ * for a complete one.
+ */
 export async function readAllActs(http: Pick<GridHttp, 'acts'>, filter: EventFilter): Promise<AuditAct[]> {
   const acts: AuditAct[] = [];
   for (let before: number | null = null; ;) {

@@ -26,16 +26,16 @@ export interface GridState {
   readonly jobs: readonly JobSummary[];
   readonly models: readonly Pick<ModelReport, 'name' | 'replicas'>[];
   readonly deployments: readonly Pick<DeploymentSummary, 'name' | 'tenant' | 'setAside'>[];
-  /** From `GET /readyz`. */
+  /** What the coordinator lacks to work, from `GET /readyz`. */
   readonly missing: readonly { readonly part: string; readonly message: string }[];
-  /** Only admins get them. */
+  /** The state of the backup, disk and certificate. Only admins get it. */
   readonly maintenance?: readonly MaintenanceLine[];
   readonly now: number;
 }
 
 /** A job that has ended is listed for this long. */
 const RECENT_MS = 86_400_000;
-/** Room is normally made for a job within a minute. */
+/** A job that has waited this long is listed. Placement normally frees capacity for a job within a minute. */
 const LONG_WAIT_SECONDS = 120;
 
 const DEVICE_PROBLEMS: Partial<Record<DeviceStatus, string>> = {
@@ -149,7 +149,7 @@ function maintenanceItems({ maintenance = [] }: GridState): AttentionItem[] {
   );
 }
 
-/** Faults first. */
+/** Everything that needs attention, errors before warnings. */
 export function attentionItems(grid: GridState): AttentionItem[] {
   const coordinator = grid.missing.map(({ part, message }): AttentionItem => {
     return { key: `missing ${part}`, tone: 'bad', title: 'The coordinator is impaired', detail: message, href: null };
@@ -166,7 +166,7 @@ export function attentionItems(grid: GridState): AttentionItem[] {
   return [...items.filter(({ tone }) => tone === 'bad'), ...items.filter(({ tone }) => tone === 'warn')];
 }
 
-/** Open jobs, by whether any of their shards run. */
+/** Unfinished jobs, by whether any of their shards run. */
 export function splitOpenJobs(jobs: readonly JobSummary[]): { running: JobSummary[]; waiting: JobSummary[] } {
   const open = jobs.filter(({ state }) => state !== 'done' && state !== 'failed' && state !== 'cancelled');
   const runs = (job: JobSummary): boolean => jobStatus(job) === 'running' || job.state === 'sealing';

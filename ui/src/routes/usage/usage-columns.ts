@@ -8,7 +8,7 @@ export interface FigureColumn {
   readonly title: string;
   readonly value: (row: UsageFigures) => number;
   readonly format: (value: number) => string;
-  /** Phones show two columns: the worth, and the column with this mark. */
+  /** Phones show only two columns: the monetary worth, if prices are set, and then the columns with this flag. */
   readonly main?: true;
 }
 

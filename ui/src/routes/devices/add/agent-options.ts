@@ -7,7 +7,7 @@ import { namesOf } from '../../../parts/name-list.ts';
 /** PowerShell also ends a string at a typographic quote. */
 const powershellWord = (text: string): string => `'${text.replaceAll(/['\u2018-\u201B]/g, '$&$&')}'`;
 
-/** The agent's options as the end of a join line, for each shell. @throws GridProblem for a host that is none */
+/** The agent's options as the end of a join line, for each shell. @throws GridProblem for an invalid host pattern */
 export function agentArguments({ name, site, hosts }: { name: string; site: string; hosts: string }): { sh: string; powershell: string } {
   const bad = namesOf(hosts).find((host) => canonicalPattern(host) === null);
   if (bad !== undefined) {

@@ -7,6 +7,7 @@ export const LABEL_HEIGHT = 24;
 const MAX_GROUPS = 60;
 const MIN_BLOCK_WIDTH = 108;
 const BLOCK_GAP = 14;
+/** The distances from one cell to the next that the layout tries, the largest first. */
 const PITCHES = [44, 32, 24, 18, 14, 11, 9, 7, 6] as const;
 
 export interface SiteGroup {

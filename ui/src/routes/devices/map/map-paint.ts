@@ -10,7 +10,7 @@ import type { MapLayout } from './map-layout.ts';
 /** How a cell is drawn: a pattern, a step of the metric's ramp, or a dot for a device that the filters exclude. */
 export type Look = CellKind | number | 'filtered';
 
-/** `metric` null: by status. An unknown value is hollow, like an absent device, and never the colour of 0. */
+/** Without a `metric`, a cell shows its device's status. An unknown value is hollow, like an absent device, and never the colour of 0. */
 export function lookOf(cell: MapCell, metric: Metric | null): Look {
   if (metric === null) return STATUS_GLYPHS[cell.status];
   if (metric.mark?.applies(cell) === true) return metric.mark.kind;
@@ -24,7 +24,7 @@ export interface MapPicture {
   readonly metric: Metric | null;
   /** Device pixels per CSS pixel. */
   readonly ratio: number;
-  /** By slot. */
+  /** For each cell, in the order of `layout.corners`. */
   readonly looks: readonly Look[];
   readonly selected: readonly boolean[];
 }

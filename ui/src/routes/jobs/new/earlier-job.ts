@@ -14,7 +14,7 @@ export interface Earlier {
   readonly keepsFiles: boolean;
 }
 
-/** Fields that are packed together. */
+/** Form fields that are converted to the spec together, so a change of one counts as a change of all. */
 const GROUPS: readonly (readonly (keyof JobForm)[])[] = [
   ['source', 'each', 'csv', 'jsonl', 'array'],
   ['conda', 'pip', 'npm', 'image'],
