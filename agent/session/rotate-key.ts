@@ -13,6 +13,7 @@ import type { Membership } from './enrol.ts';
 
 const REPLY_LIMIT_MS = 15_000;
 const NEXT = 'device-next';
+const RETRY = 'start the agent again when the grid is reachable: the new key is kept';
 
 export interface Rotation {
   /** Where the keys are. */
@@ -75,13 +76,16 @@ async function ask(url: string, request: object): Promise<void> {
     throw (
       tlsProblem(cause, url) ??
       new GridError('UNREACHABLE', `no grid answers at ${url}`, {
-        fix: 'start the agent again when the grid is reachable: the new key is kept',
+        fix: RETRY,
         cause,
       })
     );
   });
   const answer = await response.text();
   if (response.ok) return;
+  // These are no refusals, and the grid may already have accepted the new key.
+  if (response.status >= 500 || [408, 429].includes(response.status))
+    throw new GridError('UNREACHABLE', `the grid at ${url} responded with status ${response.status}`, { fix: RETRY });
   throw new GridError('CONFLICT', `the grid rejected the new key: ${answer}`, {
     fix: 'remove device-next.key from the state folder to stay with the old one',
   });

@@ -20,8 +20,8 @@ const REPLIES_FD = 4;
 /** Large enough for a request's line of JSON and the audio of one piece, a section that Whisper transcribes at once. */
 const CHUNK_BYTES = 1024 ** 2;
 const CHUNK_SAMPLES = CHUNK_BYTES / SAMPLE_BYTES;
-/** After this many silent tracks, no more are decoded. */
-const MAX_TRACKS = 8;
+/** At most this many silent tracks are skipped. */
+const MAX_SKIPPED_TRACKS = 8;
 const [, , modelFile = '', threads = '1'] = process.argv;
 const chunk = Buffer.alloc(CHUNK_BYTES);
 let model: SpeechModel | undefined;
@@ -90,7 +90,7 @@ function decodeRequest(
       const recording = { ...decodeAudio(from, to, track), descriptor: openSync(to, 'r') };
       const pieces = piecesOf(recording);
       const unread = tracks.length - tried - 1;
-      if (pieces.length > 0 || unread === 0 || tried >= MAX_TRACKS) return { ...recording, pieces, track: [track.index, unread] };
+      if (pieces.length > 0 || unread === 0 || tried >= MAX_SKIPPED_TRACKS) return { ...recording, pieces, track: [track.index, unread] };
       closeSync(recording.descriptor);
     }
     throw new BadRecording('has no audio track');

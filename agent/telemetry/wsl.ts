@@ -33,7 +33,7 @@ public static class CorpGrid {
     var last = times; double cores = 0, before; Mutex agent;
     times = new Dictionary<int, double>();
     foreach (var p in Process.GetProcesses()) using (p) try {
-      if (p.SessionId != session || p.BasePriority < 8 || System.Text.RegularExpressions.Regex.IsMatch(p.ProcessName, "${MODEL_SERVER.source}")) continue;
+      if (p.SessionId != session || p.BasePriority < 8 || System.Text.RegularExpressions.Regex.IsMatch(p.ProcessName, "(?i)${MODEL_SERVER.source}")) continue;
       if (Mutex.TryOpenExisting(@"${AGENT_MUTEX}" + p.Id, out agent)) { agent.Dispose(); continue; }
       double time = times[p.Id] = p.TotalProcessorTime.TotalSeconds;
       cores += last.TryGetValue(p.Id, out before) ? (time - before) / 10 : time / Math.Max(0.1, (DateTime.Now - p.StartTime).TotalSeconds);

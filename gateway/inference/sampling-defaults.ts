@@ -21,7 +21,10 @@ export function defaultsFor(body: unknown, defaults: SamplingDefaults): Sampling
 }
 
 /** The sampling options that the request would have had with these values in its body. */
-export function withDefaults(sampling: SamplingOptions, defaults: SamplingDefaults): SamplingOptions {
+export function withDefaults(requested: SamplingOptions, defaults: SamplingDefaults): SamplingOptions {
+  // Ollama's dialect has a default for `topK`, which the model's replaces even if that is 0.
+  const { topK: _topK, ...withoutTopK } = requested;
+  const sampling = defaults.topK === undefined ? requested : withoutTopK;
   const { temperature, topP = sampling.topP, repetitionPenalty: penalty = 1, ...others } = defaults;
   const { seedPerPosition: _seedPerPosition, unsortedDraws: _unsortedDraws, ...greedy } = sampling;
   const draws = temperature === 0 ? {} : { seedPerPosition: true, unsortedDraws: true };

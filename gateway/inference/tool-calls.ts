@@ -9,7 +9,7 @@ export type AnswerPart =
   | { readonly type: 'arguments'; readonly index: number; readonly text: string };
 
 const MARK = CALL_OPEN.trimEnd();
-const HEAD = /^\s*\{\s*"name":\s*("(?:[^"\\]|\\.){1,200}")\s*,\s*"arguments":\s*/;
+const HEAD = /^\s*\{\s*"name":\s*("(?:[^"\\\p{Cc}]|\\["\\/bfnrt]|\\u[\da-fA-F]{4}){1,200}")\s*,\s*"arguments":\s*/u;
 const TAIL = /^\s*\}\s*<\/tool_call>\s*/;
 const HEAD_START = '{"name":"';
 const HEAD_END = ',"arguments":';

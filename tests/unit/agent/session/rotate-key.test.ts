@@ -45,11 +45,14 @@ describe('the key of a machine', () => {
     expect(verify(request?.enter ?? '', bytes, next.publicKey)).toBe(true);
   });
 
-  it('is retried with the same new key after a lost response', async () => {
+  it.each([
+    [503, 'UNREACHABLE'],
+    [409, 'CONFLICT'],
+  ])('is retried with the same new key after the status %i', async (status, code) => {
     const folder = path.join(await temporaryFolder('rotate'), 'keys');
     const key = loadOrCreateKey(folder, 'device');
-    const { asked, membership } = await endpoint(503, 200);
-    await expect(rotateKey({ folder, key, membership, unsettled: 0, wanted: true, log })).rejects.toMatchObject({ code: 'CONFLICT' });
+    const { asked, membership } = await endpoint(status, 200);
+    await expect(rotateKey({ folder, key, membership, unsettled: 0, wanted: true, log })).rejects.toMatchObject({ code });
     expect(loadOrCreateKey(folder, 'device').publicKey).toBe(key.publicKey);
     const next = await rotateKey({ folder, key, membership, unsettled: 0, wanted: false, log });
     expect(asked.map(({ to }) => to)).toEqual([next.publicKey, next.publicKey]);

@@ -25,6 +25,10 @@ describe('the sampling defaults of a model', () => {
     expect(applied(fields, { temperature: 0, topK: 20, presencePenalty: 1, topP: 0.5 })).toStrictEqual(samplingOf({ top_p: 0.5 }));
   });
 
+  it('turn off the top-k that a dialect has by default', () => {
+    expect(withDefaults(samplingOf({ top_k: 40 }), { topK: 0 })).toStrictEqual(samplingOf({}));
+  });
+
   it('know both names of the repetition penalty', () => {
     expect(applied({}, { repetitionPenalty: 1.1 }).repetition).toEqual({ penalty: 1.1, window: 64 });
     for (const field of ['repetition_penalty', 'repeat_penalty'])
