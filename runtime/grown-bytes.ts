@@ -11,5 +11,5 @@ export function grown(bytes: Uint8Array, length: number, fill: number): Uint8Arr
   return result.fill(fill, bytes.length);
 }
 
-/** The buffers that were allocated here. The rest of any other, such as Node's pool, may be in use. */
+/** The buffers that were allocated here. In any other, such as Node's pool, the bytes after the view may be in use. */
 const spare = new WeakSet<ArrayBufferLike>();

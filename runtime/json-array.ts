@@ -1,4 +1,4 @@
-/** The text of one array, with one element per line, so that neither side has to hold the whole of a large one. */
+/** Streams one JSON array with one element per line, so that neither writer nor reader must hold all of it in memory. */
 export async function* jsonArray(portions: AsyncIterable<readonly unknown[]> | Iterable<readonly unknown[]>): AsyncGenerator<string> {
   let before = '[\n';
   for await (const portion of portions) {

@@ -11,7 +11,7 @@ const MAGIC = 'corpgrid.chunks.v1\n';
 const SIZE_BYTES = 4;
 const HASH_BYTES = 32;
 const ENTRY_BYTES = SIZE_BYTES + HASH_BYTES;
-/** The start of a hash that a number holds exactly. */
+/** Chunks are sorted by this many leading bytes of their hash, which a JavaScript number holds exactly. */
 const PREFIX_BYTES = 6;
 /** A receiver holds a few whole chunks in memory. */
 const MAX_CHUNK_BYTES = 8 * 1024 ** 2;
@@ -103,13 +103,13 @@ export class ChunkList implements Chunks {
   offsetOf({ sha256, size }: Chunk): number | null {
     const byHash = this.#sorted();
     const prefix = Number.parseInt(sha256.slice(0, 2 * PREFIX_BYTES), 16);
-    const index = byHash[partitionPoint(byHash.length, (place) => this.#prefixOf(byHash[place] ?? 0) < prefix)];
+    const index = byHash[partitionPoint(byHash.length, (position) => this.#prefixOf(byHash[position] ?? 0) < prefix)];
     // Another chunk with the same prefix hides this one, which is then only transferred again.
     const found = index === undefined ? undefined : this.at(index);
     return found?.sha256 === sha256 && found.size === size ? found.offset : null;
   }
 
-  /** The starts of the `count` smallest distinct hashes. Objects that share many chunks also share many of these. */
+  /** The numeric prefixes of the `count` smallest distinct hashes. Objects that share many chunks also share many of these. */
   samples(count: number): number[] {
     const samples = new Set<number>();
     for (const index of this.#sorted()) {

@@ -16,7 +16,7 @@ const MAX_BYTES = 4 * 1024 ** 2;
 const MASK = 0x3ffffn << 46n;
 /** The hash depends on this many bytes. */
 const WINDOW_BYTES = 64;
-/** The library copies all that it is given, also the bytes behind a match, and takes less than 512 KiB. */
+/** The input size of one `nextMatch`, which copies its whole input, even past a match, and accepts less than 512 KiB. */
 const SCAN_BYTES = 64 * 1024;
 const MAX_PENDING_HASHES = 3;
 

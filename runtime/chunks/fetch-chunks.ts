@@ -24,7 +24,7 @@ export interface ChunkSource {
   read(start: number, end: number, signal: AbortSignal): Bytes;
   /** The chunk's position in this source, or null. Absent if the source has the whole object. */
   readonly locate?: (chunk: Chunk) => number | null;
-  /** The most that one `read` is asked for, unless a chunk is larger. It is read again before each. */
+  /** The maximum size of one `read`, unless a single chunk is larger. The source may change it between reads. */
   readonly maxBytes?: number;
   /** The source's chunks are not hashed. Only for the grid's store, and only if the caller checks the hash of the whole object. */
   readonly isTrusted?: boolean;
@@ -35,14 +35,16 @@ export interface ChunkSource {
 export interface ChunkSources {
   /** Has all chunks. An error of its `read` is final, so it repeats failed requests by itself. */
   readonly origin: Omit<ChunkSource, 'locate'>;
-  /** Earlier versions, partial downloads and peers, the best first. It is called before each range; a copy is known by its identity. */
+  /**
+   * Earlier versions, partial downloads and peers, the best first. It is called before each range; failures are counted per source object.
+   */
   readonly copies?: () => readonly ChunkSource[] | Promise<readonly ChunkSource[]>;
   readonly signal?: AbortSignal | undefined;
 }
 
 export interface FetchedChunk {
   readonly chunk: Chunk;
-  /** The caller may keep them. */
+  /** This buffer is never reused, so the caller may keep it. */
   readonly bytes: Buffer;
   readonly source: ChunkSource;
 }

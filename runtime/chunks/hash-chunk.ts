@@ -1,6 +1,6 @@
 import { sha256Of } from '../files/file-platform.ts';
 
-/** Less is hashed sooner than it is handed to another thread. */
+/** Hashing a smaller input takes less time than handing it to another thread. */
 const MIN_THREAD_BYTES = 64 * 1024;
 
 /**
@@ -8,7 +8,7 @@ const MIN_THREAD_BYTES = 64 * 1024;
  * soon as this returns: Web Crypto copies its input.
  */
 export async function hashChunk(bytes: Uint8Array): Promise<string> {
-  // Pages on plain HTTP lack it.
+  // Browsers do not provide `crypto.subtle` to pages on plain HTTP.
   const subtle = globalThis.crypto.subtle as typeof globalThis.crypto.subtle | undefined;
   if (subtle === undefined || bytes.length < MIN_THREAD_BYTES) return sha256Of(bytes);
   return Buffer.from(await subtle.digest('SHA-256', bytes as Uint8Array<ArrayBuffer>)).toString('hex');

@@ -2,7 +2,7 @@ import { GridError } from '../errors.ts';
 import type { ChunkList } from './chunk-list.ts';
 
 /**
- * The sender's side of a chunked upload. The coordinator writes the object from its start to its end, takes what it can from the owner's
+ * The sender's side of a chunked upload. The coordinator writes the object from its start to its end, takes what it can from the uploader's
  * earlier objects and from interrupted uploads, and asks for the rest. Each request is answered with an `UploadState`.
  *
  *   POST URL, the chunk list                  starts a session
@@ -26,8 +26,8 @@ type Unfinished = Exclude<UploadState, { state: 'stored' }>;
 
 /** The size limit of one PUT. A browser holds it in memory. */
 export const MAX_PART_BYTES = 32 * 1024 ** 2;
-/** The answers in a row that ask for no later bytes than before. */
-const MAX_FRUITLESS = 16;
+/** The upload fails after this many consecutive responses that ask for no later bytes than before. */
+const MAX_STALLED_RESPONSES = 16;
 
 type Bytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
@@ -39,7 +39,7 @@ export interface UploadRequest {
 }
 
 export interface ChunkedUpload {
-  /** From the grid; it has a query. */
+  /** The signed upload URL. It already has a query string. */
   readonly url: string;
   readonly list: ChunkList;
   /** Yields exactly these bytes of the object. Its errors end the upload. */
@@ -62,8 +62,8 @@ export async function uploadChunks({ url, list, read, send, recover, onProgress 
   let farthest = 0;
   let wanted = 0;
   let failures = 0;
-  let fruitless = 0;
-  /** A transport wraps the errors of a request's body. */
+  let stalledResponses = 0;
+  /** The errors of `read`, kept here because `send` wraps them in errors of its own. */
   const readErrors: unknown[] = [];
 
   async function* partOf(start: number, end: number): AsyncGenerator<Uint8Array> {
@@ -100,7 +100,7 @@ export async function uploadChunks({ url, list, read, send, recover, onProgress 
       answer = await send(requestFor(known));
     } catch (error) {
       if (readErrors.length > 0) throw readErrors[0];
-      // Waiting for admission is no failure.
+      // BUSY only asks the client to wait, so it does not count as a failure.
       await recover(error, error instanceof GridError && error.code === 'BUSY' ? Math.max(1, failures) : (failures += 1));
       // Only the grid knows how much of the part has arrived.
       if (known.state === 'wants') known = { state: 'working', session: known.session, position: known.start };
@@ -118,9 +118,9 @@ export async function uploadChunks({ url, list, read, send, recover, onProgress 
       onProgress?.(position);
       continue;
     }
-    fruitless = position > wanted ? 0 : fruitless + 1;
+    stalledResponses = position > wanted ? 0 : stalledResponses + 1;
     if (known.state === 'wants') wanted = position;
-    if (fruitless > MAX_FRUITLESS) {
+    if (stalledResponses > MAX_STALLED_RESPONSES) {
       throw new GridError('UNREACHABLE', `the upload does not get past byte ${farthest}`, {
         fix: "try again; if it fails again, check the coordinator's log, and that no proxy limits the size of requests",
       });

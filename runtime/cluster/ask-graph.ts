@@ -30,7 +30,7 @@ export class AskGraph {
   }
 }
 
-/** Not a Refusal, because a handler that passes one on commits its turn so far. */
+/** A plain Error, so that the turn fails. A handler that rethrows a Refusal would commit what its turn has done so far. */
 export function askAfterTell(target: string, message: string): Error {
   return new Error(
     `a turn cannot ask ${target} '${message}' after a tell to it, because the tell is delivered when the turn has ended: ask first, or make both asks or both tells`,

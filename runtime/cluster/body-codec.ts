@@ -17,8 +17,9 @@ export interface BodyCodec {
   decode(bytes: Uint8Array): unknown;
 }
 
-const MARK = '$actor';
-const REFUSAL = '$refusal';
+/** An actor ref or a refusal is encoded as a Map whose only key is one of these tags. */
+const ACTOR_REF_TAG = '$actor';
+const REFUSAL_TAG = '$refusal';
 
 /**
  * Serializes payloads. Plain data, byte arrays, maps and refusals are encoded as they are. Actor refs, at any depth, are replaced by
@@ -28,13 +29,13 @@ export function createBodyCodec(addresses: {
   readonly toAddress: (ref: ActorRef) => RemoteAddress;
   readonly toRef: (address: RemoteAddress) => ActorRef;
 }): BodyCodec {
-  // Record definitions last only for their message. Objects stay objects, and maps stay maps.
+  // msgpackr's record definitions last only for their message. Objects stay objects, and maps stay maps.
   const packr = new Packr({ useRecords: true, maxSharedStructures: 0, mapsAsObjects: false, copyBuffers: true });
 
   function outgoing(value: unknown): unknown {
     if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return value;
-    if (value instanceof ActorRef) return new Map([[MARK, addresses.toAddress(value)]]);
-    if (Refusal.is(value)) return new Map([[REFUSAL, { code: value.code, message: value.message, detail: detailOf(value) }]]);
+    if (value instanceof ActorRef) return new Map([[ACTOR_REF_TAG, addresses.toAddress(value)]]);
+    if (Refusal.is(value)) return new Map([[REFUSAL_TAG, { code: value.code, message: value.message, detail: detailOf(value) }]]);
     if (Array.isArray(value)) return value.map(outgoing);
     if (value instanceof Map) return new Map([...value].map(([key, one]) => [key, outgoing(one)]));
     return fields(Object.getPrototypeOf(value) === Object.prototype ? value : { ...value }, outgoing);
@@ -44,9 +45,9 @@ export function createBodyCodec(addresses: {
     if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return value;
     if (Array.isArray(value)) return value.map(incoming);
     if (value instanceof Map) {
-      const address: unknown = value.get(MARK);
+      const address: unknown = value.get(ACTOR_REF_TAG);
       if (address !== undefined) return addresses.toRef(address as RemoteAddress);
-      const refusal: unknown = value.get(REFUSAL);
+      const refusal: unknown = value.get(REFUSAL_TAG);
       if (refusal !== undefined) return refusalOf(refusal as { code: string; message: string; detail: RefusalDetail });
       return new Map([...value].map(([key, one]: [unknown, unknown]) => [key, incoming(one)]));
     }

@@ -11,6 +11,7 @@ import type { Dial } from './peers.ts';
 import type { SlicedHost } from './slices.ts';
 
 export interface ClusterTimes {
+  /** How long a node's membership lease lasts in the database, and how often the node renews it. */
   readonly ttlMs: number;
   readonly renewMs: number;
   /** The node gives up its lease this long before the lease expires in the database. */
@@ -43,7 +44,7 @@ export const CLUSTER_TIMES: ClusterTimes = {
 
 export interface ClusterOptions {
   readonly host: Host;
-  /** The host that `system` runs on. */
+  /** The hook of `system`'s host that runs at the start of each time slice of the dispatcher. */
   readonly slices: Pick<SlicedHost, 'onSlice'>;
   readonly system: System;
   readonly store: ClusterStore;
@@ -58,7 +59,7 @@ export interface ClusterOptions {
   readonly onDeadLetter?: (letter: EntityDeadLetter) => void;
   /** A session of another node broke, so its messages to actors here may have been lost. */
   readonly onBroken?: (node: string) => void;
-  /** Whether the presence store misses a node, if there is such a store. */
+  /** Whether a node's heartbeats are missing in Redis. Undefined without Redis. */
   readonly isAbsent?: (node: string) => boolean;
   readonly times?: Partial<ClusterTimes>;
 }

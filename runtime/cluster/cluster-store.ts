@@ -86,9 +86,9 @@ export interface PeerReach extends NodeIncarnation {
 export interface Reach {
   /** Lower for a node that has served longer. Null: the node is on standby (serving-side.ts). */
   readonly rank: number | null;
-  /** Without the peers whose link has neither worked nor failed yet. */
+  /** The node's links to the other nodes, except those that have neither worked nor failed yet. */
   readonly peers: readonly PeerReach[];
-  /** Whether clients, agents or a load balancer reach it (inbound-contact.ts). Absent between the two. */
+  /** Whether clients, agents or a load balancer reach it (inbound-contact.ts). Absent while neither value applies. */
   readonly contact?: 'recent' | 'none' | undefined;
   /** The state of the node's object store and disk (storage-health.ts). Absent while unknown. */
   readonly storage?: 'ok' | 'down' | 'recovering' | undefined;
@@ -111,7 +111,7 @@ export interface PartitionRow {
 
 /** Stores the state of an entity and fences its writers, for entities that have no other tables. */
 export interface EntityStore {
-  /** Claims the entity for this epoch and reads it. Null: a higher epoch has claimed it, so the caller is a zombie. */
+  /** Claims the entity for this epoch and reads it. Null: a higher epoch has claimed it, so the caller no longer owns it. */
   claim(entity: EntityKey, epoch: number): Promise<EntityState | null>;
   /** Writes the next version. Returns false, and writes nothing, if the stored epoch or version differs. */
   write(entity: EntityKey, expected: { readonly epoch: number; readonly version: number }, state: Uint8Array): Promise<boolean>;

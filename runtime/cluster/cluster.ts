@@ -11,7 +11,7 @@ import type { RemoteActors } from './remote-actors.ts';
 import type { RouterCounts } from './router.ts';
 import type { StorageHealth } from './storage-health.ts';
 
-/** A starting node knows by then whether its links work, and whether the nodes that it cannot reach are dead. */
+/** How long `start` waits on standby. By then the node knows whether its links work, and whether unreachable nodes are dead. */
 const START_MS = 8_000;
 const START_POLL_MS = 20;
 
@@ -22,7 +22,7 @@ export interface Cluster {
   start(): Promise<void>;
   /** The epoch of every partition whose owner is known. Any node may make claims and other writes under an owner's epoch. */
   readonly epochs: ReadonlyMap<number, number>;
-  /** Has the partition's owner claim it again above `epoch`, unless the database has that epoch by then. */
+  /** Makes the partition's owner take it again at an epoch above `epoch`, unless the database has that epoch by then. */
   raiseEpoch(partition: number, epoch: number): void;
   /** The epochs of the partitions that are active here. */
   readonly owned: ReadonlyMap<number, number>;

@@ -101,7 +101,7 @@ export class Courier {
       this.deadLetter({ ...message, ask: message.ask, from: undefined }, 'lost');
     } else if (message.type === 'bounced') {
       this.counts.returned -= 1;
-      // The number of its ask belongs to the other node.
+      // The ask's number (`question`) was issued by the other node, so no local ask may be refused under it.
       this.deadLetter({ ...message.message, ask: undefined, from: undefined }, 'lost');
     }
   }

@@ -46,11 +46,11 @@ const EntitiesProtocol = protocol('entities', {
 });
 
 /** How long a handover waits for entities to handle their queued messages. The rest become dead letters. */
-const HANDLE_MS = 5_000;
+const DRAIN_MAILBOXES_MS = 5_000;
 /** The interval for polling the mailboxes of stopping entities. */
 const POLL_MS = 5;
 
-interface Live<P extends Protocol> {
+interface ActiveEntity<P extends Protocol> {
   readonly ref: Ref<P>;
   readonly partition: number;
   readonly epoch: number;
@@ -60,7 +60,7 @@ interface Live<P extends Protocol> {
 }
 
 /** Partitions that are being handed over, with their epochs. */
-interface Ending {
+interface Handover {
   readonly epochs: ReadonlyMap<number, number | undefined>;
   /** The deadline for their entities to handle their queued messages. */
   readonly until: number;
@@ -72,8 +72,8 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
   const { system, kind, actor, store, idleMs } = options;
   /** The owned partitions must survive a restart of the supervisor, which crashes when too many entities fail at once. */
   const epochs = new Map<number, number>();
-  /** So must the handovers in progress, or their callers would wait for ever. */
-  const endings = new Set<Ending>();
+  /** The handovers in progress must survive that restart too, or their callers would wait for ever. */
+  const handovers = new Set<Handover>();
   const entities = system.spawn({
     id: `entities-${kind}`,
     restart: 'permanent',
@@ -82,7 +82,7 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
       supervise: { strategy: 'one-for-one', intensity: 1_000, periodMs: 10_000 },
       mailbox: { capacity: 262_144 },
       start(context) {
-        const live = new Map<string, Live<P>>();
+        const live = new Map<string, ActiveEntity<P>>();
 
         context.every(Math.max(idleMs / 2, 1), () => {
           for (const [id, entity] of live) {
@@ -90,7 +90,7 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
           }
         });
 
-        function wake(id: string): Live<P> | undefined {
+        function wake(id: string): ActiveEntity<P> | undefined {
           const partition = partitionOfEntity(id, options.partitions);
           const epoch = epochs.get(partition);
           if (epoch === undefined) return undefined;
@@ -98,7 +98,7 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
           const args: EntityArgs = { key, epoch, store, timers: options.timersOf(key, epoch) };
           // The definition takes exactly these arguments, but the conditional type of a spec cannot infer that.
           const ref = context.spawn<P, EntityArgs>({ id: childOf(id), actor, restart: 'transient', args });
-          const entity: Live<P> = { ref, partition, epoch, usedAt: 0, leaving: undefined };
+          const entity: ActiveEntity<P> = { ref, partition, epoch, usedAt: 0, leaving: undefined };
           live.set(id, entity);
           context.watch(ref, () => {
             if (live.get(id) !== entity) return;
@@ -108,7 +108,7 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
           return entity;
         }
 
-        function passivate(id: string, entity: Live<P>): void {
+        function passivate(id: string, entity: ActiveEntity<P>): void {
           if (entity.leaving !== undefined) return;
           entity.leaving = [];
           void context.stopChild(childOf(id));
@@ -124,18 +124,18 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
           else askByName(entity.ref, actor.protocol, name, payload, ask.timeoutMs).then(ask.resolve, ask.reject);
         }
 
-        function end(ending: Ending): void {
-          const left = [...live].filter(([, { partition, epoch }]) => ending.epochs.get(partition) === epoch);
+        function end(handover: Handover): void {
+          const left = [...live].filter(([, { partition, epoch }]) => handover.epochs.get(partition) === epoch);
           const isBusy = left.some(([, { ref, leaving }]) => system.queued(ref) > 0 || (leaving?.length ?? 0) > 0);
-          if (isBusy && context.clock.now() < ending.until) return void context.after(POLL_MS, () => end(ending));
-          for (const [partition, epoch] of ending.epochs) if (epochs.get(partition) === epoch) epochs.delete(partition);
+          if (isBusy && context.clock.now() < handover.until) return void context.after(POLL_MS, () => end(handover));
+          for (const [partition, epoch] of handover.epochs) if (epochs.get(partition) === epoch) epochs.delete(partition);
           context.pipe(Promise.all(left.map(([id]) => context.stopChild(childOf(id)))), () => {
-            endings.delete(ending);
-            ending.done();
+            handovers.delete(handover);
+            handover.done();
           });
         }
 
-        for (const ending of endings) end(ending);
+        for (const handover of handovers) end(handover);
 
         return {
           deliver,
@@ -144,13 +144,13 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
           },
           deactivate({ partitions, handleMs, done }) {
             // The partitions may be taken again, at other epochs, before the last entity of this handover has stopped.
-            const ending = {
+            const handover = {
               epochs: new Map(partitions.map((partition) => [partition, epochs.get(partition)])),
               until: context.clock.now() + handleMs,
               done,
             };
-            endings.add(ending);
-            end(ending);
+            handovers.add(handover);
+            end(handover);
           },
         };
       },
@@ -163,7 +163,7 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
     },
     deactivate: (partitions, why) =>
       new Promise((resolve, reject) => {
-        const admission = entities.deactivate({ partitions, handleMs: why === 'lost' ? 0 : HANDLE_MS, done: resolve });
+        const admission = entities.deactivate({ partitions, handleMs: why === 'lost' ? 0 : DRAIN_MAILBOXES_MS, done: resolve });
         // The entities are still running, so another node must not start yet.
         if (admission === 'full' && why === 'handed-off') reject(new MailboxFull(`the entities of ${kind}`, 'deactivate'));
         else if (admission !== 'accepted') resolve();

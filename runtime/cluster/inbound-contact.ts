@@ -4,14 +4,14 @@ import type { Clock } from '#runtime/actor/host.ts';
 import type { Reach } from './cluster-store.ts';
 
 /**
- * Contact is `recent` from a poll after its start until a poll before it could be `none`. When a client tries two nodes in turn, their rows
- * therefore never say `recent` and `none` at once.
+ * Contact counts as `recent` from `afterFirst` after a series of requests begins until `afterLast` after its last one. Both leave a margin
+ * of one database poll, so two nodes that a client tries alternately never record `recent` and `none` at the same time.
  */
 const RECENT_MS = { afterFirst: 1_250, afterLast: 2_500 };
-/** The time for `none`. It doubles with each `backOff`, until there has been none for `FORGET_MS`. */
+/** The silence after which contact isEstablished as `none`. Each `backOff` doubles it; `FORGET_MS` without a `backOff` resets it. */
 const NONE_BACKOFF = { minMs: 4_000, maxMs: 300_000 };
 const FORGET_MS = 900_000;
-/** A node that has just started displaces no other node. */
+/** For this long, a new node that has never served reports no `recent` contact, so that it sends no other node to standby. */
 const STARTING_MS = 30_000;
 
 /** Whether clients, agents or a load balancer reach this node. */
@@ -20,7 +20,7 @@ export class InboundContact {
   readonly prompts: (() => void)[] = [];
   readonly #clock: Clock;
   readonly #startedAt: number;
-  /** The current run of contacts. */
+  /** When the current series of requests began, and when its last one arrived. */
   #firstAt: number;
   #lastAt: number;
   #standbys = { count: 0, at: 0 };
@@ -37,12 +37,12 @@ export class InboundContact {
     this.#lastAt = now;
   };
 
-  /** What to record at this poll. */
+  /** The contact state for this node's database row. `isCut`: a link to another node is down. */
   update({ hasServed, isCut }: { readonly hasServed: boolean; readonly isCut: boolean }): Reach['contact'] {
     const now = this.#clock.now();
     if (now - this.#standbys.at >= FORGET_MS) this.#standbys.count = 0;
-    const counts = now - this.#firstAt >= RECENT_MS.afterFirst && (hasServed || now - this.#startedAt >= STARTING_MS);
-    if (now - this.#lastAt < RECENT_MS.afterLast) return counts ? 'recent' : undefined;
+    const isEstablished = now - this.#firstAt >= RECENT_MS.afterFirst && (hasServed || now - this.#startedAt >= STARTING_MS);
+    if (now - this.#lastAt < RECENT_MS.afterLast) return isEstablished ? 'recent' : undefined;
     if (isCut) for (const prompt of this.prompts) prompt();
     return now - this.#lastAt >= backoffMs(this.#standbys.count + 1, NONE_BACKOFF) ? 'none' : undefined;
   }

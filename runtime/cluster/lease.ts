@@ -1,19 +1,19 @@
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 /**
- * This node's view of its own lease. States:
+ * This node's view of its own membership lease in the database. States:
  *
  * - held: the last renewal was sent less than TTL minus margin ago, by this process's monotonic clock.
  * - overdue: it was not. The lease may have expired in the database, so nothing that this node owns may be used. A process that was frozen
- *   enters this state at its first slice. A successful renewal -> held.
- * - lost: a renewal was refused, because the incarnation was ended. This state is final; the owner starts a new incarnation.
+ *   enters this state as soon as its actors run again. A successful renewal -> held.
+ * - lost: a renewal was refused, because the incarnation was ended. This state is final; the caller starts a new incarnation.
  * - ended: by `stop`.
  *
  * The deadline counts from before the renewal was sent, so it precedes the database's deadline whatever the latency was.
  */
 export interface NodeLease {
   readonly state: 'held' | 'overdue' | 'lost' | 'ended';
-  /** Returns whether the lease is held. It reads the clock, so call it once per dispatcher slice and not per message. */
+  /** Returns whether the lease is held. It reads the clock, so call it once per time slice of the dispatcher and not per message. */
   check(): boolean;
   stop(): void;
 }

@@ -10,7 +10,7 @@ export const MAX_TEXT_LENGTH = 10_000;
 const Body = z.custom<Uint8Array>((value) => value instanceof Uint8Array);
 /** Numbers the asks of one sender. */
 const Question = z.number().int().nonnegative();
-const Lifetime = z.strictObject({ id: NodeId, incarnation: z.number().int().positive() });
+const Incarnation = z.strictObject({ id: NodeId, incarnation: z.number().int().positive() });
 /** The trace that the message belongs to, if any. It is sent only to nodes that support it; see `HELLO`. */
 const Traceparent = z.string().max(100).optional();
 
@@ -58,13 +58,13 @@ export const NodeMessage = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('watch'), to: z.string().min(1).max(200) }),
   z.strictObject({ type: z.literal('ended'), to: z.string().min(1).max(200) }),
   /** The sender owns these partitions now. */
-  z.strictObject({ type: z.literal('owned'), life: Lifetime, epochs: z.array(z.tuple([Partition, Epoch])).max(65_536) }),
+  z.strictObject({ type: z.literal('owned'), life: Incarnation, epochs: z.array(z.tuple([Partition, Epoch])).max(65_536) }),
   /** Reports higher epochs for the receiver's partitions than the database has, which means that the database has lost commits. */
   z.strictObject({ type: z.literal('seen'), epochs: z.array(z.tuple([Partition, Epoch])).max(65_536) }),
   /** Asks the receiver to poll the database. */
   z.strictObject({ type: z.literal('look') }),
-  z.strictObject({ type: z.literal('silent'), life: Lifetime }),
-  z.strictObject({ type: z.literal('heard'), life: Lifetime }),
+  z.strictObject({ type: z.literal('silent'), life: Incarnation }),
+  z.strictObject({ type: z.literal('heard'), life: Incarnation }),
 ]);
 export type NodeMessage = z.infer<typeof NodeMessage>;
 

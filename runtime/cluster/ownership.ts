@@ -6,10 +6,10 @@ import type { Router } from './router.ts';
 /**
  * The partitions of this node: free -> activating -> active -> draining -> free, or at any time lost.
  *
- * Each poll compares the database with the assignment of the hash. The node takes partitions that are free or whose owner is dead,
- * activates their hosts, and then notifies the others. It hands over partitions of other nodes in batches: it stops admitting messages,
- * lets the hosts finish, frees the rows, and then notifies the others. The rows ensure that a new owner never starts while the old one
- * still works.
+ * Each poll compares the database with the assignment by rendezvous hashing (assignment.ts). The node takes partitions that are free or
+ * whose owner is dead, activates their hosts, and then notifies the others. It hands over partitions of other nodes in batches: it stops
+ * admitting messages, lets the hosts finish, frees the rows, and then notifies the others. The rows ensure that a new owner never starts
+ * while the old one still works.
  *
  * A partition whose takeover or handover fails is forgotten here but stays ours by its row. The next poll treats it as just taken: it is
  * activated, and handed over again if it still belongs to another node.
@@ -44,7 +44,7 @@ export interface OwnershipOptions {
 }
 
 /** The number of partitions that are handed over at once. The node's other partitions keep running meanwhile. */
-const BATCH = 64;
+const HANDOVER_BATCH_SIZE = 64;
 
 export function createOwnership({ store, hosts, router, onOwned, onFreed }: OwnershipOptions): Ownership {
   /** The epochs of all partitions that this node holds in memory; `active` is the subset that admits messages. */
@@ -85,9 +85,9 @@ export function createOwnership({ store, hosts, router, onOwned, onFreed }: Owne
   }
 
   async function handOff(member: NodeIncarnation, partitions: readonly number[]): Promise<void> {
-    for (let at = 0; at < partitions.length; at += BATCH) {
+    for (let at = 0; at < partitions.length; at += HANDOVER_BATCH_SIZE) {
       const batch = new Map(
-        partitions.slice(at, at + BATCH).flatMap((partition) => {
+        partitions.slice(at, at + HANDOVER_BATCH_SIZE).flatMap((partition) => {
           const epoch = active.get(partition);
           return epoch === undefined ? [] : [[partition, epoch] as const];
         }),

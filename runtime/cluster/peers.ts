@@ -91,11 +91,11 @@ const LIMITS: Partial<LinkLimits> = {
 };
 
 /** The dialling side sends the pings. The accepting side pings only when those are overdue. */
-const ACCEPTED: Partial<LinkLimits> = { ...LIMITS, pingAfterMs: 750 };
+const ACCEPTING_SIDE_LIMITS: Partial<LinkLimits> = { ...LIMITS, pingAfterMs: 750 };
 
 /** These messages are never repeated and may be awaited for ever, so they are queued while the link is full. */
-const WAITING: ReadonlySet<NodeMessage['type']> = new Set(['watch', 'ended', 'answer', 'refusal']);
-const MAX_WAITING = 65_536;
+const QUEUED_TYPES: ReadonlySet<NodeMessage['type']> = new Set(['watch', 'ended', 'answer', 'refusal']);
+const MAX_BACKLOG = 65_536;
 
 interface Dialled {
   /** The incarnation that the link now leads to. A node that starts a new one keeps its link. */
@@ -113,14 +113,14 @@ export function createPeers(options: PeersOptions): Peers {
   const decode = (raw: unknown): NodeMessage => NodeMessage.parse(raw);
   let closing = false;
   let isolated: readonly string[] = [];
-  /** A message for an isolated node would arrive long after its time. */
+  /** Nothing is queued for an isolated node, because it would be outdated when the link is repaired. */
   const takesMessages = ({ node, link }: Dialled): boolean => link.state() === 'open' || !isolated.includes(node.id);
 
   const server = createLinkServer<NodeMessage, never>({
     host,
     key,
     decode,
-    limits: ACCEPTED,
+    limits: ACCEPTING_SIDE_LIMITS,
     async authenticate(peer) {
       const publicKey = await options.publicKeyOf(peer);
       return publicKey === undefined ? { refuse: 'not a node of this cluster' } : { publicKey };
@@ -138,7 +138,7 @@ export function createPeers(options: PeersOptions): Peers {
   });
 
   function dial(node: NodeRow): Dialled {
-    let wasThere = false;
+    let hasConnected = false;
     function setStatus(failure: LinkFailure | null): void {
       peer.status = { failure, since: host.clock.now() };
       options.onStatus?.(peer.status);
@@ -152,7 +152,7 @@ export function createPeers(options: PeersOptions): Peers {
       connect() {
         // A refusal concerns the incarnation that was dialled; the next one may have started by the time that it arrives.
         const member = dialled.get(node.id)?.node ?? node;
-        return options.dial(member.address, () => (wasThere ? options.onDead(member) : options.onRefused(member)), onFailed);
+        return options.dial(member.address, () => (hasConnected ? options.onDead(member) : options.onRefused(member)), onFailed);
       },
       peer: id,
       key,
@@ -164,7 +164,7 @@ export function createPeers(options: PeersOptions): Peers {
       },
       onMessage: () => undefined,
       onOpen() {
-        wasThere = true;
+        hasConnected = true;
         options.onMessageFrom(peer.node);
         flushBacklog();
         setStatus(null);
@@ -181,7 +181,7 @@ export function createPeers(options: PeersOptions): Peers {
       onRoom: flushBacklog,
       onFault: (error) => options.onFault(node.id, error),
     });
-    const backlog = new Backlog<NodeMessage>({ send: (message) => link.send(message), lane: () => 'data', maxMessages: MAX_WAITING });
+    const backlog = new Backlog<NodeMessage>({ send: (message) => link.send(message), lane: () => 'data', maxMessages: MAX_BACKLOG });
     function flushBacklog(): void {
       try {
         backlog.room();
@@ -216,7 +216,7 @@ export function createPeers(options: PeersOptions): Peers {
     send(node, message) {
       const peer = dialled.get(node);
       if (peer === undefined || !takesMessages(peer)) return 'closed';
-      return (WAITING.has(message.type) ? peer.backlog : peer.link).send(readableTo(sessions.get(node)?.hello, message));
+      return (QUEUED_TYPES.has(message.type) ? peer.backlog : peer.link).send(readableTo(sessions.get(node)?.hello, message));
     },
     sendAll(message) {
       for (const peer of dialled.values()) if (takesMessages(peer)) peer.link.send(message);

@@ -9,12 +9,12 @@ import type { LinkStatus } from './peers.ts';
  *   unknown, reached ──the link stays down although the peer renews its lease──▶ failed
  *   unknown ──the link is up──▶ reached        failed ──the link stays up──▶ reached        reached ──a new incarnation──▶ unknown
  *
- * A dead or frozen peer does not renew, so it never counts as failed, and no node gives way to it.
+ * A dead or frozen peer does not renew, so it never counts as failed, and no node goes on standby because of it.
  */
 
-/** Long enough for a lost packet and a second handshake. */
+/** How long a link must be down to count as failed. That allows for a lost packet and a second handshake. */
 const DOWN_MS = 3_500;
-/** A peer that has just thawed renews its lease before its links are back. */
+/** The link must stay down this long after the peer's renewal, because a process that was frozen renews before it reconnects. */
 const AFTER_RENEWAL_MS = 1_250;
 /** How long a failed link must stay up. It doubles with each failure, until the link has worked for `FORGET_MS`. */
 const UP_BACKOFF = { minMs: 5_000, maxMs: 60_000 };
@@ -25,7 +25,7 @@ interface Tracked {
   /** Undefined: unknown. Null: reached. */
   failure: LinkFailure | null | undefined;
   failures: number;
-  /** The current outage, the peer's renewal when it was first seen, and when a later one was. */
+  /** When the link went down, the peer's last lease renewal at that time, and when this node first saw a newer renewal. */
   outage?: { readonly since: number; readonly renewal: string; renewedAt?: number };
 }
 

@@ -19,7 +19,7 @@ export interface RouteOptions extends Pick<CourierOptions, 'peers'> {
   readonly capacity?: number;
 }
 
-const CAPACITY = 4_096;
+const MAX_WAITING_MESSAGES = 4_096;
 
 /** This node's view of one partition, and the messages that wait for it. router.ts describes the states. */
 export class PartitionRoute {
@@ -31,10 +31,10 @@ export class PartitionRoute {
   #owner: string | null = null;
   #local: LocalPartition | null = null;
   /** The last epoch at which this node owned the partition. It never recurs. */
-  #ours = 0;
+  #lastOwnedEpoch = 0;
   /** The node and epoch to which our messages were last sent, while that session lasts. */
   #sentTo: { readonly node: string; readonly epoch: number } | undefined;
-  /** The outstanding probe, and its recipient. */
+  /** A marker sent to the former owner. Messages wait for its reply, which shows that all bounced ones have returned. */
   #held: { readonly node: string; readonly probe: number } | undefined;
   #waiting: Envelope[] = [];
   /** How many of the waiting messages bounced from an earlier owner. The next bounce is queued after them. */
@@ -65,7 +65,7 @@ export class PartitionRoute {
     const own = this.#local;
     // Epochs are unique, so a sender with a newer one has read that the partition is ours before our own query returned.
     if (own === null && epoch > this.#epoch) this.#changeOwner(epoch, me);
-    const isComing = own === null && this.#owner === me && this.#epoch === epoch && epoch > this.#ours && !isDead();
+    const isComing = own === null && this.#owner === me && this.#epoch === epoch && epoch > this.#lastOwnedEpoch && !isDead();
     if (!isComing && (own?.epoch !== epoch || own.phase === 'draining')) {
       const owner = own === null ? this.#otherOwner() : own.phase === 'draining' ? null : me;
       if (this.#courier.bounce(from, message, own?.epoch ?? this.#epoch, owner)) return;
@@ -107,7 +107,7 @@ export class PartitionRoute {
     if (own === null || own.phase === 'draining') this.bounceWaiting();
     this.#local = own;
     if (own !== null) {
-      this.#ours = own.epoch;
+      this.#lastOwnedEpoch = own.epoch;
       this.#changeOwner(own.epoch, this.#options.me);
     }
     this.#flush();
@@ -144,7 +144,7 @@ export class PartitionRoute {
 
   #enqueue(envelope: Envelope, at: number): Admission {
     // A bounced message was admitted before, so it is never the one that is dropped.
-    if (this.#waiting.length >= (this.#options.capacity ?? CAPACITY) && at === this.#waiting.length) {
+    if (this.#waiting.length >= (this.#options.capacity ?? MAX_WAITING_MESSAGES) && at === this.#waiting.length) {
       this.#courier.deadLetter(envelope, 'overflow');
       return 'full';
     }

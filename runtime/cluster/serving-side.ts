@@ -8,9 +8,10 @@ import type { LinkFailure, NodeRow, PeerReach } from './cluster-store.ts';
 export type ReachRow = Pick<NodeRow, 'id' | 'incarnation' | 'address' | 'status' | 'reach'>;
 
 export const isStandby = ({ reach }: ReachRow): boolean => reach?.rank === null;
+/** Only serving nodes have a rank. The node that has served longest has the lowest. */
 const hasRank = ({ reach }: ReachRow): boolean => typeof reach?.rank === 'number';
 export const hasNoContact = ({ reach }: ReachRow): boolean => reach?.contact === 'none';
-/** A node that is recovering continues to serve, but does not begin to. */
+/** A serving node whose storage is recovering continues to serve, but a node on standby does not start to. */
 export const lacksStorage = (node: ReachRow): boolean =>
   node.reach?.storage === 'down' || (node.reach?.storage === 'recovering' && isStandby(node));
 

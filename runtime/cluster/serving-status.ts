@@ -37,7 +37,7 @@ export class ServingStatus {
   readonly #tracker = new ReachTracker();
   #hasServed = false;
   /** The node went on standby while nobody contacted it. */
-  #hasYielded = false;
+  #wentOnStandbyWithoutContact = false;
 
   constructor(options: ClusterOptions, membership: Membership, messaging: Messaging) {
     this.#options = options;
@@ -91,9 +91,9 @@ export class ServingStatus {
     this.standby = reason && `this coordinator is on standby: ${reason}`;
     if (this.#hasServed && this.standby !== before) log.warn({}, this.standby ?? 'this coordinator serves again');
     this.#hasServed ||= mine !== undefined && this.standby === null;
-    if (before !== null && this.standby === null && this.#hasYielded) this.contact.backOff();
+    if (before !== null && this.standby === null && this.#wentOnStandbyWithoutContact) this.contact.backOff();
     if (before !== null || this.standby === null) return;
-    this.#hasYielded = this.#hasServed && cut.length > 0 && mine !== undefined && hasNoContact(mine);
+    this.#wentOnStandbyWithoutContact = this.#hasServed && cut.length > 0 && mine !== undefined && hasNoContact(mine);
     for (const listener of this.listeners) listener();
   }
 

@@ -1,6 +1,6 @@
 import type { Host } from '#runtime/actor/host.ts';
 
-/** A host for an actor system, with a hook at the start of each dispatcher slice. */
+/** A host for an actor system, with a hook at the start of each slice: a period in which the dispatcher runs without yielding. */
 export interface SlicedHost {
   readonly host: Host;
   /** Called at the start of each slice, that is at least once in 65,536 messages or 2 ms of work. One listener. */

@@ -4,7 +4,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import type { Reach } from './cluster-store.ts';
 
 const CHECK_MS = 1_500;
-/** If the object store fails or returns for all, the other nodes have recorded that within these times. */
+/** How long checks must fail, or pass, to change the state. If the object store is down for all nodes, all notice within this time. */
 const DOWN_MS = 5_000;
 const UP_BACKOFF = { minMs: 7_000, maxMs: 60_000 };
 const FORGET_MS = 300_000;
@@ -18,7 +18,7 @@ const FORGET_MS = 300_000;
  * The time to become ok doubles with each outage, until the checks have passed for `FORGET_MS`.
  */
 export class StorageHealth {
-  /** Resolves to the problem, or null. It must not reject. Without it the state stays unknown. */
+  /** Tests the storage, and resolves to the problem or null. It must not reject. While it is unset, the state stays unknown. */
   check: (() => Promise<string | null>) | undefined;
   /** The last problem that a check has found. */
   problem = '';
@@ -33,7 +33,7 @@ export class StorageHealth {
     this.#clock = clock;
   }
 
-  /** What to record at this poll. It starts a check if one is due. */
+  /** The storage state for this node's database row. Starts a check if one is due. */
   update(): Reach['storage'] {
     const now = this.#clock.now();
     if (now - this.#checkedAt >= CHECK_MS) {

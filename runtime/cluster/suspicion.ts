@@ -11,7 +11,7 @@ import type { NodeIncarnation } from './cluster-store.ts';
  *   store. Fewer cannot tell which side is disconnected, so then the lease or serving-side.ts decides.
  */
 export interface Suspicions {
-  /** Records that a witness finds this incarnation silent. Returns whether it now counts as dead. */
+  /** Records that a witness (the reporting node) finds this incarnation silent. Returns whether it now counts as dead. */
   silent(member: NodeIncarnation, witness: string): boolean;
   /** Records that a witness has reached it again. */
   heard(member: NodeIncarnation, witness: string): void;
@@ -21,11 +21,11 @@ export interface SuspicionsOptions {
   readonly clock: Clock;
   /** The number of serving nodes. */
   readonly serving?: () => number;
-  /** Whether the node is missing from the presence store; undefined if there is no such store. */
+  /** Whether the node is missing from the presence store (heartbeats in Redis); undefined if there is no such store. */
   readonly isAbsent?: ((node: string) => boolean) | undefined;
 }
 
-const WITNESSES = 2;
+const MIN_WITNESSES = 2;
 /** How long a witness's report is valid. */
 const FRESH_MS = 5_000;
 
@@ -38,7 +38,7 @@ export function createSuspicions({ clock, serving, isAbsent }: SuspicionsOptions
       const witnesses = reports.get(keyOf(member)) ?? new Map<string, number>();
       reports.set(keyOf(member), witnesses.set(witness, clock.now()));
       const fresh = [...witnesses.values()].filter((at) => clock.now() - at <= FRESH_MS).length;
-      return (fresh >= WITNESSES && fresh > (serving?.() ?? 0) / 2) || isAbsent?.(member.id) === true;
+      return (fresh >= MIN_WITNESSES && fresh > (serving?.() ?? 0) / 2) || isAbsent?.(member.id) === true;
     },
     heard(member, witness) {
       const witnesses = reports.get(keyOf(member));

@@ -35,13 +35,13 @@ export interface TimerRunnerOptions {
   readonly onFailure: (error: unknown) => void;
   /** The polling interval, and so the maximum delay of a timer. */
   readonly pollMs: number;
-  /** The time until the earliest timer, if only this runner sets them. It then skips the polls before, which makes a virtual day cheap. */
+  /** The time until the earliest timer, if only this runner sets timers. Earlier polls are skipped, which speeds up simulations. */
   readonly untilNextMs?: () => number;
 }
 
-const BATCH = 256;
-const HANDLE_MS = 30_000;
-/** The wall clock may jump meanwhile. */
+const TIMERS_PER_POLL = 256;
+const HANDLER_TIMEOUT_MS = 30_000;
+/** Polls are skipped for at most this long, because a jump of the wall clock can make a timer due earlier. */
 const MAX_SKIPPED_MS = 60_000;
 
 export function runTimers(options: TimerRunnerOptions): TimerRunner {
@@ -74,10 +74,10 @@ export function runTimers(options: TimerRunnerOptions): TimerRunner {
   async function fireDue(): Promise<boolean> {
     const epochs = owned();
     if (epochs.size === 0) return false;
-    const due = await store.due(epochs, BATCH + firing.size);
+    const due = await store.due(epochs, TIMERS_PER_POLL + firing.size);
     const fresh = due.filter((timer) => !firing.has(keyOf(timer)));
     for (const timer of fresh) void fire(timer);
-    return fresh.length >= BATCH;
+    return fresh.length >= TIMERS_PER_POLL;
   }
 
   /** A timer that failed is skipped until the next regular poll, so that it does not block later ones. */
@@ -89,7 +89,7 @@ export function runTimers(options: TimerRunnerOptions): TimerRunner {
     // This kind of entity belongs to a newer coordinator, so the timer is left for that one.
     if (target === undefined) return;
     try {
-      await target.ask(entity.id, 'timerDue', { timer, version, payload } satisfies TimerDue, HANDLE_MS);
+      await target.ask(entity.id, 'timerDue', { timer, version, payload } satisfies TimerDue, HANDLER_TIMEOUT_MS);
       await store.done(due);
       firing.delete(key);
     } catch (error) {

@@ -4,7 +4,8 @@ import { GridError } from '#runtime/errors.ts';
 import { isRetryable, type RetryOptions, withDatabaseRetry } from './connection-errors.ts';
 
 /**
- * Group commit: many callers share one commit at a time, and each gets its result only when its change is durable.
+ * Group commit: many callers share one commit at a time, and each gets its result only when its change is durable. It is unrelated to
+ * placement's ledger of resources.
  *
  * States: `idle` → (a change arrives, with all others of the same event-loop iteration) → `committing` → (the commit ends) → `gathering`, while the queued
  * changes are fewer than a batch and younger than `maxDelayMs` → `committing` again, or `idle` if nothing is queued. So a single change is

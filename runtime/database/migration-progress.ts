@@ -10,8 +10,8 @@ export interface ProgressOptions {
 }
 
 /** The delay before the first report. Most starts have no migrations, and most migrations are quick. */
-const FIRST_MS = 3_000;
-const AGAIN_MS = 15_000;
+const FIRST_REPORT_MS = 3_000;
+const REPORT_INTERVAL_MS = 15_000;
 
 /**
  * Logs the progress of slow migrations. In a large grid they take minutes, and an operator who saw nothing would kill the process. It logs
@@ -22,7 +22,7 @@ export function logProgress({ migrator }: MikroORM, { log, host }: ProgressOptio
   let steps = 0;
   let step = 0;
   let migration = '';
-  let timer = host.scheduler.after(FIRST_MS, report);
+  let timer = host.scheduler.after(FIRST_REPORT_MS, report);
 
   function report(): void {
     if (waits) log.warn({}, 'Waiting for another CorpGrid process to migrate the database.');
@@ -31,7 +31,7 @@ export function logProgress({ migrator }: MikroORM, { log, host }: ProgressOptio
       log.warn({ migration }, `${running} It is safe to stop: the next start repeats all steps.`);
     }
     // If no migration has started yet, the server is only slow, so check again soon.
-    timer = host.scheduler.after(waits || step > 0 ? AGAIN_MS : FIRST_MS, report);
+    timer = host.scheduler.after(waits || step > 0 ? REPORT_INTERVAL_MS : FIRST_REPORT_MS, report);
   }
 
   function onMigrating({ name }: { readonly name: string }): void {

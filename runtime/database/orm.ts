@@ -113,7 +113,7 @@ function preparePool(pool: PgPool, { url, log, timeoutMs = 0, onLost }: OrmOptio
   const settings = Object.entries({ random_page_cost: 1.1, ...(timeoutMs !== 0 && { statement_timeout: timeoutMs }) })
     .map(([name, value]) => `set_config('${name}', '${value}', false)`)
     .join();
-  // A pooler such as PgBouncer names a process id of its own. It shares sessions, so a setting would apply to its other clients instead.
+  // The process ids differ behind a pooler such as PgBouncer. Nothing is set then, because other clients share the pooler's sessions.
   pool.on('connect', (client) => {
     const direct = client.query(`select ${settings} where pg_backend_pid() = ${client.processID}`);
     direct.then(({ rows }) => (rows.length > 0 ? prepareMarked(client) : undefined)).catch(() => {});

@@ -3,7 +3,7 @@ import { sql } from 'kysely';
 const MARK = '/* prepared */';
 /** The most prepared statements of one connection. Further texts run unprepared. */
 const MAX_STATEMENTS = 200;
-/** PostgreSQL keeps a plan until the table is analyzed, and one that was made for a small table scans it however much it has grown. */
+/** Plans are discarded after this many runs. One made for a small table would otherwise scan it until the next ANALYZE. */
 const RUNS_PER_PLAN = 200;
 
 /**

@@ -23,7 +23,7 @@ import {
  *   header     the magic, the size of the compressed manifest, the number of packs, and the size of the lock
  *   manifest   one zstd frame
  *   index      the compressed size of each pack
- *   lock       text from the builder, which agents do not read
+ *   lock       the builder's record of how to build the environment again; agents do not read it
  *   packs      the contents of the files as one stream, cut every PACK_BYTES; each piece is one zstd frame
  *
  * Numbers have 32 bits and are little-endian.

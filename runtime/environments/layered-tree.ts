@@ -9,10 +9,10 @@ import { checkDecoded, entryError, EnvironmentError, MAX_ENTRIES } from './manif
 
 const WHITEOUT = '.wh.';
 const OPAQUE_WHITEOUT = '.wh..wh..opq';
-/** Linux follows as many. */
+/** The same limit as in Linux's path resolution. */
 const MAX_LINK_HOPS = 40;
-/** Including entries that later layers replace or remove. */
-const MAX_ADDED = 4 * MAX_ENTRIES;
+/** The limit for the entries of all layers together, including those that later layers replace or remove. */
+const MAX_LAYER_ENTRIES = 4 * MAX_ENTRIES;
 
 /** `special`: a device or a FIFO. It replaces what lower layers have at its path, and is left out. */
 export type Leaf = Omit<FileEntry, 'path'> | { readonly type: 'link'; readonly target: string } | { readonly type: 'special' };
@@ -86,7 +86,7 @@ export class LayeredTree {
   }
 
   #count(): void {
-    if ((this.#added += 1) > MAX_ADDED) throw new EnvironmentError(`the layers have more than ${MAX_ADDED} entries`);
+    if ((this.#added += 1) > MAX_LAYER_ENTRIES) throw new EnvironmentError(`the layers have more than ${MAX_LAYER_ENTRIES} entries`);
   }
 
   #nodeOf(path: string, addition: Addition, existing: Node | undefined): Node {

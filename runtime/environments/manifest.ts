@@ -17,7 +17,7 @@ export const MAX_ENTRIES = 500_000;
 export const MAX_TREE_BYTES = 1024 ** 4;
 export const MAX_MANIFEST_BYTES = 128 * 1024 ** 2;
 export const MAX_LINE_BYTES = 256 * 1024;
-/** Each top-level entry of a `root` is a mount. */
+/** In the layout `root` (a whole root file system), the sandbox needs one mount for each top-level entry. */
 const MAX_TOP_LEVEL_ENTRIES = 256;
 const MAX_TARGET_BYTES = 4095;
 const EMPTY_SHA256 = sha256Hex(new Uint8Array());
@@ -125,7 +125,7 @@ export function encodeManifest(manifest: Manifest): Buffer {
   let size = 0;
   const lines = [manifest.description, ...manifest.entries].map((value) => {
     const line = Buffer.from(`${canonicalJson(value)}\n`);
-    // No entry can be that long.
+    // Only the description can exceed this limit, because paths and link targets are bounded.
     if (line.length > MAX_LINE_BYTES) throw new EnvironmentError(`its variables and its command have more than ${MAX_LINE_BYTES} bytes`);
     if ((size += line.length) > MAX_MANIFEST_BYTES)
       throw new EnvironmentError(`its list of files has more than ${MAX_MANIFEST_BYTES} bytes`);
@@ -168,7 +168,7 @@ export function decodeManifest(bytes: Buffer): Manifest {
   return manifest;
 }
 
-/** What the packs hold, in their order: the first file with each SHA-256, unless it is empty. */
+/** The files whose contents the archive stores, in order: the first non-empty file with each SHA-256. */
 export function contentsOf(entries: readonly Entry[]): FileEntry[] {
   const first = new Map<string, FileEntry>();
   for (const entry of entries) if (entry.type === 'file' && entry.size > 0 && !first.has(entry.sha256)) first.set(entry.sha256, entry);

@@ -50,7 +50,7 @@ export async function packImage({ ociLayout, platform, ...target }: ImageToPack)
   }
 }
 
-/** The library only parses. It is synchronous on uncompressed input, so what its listeners throw comes out of `write`. */
+/** Merges layers into one tree. The tar parser is synchronous on uncompressed input, so `write` throws its listeners' errors. */
 class Flattener {
   readonly tree = new LayeredTree();
   readonly #spool = new Spool();
@@ -86,7 +86,7 @@ class Flattener {
       const blocks = bytes.subarray(0, bytes.length - (bytes.length % BLOCK_BYTES));
       rest = bytes.subarray(blocks.length);
       if (blocks.length === 0) continue;
-      // The parser would decompress it by itself, without a bound.
+      // The parser would decompress a second level of compression by itself, without a size limit.
       if (!hasStarted && compressionOf(blocks) !== null) throw new Error('compressed twice');
       hasStarted = true;
       parser.write(blocks);

@@ -10,6 +10,7 @@ import { contentsOf, encodeManifest, entryError, EnvironmentError, type Manifest
 
 /** The size limit of an object. */
 export const MAX_ARCHIVE_BYTES = 1024 ** 4;
+/** How many packs are compressed at once. A pack is `PACK_BYTES` of the concatenated file contents. */
 const PARALLEL_PACKS = 4;
 
 export interface PackedEnvironment {

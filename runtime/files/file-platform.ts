@@ -61,7 +61,7 @@ export interface FilePlatform {
   readonly lstatSync: (location: string) => FileStats;
   /** Undefined if nothing is there. Other failures are thrown. */
   readonly statIfExists: (location: string) => FileStats | undefined;
-  /** `stats` are the file's. */
+  /** Throws if this process may not read the file that has these `stats`. */
   readonly checkReadable: (location: string, stats: FileStats) => void;
   readonly realpathSync: (location: string) => string;
   readonly readlinkSync: (location: string) => string;

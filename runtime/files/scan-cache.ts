@@ -7,7 +7,10 @@ import { renameSync } from '#runtime/programs/rename-sync.js';
 
 import { CACHE_FOLDER } from '../programs/locations.js';
 
-/** Small texts by name in the user's cache, of which the most recently used stay. A cache that cannot be used is like an empty one. */
+/**
+ * Caches what the client has found when scanning a job's input files, as named texts on disk. The least recently used are evicted, and
+ * every failure counts as a cache miss.
+ */
 
 const FOLDER = path.join(CACHE_FOLDER, 'scans');
 const MAX_ENTRIES = 1_000;

@@ -3,7 +3,7 @@ import { comparePaths, foldedName, parentsOf } from './relative-path.ts';
 /** The file names that Windows refuses or cannot tell apart. The Python client has the same rules in _files/names.py. Browser-safe. */
 
 const REFUSED = /[<>:"|?*\\]|[. ]$/g;
-/** A device, also with an extension. */
+/** Matches before a reserved device name such as `nul` or `com1`, with or without an extension. */
 const DEVICE = /^(?=(con(in\$|out\$)?|prn|aux|nul|(com|lpt)[\d¹²³]) *(\.|$))/i;
 
 /**
@@ -18,16 +18,16 @@ export function storedPaths(paths: readonly string[], system: string): (path: st
   const rank = (path: string): number => 2 * parentsOf(path).length + Number(allowed(nameOf(path)) !== nameOf(path));
   const all = Array.from(new Set(paths.flatMap((path) => [...parentsOf(path), path])), (path) => ({ path, rank: rank(path) }));
   const stored = new Map<string, string>();
-  /** The last number that each folded path has given out. */
+  /** The paths in use, case-folded, each with the highest N that a duplicate got as `NAME (N)`. */
   const taken = new Map<string, number>();
   for (const { path } of all.sort((a, b) => a.rank - b.rank || comparePaths(a.path, b.path))) {
     const parent = stored.get(parentsOf(path).at(-1) ?? '');
     const wanted = (parent === undefined ? '' : `${parent}/`) + allowed(nameOf(path));
-    let place = wanted;
+    let uniquePath = wanted;
     let number = taken.get(foldedName(wanted)) ?? 1;
-    while (taken.has(foldedName(place))) place = wanted.replace(/(?<=[^/])(\.[^./]*)?$/, ` (${++number})$1`);
-    taken.set(foldedName(place), 1).set(foldedName(wanted), number);
-    stored.set(path, place);
+    while (taken.has(foldedName(uniquePath))) uniquePath = wanted.replace(/(?<=[^/])(\.[^./]*)?$/, ` (${++number})$1`);
+    taken.set(foldedName(uniquePath), 1).set(foldedName(wanted), number);
+    stored.set(path, uniquePath);
   }
   return (path) => stored.get(path) ?? path;
 }

@@ -58,7 +58,7 @@ function privateKeyFromSeed(seed: Uint8Array): KeyObject {
 
 const secrets = new WeakMap<KeyPair, KeyObject>();
 
-/** For TLS, which takes no function that signs. */
+/** Exposes the private key for Node's TLS, which needs the key itself and accepts no signing callback. */
 export function privateKeyOf(pair: KeyPair): KeyObject {
   const key = secrets.get(pair);
   if (key === undefined) throw new TypeError('the key pair was not made here');
@@ -93,9 +93,9 @@ export function loadOrCreateKey(
 ): KeyPair {
   if (!NAME.test(name))
     throw new GridError('BAD_CONFIGURATION', `"${name}" cannot be the name of a key: use lower-case letters, digits and dashes`);
-  const place = resolve(folder);
-  makeFolder(place, uid);
-  const file = join(place, `${name}.key`);
+  const absoluteFolder = resolve(folder);
+  makeFolder(absoluteFolder, uid);
+  const file = join(absoluteFolder, `${name}.key`);
   const key = read(file, uid) ?? create(file, privateKeyFromSeed(random(32))) ?? read(file, uid);
   if (key === null) throw new GridError('CONFLICT', `the key file ${file} vanished while it was being made`, { fix: 'Start again.' });
   removeLeftovers(file);
@@ -109,9 +109,9 @@ export function loadOrCreateKey(
  * @throws GridError CONFLICT if the folder has a different key; and what `loadOrCreateKey` throws
  */
 export async function shareKey(folder: string, name: string, agree: (secret: Uint8Array) => Promise<Uint8Array>): Promise<KeyPair> {
-  const place = resolve(folder);
-  const file = join(place, `${name}.key`);
-  makeFolder(place, process.getuid?.());
+  const absoluteFolder = resolve(folder);
+  const file = join(absoluteFolder, `${name}.key`);
+  makeFolder(absoluteFolder, process.getuid?.());
   const own = read(file, process.getuid?.());
   const offered = own === null ? randomBytes(32) : own.export({ format: 'der', type: 'pkcs8' }).subarray(-32);
   const agreed = await agree(offered);

@@ -5,9 +5,9 @@ import { BODY_BYTES, PREFIX_BYTES } from './large-message.ts';
 import { MAX_DEPTH } from './message-size.ts';
 import { LinkViolation } from './violation.ts';
 
-/** The head's array adds one level to a message's own nesting. */
-const MAX_PATH = MAX_DEPTH + 1;
-const Path = z.array(z.union([z.string(), z.number().int().min(0)])).max(MAX_PATH);
+/** The head is the message without its large byte arrays (the bodies), wrapped in an array, which adds one level of nesting. */
+const MAX_PATH_DEPTH = MAX_DEPTH + 1;
+const Path = z.array(z.union([z.string(), z.number().int().min(0)])).max(MAX_PATH_DEPTH);
 const Head = z.tuple([z.unknown(), z.array(z.tuple([Path, z.number().int().min(BODY_BYTES)]))]);
 
 /**
@@ -68,11 +68,11 @@ export class Assembly {
   #open(bytes: Uint8Array): void {
     const head = Head.safeParse(createCodec().decode(bytes));
     if (!head.success) throw new LinkViolation('The head of a large message is malformed.');
-    const [message, places] = head.data;
-    const sum = places.reduce((total, [, size]) => total + size, PREFIX_BYTES + bytes.length);
+    const [message, bodyPositions] = head.data;
+    const sum = bodyPositions.reduce((total, [, size]) => total + size, PREFIX_BYTES + bytes.length);
     if (sum !== this.total) throw new LinkViolation(`A large message of ${this.total} bytes declares bodies of ${sum} bytes.`);
     this.#whole = [message];
-    for (const [path, size] of places) {
+    for (const [path, size] of bodyPositions) {
       const body = new Uint8Array(size);
       put(this.#whole, path, body);
       this.#targets.push(body);

@@ -37,7 +37,7 @@ export interface AttemptOptions {
   readonly entropy: Entropy;
   readonly bootId: string;
   readonly connect: () => SocketLike | Promise<SocketLike>;
-  /** Returns the hello's session state for that protocol version, and the owner's payload. */
+  /** Returns the hello's session state for that protocol version, and the application's payload. */
   readonly state: (version: number) => Pick<HelloFields, 'sessionId' | 'position' | 'window'> & { readonly payload: unknown };
   /** The server has proved its key and accepted the client. Throws `LinkViolation` if its welcome is inconsistent. */
   readonly onWelcome: (socket: SocketLike, version: number, welcomeFields: WelcomeFields) => Receiver;
@@ -111,7 +111,7 @@ export function createAttempt(options: AttemptOptions): ConnectionAttempt {
         readRefusal(data, asked);
         return undefined;
       }
-      return enter(from, data, asked);
+      return acceptWelcome(from, data, asked);
     } catch (error) {
       fail(error);
       return undefined;
@@ -146,7 +146,7 @@ export function createAttempt(options: AttemptOptions): ConnectionAttempt {
     refused(refusal.reason);
   }
 
-  function enter(from: SocketLike, data: Uint8Array, to: Asked & { readonly version: number }): Receiver | undefined {
+  function acceptWelcome(from: SocketLike, data: Uint8Array, to: Asked & { readonly version: number }): Receiver | undefined {
     const welcomeFields = decodeWelcome(to.version, data, to, serverKey);
     if (!finish()) return undefined;
     return options.onWelcome(from, to.version, welcomeFields);

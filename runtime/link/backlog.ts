@@ -17,7 +17,7 @@ export interface BacklogOptions<Out> {
 
 /**
  * Queues messages that found the link's window full, in the order of their lane, so that a burst larger than the window need not end a
- * session. The owner uses `moved` to distinguish such a burst from a peer that has stopped reading.
+ * session. The application uses `moved` to distinguish such a burst from a peer that has stopped reading.
  */
 export class Backlog<Out> {
   readonly #options: BacklogOptions<Out>;

@@ -22,10 +22,10 @@ import { LinkViolation } from './violation.ts';
  * ends:
  *
  * - `lost`: the socket closed, nothing was received for `deadAfterMs` despite a ping, or the peer keeps pinging without reading the
- *   replies. The session may continue on another socket. While the owner is idle (`rest`) and the peer has consumed everything, pings are
- *   rare.
+ *   replies. The session may continue on another socket. While the application is idle (`rest`) and the peer has consumed everything, pings
+ *   are rare.
  * - `closed`: the peer ended the session.
- * - `failed`: the peer violated the protocol, or the owner's handler threw. The peer is told that the session is over.
+ * - `failed`: the peer violated the protocol, or the application's handler threw. The peer is told that the session is over.
  * - silently, by `close` or `abandon` on this side.
  */
 export interface Channel {
@@ -33,11 +33,11 @@ export interface Channel {
   requestFlush(): void;
   receive(data: Uint8Array): void;
   socketClosed(): void;
-  /** Acknowledges earlier messages that the owner has now consumed. */
+  /** Acknowledges earlier messages that the application has now consumed. */
   consumed(messages: number, bytes: number): void;
   /** Sends as much of the queue as the peer accepts, and tells it that the session is over. */
   close(reason: string): void;
-  /** Called when the owner is no longer idle. The connection may be dead, so it is pinged at once. */
+  /** Called when the application is no longer idle. The connection may be dead, so it is pinged at once. */
   wake(): void;
   /** Drops the socket without ending the session. */
   abandon(): void;
@@ -45,7 +45,7 @@ export interface Channel {
   fail(reason: FailureReason, error: unknown): void;
 }
 
-/** `protocol`: the peer's fault. `crashed`: the owner's fault. */
+/** `protocol`: the peer's fault. `crashed`: the application's fault. */
 export type FailureReason = 'protocol' | 'crashed';
 
 export type Down =
@@ -62,7 +62,7 @@ export interface ChannelLane {
 /** The session as its socket sees it. */
 export interface ChannelPort {
   readonly lanes: PerLane<ChannelLane>;
-  /** Whether the owner is idle and expects no message. */
+  /** Whether the application is idle and expects no message. */
   isResting(): boolean;
   /** The peer has consumed everything up to this number. Throws `LinkViolation` if that is impossible. */
   acknowledged(lane: Lane, seq: number): void;
@@ -105,22 +105,22 @@ class OpenChannel implements Channel {
   readonly #writers: PerLane<LaneWriter>;
   readonly #readers: PerLane<LaneReader>;
   readonly #maxBuffered: number;
-  readonly #paced: boolean;
+  readonly #confirmsFrames: boolean;
   #ended = false;
   #sentFrames = 0;
   #receivedFrames = 0;
   #flushRequested = false;
   /** Enough control messages are queued to flush before the next iteration of the event loop. */
-  #promptly = false;
+  #isPromptFlushScheduled = false;
 
   /** Frames with data or with pieces of a large message that the peer has not confirmed yet. */
   #flight: { readonly frame: number; readonly bytes: number }[] = [];
   #flightBytes = 0;
   /** Everything but small control messages waits for the peer's confirmation. */
   #held = false;
-  /** When the last of those frames was sent. */
+  /** When the last frame of `#flight` was sent. */
   #lastSentAt = Number.NEGATIVE_INFINITY;
-  #gathering: Cancellable | undefined;
+  #batchingTimer: Cancellable | undefined;
 
   #owedMessages = 0;
   #owedBytes = 0;
@@ -133,9 +133,9 @@ class OpenChannel implements Channel {
   #unansweredSince: number | undefined;
   #silenceTimer: Cancellable;
   /** The next liveness check is scheduled at the long idle interval. */
-  #asleep = false;
+  #usesIdleInterval = false;
   /** The liveness check was moved forward for a message that was sent while idle. */
-  #watching = false;
+  #isIdleCheckAdvanced = false;
 
   constructor({ host, limits, socket, version, generation, port }: ChannelOptions) {
     const { control, data } = port.lanes;
@@ -151,7 +151,7 @@ class OpenChannel implements Channel {
     this.#readers = { control: createLaneReader(version, control.inbox, limits), data: createLaneReader(version, data.inbox, limits) };
     // Twice the most that an honest peer can have in transit.
     this.#maxBuffered = 2 * (limits.messageBytes + limits.windowBytes + limits.reserveBytes);
-    this.#paced = version !== FIRST_VERSION;
+    this.#confirmsFrames = version !== FIRST_VERSION;
     this.#receivedAt = host.clock.now();
     this.#silenceTimer = host.scheduler.after(limits.pingAfterMs, () => this.#checkSilence());
   }
@@ -178,7 +178,7 @@ class OpenChannel implements Channel {
 
   #transmitPiece(lane: Lane, { kind, first, body }: Piece): void {
     this.#transmit(kind, body, lane, first);
-    this.#watch();
+    this.#advanceIdleCheck();
     if (!this.#isInFlight({ lane, kind })) return;
     this.#flight.push({ frame: this.#sentFrames, bytes: body.length });
     this.#flightBytes += body.length;
@@ -187,14 +187,14 @@ class OpenChannel implements Channel {
 
   /** Whether a frame's bytes count as in flight until the peer confirms it. */
   #isInFlight({ lane, kind }: Pick<Header, 'lane' | 'kind'>): boolean {
-    return this.#paced && (lane === 'data' || kind === KIND.part);
+    return this.#confirmsFrames && (lane === 'data' || kind === KIND.part);
   }
 
   /** Sends one frame, if anything may be sent. */
   #transmitNext(): boolean {
     if (this.#ended) return false;
     this.#held = this.#flightBytes > 0 && this.#flightBytes + this.#limits.frameBytes > this.#limits.flightBytes;
-    const urgent = !this.#paced ? undefined : this.#writers.control.next(this.#held);
+    const urgent = !this.#confirmsFrames ? undefined : this.#writers.control.next(this.#held);
     const piece = urgent ?? (this.#held ? undefined : this.#writers.data.next(false));
     if (piece === undefined) return false;
     this.#transmitPiece(urgent === undefined ? 'data' : 'control', piece);
@@ -211,7 +211,7 @@ class OpenChannel implements Channel {
     }
     if (count === 0) return;
     this.#flight = this.#flight.slice(count);
-    if (this.#held || (this.#gathering !== undefined && this.#flight.length === 0)) this.requestFlush();
+    if (this.#held || (this.#batchingTimer !== undefined && this.#flight.length === 0)) this.requestFlush();
   }
 
   /** How many milliseconds the queued messages may wait for more; 0 or less means that they go now. */
@@ -227,13 +227,13 @@ class OpenChannel implements Channel {
     if (this.#ended) return;
     const ms = this.#gatherDelay();
     if (ms <= 0) return this.#flush();
-    this.#gathering ??= this.#host.scheduler.after(ms, () => this.#flush());
+    this.#batchingTimer ??= this.#host.scheduler.after(ms, () => this.#flush());
     if (this.#ackIsDue()) this.#transmit(KIND.ack, NO_BODY);
   }
 
   #flush(): void {
-    this.#gathering?.cancel();
-    this.#gathering = undefined;
+    this.#batchingTimer?.cancel();
+    this.#batchingTimer = undefined;
     try {
       while (this.#transmitNext());
     } catch (error) {
@@ -244,14 +244,14 @@ class OpenChannel implements Channel {
   }
 
   #flushPromptly(): void {
-    this.#promptly = false;
+    this.#isPromptFlushScheduled = false;
     if (!this.#ended) this.#flush();
   }
 
   requestFlush(): void {
     if (this.#ended) return;
-    if (!this.#promptly && this.#control.outbox.waiting >= this.#limits.promptMessages) {
-      this.#promptly = true;
+    if (!this.#isPromptFlushScheduled && this.#control.outbox.waiting >= this.#limits.promptMessages) {
+      this.#isPromptFlushScheduled = true;
       this.#host.scheduler.microtask(() => this.#flushPromptly());
     }
     if (this.#flushRequested) return;
@@ -259,7 +259,7 @@ class OpenChannel implements Channel {
     this.#host.scheduler.yieldThen(() => this.#flushSoon());
   }
 
-  /** An idle owner is unlikely to send a message that could carry the acknowledgement. */
+  /** An idle application is unlikely to send a message that could carry the acknowledgement. */
   #ackIsDue(): boolean {
     return (
       this.#owedMessages >= this.#limits.ackAfterMessages ||
@@ -295,7 +295,7 @@ class OpenChannel implements Channel {
     } catch (error) {
       return this.fail('protocol', error);
     }
-    if (this.#watching) this.#sleepAgain();
+    if (this.#isIdleCheckAdvanced) this.#resumeIdleInterval();
   }
 
   #read(bytes: Uint8Array): void {
@@ -333,14 +333,14 @@ class OpenChannel implements Channel {
     }
   }
 
-  #rests(): boolean {
+  #isIdle(): boolean {
     return this.#port.isResting() && this.#control.outbox.size + this.#data.outbox.size === 0;
   }
 
   #checkSilence(): void {
     const now = this.#host.clock.now();
-    if (this.#rests()) for (const writer of Object.values(this.#writers)) writer.rest?.();
-    const pingAfterMs = this.#rests() ? this.#limits.restAfterMs : this.#limits.pingAfterMs;
+    if (this.#isIdle()) for (const writer of Object.values(this.#writers)) writer.rest?.();
+    const pingAfterMs = this.#isIdle() ? this.#limits.restAfterMs : this.#limits.pingAfterMs;
     if (now - this.#receivedAt < pingAfterMs) return this.#watchSilence(pingAfterMs - (now - this.#receivedAt));
     // Counted from the ping and not from the last frame, so that a pause of this process is not taken for the peer's silence.
     this.#unansweredSince ??= now;
@@ -358,21 +358,21 @@ class OpenChannel implements Channel {
   }
 
   #watchSilence(ms: number): void {
-    this.#watching = false;
-    this.#asleep = ms > this.#limits.pingAfterMs;
+    this.#isIdleCheckAdvanced = false;
+    this.#usesIdleInterval = ms > this.#limits.pingAfterMs;
     this.#silenceTimer = this.#host.scheduler.after(ms, () => this.#checkSilence());
   }
 
-  #watch(): void {
-    if (!this.#asleep || this.#ended) return;
+  #advanceIdleCheck(): void {
+    if (!this.#usesIdleInterval || this.#ended) return;
     this.#silenceTimer.cancel();
     this.#watchSilence(this.#limits.pingAfterMs);
-    this.#watching = true;
+    this.#isIdleCheckAdvanced = true;
   }
 
   /** Returns to the idle interval after the reply has arrived. */
-  #sleepAgain(): void {
-    if (this.#ended || !this.#rests()) return;
+  #resumeIdleInterval(): void {
+    if (this.#ended || !this.#isIdle()) return;
     this.#silenceTimer.cancel();
     this.#watchSilence(this.#limits.restAfterMs);
   }
@@ -381,7 +381,7 @@ class OpenChannel implements Channel {
     this.#ended = true;
     this.#silenceTimer.cancel();
     this.#ackTimer?.cancel();
-    this.#gathering?.cancel();
+    this.#batchingTimer?.cancel();
   }
 
   #drop(): void {
@@ -408,7 +408,7 @@ class OpenChannel implements Channel {
   }
 
   wake(): void {
-    if (!this.#asleep || this.#ended) return;
+    if (!this.#usesIdleInterval || this.#ended) return;
     this.#silenceTimer.cancel();
     this.#checkSilence();
   }

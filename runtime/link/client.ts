@@ -42,7 +42,7 @@ export interface LinkClient<Out> {
 
 export type LinkState = 'connecting' | 'open' | 'suspended' | 'closed';
 
-/** The owner's callbacks. An exception from `onMessage` ends the session; one from the others is reported to `onFault`. */
+/** The application's callbacks. An exception from `onMessage` ends the session; one from the others is reported to `onFault`. */
 export interface LinkClientEvents<In, Out = unknown> {
   readonly onOpen: (how: { readonly resumed: boolean }) => void;
   /**
@@ -73,7 +73,7 @@ export interface LinkClientOptions<In, Out> extends LinkClientEvents<In, Out>, P
   readonly connect: () => SocketLike | Promise<SocketLike>;
   /** This peer's name, by which the server finds its public key. */
   readonly peer: string;
-  /** Returns the owner's payload of the hello, for each attempt. It is signed but not secret. */
+  /** Returns the application's payload of the hello, for each attempt. It is signed but not secret. */
   readonly hello: () => unknown;
   /** Validates a received message. An exception ends the session with the reason `protocol`, and the client starts a new one. */
   readonly decode: (raw: unknown) => In;

@@ -12,8 +12,9 @@ import type { SocketLike } from './socket.ts';
 import { FIRST_VERSION } from './version.ts';
 
 /**
- * A session on either end: two lanes, each numbered in both directions, and one socket at a time. Sockets come (`attach`) and go (`down`)
- * while the numbers stay, so no message is lost, repeated or reordered as long as both ends keep their conversation.
+ * A session on either end: two lanes (independent message streams, lane.ts), each numbered in both directions, and one socket at a time.
+ * Sockets come (`attach`) and go (`down`) while the numbers stay, so no message is lost, repeated or reordered as long as both ends keep
+ * their conversation.
  */
 export interface Conversation<Out> {
   /** Throws `GridError` for what the link cannot carry: see `messageSize`. */
@@ -79,7 +80,7 @@ export function createConversation<In, Out>(options: ConversationOptions<In, Out
   return new Lanes(options);
 }
 
-/** Implements the conversation for its owner and the port for its channel. It is a class for the same reason as the channel. */
+/** Implements the conversation for its application and the port for its channel. A class needs less memory than closures. */
 class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
   readonly lanes: PerLane<LaneState<Out>>;
   readonly #options: ConversationOptions<In, Out>;
@@ -87,7 +88,7 @@ class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
   #version: number | undefined;
   #channel: Channel | undefined;
   #resting = false;
-  /** What the owner's handler threw while there was no socket to end the session on. */
+  /** What the application's handler threw while there was no socket to end the session on. */
   #crash: { readonly error: unknown } | undefined;
 
   constructor(options: ConversationOptions<In, Out>) {
@@ -135,8 +136,8 @@ class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
     this.#channel = next;
     if (this.#crash !== undefined) host.scheduler.microtask(() => next.fail('crashed', this.#crash?.error));
     else if (this.lanes.control.outbox.pending || this.lanes.data.outbox.pending) next.requestFlush();
-    // The peer consumed these while disconnected, so no acknowledgement will follow. The microtask lets the owner learn of the reconnect
-    // first.
+    // The peer consumed these while disconnected, so no acknowledgement will follow. The microtask lets the application learn of the
+    // reconnect first.
     if (hasCapacity) host.scheduler.microtask(onRoom);
     return next;
   }

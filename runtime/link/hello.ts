@@ -17,7 +17,7 @@ export interface HelloFields {
   readonly position: PerLane<LanePosition>;
   /** Undefined in a version without this field; both ends then use the same limits. */
   readonly window: PerLane<LaneWindow> | undefined;
-  /** The owner's payload, encoded. */
+  /** The application's payload, encoded. */
   readonly payload: Uint8Array;
 }
 

@@ -2,7 +2,7 @@ import type { Assembly } from './assembly.ts';
 import type { LanePosition, LaneWindow } from './lane.ts';
 import { LinkViolation } from './violation.ts';
 
-/** The sender estimates sizes, and the table of a message's large bodies adds to that estimate. */
+/** The tolerance above the window: the sender only estimates sizes, and leaves out a large message's table of byte arrays. */
 const SLACK_BYTES = 64 * 1024;
 
 interface InboxEntry {
@@ -11,8 +11,8 @@ interface InboxEntry {
 }
 
 /**
- * Tracks which of the peer's messages in one lane have been delivered to the owner, and which it has consumed. The difference is the memory
- * that a slow owner costs. A peer that sends beyond the window violates the protocol.
+ * Tracks which of the peer's messages in one lane (message stream, lane.ts) have been delivered to the application, and which it has
+ * consumed. The difference is the memory that a slow application costs. A peer that sends beyond the window violates the protocol.
  */
 export class Inbox {
   readonly #window: LaneWindow;
@@ -56,7 +56,10 @@ export class Inbox {
     return Math.min(count, this.#last + 1 - first);
   }
 
-  /** Throws `LinkViolation` if these messages would exceed that many windows. An empty window accepts one message of any size. */
+  /**
+   * Throws `LinkViolation` if these messages would exceed `windows` times the receive window. An empty window accepts one message of any
+   * size.
+   */
   admit(messages: number, bytes: number, windows = 1): void {
     const held = this.#held.length - this.#head;
     if (held + messages <= 1) return;

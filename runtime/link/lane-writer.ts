@@ -19,19 +19,19 @@ export interface LaneWriter {
    * message.
    */
   next(onlySmall: boolean): Piece | undefined;
-  /** Frees the encoder of an idle link, which takes 2 kB or more. The next one defines its records again. */
+  /** Frees the encoder of an idle link, which takes 2 kB or more. The next encoder sends its record definitions again. */
   rest?(): void;
 }
 
-/** What a batch's own array may add to its messages. */
+/** The bytes that the enclosing array of a batch may add to the size of its messages. */
 export const BATCH_SLACK = 64;
 
 export function createLaneWriter(version: number, outbox: Outbox<unknown>, limits: LinkLimits): LaneWriter {
-  return version === FIRST_VERSION ? encodedInParts(outbox, limits) : new OpenedInPieces(outbox, limits);
+  return version === FIRST_VERSION ? partsWriter(outbox, limits) : new PiecesWriter(outbox, limits);
 }
 
 /** Version 1: a batch is encoded as a whole; when it is large, its bytes are cut into parts. */
-function encodedInParts(outbox: Outbox<unknown>, { frameBytes, frameMessages }: LinkLimits): LaneWriter {
+function partsWriter(outbox: Outbox<unknown>, { frameBytes, frameMessages }: LinkLimits): LaneWriter {
   const encode = createEncoder();
   let rest: { readonly first: number; readonly body: Uint8Array } | undefined;
   return {
@@ -48,17 +48,17 @@ function encodedInParts(outbox: Outbox<unknown>, { frameBytes, frameMessages }: 
   };
 }
 
-interface Opened {
+interface LargeMessageInProgress {
   readonly first: number;
   readonly message: LargeMessage;
 }
 
 /** Version 2: messages that fit into a frame are encoded, and larger ones are sent piece by piece. */
-class OpenedInPieces implements LaneWriter {
+class PiecesWriter implements LaneWriter {
   readonly #outbox: Outbox<unknown>;
   readonly #limits: LinkLimits;
   #encode: ReturnType<typeof createEncoder> | undefined;
-  #large: Opened | undefined;
+  #large: LargeMessageInProgress | undefined;
 
   constructor(outbox: Outbox<unknown>, limits: LinkLimits) {
     this.#outbox = outbox;
@@ -81,7 +81,7 @@ class OpenedInPieces implements LaneWriter {
     this.#encode = undefined;
   }
 
-  #pieceOf(large: Opened): Piece {
+  #pieceOf(large: LargeMessageInProgress): Piece {
     const body = large.message.read(this.#limits.frameBytes);
     this.#large = large.message.done ? undefined : large;
     return { kind: KIND.part, first: large.first, body };

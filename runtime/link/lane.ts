@@ -13,7 +13,7 @@ export const LANES: readonly Lane[] = ['control', 'data'];
 export interface LanePosition {
   /** Number of the last message that arrived whole. */
   readonly seen: number;
-  /** The number of the last message that the owner has consumed, along with all earlier ones. At most `seen`. */
+  /** The number of the last message that the application has consumed, along with all earlier ones. At most `seen`. */
   readonly consumed: number;
   /** The bytes received of message `seen + 1`. It is not 0 if the connection broke during a large message. */
   readonly partial: number;

@@ -17,7 +17,7 @@ interface Entry<T> {
 }
 
 /**
- * The messages of one lane that this side has sent and the peer has not consumed yet.
+ * The messages of one lane (message stream, lane.ts) that this side has sent and the peer has not consumed yet.
  *
  * They are kept as values and not as bytes, because the codec's state ends with its connection; after a resume they are encoded again
  * (`rewind`, then `take`). Messages are numbered from 1, and these marks only rise: acknowledged (consumed by the peer) <= transmitted <=
@@ -59,7 +59,8 @@ export class Outbox<T> {
   }
 
   /**
-   * The estimated encoded size of the message at the cursor; Infinity if the peer already has its beginning, and 0 if nothing is queued.
+   * The estimated encoded size of the message at the cursor; Infinity if it is partly sent and so must continue in pieces, and 0 if nothing
+   * is queued.
    */
   get nextBytes(): number {
     if (this.#offset > 0) return Infinity;

@@ -72,7 +72,7 @@ export interface ServerHandshake extends Receiver {
  * A key that belongs to no peer (RFC 8032, test 1). Verifying against it makes an unknown peer wait as long as a known one; the result is
  * not used.
  */
-const NOBODY = 'd75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a';
+const DUMMY_PUBLIC_KEY = 'd75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a';
 
 export function createServerHandshake(options: ServerHandshakeOptions): ServerHandshake {
   const { host, limits, key, entropy, socket, versions } = options;
@@ -137,7 +137,7 @@ export function createServerHandshake(options: ServerHandshakeOptions): ServerHa
     } catch (error) {
       return refuse('unavailable', asked, `the look-up failed: ${messageOf(error)}`);
     }
-    const proved = provedBy('publicKey' in answer ? hex(answer.publicKey) : NOBODY);
+    const proved = provedBy('publicKey' in answer ? hex(answer.publicKey) : DUMMY_PUBLIC_KEY);
     if ('refuse' in answer) return refuse('unauthenticated', asked, answer.refuse);
     if (!proved) return refuse('unauthenticated', asked, 'the signature is not by the key of this peer');
     // Decoded only after authentication, because bytes are cheap to send and expensive to decode.

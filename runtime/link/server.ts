@@ -46,7 +46,7 @@ export interface LinkServerOptions<In, Out> {
   /** Selects a message's lane (lane.ts). The default is `data`. */
   readonly lane?: (message: Out) => Lane;
   readonly authenticate: Authenticate;
-  /** A new session, with the owner's payload in the peer's hello. The session must get its `onMessage` before this returns. */
+  /** A new session, with the application's payload in the peer's hello. The session must get its `onMessage` before this returns. */
   readonly onSession: (session: LinkSession<In, Out>, hello: unknown) => void;
   /** A peer's session broke the protocol, or a callback of this side threw: for the log. */
   readonly onFault?: (peer: string, error: unknown) => void;

@@ -32,21 +32,21 @@ export interface LinkSession<In, Out> {
   send(message: Out): Admission;
   /**
    * Receives each message once, in the order of its lane. A message is consumed, and acknowledged to the peer, when the callback has
-   * returned or its promise is fulfilled. Until then it fills the peer's window, so a slow owner slows its peer down instead of filling its
-   * own memory. An exception or rejection ends the session as `crashed`. Consumed does not mean durable: a message that must survive this
-   * process needs its own reply after the commit. The callback must be set during `onSession`.
+   * returned or its promise is fulfilled. Until then it fills the peer's window, so a slow application slows its peer down instead of
+   * filling its own memory. An exception or rejection ends the session as `crashed`. Consumed does not mean durable: a message that must
+   * survive this process needs its own reply after the commit. The callback must be set during `onSession`.
    */
   onMessage(callback: (message: In) => void | Promise<void>): void;
   onSuspended(callback: () => void): void;
-  /** `hello` is the owner's payload in the hello that resumed the session. */
+  /** `hello` is the application's payload in the hello that resumed the session. */
   onResumed(callback: (hello: unknown) => void): void;
   /** Called once. `undelivered` are the messages that the peer is not known to have; they may or may not have arrived. */
   onClosed(callback: (reason: string, undelivered: readonly Out[]) => void): void;
   /** The window has free capacity again after `send` returned 'full'. */
   onRoom(callback: () => void): void;
   /**
-   * Marks the owner as idle, expecting nothing from the peer. A silently dead connection is then detected by a rare ping, or within the
-   * usual time after a message is sent. Initially off.
+   * Marks the application as idle, expecting nothing from the peer. A silently dead connection is then detected by a rare ping, or within
+   * the usual time after a message is sent. Initially off.
    */
   rest(on: boolean): void;
   close(reason: string): void;

@@ -2,7 +2,7 @@ import { Refusal } from '#runtime/actor/errors.ts';
 
 /**
  * The peer violated the link's protocol, with a malformed frame, an impossible number or a size over the limit. The session ends with the
- * reason `protocol`, and the owner receives this error for its log. It is never sent to the peer.
+ * reason `protocol`, and the application receives this error for its log. It is never sent to the peer.
  */
 export class LinkViolation extends Refusal {
   override readonly name = 'LinkViolation';

@@ -11,7 +11,7 @@ export function wsSocket(ws: WebSocket): SocketLike {
   return new WsSocket(ws);
 }
 
-/** A class, because a coordinator has thousands of sockets. */
+/** A class, because a coordinator has thousands of sockets, and closures would take more memory for each. */
 class WsSocket implements SocketLike {
   readonly #ws: WebSocket;
   #failure = '';

@@ -1,8 +1,8 @@
 import { BlockList, isIPv4, isIPv6 } from 'node:net';
 
 /**
- * How far an address is from this machine. `local`: the machine itself and its link, where clouds serve credentials. `private`: a company's
- * network, and everything else that is not routed on the internet.
+ * How far an address is from this machine. `local`: the machine itself and link-local addresses, where clouds serve credentials. `private`:
+ * a company's network, and everything else that is not routed on the internet.
  */
 export const ADDRESS_SCOPES = ['public', 'private', 'local'] as const;
 export type AddressScope = (typeof ADDRESS_SCOPES)[number];

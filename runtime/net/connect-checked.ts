@@ -6,7 +6,7 @@ import { proxySettings } from './proxy.ts';
 import { bare, type Endpoint, findRoute, type Network } from './route.ts';
 import { connectToUpstream, openTunnel } from './upstream-proxy.ts';
 
-/** Connects to the endpoint at an address that was checked, whichever host a request names. */
+/** Resolves the endpoint, throws its `refusal` if an address is outside its allowed scope, and connects, with TLS for https. */
 export async function connectChecked({ url, target, scope, refusal }: Endpoint, network: Network, signal: AbortSignal): Promise<Socket> {
   const scheme = url.protocol === 'https:' ? 'https' : 'http';
   const route = await findRoute(target, scheme, { scopeFor: () => scope, upstream: proxySettings() }, network);

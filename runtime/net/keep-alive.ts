@@ -7,7 +7,10 @@ export const keptAlive = <S extends Socket>(socket: S): S => socket.setKeepAlive
 
 const hosts = new Set<string>();
 
-/** Applies `keptAlive` to the connections that `fetch` opens to this host. It keeps the dispatcher, which may be the user's. */
+/**
+ * Applies `keptAlive` to the connections that `fetch` opens to this host. It does not replace undici's dispatcher, which the user may have
+ * set.
+ */
 export function keepFetchAlive({ host }: URL): void {
   if (hosts.size === 0)
     process.getBuiltinModule('node:diagnostics_channel').subscribe('undici:client:connected', (message) => {

@@ -52,7 +52,7 @@ async function openTunnel(proxy: URL, target: string, signal: AbortSignal): Prom
   const credentials = Buffer.from(`${decodeURIComponent(proxy.username)}:${decodeURIComponent(proxy.password)}`).toString('base64');
   const headers = { host: target, ...(proxy.username !== '' && { 'proxy-authorization': `Basic ${credentials}` }) };
   const client = proxy.protocol === 'https:' ? process.getBuiltinModule('node:https') : process.getBuiltinModule('node:http');
-  // Without the signal, which would also end the established tunnel.
+  // The request does not get the signal, because its timeout would also end the established tunnel.
   const request = client.request(proxy.origin, { method: 'CONNECT', path: target, headers, agent: false }).end();
   try {
     const [response, socket] = (await once(request, 'connect', { signal })) as [IncomingMessage, Socket];

@@ -5,11 +5,11 @@ import { pipeline } from 'node:stream/promises';
 
 /** Headers that belong to one connection (RFC 9110, section 7.6.1), and `expect`, which Node has already answered. */
 const HOP_BY_HOP = ['connection', 'proxy-connection', 'keep-alive', 'te', 'trailer', 'transfer-encoding', 'upgrade', 'expect'];
-const OF_PROXIES = ['proxy-authorization', 'proxy-authenticate'];
+const PROXY_HEADERS = ['proxy-authorization', 'proxy-authenticate'];
 
 export function endToEndHeaders({ headers }: IncomingMessage): Record<string, string | string[]> {
   const named = (headers.connection ?? '').split(',').map((name) => name.trim().toLowerCase());
-  const dropped = new Set([...HOP_BY_HOP, ...OF_PROXIES, ...named]);
+  const dropped = new Set([...HOP_BY_HOP, ...PROXY_HEADERS, ...named]);
   return Object.fromEntries(
     Object.entries(headers).flatMap(([name, value]) => (value === undefined || dropped.has(name) ? [] : [[name, value]])),
   );
@@ -24,7 +24,7 @@ export function framingHeaders({ headers }: IncomingMessage): Record<string, str
 /**
  * Streams a request's body to `outgoing`, and the response back as it arrives. A client that disconnects cancels `outgoing`.
  *
- * @param through passes the response's body on
+ * @param through transforms or observes the response's body on its way to the client
  * @returns false if `accepts` has declined the response, of which the client then gets nothing
  * @throws if no response has begun
  */

@@ -1,6 +1,6 @@
 import type { Cancellable } from '#runtime/actor/host.ts';
 
-/** Requests that are repeated after a failure, and the download that continues behind its last byte. */
+/** Requests that are repeated after a failure, and the download that resumes after the last byte received. */
 
 export interface RetryPolicy {
   readonly signal: AbortSignal;
@@ -70,7 +70,8 @@ export type RangeRequest = (range: string, signal: AbortSignal, from: number) =>
 
 /**
  * Yields each byte of the span once. After a failure it requests the rest; if the server ignores the range, it skips what it has yielded.
- * The caller checks size and hash, because the file may be shorter or longer than `size`. The caller's own time is no stall.
+ * The caller checks size and hash, because the file may be shorter or longer than `size`. The stall timer is stopped while the caller
+ * handles a chunk.
  *
  * @throws as `withRetries`
  */

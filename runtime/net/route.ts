@@ -30,7 +30,7 @@ export const machineNetwork: Network = {
 };
 
 export interface NetworkPolicy {
-  /** The nearest scope that the addresses of this canonical `host:port` may have; null if it is not allowed at all. */
+  /** The most internal scope (public, private, local) allowed for the addresses of this `host:port`; null if the host is forbidden. */
   scopeFor(target: string): AddressScope | null;
   /** The machine's own proxy. Left out: connections are direct. */
   readonly upstream?: ProxySettings | undefined;
@@ -40,7 +40,7 @@ export type Refusal =
   | { readonly kind: 'host'; readonly target: string }
   | { readonly kind: 'address'; readonly target: string; readonly scope: AddressScope };
 
-/** A server that a tenant has named. `scope` is the nearest that its addresses may have, and `refusal` makes the error for a nearer one. */
+/** A server that a tenant has named. `scope` is the most internal one allowed, and `refusal` makes the error for a forbidden address. */
 export interface Endpoint {
   readonly url: URL;
   readonly target: string;

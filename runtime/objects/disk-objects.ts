@@ -23,7 +23,7 @@ import { stagingArea } from './staging.ts';
  * The object store on a local disk, for a grid without S3. Several coordinators may share the folder.
  *
  *   tmp/<random>              an upload in progress; one that has stopped growing belongs to a dead process
- *   staged/<area>-<sha256>    a tenant's complete upload, until the tenant names it
+ *   staged/<area>-<sha256>    a tenant's complete upload, until the tenant refers to it; <area> is a hash of the tenant's name
  *   partial/<area>-<sha256>-<random>   the start of a chunked upload, which a later try continues
  *   damaged/<sha256>          a copy that failed its hash check
  *   sha256/<2 digits>/<62>    a stored object, in one of 256 folders that are created up front
@@ -57,9 +57,9 @@ const FOUR_GIB = 4 * 1024 ** 3;
 /** An upload checks the free space again after this many bytes, because other writers fill the disk too. */
 const SPACE_CHECK_BYTES = 64 * 1024 ** 2;
 
-/** Longer than any request waits for the rest of its body. */
+/** A temporary file that is unchanged for this long is abandoned, because no request waits as long for its body. */
 const ABANDONED_MS = 3_600_000;
-const IDLE_MS = 600_000;
+const IDLE_UPLOAD_MS = 600_000;
 const MAX_PARALLEL_RENAMES = 8;
 /** A client could notice the time that reading or deleting a larger file takes. */
 const LARGE_BYTES = 1024 ** 2;
@@ -188,7 +188,7 @@ export async function openDiskObjects({
       const files: string[] = [];
       for (const place of [staged, partial])
         for (const name of await readdir(place)) if (name.startsWith(prefix)) files.push(join(place, name));
-      for (const file of files) if (((await stat(file).catch(nullIfMissing))?.mtimeMs ?? 0) > clock.wall() - IDLE_MS) return;
+      for (const file of files) if (((await stat(file).catch(nullIfMissing))?.mtimeMs ?? 0) > clock.wall() - IDLE_UPLOAD_MS) return;
       for (const file of files) await rm(file, { force: true });
     },
 
@@ -306,7 +306,7 @@ function noSpace(folder: string, cause?: unknown): GridError {
   });
 }
 
-/** How long a refused object makes the store count as short. */
+/** For this long after an object was refused, the store counts as short of space unless that object would now fit. */
 const REFUSED_MS = 3_600_000;
 
 /** What the disk of this folder can still take. */

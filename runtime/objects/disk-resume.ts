@@ -32,7 +32,7 @@ export async function resumeOnDisk({ folder, hasRoom, storeThrough }: PartialFil
     for (const file of await leftovers()) await rm(file, { force: true });
   }
 
-  // Otherwise they would keep this try from ever finding room.
+  // The files of earlier tries may occupy the space that this try needs.
   if (!(await hasRoom(ref.size))) await discard();
   const own = join(folder, prefix + randomUUID());
   let longest = { file: own, size: 0 };

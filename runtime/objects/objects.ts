@@ -53,14 +53,14 @@ export interface Objects {
   promoteStaged(tenant: string, hashes: readonly string[]): Promise<void>;
   /** A request that reads exactly this object, whole or in ranges. */
   presignGet(ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest>;
-  /** Like `presignGet`, but usable only after `restrictTo`. Absent if `restrictTo` works on the requests of `presignGet`. */
+  /** Like `presignGet`, but usable only after `restrictTo` (signed-url.ts) has bound it to a reader. Absent if `presignGet` allows that. */
   readonly presignRevocable?: Objects['presignGet'];
 }
 
 export interface ResumedUpload {
   /** Whether an earlier try has left the bytes from `start` up to, but not including, `end`. They may be wrong. */
   has(start: number, end: number): boolean;
-  /** Reads such bytes. It fails or ends early if they were deleted meanwhile. */
+  /** Reads a range for which `has` is true. It fails or ends early if the bytes were deleted meanwhile. */
   read(start: number, end: number): AsyncIterable<Uint8Array>;
   /**
    * Like `Objects.put`, and takes as long whether the object was stored before or not. After a failure other than HASH_MISMATCH, or a
@@ -70,7 +70,7 @@ export interface ResumedUpload {
 }
 
 export interface UploadPart {
-  /** The source does not reuse them. */
+  /** The producer never reuses this buffer, so the store may keep it. */
   readonly bytes: Uint8Array;
   /** The bytes came from the uploader, and the store has no other copy. */
   readonly isUploaded: boolean;

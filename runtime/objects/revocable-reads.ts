@@ -30,7 +30,7 @@ export function withRevocableReads(objects: Objects, signer: UrlSigner, onDefect
   return {
     objects: { ...objects, presignRevocable: async (ref, ttlSeconds) => signer.sign('GET', ref, ttlSeconds) },
     async handle(request, response, mayRead) {
-      // Other coordinators tell a disk store from S3 by its answer to an unrestricted URL.
+      // A URL without a reader (`&for=`) gets 404, by which other coordinators recognize that this is not a disk store.
       if (request.url?.includes('&for=') !== true) response.writeHead(404, { connection: 'close' }).end();
       else await handle(request, response, mayRead);
     },

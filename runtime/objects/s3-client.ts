@@ -9,7 +9,7 @@ const CONNECT_MS = 30_000;
 /** Without keys in `settings` the SDK's credential chain applies: AWS_* variables, shared files, web identity, container and instance roles. */
 export function createS3Client({ endpoint, region, accessKeyId, secretAccessKey, sessionToken }: S3Settings, silenceMs: number): S3Client {
   const proxyEnv = proxySettings();
-  // With the default of 50, long downloads that the coordinator relays would hold up all other requests.
+  // With the default of 50 sockets, long downloads that the coordinator relays would hold up all other requests.
   const maxSockets = Infinity;
   const hasKeys = accessKeyId !== undefined && secretAccessKey !== undefined;
   return new S3Client({

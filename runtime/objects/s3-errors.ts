@@ -16,9 +16,9 @@ const FIXES: Record<string, string> = {
 };
 
 /** The SDK's names for a timeout. */
-const SILENT = new Set(['TimeoutError', 'AbortError']);
+const TIMEOUT_NAMES = new Set(['TimeoutError', 'AbortError']);
 
-const BY_STATUS: Record<number, string> = {
+const FIXES_BY_STATUS: Record<number, string> = {
   301: 'The bucket is at another endpoint: set S3_ENDPOINT and S3_REGION to those of its region.',
   400: 'Check that S3_REGION is the region of the server: "auto" for R2, the s3_region of its configuration for Garage.',
   403: 'The server refuses the key: check S3_ACCESS_KEY_ID, S3_SECRET_ACCESS_KEY and the policy of the bucket.',
@@ -43,11 +43,11 @@ function regionFix(error: unknown, configured: string): string | undefined {
   return `The bucket is in ${region}: set S3_REGION=${region} and, on AWS, S3_ENDPOINT=https://s3.${region}.amazonaws.com`;
 }
 
-const PATH = 'S3_ENDPOINT';
+const ERROR_PATH = 'S3_ENDPOINT';
 
 /** Whether any S3 request failed. A retry may succeed. */
 export function isStoreUnavailable(error: unknown): boolean {
-  return Refusal.is(error) && error.code === 'UNREACHABLE' && error.path === PATH;
+  return Refusal.is(error) && error.code === 'UNREACHABLE' && error.path === ERROR_PATH;
 }
 
 /** Describes a failure of the server or the connection for users. The SDK's error is omitted, because it contains the request. */
@@ -55,21 +55,21 @@ export function unreachable(error: unknown, { endpoint, bucket, region }: S3Sett
   const { name = '', code = '', message = '' } = error as { name?: string; code?: string; message?: string };
   if (name === 'CredentialsProviderError') {
     return new GridError('UNREACHABLE', `There are no credentials for the object store at ${endpoint}.`, {
-      path: PATH,
+      path: ERROR_PATH,
       fix: 'Set S3_ACCESS_KEY_ID and S3_SECRET_ACCESS_KEY, or give the AWS SDK credentials: AWS_PROFILE, AWS_ACCESS_KEY_ID or a role.',
     });
   }
   const status = statusOfS3(error);
-  const silence = SILENT.has(name) ? 'it does not respond' : code || message;
+  const silence = TIMEOUT_NAMES.has(name) ? 'it does not respond' : code || message;
   const why = status === undefined ? silence : `${name === 'Unknown' || name === '' ? 'HTTP' : name} ${status}`;
   const fix =
     FIXES[name] ??
     FIXES[code] ??
     regionFix(error, region) ??
-    BY_STATUS[status ?? 0] ??
+    FIXES_BY_STATUS[status ?? 0] ??
     'Check that the server runs and can be reached from here.';
   return new GridError('UNREACHABLE', `The object store at ${endpoint}, bucket ${bucket}, does not work: ${why}${viaProxy(endpoint)}.`, {
-    path: PATH,
+    path: ERROR_PATH,
     fix,
   });
 }

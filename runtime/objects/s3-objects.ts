@@ -116,7 +116,8 @@ export async function openS3Objects({
       const Key = stagedKeyOf(tenant, sha256);
       const size = await bucket.sizeOf(Key);
       if (size === null) return null;
-      // This upload would unlock and replace a stored object, so the server's check of the signed hash is not relied upon.
+      // This upload would give the tenant access to a stored object and replace it, so the server's check of the signed hash is not relied
+      // upon.
       if ((await sizeOf(sha256)) !== null && !(await verify(sha256, Key))) return null;
       return { sha256, size };
     },

@@ -36,7 +36,7 @@ export async function resumeInBucket({ bucket, pieceBytes, put }: PieceStore, ow
     await mapBounded(await leftovers(), MAX_PARALLEL_DELETES, ({ key }) => bucket.removeIfPresent(key));
   }
 
-  async function* keeping(parts: AsyncIterable<UploadPart>): AsyncGenerator<Uint8Array> {
+  async function* savingPieces(parts: AsyncIterable<UploadPart>): AsyncGenerator<Uint8Array> {
     let start = 0;
     let end = 0;
     const held: Uint8Array[] = [];
@@ -77,7 +77,7 @@ export async function resumeInBucket({ bucket, pieceBytes, put }: PieceStore, ow
     },
     async put(parts) {
       try {
-        await put(keeping(parts));
+        await put(savingPieces(parts));
       } catch (error) {
         if (isMismatch(error)) await discard().catch(() => {});
         throw error;

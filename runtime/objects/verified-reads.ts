@@ -11,7 +11,10 @@ import type { ByteRange, ObjectReader, Objects } from './objects.ts';
 /** An object up to this size is checked before any of it is returned, so that an HTTP route can still answer with an error. */
 export const MAX_BUFFERED_BYTES = 4 * 1024 ** 2;
 
-/** Shards read their small files as ranges of one pack, and check them themselves. Hashing the pack for each would take quadratic time. */
+/**
+ * An object up to this size is hashed even when a small range is read. Shards read many small files as ranges of one larger object, and
+ * hashing that for each file would take quadratic time.
+ */
 const ALWAYS_CHECKED_BYTES = 64 * 1024;
 
 /** The stored bytes do not have the object's hash. For clients the object is missing: the fix is the same. */
@@ -51,8 +54,8 @@ interface VerifiedOpen {
 
 /**
  * `Objects.open` with a check of the hash. The stream of a large object withholds its last chunk until the hash matches, so a damaged
- * object is never delivered in full. A proper part of a large object, or a small part of any but a
- * small one, is returned as stored: its reader knows the hash of that part.
+ * object is never delivered in full. A partial range is returned unchecked if the object exceeds `MAX_BUFFERED_BYTES`, or exceeds both
+ * `ALWAYS_CHECKED_BYTES` and four times the range. Its reader knows the hash of that range.
  *
  * @throws DamagedObject from this call for a small object, and from the stream for a large one
  */

@@ -30,7 +30,7 @@ class FrameContexts implements ContextManager, OtelTracing {
   readonly #tracer: Tracer;
   readonly #storage = new AsyncLocalStorage<Context>();
   /** The context to which `isRecording` refers. */
-  #judged = ROOT_CONTEXT;
+  #recordingContext = ROOT_CONTEXT;
 
   constructor(tracer: Tracer) {
     this.#tracer = tracer;
@@ -72,7 +72,7 @@ class FrameContexts implements ContextManager, OtelTracing {
     // `carried` always comes from `current`.
     const context = carried as Context;
     if (this.active() !== context) this.#storage.enterWith(context);
-    this.judge(context);
+    this.updateIsRecording(context);
   }
 
   record(carried: unknown, name: MessageName, handler: () => unknown): unknown {
@@ -90,9 +90,9 @@ class FrameContexts implements ContextManager, OtelTracing {
     contexts.disable();
   }
 
-  private judge(context: Context): void {
-    if (context === this.#judged) return;
-    this.#judged = context;
+  private updateIsRecording(context: Context): void {
+    if (context === this.#recordingContext) return;
+    this.#recordingContext = context;
     // The context's span may have ended, because a handler does not wait for the recipient of its tell.
     this.isRecording = ((trace.getSpanContext(context)?.traceFlags ?? TraceFlags.NONE) & TraceFlags.SAMPLED) !== 0;
   }

@@ -62,7 +62,7 @@ export function pathsOf(owner: DebianPackage, root = '/'): string[] {
   return lines.filter((line) => line !== '' && line !== '/.');
 }
 
-/** The lines of a file of ucf, which have a value and then a path, by path. */
+/** Reads a table of ucf, Debian's tool for updating configuration files. Each line has a value and a path; the path is the key. */
 async function readUcfTable(name: string, root: string): Promise<Map<string, string>> {
   const text = await readFile(path.join(root, 'var/lib/ucf', name), 'utf8').catch(() => '');
   return new Map([...text.matchAll(/^(\S+)\s+(\/.*)$/gm)].map(([, value = '', file = '']) => [file, value]));

@@ -7,13 +7,14 @@ import { nullIfMissing } from './missing-file.ts';
 
 const MIB = 1024 ** 2;
 const MAX_RESERVE_BYTES = 64 * MIB;
-/** More than a segment of PostgreSQL's log, and so little that the disk still counts as full and takes no new work. */
+/** The space to free for PostgreSQL: more than one WAL segment, but so little that the grid still refuses new work. */
 const WORKING_BYTES = 20 * MIB;
 
 /**
- * The file `reserve` holds disk space for the embedded database. This gives up as much of it as the database lacks. It never rejects.
+ * The file `reserve` occupies disk space for the embedded database. This shrinks it until `WORKING_BYTES` are free. It never rejects.
  *
- * Another program may take whatever becomes free, so each need leaves a part for the next. A `routine` call also refills the file.
+ * Another program may take the freed space, so a `routine` call keeps a part for the `deletion` of jobs, which keeps a part for the next
+ * `start` of the database. A `routine` call also refills the file.
  */
 export async function adjustReserve(dataFolder: string, need: 'routine' | 'deletion' | 'start'): Promise<void> {
   const file = path.join(dataFolder, 'reserve');
@@ -26,10 +27,10 @@ export async function adjustReserve(dataFolder: string, need: 'routine' | 'delet
     const kept = Math.floor(Math.max(affordable, floors[need]));
     if (kept < size) await truncate(file, kept);
     if (need !== 'routine' || affordable - size < MIB) return;
-    // A file system that compresses would not allocate zeros.
+    // Random bytes, because a compressing file system would allocate no space for zeros.
     const block = randomBytes(MIB);
     for (let end = size + MIB; end <= affordable; end += MIB) await appendFile(file, block, { mode: 0o600 });
   } catch {
-    // The writes of the database report the state of the disk.
+    // Ignored: if the disk is faulty, the database's own writes fail and report that.
   }
 }

@@ -10,7 +10,7 @@ import { rename } from './rename.ts';
 
 const OwnerSchema = z.union([
   z.object({ pid: z.int(), startedAt: z.string().nullable() }),
-  // Agents from before the first release wrote only this.
+  // Agents from before the first release wrote only their pid.
   z
     .int()
     .positive()
@@ -26,18 +26,18 @@ const OwnerSchema = z.union([
  * @param inUse creates the error for a folder that a live process owns, including this one; `who` completes "in use by …"
  */
 export async function claimFolder(file: string, inUse: (who: string) => Error): Promise<() => Promise<void>> {
-  const draft = `${file}.${process.pid}`;
+  const temporaryFile = `${file}.${process.pid}`;
   const own = JSON.stringify({ pid: process.pid, startedAt: startedAt(process.pid) });
-  await writeFile(draft, own, { mode: 0o600 });
+  await writeFile(temporaryFile, own, { mode: 0o600 });
   try {
-    if (!(await linked(draft, file))) {
+    if (!(await linked(temporaryFile, file))) {
       const found = await textOf(file);
       const owner = livingOwner(found);
       if (owner !== null) throw inUse(owner === process.pid ? 'this process already' : `another process (${owner})`);
-      if (!(await isRemoved(file, found, `${draft}.dead`)) || !(await linked(draft, file))) throw inUse('another process');
+      if (!(await isRemoved(file, found, `${temporaryFile}.dead`)) || !(await linked(temporaryFile, file))) throw inUse('another process');
     }
   } finally {
-    await rm(draft, { force: true });
+    await rm(temporaryFile, { force: true });
   }
   return async () => {
     if ((await textOf(file)) === own) await rm(file, { force: true });
@@ -50,9 +50,9 @@ export async function folderOwner(file: string): Promise<number | null> {
 }
 
 /** Uses `link` because it fails if the file exists, and the file appears with its full content. */
-async function linked(draft: string, file: string): Promise<boolean> {
+async function linked(temporaryFile: string, file: string): Promise<boolean> {
   try {
-    await link(draft, file);
+    await link(temporaryFile, file);
     return true;
   } catch (error) {
     if (error instanceof Error && 'code' in error && error.code === 'EEXIST') return false;

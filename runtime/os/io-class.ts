@@ -14,7 +14,7 @@ const CURRENT_PROCESS = BigInt.asUintN(64, -1n);
  * @throws if the system refuses, or lacks the means
  */
 export async function useIdleIoClass(): Promise<void> {
-  // Linux has a class for each thread. Unlike koffi, the program costs an idle agent no memory.
+  // Linux sets the class per thread. Running `ionice` avoids loading koffi (native calls), which would stay in the agent's memory.
   if (process.platform === 'linux')
     return void (await promisify(execFile)('ionice', ['-t', '-c3', '-p', ...(await readdir('/proc/self/task'))]));
   // IoPriorityVeryLow is 0. The arguments for macOS are IOPOL_TYPE_DISK, IOPOL_SCOPE_PROCESS and IOPOL_THROTTLE.

@@ -20,7 +20,7 @@ export function lowerPriority(pid: number | undefined): void {
   lowerOwnSession(pid);
 }
 
-/** A process that leads no session shares that of its parent or of a terminal, which would stay lowered after the process has ended. */
+/** Lowers a session's priority only if the process leads it, because a shared one would stay lowered. Returns false to ask for a retry. */
 function lowerOwnSession(pid: number): boolean {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');

@@ -5,7 +5,7 @@ import { sha256Hex } from '../identity/digest.ts';
 /** The start of an ELF file has its build id and the sizes of its segments. */
 const HEAD_BYTES = 64 * 1024;
 
-/** Tells two builds of a program apart, without reading all of it. It proves nothing. @throws if the file cannot be read */
+/** Tells two builds of a program apart, without reading all of it. It is easy to forge. @throws if the file cannot be read */
 export function programDigest(file: string): string {
   const descriptor = openSync(file, 'r');
   try {

@@ -7,7 +7,7 @@ import { runInNewContext } from 'node:vm';
  * an idle process would keep for minutes. It blocks the thread, so call it before connections are open.
  */
 export function releaseMemory(): void {
-  // Node would keep the cache's entries in memory until the exit, and lose them if the process is killed.
+  // Node would keep the compile cache's entries in memory until the exit, and lose them if the process is killed.
   flushCompileCache();
   setFlagsFromString('--expose-gc');
   const gc = runInNewContext('gc') as NodeJS.GCFunction;

@@ -3,7 +3,8 @@ import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { checkedTtl, type Presence, type PresenceEntry } from './presence.ts';
 
 /**
- * Presence for a single coordinator: a hashed timing wheel (Varghese and Lauck, 1987, scheme 6) that moves entries lazily.
+ * Presence (expiry timers for leases) for a single coordinator: a hashed timing wheel (Varghese and Lauck, 1987, scheme 6) that moves
+ * entries lazily.
  *
  * Time is divided into ticks, and bucket `tick mod slots` holds the entries to check in that tick. A renewal only stores the new deadline.
  * When the cursor reaches the entry's old bucket and the deadline is in the future, it moves the entry. So a renewal costs one map lookup,

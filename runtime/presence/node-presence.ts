@@ -26,7 +26,7 @@ export interface NodePresenceOptions {
 }
 
 const KEY = '{corpgrid:presence}:nodes';
-const EVERY_MS = 250;
+const HEARTBEAT_INTERVAL_MS = 250;
 /** A node is absent after this many of our heartbeats without one of its own. */
 const MAX_MISSED_HEARTBEATS = 4;
 /** A reading older than this is ignored. */
@@ -76,7 +76,7 @@ export function watchNodes({ client, host, id }: NodePresenceOptions): NodePrese
         nodes = new Map();
       })
       .finally(() => {
-        if (!closed) next = scheduler.after(EVERY_MS, heartbeat);
+        if (!closed) next = scheduler.after(HEARTBEAT_INTERVAL_MS, heartbeat);
       });
   }
   heartbeat();

@@ -1,6 +1,6 @@
 /**
- * Notifies its owner when a lease may have expired. The database decides with a fenced write whether it really has, so a notification that
- * comes early, twice or never costs only time.
+ * Notifies its listener when a lease may have expired. The database decides with a fenced write whether it really has, so a notification
+ * that comes early, twice or never costs only time.
  *
  * An entry is an id and a token. Removing it requires the latest token, so a replaced holder cannot end its successor's entry.
  */

@@ -4,8 +4,8 @@ import { checkedTtl, type Presence, type PresenceEntry } from './presence.ts';
 import { BATCH, OwnEntries, RedisSync, type RedisSyncOptions } from './redis-sync.ts';
 
 /**
- * Presence for several coordinators. The entries are in a sorted set in a shared Redis, and each coordinator polls for due entries several
- * times per second. Keyspace notifications are not used, because they arrive seconds late or not at all.
+ * Presence (expiry timers for leases) for several coordinators. The entries are in a sorted set in a shared Redis, and each coordinator
+ * polls for due entries several times per second. Keyspace notifications are not used, because they arrive seconds late or not at all.
  *
  * A coordinator gets its own due entries at once. It gets another coordinator's entries when they have been due for a while, which means
  * that their owner is dead or stalled. An entry that was delivered but not confirmed is delivered again.
@@ -83,7 +83,7 @@ async function startPolling(options: RedisPresenceOptions, own: OwnEntries, redi
 
   async function poll(): Promise<void> {
     if (listener === null) return;
-    // During the grace period, an unreachable delay excludes other coordinators' entries.
+    // During the grace period, a practically infinite delay excludes other coordinators' entries.
     const takeOverAfter = clock.now() < takeOthersFrom ? Number.MAX_SAFE_INTEGER : takeOverAfterMs;
     const flat = (await redis.run('take', [BATCH, takeOverAfter, holdMs])) as string[];
     if (redis.isClosed) return;

@@ -1,7 +1,7 @@
 import type { Redis } from 'ioredis';
 
 /**
- * The Lua scripts of presence. Each runs atomically.
+ * The Lua scripts of presence, the expiry timers for leases that coordinators share in Redis. Each runs atomically.
  *
  *   {corpgrid:presence}:grid      the marker, a random value that disappears if Redis loses its data
  *   {corpgrid:presence}:due       sorted set, id → the server's time in ms at which the entry is due

@@ -7,7 +7,7 @@
 export const ROOT: string;
 /** False in the installed package, which has no sources, no lockfile and no development dependencies. */
 export const IS_CLONE: boolean;
-/** The folder that the join line or the login line installed, if this code runs from there. It then holds the cache. */
+/** The folder that a grid's one-line installer (join or login line) created, if this code runs from there. It then holds the cache. */
 export const INSTALL_FOLDER: string | null;
 /** Whether this code is the agent of a system package: the Debian package or the MSI. */
 export const IS_SYSTEM_PACKAGE: boolean;

@@ -7,7 +7,7 @@ export const NPM_DEFAULTS: readonly string[];
 export type ProgramName = 'node' | 'postgresql' | 'bubblewrap' | 'perl' | 'micromamba' | 'uv' | 'python' | 'crane' | 'converter';
 
 export interface InstallMethod {
-  /** Continues "Installing NAME". */
+  /** The words that follow "Installing NAME" in the progress message. */
   readonly source: string;
   /** Creates the folder. @throws Error with the reason */
   install(folder: string): void;
@@ -16,7 +16,7 @@ export interface InstallMethod {
 export interface InstallOptions {
   /** The address of a mirror of conda-forge. */
   readonly channel?: string | undefined;
-  /** Tried last. */
+  /** The method to try when all built-in ones have failed. */
   readonly otherwise?: InstallMethod;
 }
 

@@ -9,11 +9,11 @@ import { lockedPackages } from './locked-packages.ts';
 import { PackageCache } from './package-cache.ts';
 
 /**
- * npm installs koffi's binary for one platform, and an agent package needs those of all. The npm package contains them. A clone downloads
- * them once, and checks them against its lockfile.
+ * koffi, which calls native libraries, has one binary per platform. npm installs only one, but an agent package needs all. CorpGrid's npm
+ * package contains them; a clone of the repository downloads them once, and checks them against its lockfile.
  */
 
-/** Where the npm package has them, relative to its root. */
+/** The folder of the binaries in CorpGrid's npm package, relative to its root. */
 export const KOFFI_BINARIES = 'runtime/release/koffi';
 
 const PACKAGE_NAME = /^@koromix\/koffi-(?:linux|darwin|win32)-(?:x64|arm64)$/;
@@ -21,7 +21,7 @@ const BINARY = '*/koffi.node';
 /** A machine that joins waits this long at most for a coordinator that cannot reach a registry. */
 const DOWNLOAD_MS = 30_000;
 
-/** By their paths in koffi's own layout, such as `win32_x64/koffi.node`. */
+/** The contents of each binary, keyed by its path in koffi's layout, such as `win32_x64/koffi.node`. */
 export type KoffiBinaries = ReadonlyMap<string, Buffer>;
 
 /** The binaries of all supported platforms. @throws if a clone cannot download them */

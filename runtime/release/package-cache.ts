@@ -17,7 +17,7 @@ import { addressOf, type PinnedArchive } from './pinned-archives.ts';
 const NPM_TIMEOUT_MS = 3_600_000;
 const MAX_NPM_OUTPUT_BYTES = 16 * 1024 * 1024;
 
-/** The packages that machines need, by their digests. The coordinator gets each once, and npm's with its own npm and npm settings. */
+/** The coordinator's cache of the packages that machines need, by digest. It downloads npm packages with its own npm and settings. */
 export class PackageCache {
   readonly #folder: string;
   readonly #closed = new AbortController();

@@ -22,7 +22,7 @@ const ENGINE_PACKAGES = new Set(['node-llama-cpp']);
 
 /** The commands that need the coordinator's code or a complete installation. Each of these modules is imported on demand. */
 const LEFT_OUT = /^bin\/commands\/(?:coordinator\/)?run-(?:up|doctor|export|import|recover|release)\.[jt]s$/;
-const IN_PLACE_OF_LEFT_OUT = `import { leftOut } from '#runtime/release/left-out.ts';
+const LEFT_OUT_STUB = `import { leftOut } from '#runtime/release/left-out.ts';
 throw leftOut();
 `;
 
@@ -30,8 +30,8 @@ const IS_SOURCE = /\.[jt]s$/;
 /** Static and dynamic imports, except those of types, and the programs of child processes. */
 const IMPORT =
   /^(?:import|export) (?!type )(?:[^'";]*? from )?['"]([^'"]+)['"]|\bimport\(['"]([^'"]+)['"]\)|\bnew URL\('(\.[^']+\.main\.[jt]s)'/gm;
-const RUNS_OR_LICENSES = /\.(?:[cm]?js|json|wasm)$|^licen[cs]e/i;
-/** Only at the top of a package. Further down, a folder of such a name may hold its code, as yaml's `dist/doc` does. */
+const CODE_OR_LICENSE_FILE = /\.(?:[cm]?js|json|wasm)$|^licen[cs]e/i;
+/** Folders that are skipped, but only at the top of a package. Deeper ones may hold its code, as yaml's `dist/doc` does. */
 const DEVELOPMENT_FOLDER = /^(?:tests?|benchmarks?|examples?|docs?)$/;
 
 const inPackage = (file: string, folder = ROOT): string => path.relative(folder, file).replaceAll(path.sep, '/');
@@ -66,7 +66,7 @@ export async function agentPackageContents(warn: (message: string) => void): Pro
   const files = new Map<string, Buffer>();
   for (const file of own) {
     if (LEFT_OUT.test(inPackage(file))) {
-      files.set(compiledName(inPackage(file)), Buffer.from(compileSource(IN_PLACE_OF_LEFT_OUT)));
+      files.set(compiledName(inPackage(file)), Buffer.from(compileSource(LEFT_OUT_STUB)));
       continue;
     }
     files.set(compiledName(inPackage(file)), await readCompiled(file));
@@ -80,7 +80,7 @@ export async function agentPackageContents(warn: (message: string) => void): Pro
   const needed = [...packages].filter((name) => !ENGINE_PACKAGES.has(name)).sort();
   for (const [target, folder] of await placePackages(needed)) {
     for (const file of await filesBelow(folder, DEVELOPMENT_FOLDER)) {
-      if (RUNS_OR_LICENSES.test(path.basename(file))) files.set(`${target}/${inPackage(file, folder)}`, await readFile(file));
+      if (CODE_OR_LICENSE_FILE.test(path.basename(file))) files.set(`${target}/${inPackage(file, folder)}`, await readFile(file));
     }
   }
   const binaries = await allKoffiBinaries().catch((error: Error) => {

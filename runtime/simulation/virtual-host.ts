@@ -6,9 +6,9 @@ const MONOTONIC_START = 1_000;
 /** 2026-01-01T00:00:00Z. It is far from the monotonic clock's values, so that a test fails if the code confuses the two. */
 const WALL_START = 1_767_225_600_000;
 /** Time advances in steps of 1/1024 ms. Sums and differences are then exact, so no timer waits for ever for a remainder of 1e-13 ms. */
-const TICKS = 1_024;
-/** This many rounds without a timer mean that actors keep each other busy for ever. */
-const MAX_ROUNDS = 100_000;
+const STEPS_PER_MS = 1_024;
+/** This many yields without a timer mean that actors keep each other busy for ever. */
+const MAX_YIELDS = 100_000;
 
 const SETTLED = Promise.resolve();
 /** In the same queue as `queueMicrotask`, without the async resource that Node makes for each of those. */
@@ -51,23 +51,23 @@ export function virtualHost(seed: number, { isolated = false }: VirtualHostOptio
   let yields: (() => void)[] = [];
   const timers = new TimerQueue();
   /** The number of yields since the last timer. */
-  let rounds = 0;
+  let yieldCount = 0;
 
   const after = (ms: number, run: () => void): VirtualTimer => {
     if (Number.isNaN(ms)) throw new RangeError('a timer of NaN ms');
-    return timers.add(Math.ceil((now + Math.max(ms, 0)) * TICKS) / TICKS, run);
+    return timers.add(Math.ceil((now + Math.max(ms, 0)) * STEPS_PER_MS) / STEPS_PER_MS, run);
   };
 
   /** Runs what has yielded, or else the next timer that is due by `end`. False: there is neither. */
   function runNext(end: number): boolean {
     if (yields.length > 0) {
-      if (++rounds > MAX_ROUNDS) throw new Error('the host does not settle: a task keeps yielding');
+      if (++yieldCount > MAX_YIELDS) throw new Error('the host does not settle: a task keeps yielding');
       const due = yields;
       yields = [];
       for (const run of due) run();
       return true;
     }
-    rounds = 0;
+    yieldCount = 0;
     const due = timers.nextDue();
     if (due === undefined || due > end) return false;
     now = Math.max(now, due);
@@ -95,7 +95,7 @@ export function virtualHost(seed: number, { isolated = false }: VirtualHostOptio
           reject(error);
         }
       }
-      rounds = 0;
+      yieldCount = 0;
       // A tick runs after all microtasks only if it is requested in a microtask; otherwise it would run before them.
       microtask(() => (isolated ? process.nextTick(go) : setImmediate(go)));
     });

@@ -17,9 +17,9 @@ export const KIND = {
   end: 2,
   /** Its value is one of `RESET`. */
   reset: 3,
-  /** The connection's reader has taken frames of this cost. */
+  /** Lets the other end send more: the connection's reader has consumed frames whose total `costOf` is the value. */
   credit: 4,
-  /** Frames of this cost have arrived. It has no cost itself. */
+  /** Confirms that frames whose total `costOf` is the value have arrived. This frame has no cost itself. */
   arrived: 5,
   ping: 6,
 } as const;
@@ -27,10 +27,10 @@ export const KIND = {
 export const RESET = { broken: 0, refused: 1, overloaded: 2 } as const;
 
 const HEADER_BYTES = 11;
-/** With this, a frame fits into one frame of the agent link. */
+/** Small enough that a tunnel frame fits into one frame of the agent link. */
 export const MAX_DATA_BYTES = 65_000;
 export const MAX_FRAME_BYTES = HEADER_BYTES + MAX_DATA_BYTES;
-/** A fixed cost for each frame also bounds the number of small ones. */
+/** Flow control counts a frame's cost: its data bytes plus this constant, which bounds the number of small frames. */
 const FRAME_COST = 4_096;
 /** The cost that may be in transit in one direction, and so ahead of a result on the agent link. */
 const TRANSIT_WINDOW = 512 * 1_024;

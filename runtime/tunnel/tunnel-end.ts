@@ -3,9 +3,9 @@ import type { Socket } from 'node:net';
 import { CONFIRM_AFTER, costOf, decodeFrame, encodeFrame, type End, type Frame, KIND, MAX_DATA_BYTES, RESET, Transit } from './frames.ts';
 
 export const MAX_CONNECTIONS = 1_024;
-/** The cost that one connection may send ahead of its reader. A reader that has stopped delays no other connection. */
+/** The cost (bytes plus a constant per frame) that a connection may send ahead of its reader. So a stalled reader delays no other. */
 const CONNECTION_WINDOW = 512 * 1_024;
-/** For all stopped readers together. The connection that exceeds it is reset. */
+/** The limit for the unread cost of all connections together. The connection that exceeds it is reset. */
 const MAX_UNREAD = 128 * CONNECTION_WINDOW;
 /** All tunnels of a process together get this multiple of one tunnel's limits. */
 const PROCESS_FACTOR = 4;

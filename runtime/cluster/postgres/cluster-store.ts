@@ -31,7 +31,7 @@ export function createPostgresClusterStore(db: Kysely<unknown>): ClusterStore {
     async join({ id, address, host, publicKey, weight, reach }, ttlMs) {
       return db.transaction().execute(async (tx) => {
         const isOver = sql`((address = ${address} and host = ${host}) or lease_until < now() - interval '1 hour')`;
-        // Locks the nodes, including the taker, in one order for all takers, to avoid a deadlock.
+        // Every joining node locks these rows, including its own, in id order, to avoid a deadlock.
         await sql`select id from cluster_nodes where id = ${id} or ${isOver} order by id for update`.execute(tx);
         await sql`delete from cluster_nodes where id <> ${id} and ${isOver}`.execute(tx);
         const { rows } = await sql<{ incarnation: number; othersLapsed: boolean }>`

@@ -19,12 +19,12 @@ import { copyCluster, chownTree, mayEnter, RELOCATION_FOLDER, relocateBinaries, 
 
 export const RESTORE_ADVICE = 'restore a backup with `corpgrid db restore DIR --data NEW_FOLDER`';
 
-/** A cluster on which a server can be started. */
+/** A PostgreSQL cluster (a data directory) on which a server can be started. */
 export interface Cluster {
   readonly folder: ClusterFolder;
   readonly binaries: Binaries;
   readonly runAs: RunAs;
-  /** The cluster's folder: `folder.data`, or its relocated place. */
+  /** The cluster's folder: `folder.data`, or the one that it was moved to so that the user `nobody` can reach it (relocation.ts). */
   readonly data: string;
   readonly password: string;
   readonly state: ClusterState;
@@ -51,7 +51,7 @@ export async function prepareCluster(folder: ClusterFolder, options: ClusterOpti
   const original = options.binaries ?? (await findBinaries());
   const binaries = runAs.way === 'nobody' ? await relocateBinaries(original, relocationFolder) : original;
   const stored = await readClusterState(folder.state).catch((error: unknown) => {
-    // Only the place of a relocated cluster cannot be chosen again.
+    // The state can be created anew, unless the cluster was relocated: only this file says where to.
     if (!(error instanceof GridError) || !existsSync(folder.data)) throw error;
     options.log?.warn({ file: folder.state }, 'Replacing a damaged state file of the database.');
     return null;
@@ -59,7 +59,7 @@ export async function prepareCluster(folder: ClusterFolder, options: ClusterOpti
   const before = stored ?? newClusterState();
   // Perhaps a disk is not mounted, or the container is new. An empty database in its place would look like total data loss.
   if (stored !== null && !existsSync(before.place ?? folder.data)) throw gone(before.place ?? folder.data, folder);
-  const state = { ...before, place: await placeOf(folder, before, runAs, relocationFolder) };
+  const state = { ...before, place: await relocatedFolderOf(folder, before, runAs, relocationFolder) };
   const data = state.place ?? folder.data;
   const moving = state.place !== null && before.place === null && existsSync(folder.data);
 
@@ -82,7 +82,12 @@ export async function prepareCluster(folder: ClusterFolder, options: ClusterOpti
   return { folder, binaries, runAs, data, password, state };
 }
 
-async function placeOf(folder: ClusterFolder, state: ClusterState, runAs: RunAs, relocationFolder: string): Promise<string | null> {
+async function relocatedFolderOf(
+  folder: ClusterFolder,
+  state: ClusterState,
+  runAs: RunAs,
+  relocationFolder: string,
+): Promise<string | null> {
   if (state.place !== null || runAs.way !== 'nobody' || (await mayEnter(folder.root, NOBODY))) return state.place;
   return relocatedPlace(folder.data, relocationFolder);
 }
@@ -98,20 +103,20 @@ async function moveOrphan(data: string, log: DatabaseLog | undefined): Promise<v
 type NewCluster = Pick<Cluster, 'binaries' | 'runAs' | 'data'> & Pick<ClusterFolder, 'secret'>;
 
 async function makeCluster({ binaries, runAs, data, secret }: NewCluster): Promise<void> {
-  const draft = `${data}.new`;
+  const temporaryFolder = `${data}.new`;
   const passwordFile = `${data}.password`;
   const password = randomBytes(24).toString('hex');
-  await rm(draft, { recursive: true, force: true });
-  await mkdir(draft, { mode: 0o700 });
+  await rm(temporaryFolder, { recursive: true, force: true });
+  await mkdir(temporaryFolder, { mode: 0o700 });
   try {
     await writeFile(passwordFile, password, { mode: 0o600 });
     const { uid, gid } = runAs.ids;
     if (uid !== undefined && gid !== undefined) {
-      await chown(draft, uid, gid);
+      await chown(temporaryFolder, uid, gid);
       await chown(passwordFile, uid, gid);
     }
     const settings = ['-U', ROLE, '-A', 'scram-sha-256', '--encoding=UTF8', '--no-locale', `--pwfile=${passwordFile}`];
-    const result = await runProgram([...runAs.prefix, binaries.initdb, '-D', draft, ...settings], runAs.ids);
+    const result = await runProgram([...runAs.prefix, binaries.initdb, '-D', temporaryFolder, ...settings], runAs.ids);
     if (result.status !== 0) {
       const lack = process.platform === 'win32' && result.stderr === '' ? visualCppProblem() : undefined;
       if (lack !== undefined) throw new GridError('DATABASE', `PostgreSQL does not start: ${lack.reason}.`, { fix: lack.fix });
@@ -122,10 +127,10 @@ async function makeCluster({ binaries, runAs, data, secret }: NewCluster): Promi
     }
     await writeFile(secret, password, { mode: 0o600, flush: true });
     await chmod(secret, 0o600);
-    await rename(draft, data);
+    await rename(temporaryFolder, data);
   } finally {
     await rm(passwordFile, { force: true });
-    await rm(draft, { recursive: true, force: true });
+    await rm(temporaryFolder, { recursive: true, force: true });
   }
 }
 

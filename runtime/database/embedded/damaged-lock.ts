@@ -9,7 +9,10 @@ import { isFree } from './free-port.ts';
 import { readPostmasterPid } from './postmaster-pid.ts';
 import { postgresIn } from './processes.ts';
 
-/** PostgreSQL does not start beside a lock file that it cannot read. The file stays while a server runs; outside Linux, its port shows that. */
+/**
+ * Removes an unreadable `postmaster.pid`, which keeps PostgreSQL from starting, unless a server still runs. Outside Linux, only a port in
+ * use can show that one does.
+ */
 export async function removeDamagedLock(dataFolder: string, port: number | null, log?: DatabaseLog): Promise<void> {
   const file = path.join(dataFolder, 'postmaster.pid');
   if (!existsSync(file) || (await readPostmasterPid(dataFolder)) !== null || (await postgresIn(dataFolder)).length > 0) return;

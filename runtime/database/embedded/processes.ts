@@ -37,11 +37,11 @@ function belongsToAnotherUser(pid: number): boolean {
   }
 }
 
-const SLACK_S = 60;
+const BOOT_TIME_TOLERANCE_SECONDS = 60;
 
 /** Whether a time, in seconds since 1970, is before the machine's last boot. */
 export function isBeforeBoot(seconds: number, nowMs: number, uptimeSeconds: number): boolean {
-  return seconds < nowMs / 1_000 - uptimeSeconds - SLACK_S;
+  return seconds < nowMs / 1_000 - uptimeSeconds - BOOT_TIME_TOLERANCE_SECONDS;
 }
 
 /** The pids of all PostgreSQL processes in this folder. Empty outside Linux. */

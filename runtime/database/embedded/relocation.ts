@@ -30,16 +30,16 @@ export async function relocateBinaries(binaries: Binaries, relocationFolder: str
   if (!existsSync(copy)) {
     await createRelocationFolder(relocationFolder);
     // Two first starts may run at once, so each copies to its own folder.
-    const draft = `${copy}.${randomBytes(4).toString('hex')}.new`;
+    const temporaryFolder = `${copy}.${randomBytes(4).toString('hex')}.new`;
     try {
-      await cp(binaries.root, draft, { recursive: true, verbatimSymlinks: true });
-      await letOthersRead(draft);
-      await rename(draft, copy);
+      await cp(binaries.root, temporaryFolder, { recursive: true, verbatimSymlinks: true });
+      await letOthersRead(temporaryFolder);
+      await rename(temporaryFolder, copy);
     } catch (error) {
       // If another process finished first, its copy is used.
       if (!existsSync(copy)) throw error;
     } finally {
-      await rm(draft, { recursive: true, force: true });
+      await rm(temporaryFolder, { recursive: true, force: true });
     }
   }
   return binariesIn(copy);

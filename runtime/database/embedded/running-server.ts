@@ -26,13 +26,13 @@ const SILENT_MS = 10_000;
 /** The timeout for a server that is starting or stopping, which can involve much writing. */
 const SETTLE_MS = 60_000;
 const POLL_MS = 50;
-const QUIT_MS = 3_000;
-const KILL_MS = 10_000;
+const SIGKILL_AFTER_MS = 3_000;
+const LEFTOVER_TIMEOUT_MS = 10_000;
 
 /**
  * Looks for a server that still runs in the cluster's folder after the process that started it has exited.
  *
- * - If it is running and is verified as ours, it is returned for adoption.
+ * - If it is running and is verified as ours, it is returned, and this process supervises it from then on.
  * - If it is starting or stopping, this waits for it.
  * - If it is gone, or its pid now belongs to another program, its remains are cleaned up and the result is null.
  * @throws GridError DATABASE if a server in the folder is not ours or does not respond
@@ -80,8 +80,8 @@ export async function stopLeftovers(dataFolder: string, host: Host, log: Databas
     const pids = await postgresIn(dataFolder);
     if (pids.length === 0) return;
     const waited = host.clock.now() - begin;
-    if (waited > KILL_MS) throw leftoversError(pids);
-    const name = waited < QUIT_MS ? 'SIGQUIT' : 'SIGKILL';
+    if (waited > LEFTOVER_TIMEOUT_MS) throw leftoversError(pids);
+    const name = waited < SIGKILL_AFTER_MS ? 'SIGQUIT' : 'SIGKILL';
     for (const pid of pids) {
       if (reported.has(`${name} ${pid}`)) continue;
       reported.add(`${name} ${pid}`);

@@ -36,8 +36,8 @@ export interface LaunchOptions {
 const POLL_MS = 20;
 /** WAL replay after a crash can be slow. */
 const READY_MS = 120_000;
-const FAST_MS = 30_000;
-const IMMEDIATE_MS = 5_000;
+const FAST_SHUTDOWN_MS = 30_000;
+const IMMEDIATE_SHUTDOWN_MS = 5_000;
 const ADOPTED_POLL_MS = 250;
 
 /**
@@ -143,13 +143,13 @@ type Stopping = Pick<ServerProcess, 'pid' | 'ended'> & Pick<LaunchOptions, 'clus
 async function stopServer({ pid, ended, cluster, host }: Stopping): Promise<void> {
   if (process.platform === 'win32') {
     // Windows has no signals, so pg_ctl stops the server.
-    await runProgram([cluster.binaries.pgCtl, 'stop', '-D', cluster.data, '-m', 'fast', '-w', '-t', String(FAST_MS / 1_000)]);
+    await runProgram([cluster.binaries.pgCtl, 'stop', '-D', cluster.data, '-m', 'fast', '-w', '-t', String(FAST_SHUTDOWN_MS / 1_000)]);
   } else if (pid !== 0) {
     signal(pid, 'SIGINT');
-    if (await settlesWithin(host, FAST_MS, ended)) return;
+    if (await settlesWithin(host, FAST_SHUTDOWN_MS, ended)) return;
     signal(pid, 'SIGQUIT');
   }
-  if (await settlesWithin(host, IMMEDIATE_MS, ended)) return;
+  if (await settlesWithin(host, IMMEDIATE_SHUTDOWN_MS, ended)) return;
   signal(pid, 'SIGKILL');
   await ended;
 }

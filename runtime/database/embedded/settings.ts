@@ -20,7 +20,7 @@ export function serverSettings(port: number, token: string, diskBytes = Infinity
     unix_socket_directories: '',
     max_connections: 50,
     shared_buffers: '64MB',
-    // The log must fit into the space that the object store leaves free.
+    // The write-ahead log must fit into the space that the object store leaves free.
     max_wal_size: `${walMiB}MB`,
     min_wal_size: `${Math.min(80, walMiB)}MB`,
     fsync: 'on',

@@ -31,7 +31,7 @@ const Hello = z.strictObject({
   sessionId: SessionId.nullable(),
   lastSeqSeen: Seq,
   nonce: Nonce,
-  /** The owner's payload in encoded form, because the signature covers bytes. */
+  /** The application's payload in encoded form, because the signature covers bytes. */
   payload: Bytes,
   signature: Signature,
 });

@@ -5,8 +5,9 @@ import { withDescriptor } from './security.ts';
 import { encodeStruct, loadWin32, mustCall, mustOpen, Win32Error } from './win32.ts';
 
 /**
- * Named pipes between a service and the users of its machine. Node's own cannot tell the caller's session, admit callers from the network,
- * and let a user who may write also serve the pipe. These carry messages and never block, so both ends poll.
+ * Named pipes between a service and the users of its machine. Node's own pipes are unsuitable: they do not report the caller's session,
+ * admit callers from the network, and let a user who may write also serve the pipe. These carry messages and never block, so both ends
+ * poll.
  */
 
 /** Without FILE_APPEND_DATA, which on a pipe is the right to serve it. */
@@ -18,7 +19,7 @@ const REPLY_BYTES = 256 * 1024;
 /** Beyond this many callers, the one that has been silent longest is dropped, so that idle connections keep nobody out. */
 const MAX_CALLERS = 250;
 /** The messages that one poll takes from one caller. */
-const MAX_MESSAGES = 64;
+const MAX_MESSAGES_PER_POLL = 64;
 const RETRY_MS = 25;
 const CONNECT_MS = 30_000;
 
@@ -70,7 +71,7 @@ export interface Caller {
 export class PipeServer {
   readonly #name: string;
   readonly #access: string;
-  /** The longest silent first. */
+  /** Ordered by the time of their last message, oldest first. */
   readonly #callers = new Set<Caller>();
   #listening: bigint | undefined;
 
@@ -84,7 +85,7 @@ export class PipeServer {
   poll(receive: (message: string, caller: Caller) => void): void {
     this.#accept();
     for (const caller of Array.from(this.#callers)) {
-      for (let count = 0, message; count < MAX_MESSAGES && (message = caller.pipe.read()) !== null; count++) {
+      for (let count = 0, message; count < MAX_MESSAGES_PER_POLL && (message = caller.pipe.read()) !== null; count++) {
         this.#callers.delete(caller);
         this.#callers.add(caller);
         receive(message, caller);

@@ -6,7 +6,7 @@ import { loadWin32, type Win32 } from './win32.ts';
 /** Room for 8,000 process ids, more than a job may have. */
 const LIST_BYTES = 64 * 1024;
 
-/** The name of the Job Object in which a launcher runs its program. */
+/** The name of the Windows Job Object in which the sandbox's launcher process with this pid runs its program. */
 export const jobNameOf = (launcher: number): string => `corpgrid.job.${launcher}`;
 
 /** Empty if the process has no such job, or not yet. */

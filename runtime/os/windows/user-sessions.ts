@@ -1,11 +1,11 @@
 import { OFFSETS, WIN } from './declarations.ts';
 import { loadWin32, Win32Error } from './win32.ts';
 
-/** Windows starts the first for each user who logs on to a desktop, whatever the shell is. */
+/** Windows starts sihost.exe for each user who logs on to a desktop, whatever the shell is. */
 const SHELL = /^(?:sihost|explorer)\.exe$/i;
 /** STATUS_INFO_LENGTH_MISMATCH */
 const TOO_SMALL = 0xc000_0004 | 0;
-const AT = OFFSETS.SYSTEM_PROCESS_INFORMATION;
+const FIELD_OFFSETS = OFFSETS.SYSTEM_PROCESS_INFORMATION;
 
 let table = Buffer.alloc(0);
 
@@ -33,17 +33,17 @@ export function listProcesses(): WindowsProcess[] {
   }
   const processes: WindowsProcess[] = [];
   for (let at = 0, next = -1; next !== 0; at += next) {
-    next = table.readUInt32LE(at + AT.NextEntryOffset);
-    const length = table.readUInt16LE(at + AT['ImageName.Length']) / 2;
+    next = table.readUInt32LE(at + FIELD_OFFSETS.NextEntryOffset);
+    const length = table.readUInt16LE(at + FIELD_OFFSETS['ImageName.Length']) / 2;
     const ms = (offset: number): number => Number(table.readBigInt64LE(at + offset) / 10_000n);
     processes.push({
-      pid: table.readUInt32LE(at + AT.UniqueProcessId),
-      parent: table.readUInt32LE(at + AT.InheritedFromUniqueProcessId),
-      session: table.readUInt32LE(at + AT.SessionId),
-      priority: table.readInt32LE(at + AT.BasePriority),
-      cpuMs: ms(AT.UserTime) + ms(AT.KernelTime),
-      startedAt: Date.UTC(1601, 0) + ms(AT.CreateTime),
-      name: length === 0 ? '' : win32.koffi.decode.string16(table.readBigUInt64LE(at + AT['ImageName.Buffer']), length),
+      pid: table.readUInt32LE(at + FIELD_OFFSETS.UniqueProcessId),
+      parent: table.readUInt32LE(at + FIELD_OFFSETS.InheritedFromUniqueProcessId),
+      session: table.readUInt32LE(at + FIELD_OFFSETS.SessionId),
+      priority: table.readInt32LE(at + FIELD_OFFSETS.BasePriority),
+      cpuMs: ms(FIELD_OFFSETS.UserTime) + ms(FIELD_OFFSETS.KernelTime),
+      startedAt: Date.UTC(1601, 0) + ms(FIELD_OFFSETS.CreateTime),
+      name: length === 0 ? '' : win32.koffi.decode.string16(table.readBigUInt64LE(at + FIELD_OFFSETS['ImageName.Buffer']), length),
     });
   }
   return processes;

@@ -53,7 +53,7 @@ export function loadWin32(): Win32 {
     return found;
   }
 
-  // Binding it after a failed call would replace that call's error.
+  // Binding `GetLastError` only after a failed call would replace that call's error.
   if (process.platform === 'win32') bind('GetLastError');
   shared = {
     koffi,
