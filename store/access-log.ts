@@ -7,7 +7,7 @@ export interface AuditEventQuery {
   readonly tenant?: string | undefined;
   readonly keyId?: string | undefined;
   readonly target?: string | undefined;
-  /** A part of the action, in any case. */
+  /** A part of the action, matched case-insensitively. */
   readonly action?: string | undefined;
   /** True: only events with a status of 400 or more. */
   readonly failed?: boolean | undefined;
@@ -32,7 +32,7 @@ export interface AccessLogMethods {
   recordAuditEvents(events: readonly NewAuditEvent[]): Promise<void>;
   /** Newest first. */
   auditEvents(query: AuditEventQuery): Promise<readonly AuditEvent[]>;
-  /** Deletes the events from before this time, and those that more than `keep` ids follow. */
+  /** Deletes the events from before this time, and all but those with the newest `keep` ids. */
   pruneAuditEvents(before: number, keep: number): Promise<void>;
   createSignInCode(code: SignInCodeRow): Promise<void>;
   /** Deletes the code and returns it, to one caller only. Null if it is unknown or had expired at `at`. */

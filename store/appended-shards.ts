@@ -4,7 +4,7 @@ import type { ObjectRef } from '#contract/primitives.ts';
 
 import type { Lease } from './claims.ts';
 
-/** The shards of open jobs: what each works on, and how it ended. Their states and attempts are stored like those of any shard. */
+/** The inputs and outcomes of the shards of open jobs. Here, an open job is one to which a client appends shards until it closes it. */
 
 export interface AppendedShard {
   readonly index: number;

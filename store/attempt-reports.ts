@@ -19,9 +19,9 @@ export interface NewAttemptReport extends OfAttempt {
   readonly logs: readonly LogChunk[];
   readonly progress?: number | undefined;
   readonly usage?: AttemptUsage | undefined;
-  /** Only together with `usage`. The object is kept as long as the job. */
+  /** The output files that a failed attempt left, sent only together with `usage`. The object is kept as long as the job. */
   readonly failedFiles?: ObjectRef | undefined;
-  /** Only together with `usage`. */
+  /** What the sandbox observed of the command, such as the files that it missed. Sent only together with `usage`. */
   readonly record?: WatchRecord | undefined;
 }
 
@@ -31,7 +31,7 @@ export interface AttemptReportRow extends OfAttempt, AttemptUsage {
   readonly failedFiles?: ObjectRef;
 }
 
-/** Readers get the records only merged, because they are large. */
+/** A report with its watch record. Records are large, so readers get them only merged, from `watchRecord`. */
 export interface StoredAttemptReport extends AttemptReportRow {
   readonly record?: WatchRecord;
 }
@@ -52,7 +52,7 @@ export interface RecordBounds {
 
 export const RECORD_BOUNDS: RecordBounds = { read: 2_000_000, observations: 100_000, bytes: 4 * 1024 * 1024 };
 
-/** A merged record loses these kinds first, starting with the last. A listing without its entries would make them all look absent. */
+/** The kinds that an oversized record drops, from the last to the first. A `listed` folder without its entries would look empty. */
 export const EXPENDABLE_KINDS: readonly ObservationKind[] = ['created', 'present', 'imported', 'listed'];
 
 export interface LogRow extends OfAttempt, LogChunk {

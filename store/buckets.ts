@@ -1,4 +1,4 @@
-/** A bucket as one tenant uses it. */
+/** An external S3 bucket, and the tenant whose jobs read or write it. */
 export interface BucketPlace {
   readonly tenant: string;
   readonly endpoint: string;
@@ -20,7 +20,7 @@ export interface BucketRead {
 export interface BucketWrite extends BucketPlace {
   readonly key: string;
   readonly sha256: string;
-  /** Null once the write is known to have succeeded. */
+  /** A random id in the object's metadata, which identifies a write of unknown outcome. Null once it is known to have succeeded. */
   readonly writeId: string | null;
   /** The ETag of the written object; until then, that of the object that it replaces. */
   readonly etag: string | null;

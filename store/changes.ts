@@ -5,7 +5,7 @@ import type { Fence, ObjectRef } from '#contract/primitives.ts';
 import type { NewAttemptReport } from './attempt-reports.ts';
 import type { AttemptRow, ReputationRow, VoteRow } from './rows.ts';
 
-/** The changes to attempts and shards that a job's owner commits. shard-rules.ts defines their effects. */
+/** The changes to attempts and shards that the coordinator that owns a job commits. shard-rules.ts defines their effects. */
 
 /** One update to a device's reputation. */
 export type ReputationUpdate =
@@ -23,7 +23,10 @@ export interface ReputationUpdates {
   readonly updates: readonly ReputationUpdate[];
 }
 
-/** What happens to a doubted failure: another machine may run its shard, it no longer counts, or it becomes an ordinary failure. */
+/**
+ * A failure is doubted while its machine may be at fault. `check` lets another machine run the shard, `overrule` stops counting the
+ * failure, and `uphold` makes it an ordinary one.
+ */
 export type Ruling = 'check' | 'overrule' | 'uphold';
 
 /** A change that the owner of a job commits. Each change is atomic, and many changes share one transaction. */
@@ -70,7 +73,7 @@ type Operation =
       /** The vote was refused because its shard is closed. If the stored shard is still open, nothing is written. */
       readonly isLate?: boolean;
     }
-  /** The device still holds the attempt, running or suspended. A suspect or expired attempt is adopted: it becomes `leased` again. */
+  /** The device still holds the attempt, running or suspended. One that was suspect (disconnected) or expired becomes `leased` again. */
   | {
       readonly type: 'hold';
       readonly fence: Fence;

@@ -1,6 +1,6 @@
 import type { ObjectRef } from '#contract/primitives.ts';
 
-/** Ties an object to the object that lists its chunks, for one owner. Another owner's list would show that it has the object. */
+/** Links an object to the object that lists its chunks. Each owner has its own row, so that none learns what others have stored. */
 export interface ChunkListRow {
   readonly owner: string;
   readonly object: ObjectRef;
@@ -12,7 +12,7 @@ export interface ChunkListMethods {
   /**
    * Does nothing if the owner has a list of the object, or if the object has no row.
    *
-   * @param samples stand for some of the chunks, so that `similarObjects` finds the row
+   * @param samples prefixes of the smallest chunk hashes, by which `similarObjects` finds the row
    */
   saveChunkList(row: ChunkListRow, samples: readonly number[], at: number): Promise<void>;
   /** The owner's list of each of these objects that has one, by the object's hash. */

@@ -22,18 +22,20 @@ export interface Candidate {
   readonly again?: boolean;
   /** All attempts of the shard run on one machine class; absent if any machines may check each other. */
   readonly classBy?: ClassBy;
-  /** The shard's lease would be a copy of this attempt. `wanted` is then 0 if the job has reached its `maxParallel`. */
+  /**
+   * The shard's lease would be a copy of the attempt with this `fence.seq`. `wanted` is then 0 if the job has reached its `maxParallel`.
+   */
   readonly copyOf?: number;
   /** The shard's own memory limit. */
   readonly memoryMiB?: number;
 }
 
-/** Asks for one more member of a group of attempts (attempt-rules.ts). */
+/** Asks for one more copy of an attempt. `group` identifies the attempt and its copies: it is the original's `fence.seq`. */
 export interface CopyRequest {
   readonly job: string;
   readonly shardId: number;
   readonly group: number;
-  /** The group's leased attempts. With another number the request is out of date: another coordinator may have served it. */
+  /** The expected number of leased attempts in the group. If it differs, another coordinator may have served the request. */
   readonly leased: number;
 }
 

@@ -6,8 +6,8 @@ import type { JobSpec } from '#contract/jobs/job-spec.ts';
 /**
  * Deployments, and the state, messages and timers of their entities (decision 0063).
  *
- * One actor owns a deployment. Each of its commits replaces the deployment's stamp, and each of its reads and writes names the stamp that
- * it expects. So it notices another owner, and also a failover that has lost its last commits.
+ * One actor owns a deployment. Each of its commits replaces the deployment's stamp (a unique token), and each of its reads and writes names
+ * the stamp that it expects. So it notices another owner, and also a failover that has lost its last commits.
  */
 
 export interface VersionRow {
@@ -46,7 +46,7 @@ export interface DeploymentRow extends DeploymentSize {
 }
 
 export interface ListedDeployment extends DeploymentRow {
-  /** The number of messages that are set aside. */
+  /** The number of messages that are set aside: their turns kept crashing, so they are no longer retried. */
   readonly setAside: number;
 }
 
@@ -62,7 +62,7 @@ export interface EntityChange extends Omit<EntityRow, 'stateBytes'> {
   readonly state: Uint8Array | null;
   /** The state as text. */
   readonly preview: string | null;
-  /** Otherwise the change applies only to an entity that is stored already. True if there is a `state`. */
+  /** Whether a missing row is created; if false, only a stored entity is updated. Always true if there is a `state`. */
   readonly creates: boolean;
 }
 
@@ -80,7 +80,7 @@ export interface MessageRow extends EntityName {
   readonly everyMs: number | null;
   /** The time of the first crash of its turn. */
   readonly failingSince: number | null;
-  /** The number that a retried timer had in its first try. */
+  /** The message `number` that a retried timer had in its first try. */
   readonly turn: number | null;
   /** Why it was set aside. */
   readonly error: string | null;
@@ -109,7 +109,7 @@ export interface Ownership {
 export interface DeploymentCommit {
   readonly stamp: string;
   readonly lastNumber: number;
-  /** Added to the deployment's. */
+  /** `turns` and `seconds` are added to the deployment's totals. */
   readonly turns: number;
   readonly seconds: number;
   readonly versions?: DeploymentRow['versions'] | undefined;
@@ -118,7 +118,7 @@ export interface DeploymentCommit {
   /** Inserted, or replaced by their numbers. */
   readonly messages: readonly MessageRow[];
   readonly removed: readonly number[];
-  /** Stored timers that have not fired. */
+  /** The timers to delete, unless they have fired. */
   readonly cancelled: readonly (EntityName & { readonly timer: string })[];
   /** Entities that lose their stored state, messages and timers. */
   readonly deleted: readonly EntityName[];
@@ -131,7 +131,7 @@ export interface MessageQuery {
   /** Timers come in the order of their times, and the others in that of their numbers. */
   readonly which: 'queued' | 'timers' | 'set-aside';
   readonly entity?: EntityName;
-  /** Only higher numbers. */
+  /** Only messages with a higher `number`. */
   readonly after?: number;
   readonly limit: number;
 }
@@ -193,7 +193,7 @@ export interface DeploymentMethods {
   /** By kind and id. */
   listEntities(deployment: string, query: EntityQuery): Promise<readonly EntityRow[]>;
   findEntity(deployment: string, entity: EntityName): Promise<(EntityRow & Pick<EntityChange, 'preview'>) | null>;
-  /** The jobs of its workers, newest first. */
+  /** The jobs that run the deployment's workers, newest first. `isOpen`: the job has not ended. */
   deploymentJobs(id: string): Promise<readonly { readonly id: string; readonly isOpen: boolean }[]>;
   /**
    * What the workers of those jobs have printed: the first chunks behind `after`, or with null the last ones. In the order of their ids.

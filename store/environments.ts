@@ -12,7 +12,7 @@ export type NewEnvironment = Pick<EnvironmentRow, 'id' | 'tenant' | 'name' | 'pl
 export interface EnvironmentMethods {
   /** Stores the row unless one has its id, marks the stored one as used, and returns it. Concurrent callers get the same build. */
   claimEnvironment(environment: NewEnvironment, at: number): Promise<EnvironmentRow>;
-  /** Records the result, unless the row is gone or belongs to another build. The row then keeps the archive from the sweep. */
+  /** Records the result, unless the row is gone or belongs to another build. The sweep then keeps the environment's archive. */
   completeEnvironment(id: string, build: string, built: BuiltEnvironment, builder: string): Promise<void>;
   findEnvironment(id: string): Promise<EnvironmentRow | null>;
   /** Lists the environments of one tenant, or of all tenants for null. The most recently used come first. */

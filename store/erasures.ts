@@ -16,9 +16,9 @@ export interface ErasureFilter {
 }
 
 /**
- * Orders to erase data from machines. The erasure of a job has the job's id, and concerns every device that had a lease or a seed of it.
- * `deleteJobs` orders one in its own transaction, and so do `seal` and `moveJob` when they end a job whose tenant has `eraseAfterJob`.
- * Ordering one again keeps its confirmations.
+ * Orders to erase data from machines. The erasure of a job has the job's id, and concerns every device that had a lease of it or fetched
+ * its data for peers. `deleteJobs` orders one in its own transaction, and so do `seal` and `moveJob` when they end a job whose tenant has
+ * `eraseAfterJob`. Ordering one again keeps its confirmations.
  */
 export interface ErasureMethods {
   /** Does nothing unless the job exists and has ended. */

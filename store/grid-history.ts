@@ -7,15 +7,15 @@ export const FIGURES = [...GRID_FIGURES, ...TENANT_FIGURES] as const;
 export type GridFigures = Record<(typeof GRID_FIGURES)[number], number>;
 export type TenantFigures = Record<(typeof TENANT_FIGURES)[number], number>;
 
-/** The tenant of the rows about the whole grid, and the device of the rows that mark the recorded minutes. No name or id is empty. */
+/** Stands in for the tenant in rows about the whole grid, and for the device in rows that mark the minutes when a coordinator ran. */
 export const WHOLE_GRID = '';
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 3_600_000;
-/** A minute without a record. */
+/** The character for a minute without a record, in a device's availability (one character per minute). */
 export const NO_RECORD = '.';
 
 export interface HistorySample {
-  /** A multiple of the finest step. */
+  /** The time in ms since 1970, a multiple of the shortest step. A step is the duration of a bucket in ms. */
   readonly at: number;
   readonly grid: GridFigures;
   readonly tenants: ReadonlyMap<string, TenantFigures>;
@@ -34,7 +34,10 @@ export interface RunningAttempt {
 
 /** The data behind the overview, the cluster map and the device page. */
 export interface GridHistoryMethods {
-  /** The open shards of queued and running jobs, with and without a leased attempt, and the tokens and failures from `from` to before `to`. Omits tenants with only zeros. */
+  /**
+   * The unfinished shards of queued and running jobs, with and without a leased attempt, and the tokens and failures from `from` to before
+   * `to`. Omits tenants with only zeros.
+   */
   tenantFigures(from: number, to: number): Promise<ReadonlyMap<string, TenantFigures>>;
   /** Adds a sample to its bucket of each step, the finest first. Does nothing if a sample of that time is stored. */
   recordSample(sample: HistorySample, steps: readonly [number, ...number[]]): Promise<void>;
@@ -49,7 +52,7 @@ export interface GridHistoryMethods {
   pruneAvailability(before: number): Promise<void>;
   /** The attempts that are leased to a device, oldest first. */
   runningAttempts(device: string): Promise<readonly RunningAttempt[]>;
-  /** For each device that has a reputation with any module, and has not retired. */
+  /** The lowest reputation over all modules, by device. Retired devices and those without a reputation are left out. */
   lowestReputations(): Promise<ReadonlyMap<string, LowestReputation>>;
 }
 

@@ -21,7 +21,7 @@ export interface HistoryQuery {
   readonly trouble: boolean;
 }
 
-/** An open shard with a memory limit above the default. */
+/** An unfinished shard with a memory limit above the default. */
 export interface GrownShard {
   readonly index: number;
   readonly memoryMiB: number;
@@ -40,7 +40,7 @@ export interface HistoryMethods {
 
 /** The events that are not failures. */
 export const NORMAL_EVENTS: readonly HistoryRow['event'][] = ['leased', 'voted'];
-/** The reasons with which a spare attempt and a queued one are released. They are not failures either. */
+/** The reasons for releasing an attempt that is redundant or has not started. They do not count as failures. */
 export const NOT_NEEDED = 'its shard was settled without it';
 export const RECLAIMED = 'it was taken back before it started';
 export const OVERTAKEN = 'another attempt of its shard will finish first';

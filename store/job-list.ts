@@ -76,7 +76,10 @@ export interface JobListMethods {
   jobNames(ids: readonly string[], tenant: string | null): Promise<ReadonlyMap<string, string>>;
 }
 
-/** The tally of a job is cached this long after its end. By then, commits that were in progress have succeeded or failed. */
+/**
+ * The tally (shard and vote counts) of a job is cached this long after its end. By then, commits that were in progress have succeeded or
+ * failed.
+ */
 export const SETTLED_MS = 5 * 60_000;
 
 const COMMAND_LENGTH = 200;

@@ -10,7 +10,7 @@ export interface JobTally {
   interruptions?: JobInterruptions;
 }
 
-/** Leaves the field out if attempts have only failed, been cancelled, or been taken back from a queue. */
+/** The `interruptions` field of a tally, to be spread into it. It is omitted if all counts other than `requeued` are zero. */
 export function interruptionsField(sums: JobInterruptions | null | undefined): Pick<JobTally, 'interruptions'> {
   return sums && Object.values({ ...sums, requeued: 0 }).some((sum = 0) => sum > 0) ? { interruptions: sums } : {};
 }

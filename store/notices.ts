@@ -2,7 +2,7 @@ import type { NoticeFilter, NoticeSummary, NoticeTarget } from '#contract/api/no
 
 import type { JobTally } from './job-tally.ts';
 
-/** A target as jobs, schedules and tenants store it. Equal targets of a tenant have the same `digest`. Only a webhook has `ciphertext`, its URL. */
+/** A recipient of notifications. Equal targets of a tenant have the same `digest`. `ciphertext` is a webhook's encrypted URL. */
 export type StoredTarget = NoticeTarget & { readonly digest: string; readonly ciphertext?: string };
 
 /** A notice is pending while it has `nextAt`. Afterwards it has failed if it has an `error`, and was delivered otherwise. */
@@ -10,12 +10,15 @@ export type NoticeRow = Omit<NoticeSummary, 'to' | 'state'> & { readonly target:
 
 /** The transaction of an event inserts its notices: one for each distinct target of its job or schedule, and of its tenant. */
 export interface NoticeMethods {
-  /** Counts an attempt of the notice that has been due longest, and makes it due again at `until`. `skipped` has `TENANT TO` of targets. */
+  /**
+   * Takes the notice that has been due longest, counts a delivery attempt, and makes it due again at `until`. It ignores the targets in
+   * `skipped`, each given as its tenant, a space and its `to`.
+   */
   claimNotice(at: number, until: number, skipped: readonly string[]): Promise<NoticeRow | null>;
   /** Records how an attempt ended. A failure is ignored once the notice was delivered or claimed again. */
   settleNotice(attempt: Pick<NoticeRow, 'id' | 'attempts' | 'nextAt' | 'error'>): Promise<void>;
   /** Newest first. */
   listNotices(query: NoticeFilter & { readonly limit: number }): Promise<readonly NoticeRow[]>;
-  /** Deletes the notices that are older or whose job is deleted, unless they are pending. */
+  /** Deletes the notices that are older than `before` or whose job is deleted, unless they are pending. */
   pruneNotices(before: number): Promise<void>;
 }

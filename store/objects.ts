@@ -11,7 +11,7 @@ export interface CheckpointRow {
   readonly at: number;
 }
 
-/** The `recordedAt` of an object with a single user. It is earlier than any real time. */
+/** The `recordedAt` of an object that only one thing refers to, such as a checkpoint. It is earlier than any real time. */
 export const SINGLE_USER_TIME = 0;
 
 /** Objects to delete, provided that nothing refers to them and nobody has needed them since `before`. */
@@ -42,9 +42,9 @@ export interface ObjectMethods {
   /** The hashes of at most `limit` unused objects. Each call scans all references. An object may be needed again by the time it returns. */
   findUnwanted(before: number, limit: number, withReleased?: boolean): Promise<readonly string[]>;
   /**
-   * Deletes the given objects unless they are locked, or referenced by a job, a counted vote, a checkpoint of an open job, a model or a
-   * file. `remove` deletes the bytes while the rows are locked, and the rows are deleted afterwards. If it fails, all rows stay. Each call
-   * scans all references.
+   * Deletes the given objects unless they are locked, or referenced by a job, a counted vote, a checkpoint of an unfinished job, a model or
+   * a file. `remove` deletes the bytes while the rows are locked, and the rows are deleted afterwards. If it fails, all rows stay. Each
+   * call scans all references.
    */
   sweepObjects(what: Unwanted, remove: (objects: readonly ObjectRef[]) => Promise<void>): Promise<readonly ObjectRef[]>;
   /**
@@ -54,7 +54,10 @@ export interface ObjectMethods {
   recordOwnObject(object: ObjectRef): Promise<boolean>;
   /** Deletes a single-user object with `remove`, unless it has become shared. Returns whether it was deleted. */
   dropOwnObject(sha256: string, remove: () => Promise<unknown>): Promise<boolean>;
-  /** Deletes the checkpoints of deleted and finished jobs, except sessions without a result, and counts them. A dry run only counts. */
+  /**
+   * Deletes the checkpoints of deleted and finished jobs, except interactive sessions without a result. Returns their number, also in a dry
+   * run.
+   */
   pruneCheckpoints(dryRun: boolean): Promise<number>;
   /**
    * Leases the sweep to `holder` until `until`, if it is due (or requested `early`) and nobody else holds it. The current holder can call

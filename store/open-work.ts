@@ -5,7 +5,7 @@ export interface UnfinishedJob extends Pick<JobRow, 'id' | 'partition' | 'state'
 }
 
 export type LeasedAttempt = Pick<AttemptRow, 'fence' | 'job' | 'device'> & {
-  /** The attempt's job is a session, and its device is absent. */
+  /** The attempt's job is an interactive session (it publishes ports), and its device is absent. */
   readonly awaitsDevice?: boolean;
 };
 
@@ -13,8 +13,8 @@ export type LeasedAttempt = Pick<AttemptRow, 'fence' | 'job' | 'device'> & {
  * Queries for reconciliation.
  *
  * Coordinators notify each other when work starts and ends, but any notification can be lost. So the actors also poll these queries every
- * few seconds and fix the difference: a job's owner starts its actor, placement opens or closes the job, and a lease that no device holds
- * is released.
+ * few seconds and fix the difference: a job's coordinator starts its actor, placement starts or stops considering the job, and a lease that
+ * no device holds is released.
  */
 export interface OpenWorkMethods {
   /** The jobs of these partitions that are not done, failed or cancelled, in submission order. */

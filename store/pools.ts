@@ -10,7 +10,7 @@ export type DeviceSettings = Pick<DeviceRow, 'name' | 'trusted' | 'pools'>;
 
 /** The pools and the settings of all devices at one moment. */
 export interface PoolSnapshot {
-  /** Every method below that changes something replaces it with a value that was never used. An enrolment does not. */
+  /** A version token. Each change of pools or device settings replaces it with a value that was never used. An enrolment does not. */
   readonly stamp: string;
   readonly rules: PoolRules;
   readonly devices: ReadonlyMap<string, DeviceSettings>;
@@ -34,9 +34,9 @@ export interface Autoscaler extends AutoscalerReport, Pick<PoolScale, 'requested
   readonly seenAt: number;
   /** The last device that the autoscaler has started. The next is expected to be like it. */
   readonly sample?: string | undefined;
-  /** By connected device: the jobs that have waited ever since it was first seen. Null once it has worked. */
+  /** For each connected device that has not worked yet: the jobs that have waited ever since it was first seen. Null once it has worked. */
   readonly unused: Readonly<Record<string, { readonly since: number; readonly jobs: readonly string[] } | null>>;
-  /** By job: when a new machine last stayed idle beside it. */
+  /** For each job: the last time that a newly started machine stayed idle although the job was waiting. */
   readonly declined: Readonly<Record<string, number>>;
 }
 
@@ -56,9 +56,9 @@ export interface PoolMethods {
   changePoolLimits(name: string, change: LimitsChange): Promise<boolean>;
   /** Returns false if the pool does not exist. */
   changePoolSettings(name: string, change: PoolSettingsChange): Promise<boolean>;
-  /** Devices, tokens and tenants keep the name. Returns false if the pool does not exist. */
+  /** Devices, tokens and tenants keep referring to the deleted pool's name. Returns false if the pool does not exist. */
   deletePool(name: string): Promise<boolean>;
-  /** An empty list ends the binding. */
+  /** Restricts the tenant's work to these pools. An empty list removes the restriction. */
   bindTenant(tenant: string, pools: readonly string[]): Promise<void>;
   /** Changes all of these devices in one transaction. Unknown ids are ignored. */
   changeDevices(ids: readonly string[], change: SettingsChange): Promise<void>;
@@ -68,7 +68,7 @@ export function poolsAfter(before: readonly string[], { pools = before, join, le
   return sortedNames(join === undefined ? pools : [...pools, join]).filter((pool) => pool !== leave);
 }
 
-/** The field of a row, which is absent for an empty list. */
+/** The `pools` field of a row, to be spread into it. It is omitted for an empty list. */
 export function poolsField(pools: readonly string[] | null | undefined): { readonly pools?: readonly string[] } {
   return pools == null || pools.length === 0 ? {} : { pools: sortedNames(pools) };
 }

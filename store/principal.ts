@@ -3,7 +3,7 @@ import { storableText } from './rules/storable-text.ts';
 const OWNER = 'owner:';
 export const TEMPORARY = 'temporary:';
 
-/** The source of the devices that a pool's autoscaler starts. */
+/** A source names what starts temporary devices. This is the source of the devices that a pool's autoscaler starts. */
 export const sourceOfPool = (pool: string): string => `pool ${pool}`;
 export const principalOfPool = (pool: string): string => TEMPORARY + sourceOfPool(pool);
 

@@ -47,7 +47,7 @@ export function settingsOf(spec: Program): ObjectRef | null {
 }
 
 /**
- * What votes and manifests name as the module of a job's map shards, and what devices earn reputation with. For `run` it is the settings.
+ * The identity of a job's program in votes, manifests and reputations: its module, or for a command job the hash of its settings.
  */
 export function programOf(spec: Program): ObjectRef {
   const program = spec.module ?? settingsOf(spec);

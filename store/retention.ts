@@ -24,11 +24,11 @@ export interface InferenceRecords {
  * Device reputations and the job's leaf in the manifest log are never deleted.
  */
 export interface RetentionMethods {
-  /** Orders their erasure at `at`, and returns the ids of the deleted jobs. Skips jobs that an open job needs and jobs that are locked. */
+  /** Deletes jobs, orders machines to erase their data, and returns their ids. Skips locked jobs and those that another job needs. */
   deleteJobs(which: FinishedJobs, at: number): Promise<readonly string[]>;
-  /** How many `deleteJobs` would find. */
+  /** The number of jobs that `deleteJobs` would delete for this time. */
   finishedJobs(finishedBefore: number): Promise<number>;
-  /** An open job that needs this one; null when none does. */
+  /** The id of a job that prevents this one's deletion: an unfinished one that needs it, or its retry. Null if there is none. */
   neededBy(job: string): Promise<string | null>;
   /**
    * Deletes some dependent rows of deleted jobs, at most `shards` shards. Returns false if nothing is left. With `only`, it deletes

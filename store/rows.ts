@@ -32,6 +32,7 @@ export interface JobRow {
   /** A message for the submitter, independent of the job's state. */
   readonly warning?: string;
   readonly notify?: readonly StoredTarget[];
+  /** The attempts in whose sandboxes someone has used `corpgrid exec`. */
   readonly entered?: readonly EnteredAttempt[];
 }
 
@@ -66,16 +67,16 @@ export interface AttemptKey {
   readonly device: string;
 }
 
-/** A doubted failure cannot fail its shard yet. An overruled one was the fault of its machine, and does not count. */
+/** `doubted`: the machine may have caused the failure, so it cannot fail its shard yet. `overruled`: it did, so it does not count. */
 export type DoubtState = 'doubted' | 'overruled';
 
 /** What interruptions have done to an attempt. Single suspensions are not kept, because they would record a user's presence. */
 export interface Interruptions {
   /** The fence number of the attempt that this one is a copy of. */
   copyOf?: number | undefined;
-  /** Since when a leased attempt is suspended, or a suspect one is silent. */
+  /** Since when a leased attempt is suspended, or the device of a suspect one is disconnected. */
   suspendedAt?: number | undefined;
-  /** The sum of its earlier suspensions and silences. */
+  /** The total duration of its earlier suspensions and disconnections. */
   suspendedMs?: number | undefined;
   doubt?: DoubtState | undefined;
 }
@@ -131,16 +132,16 @@ export interface DeviceRow {
   readonly checksFilesSince?: number;
 }
 
-/** What the grid must remember of a device while it sleeps. Its session writes it, and the waker adds `tries` and `bar`. */
+/** What the grid needs to wake a sleeping device with Wake-on-LAN. Its session writes it; waking adds `tries` and `bar`. */
 export interface SleepNote extends Pick<Vitals, 'wake' | 'power' | 'metered' | 'paused' | 'limits'> {
-  /** One of the device's pools had `wake: on`. Other devices only send packets. */
+  /** One of the device's pools had `wake: on`. Otherwise the device only sends wake packets to others. */
   readonly maySleep: boolean;
   readonly wasInUse: boolean;
   /** The jobs of its suspended attempts. */
   readonly jobs: readonly string[];
-  /** The rounds of packets since its last session, and the time of the last one in ms since 1970. */
+  /** The number of tries to wake it since its last session, and the time of the last one in ms since 1970. */
   readonly tries?: { readonly count: number; readonly at: number; readonly hasFailed: boolean } | undefined;
-  /** Why no packet may be sent. */
+  /** Why the device must not be woken. */
   readonly bar?: string | undefined;
 }
 

@@ -9,7 +9,7 @@ export interface SecretRow extends Omit<SecretSummary, 'readable'> {
 export interface SecretMethods {
   /** Replaces a secret of the same tenant and name, unless `ifAbsent` is set. */
   saveSecret(secret: SecretRow, ifAbsent?: boolean): Promise<void>;
-  /** By tenant and name. Null: of all tenants. */
+  /** Sorted by tenant and name. A null `tenant` lists the secrets of all tenants. */
   listSecrets(tenant: string | null): Promise<readonly SecretRow[]>;
   deleteSecret(tenant: string, name: string): Promise<boolean>;
   /** Replaces the ciphertext, unless the secret has been changed or deleted since it was read. */

@@ -154,7 +154,7 @@ export interface Store
   listDevices(ids?: readonly string[]): Promise<readonly DeviceRow[]>;
   /** Retires the temporary devices that were last seen before this time, or only this one, and fences their sessions. Returns their ids. */
   retireDevices(seenBefore: number, only?: string): Promise<readonly string[]>;
-  /** Returns false if the device has had a newer session. */
+  /** Stores what is needed to wake the device. Returns false if the device has had a newer session. */
   setSleepNote(device: string, sessionEpoch: number, note: DeviceRow['sleep']): Promise<boolean>;
   /** A new session fences the one before it. Null when the device is unknown, revoked or retired. */
   openSession(device: string, capabilities: Capabilities, at: number): Promise<Session | null>;
@@ -200,7 +200,7 @@ export interface Store
   setPriority(job: string, epoch: number, priority: number): Promise<void>;
   /** Replaces the job's warning. */
   noteWarning(job: string, warning: string): Promise<void>;
-  /** Adds to the job's `entered`. */
+  /** Records in the job's `entered` that someone has used `corpgrid exec` in this attempt. */
   markEntered(job: string, mark: EnteredAttempt): Promise<void>;
   /** Records how these provisional shards were decided (null: by a plain quorum), before their job is sealed. */
   noteDecided(job: string, epoch: number, decided: ReadonlyMap<number, Decided | null>): Promise<void>;

@@ -28,7 +28,7 @@ export interface StoredModelRow {
   readonly projector?: StoredProjector | undefined;
   /** The object with the hashes of the file's ranges, once the model has been split. Only `updateStoredModel` sets it. */
   readonly rangeTable?: string | undefined;
-  /** Only `updateStoredModel` sets it, and storing the model again removes it. */
+  /** The results of the model's test run. Only `updateStoredModel` sets them, and storing the model again removes them. */
   readonly trial?: ModelTrial | undefined;
   /**
    * The context length, as given or chosen at the pull. Null in rows of the release of data format 1: 4,096, or the trained length if

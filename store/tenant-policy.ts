@@ -22,10 +22,11 @@ export interface TenantMethods extends StorageMethods, JobLimitMethods {
   tenantPolicies(): Promise<ReadonlyMap<string, TenantPolicy>>;
 }
 
-/** An upload that nothing refers to counts as long as the sweep keeps it. */
+/** How long an upload that nothing refers to counts towards the storage quota (its reservation). The sweep keeps it as long. */
 export const RESERVED_MS = 2 * 86_400_000;
-/** The next measurement is due after this time, or after ten times the duration of the last one. */
+/** The next measurement of a tenant's storage is due after this time, or after ten times the duration of the last one. */
 export const MEASURED_MS = 1_000;
+/** How many of a tenant's largest jobs, deployments and other items a measurement lists. */
 export const MAX_LARGEST = 5;
 
 /** The last measurement of a tenant with a quota. */
@@ -43,9 +44,9 @@ export function isFull({ storedBytes, quotaBytes }: Omit<StorageLevel, 'measureA
 }
 
 export interface StorageMethods {
-  /** Scans the tenant's rows, and records the level. The reservations of objects that these rows refer to end. */
+  /** Measures and stores the tenant's storage use. Uploads that its rows now refer to lose their reservations, so they count once. */
   measureStorage(tenant: string, at: number): Promise<TenantStorage>;
-  /** By tenant. */
+  /** The last measurement of each tenant that has a quota, by its name. */
   storageLevels(): Promise<ReadonlyMap<string, StorageLevel>>;
   /** Returns false if the last measurement and the other reservations leave no room. A repetition renews the reservation. */
   reserveUpload(tenant: string, object: ObjectRef, at: number): Promise<boolean>;

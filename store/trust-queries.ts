@@ -1,7 +1,7 @@
 import type { AnswerRow } from './answers.ts';
 import type { AuditRow, ReputationRow } from './rows.ts';
 
-/** The search for differing votes reads at most so many, in the order of the jobs and their shards. */
+/** The search for differing votes reads at most this many votes, in the order of the jobs and their shards. */
 export const MAX_SCANNED_VOTES = 200_000;
 
 /** A shard whose counted votes name more than one output. */
@@ -16,7 +16,7 @@ export interface DifferingVotes {
 
 export interface Reputations {
   readonly rows: readonly ReputationRow[];
-  /** Both count all rows that match, regardless of the limit. */
+  /** `total` and `quarantines` count all rows that match, regardless of the limit. */
   readonly total: number;
   readonly quarantines: number;
 }

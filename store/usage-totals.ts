@@ -27,7 +27,7 @@ export const QUEUED_MS = 60_000;
 
 export interface TotalsQuery {
   readonly dimension: (typeof DIMENSIONS)[number];
-  /** Absent: all. */
+  /** Only the key, pool or device with this name; all if absent. */
   readonly name?: string | undefined;
   readonly tenant?: string | undefined;
   /** Starts of days (UTC); `to` is not included. */
@@ -47,7 +47,7 @@ export interface DeviceWorkRow extends Amounts {
   readonly tenant: string;
   /** The key's name. */
   readonly key: string;
-  /** Either this field or the next is empty. */
+  /** `job` is empty for work with a model, and `model` for work on a job. */
   readonly job: string;
   readonly model: string;
 }

@@ -14,8 +14,8 @@ export interface ClockMethods {
   /** The difference between `at` and the database's clock, in milliseconds. */
   clockSkew(at: number): Promise<number>;
   clockRecord(): Promise<ClockRecord>;
-  /** Does nothing if the stored record is no longer the one of the time `replaces`. */
+  /** Saves the record only if the stored `checkedAt` still equals `replaces`. */
   saveClockRecord(record: ClockRecord, replaces: number): Promise<void>;
-  /** Moves the due times that only a clock that was ahead can have written back to `at`. Schedules recover by themselves. */
+  /** Resets due times beyond `at + MAX_DUE_MS`, which a clock that was ahead has written, to `at`. Schedules recover by themselves. */
   rewindDueTimes(at: number): Promise<void>;
 }

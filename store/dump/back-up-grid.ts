@@ -23,7 +23,7 @@ import { exportGrid, type ExportOptions, type ExportReport, type ObjectOutcome }
 
 export const KEPT_BACKUPS = 7;
 /** A copy whose file looks unchanged is read again once in this many backups. */
-const RECHECK_EVERY = 32;
+const BACKUPS_PER_RECHECK = 32;
 
 class NoRoom extends GridError {}
 
@@ -63,7 +63,7 @@ export function backUpGrid(options: BackupOptions): Promise<BackupReport | null>
   });
 }
 
-/** Also removes what an interrupted backup has left. */
+/** Opens the object store of the backups, and removes what an interrupted backup has left. */
 async function openCopies(folder: string): Promise<Objects> {
   const noUrls = { secret: randomBytes(32), baseUrl: () => '', clock: realHost().clock, onDefect: () => {} };
   const copies = await openDiskObjects({ ...noUrls, folder: path.join(folder, BACKUP_OBJECTS), maxSize: OBJECT_LIMIT });
@@ -82,7 +82,7 @@ async function addBackup(options: BackupOptions, copies: Objects): Promise<Backu
 
   async function copy({ sha256, size: recordedSize }: ObjectRef): Promise<ObjectOutcome> {
     const kept = await stat(objectFile(path.join(folder, BACKUP_OBJECTS), sha256)).catch(nullIfMissing);
-    const isDue = (Number.parseInt(sha256.slice(0, 2), 16) + number) % RECHECK_EVERY === 0;
+    const isDue = (Number.parseInt(sha256.slice(0, 2), 16) + number) % BACKUPS_PER_RECHECK === 0;
     const isUnchanged = kept?.size === recordedSize && kept.ctimeMs < verifiedAt;
     if (kept !== null && ((isUnchanged && !isDue) || (await copies.verify(sha256)))) return kept.size;
     if (kept !== null) await copies.delete(sha256);

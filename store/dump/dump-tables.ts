@@ -29,13 +29,13 @@ interface Snapshot {
   readonly needed: readonly { readonly sha256: string; readonly size: number; readonly isTransient: boolean }[];
 }
 
-const PRIVATE = sql`between ${sql.lit(PRIVATE_JOB_IDS[0])} and ${sql.lit(PRIVATE_JOB_IDS[1])}`;
+const IN_PRIVATE_ID_RANGE = sql`between ${sql.lit(PRIVATE_JOB_IDS[0])} and ${sql.lit(PRIVATE_JOB_IDS[1])}`;
 
 /** Leaves out private jobs, which hold recordings and their transcripts, and end with their request. */
 function rowFilter(table: string, jobTables: readonly string[]): RawBuilder<unknown> {
-  if (table === 'jobs') return sql`where id not ${PRIVATE}`;
-  if (table === 'chunk_attempts') return sql`where chunk not in (select first_id from shard_chunks where job_id ${PRIVATE})`;
-  return jobTables.includes(table) ? sql`where (job_id ${PRIVATE}) is not true` : sql``;
+  if (table === 'jobs') return sql`where id not ${IN_PRIVATE_ID_RANGE}`;
+  if (table === 'chunk_attempts') return sql`where chunk not in (select first_id from shard_chunks where job_id ${IN_PRIVATE_ID_RANGE})`;
+  return jobTables.includes(table) ? sql`where (job_id ${IN_PRIVATE_ID_RANGE}) is not true` : sql``;
 }
 
 async function tablesOfJobs(tx: Queryable): Promise<string[]> {
@@ -46,12 +46,12 @@ async function tablesOfJobs(tx: Queryable): Promise<string[]> {
 }
 
 async function neededObjects(tx: Queryable): Promise<Snapshot['needed']> {
-  // In `WANTED`, these take the place of the tables with their names.
+  // `WANTED` selects all referenced objects. These CTEs shadow the tables of the same names, which limits it to the exported jobs.
   const ofJobs = ['shard_attempts', 'shard_chunks', 'attempt_reports']
     .map((name) => sql.table(name))
     .map((table) => sql`${table} as (select * from ${table} where job_id in (select id from jobs))`);
   const wantedWith = (condition: RawBuilder<unknown>) => sql`
-    with jobs as not materialized (select * from jobs where id not ${PRIVATE} and ${condition}), ${sql.join(ofJobs)}
+    with jobs as not materialized (select * from jobs where id not ${IN_PRIVATE_ID_RANGE} and ${condition}), ${sql.join(ofJobs)}
     select distinct sha256 from (${WANTED}) w
   `;
   const { rows } = await sql<Snapshot['needed'][number]>`

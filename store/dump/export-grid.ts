@@ -37,9 +37,9 @@ export interface ExportReport extends ObjectFaults {
 /** An object's size, or why it was left out. */
 export type ObjectOutcome = number | 'damaged' | 'missing';
 
-const MAX_SNAPSHOTS = 3;
+const MAX_SNAPSHOT_TRIES = 3;
 /** The number of bytes in one base64 line. */
-const PIECE = 3 * 256 * 1024;
+const BYTES_PER_LINE = 3 * 256 * 1024;
 
 /** Writes the whole grid into one file. A failed export leaves no file. */
 export async function exportGrid(options: ExportOptions): Promise<ExportReport> {
@@ -64,7 +64,7 @@ export async function exportGrid(options: ExportOptions): Promise<ExportReport> 
     objects: withObjects ? 'included' : 'listed',
   };
   for (let snapshots = 1; ; snapshots++) {
-    const report = await exportSnapshot(options, header, snapshots < MAX_SNAPSHOTS);
+    const report = await exportSnapshot(options, header, snapshots < MAX_SNAPSHOT_TRIES);
     if (report !== null) return report;
   }
 }
@@ -139,7 +139,8 @@ async function dumpObject(
   let rest = Buffer.alloc(0);
   for await (const chunk of stream as AsyncIterable<Buffer>) {
     rest = Buffer.concat([rest, chunk]);
-    for (; rest.length >= PIECE; rest = rest.subarray(PIECE)) await writer.put('B', `"${rest.toString('base64', 0, PIECE)}"`);
+    for (; rest.length >= BYTES_PER_LINE; rest = rest.subarray(BYTES_PER_LINE))
+      await writer.put('B', `"${rest.toString('base64', 0, BYTES_PER_LINE)}"`);
   }
   if (rest.length > 0) await writer.put('B', `"${rest.toString('base64')}"`);
   return opened.size;

@@ -9,7 +9,7 @@ export const Tenant = defineEntity({
     createdAt: p.bigint('number'),
     /** The tenant's share of a full grid, relative to other tenants. */
     weight: p.double().default(1),
-    /** The maximum of concurrent attempts, and below it of GPUs; null for no limit. */
+    /** The most attempts, and the most GPUs, that the tenant may use at once; null for no limit. */
     maxRunning: p.integer().nullable(),
     maxGpus: p.integer().nullable(),
     /** The patterns of hosts that its jobs may ask for; null for none. */
@@ -21,7 +21,7 @@ export const Tenant = defineEntity({
     forbidExec: p.boolean().default(false),
     /** The quota of stored bytes; null for no limit. */
     storageBytes: p.bigint('number').nullable(),
-    /** The last measurement, without reserved uploads, and when the next one is due. */
+    /** The stored bytes at the last measurement, without reserved uploads, and when the next measurement is due. */
     storedBytes: p.bigint('number').defaultRaw('0'),
     measureAt: p.bigint('number').defaultRaw('0'),
   },
@@ -39,7 +39,7 @@ export const PersonLimit = defineEntity({
   },
 });
 
-/** Something of which the attempts of all tenants together may hold `count`, such as licences. */
+/** A limited resource, such as licences. The attempts of all tenants together may hold `count` units of it. */
 export const CountedResource = defineEntity({
   name: 'CountedResource',
   tableName: 'counted_resources',

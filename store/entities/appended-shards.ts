@@ -1,6 +1,6 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
-/** What a shard of an open job works on. */
+/** The input of a shard that a client has appended to a job after submitting it. */
 export const AppendedShardInput = defineEntity({
   name: 'AppendedShardInput',
   tableName: 'appended_shards',

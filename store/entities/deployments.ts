@@ -10,7 +10,7 @@ export const Deployment = defineEntity({
     partition: p.smallint(),
     tenant: p.text(),
     name: p.text(),
-    /** Replaced by each commit of its owner. */
+    /** A token that each commit replaces, by which the owning actor detects another writer or lost commits. */
     stamp: p.text(),
     /** Null while it is being deleted. */
     versions: p.json().columnType('json').nullable(),
@@ -46,7 +46,7 @@ export const DeployedEntity = defineEntity({
   },
 });
 
-/** A queued message, a timer (`due_at`), or a message that was set aside (`error`). */
+/** A queued message, a timer (`due_at`), or a message that kept crashing and is no longer retried (`error`). */
 export const DeploymentMessage = defineEntity({
   name: 'DeploymentMessage',
   tableName: 'deployment_messages',
@@ -64,7 +64,7 @@ export const DeploymentMessage = defineEntity({
     /** The period of a timer that repeats. */
     everyMs: p.bigint('number').nullable(),
     failingSince: p.bigint('number').nullable(),
-    /** The number that a retried timer had in its first try. */
+    /** The message `number` that a retried timer had in its first try. */
     turn: p.bigint('number').nullable(),
   },
   indexes: [
@@ -79,7 +79,7 @@ export const DeploymentCall = defineEntity({
   name: 'DeploymentCall',
   tableName: 'deployment_calls',
   properties: {
-    /** A hash that covers the deployment. */
+    /** A hash of the idempotency key and its target, unique across deployments. */
     key: p.text().primary(),
     deployment: p.uuid(),
     digest: p.text(),

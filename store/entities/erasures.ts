@@ -7,7 +7,7 @@ export const Erasure = defineEntity({
   name: 'Erasure',
   tableName: 'erasures',
   properties: {
-    /** The id of the job, unless there is a scope. */
+    /** The id of the job whose data is erased. An order with a `scope` (a tenant and its pools) has an id of its own. */
     id: p.text().primary(),
     tenant: p.text(),
     reason: p.text(),

@@ -22,12 +22,12 @@ export const StoredObject = defineEntity({
     sha256: p.text().primary(),
     size: p.bigint('number'),
     recordedAt: p.bigint('number'),
-    /** When a job that is now deleted last recorded it, at the latest. */
+    /** An upper bound for when a job that is now deleted last needed the object. A later `recordedAt` means that something else has. */
     releasedAt: p.bigint('number').nullable(),
   },
 });
 
-/** A tenant that may name an object, because it uploaded or produced it; or the devices that uploaded it for a tenant and its pools. */
+/** Who may refer to an object: a tenant that uploaded or produced it, or the devices that uploaded it for a tenant and its pools. */
 export const ObjectOwner = defineEntity({
   name: 'ObjectOwner',
   tableName: 'object_owners',
@@ -156,7 +156,7 @@ export const JobShard = defineEntity({
     outputSize: p.bigint('number').nullable(),
     /** Only a trusted device may run the shard. */
     coreOnly: p.boolean().default(false),
-    /** The confidence in the result at the time of sealing, and below it the rule that accepted it. */
+    /** The confidence in the result at the time of sealing, and (`decidedBy`) the rule that accepted it. */
     belief: p.double().nullable(),
     decidedBy: p.enum(['quorum', 'belief', 'core']).nullable(),
     /** The end of the backoff after a failed attempt. */
@@ -210,11 +210,11 @@ export const ShardAttempt = defineEntity({
     leasedAt: p.bigint('number'),
     endedAt: p.bigint('number').nullable(),
     reason: p.text().nullable(),
-    /** Null unless it has failed, and if an agent up to data format 3 reported that. */
+    /** The details of a failure. Null if the attempt has not failed, or if an agent up to data format 3 reported the failure. */
     failure: p.json<ShardFailure>().nullable(),
     /** The device's class at the time of the lease. Set only if the job binds shards to a class. */
     machineClass: p.text().nullable(),
-    /** The row of the vote's signature, and below it the vote's position among those that the signature covers. */
+    /** The row of the vote's signature, and (`place`) the vote's position among those that the signature covers. */
     signature: p.bigint('number').fieldName('signature_seq').nullable(),
     place: p.smallint().nullable(),
     sha256: p.text().nullable(),

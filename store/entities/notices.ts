@@ -2,7 +2,7 @@ import { defineEntity, p } from '@mikro-orm/core';
 
 import type { StoredTarget } from '../notices.ts';
 
-/** One event for one target. It has a copy of both, so that it is delivered even if its job is deleted first. */
+/** A notification of one event to one recipient (`target`). It has a copy of both, so it is delivered even if its job is deleted. */
 export const Notice = defineEntity({
   name: 'Notice',
   tableName: 'notices',

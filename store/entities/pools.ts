@@ -16,7 +16,7 @@ export const Pool = defineEntity({
     limits: p.json<MachineLimits>().nullable(),
     /** Its settings that differ from their defaults, such as `peers`; null without any. */
     settings: p.json<PoolSettings>().nullable(),
-    /** The last report of its autoscaler, and what its machines could not do. */
+    /** The last report of its autoscaler, and the jobs that its new machines did not take. */
     autoscaler: p.json<object>().nullable(),
   },
 });

@@ -1,6 +1,6 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
-/** `body` is the whole `ScheduleRow`, and `steps` has the specs. */
+/** A schedule of recurring jobs. `body` is the whole `ScheduleRow`, and `steps` has the specs of the jobs of each run. */
 export const ScheduleEntity = defineEntity({
   name: 'Schedule',
   tableName: 'schedules',

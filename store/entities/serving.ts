@@ -26,11 +26,11 @@ export const StoredModel = defineEntity({
     header: p.json(),
     /** An adapter's file, its chunks and its scale. */
     adapter: p.json().nullable(),
-    /** A projector's file and its chunks. */
+    /** The file with which the model reads images, and its chunks. */
     projector: p.json().nullable(),
     /** The object with the hashes of its ranges, once it has been split. */
     rangeTable: p.text().nullable(),
-    /** The results of its trial. */
+    /** The results of the model's test run on a device. */
     trial: p.json().nullable(),
     contextSize: p.integer().nullable(),
     source: p.text(),

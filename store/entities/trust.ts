@@ -7,6 +7,7 @@ export const DeviceReputation = defineEntity({
   properties: {
     app: p.text().primary(),
     device: p.text().primary(),
+    /** The evidence for (`a`) and against (`b`) the device. Its results are right with probability a / (a + b). */
     a: p.double(),
     b: p.double(),
     results: p.bigint('number'),

@@ -14,7 +14,7 @@ export const UsageEntry = defineEntity({
     shards: p.double().default(0),
     usedMs: p.double().default(0),
     lostMs: p.double().default(0),
-    /** Null for a job, as are the key and the model. */
+    /** `tenant`, `apiKey` and `model` are null in the entry of a job. */
     tenant: p.text().nullable(),
     apiKey: p.text().nullable(),
     model: p.text().nullable(),
@@ -61,7 +61,7 @@ export const DeviceWork = defineEntity({
     day: p.bigint('number').primary(),
     tenant: p.text().primary(),
     keyName: p.text().primary(),
-    /** Empty for a model, as `model` is for a job. */
+    /** `job` is empty for work with a model, and `model` for work on a job. */
     job: p.text().primary(),
     model: p.text().primary(),
     lastAt: p.bigint('number'),

@@ -4,6 +4,7 @@ import { type ClockMethods, type ClockRecord, MAX_DUE_MS } from '../clock/clock-
 import { DEFERRED } from '../rules/shard-rules.ts';
 import type { Database } from './transaction.ts';
 
+/** The tables and columns with times that a clock that was ahead may have set too far in the future. */
 const DUE_TIMES = [
   ['sweeps', 'due_at'],
   ['sweeps', 'held_until'],

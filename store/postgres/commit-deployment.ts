@@ -15,7 +15,10 @@ export function holdsEpoch({ id, epoch }: Pick<Ownership, 'id' | 'epoch'>): RawB
 
 const json = (rows: unknown): RawBuilder<unknown> => sql`${JSON.stringify(rows)}::json`;
 
-/** One statement, and so one round trip. It has only the parts with rows, because each costs planning time. */
+/**
+ * Writes the commit in one statement, if the deployment still has the owner's version token (`stamp`). Empty writes are left out, because
+ * each costs planning time.
+ */
 export async function commitDeployment(db: Database, owner: Ownership, commit: DeploymentCommit): Promise<DeploymentSize> {
   const { stamp, lastNumber, turns, seconds, versions, limits } = commit;
   const parts = writesOf(commit).map((write, n) => sql`, ${sql.raw(`part${n}`)} as (${write})`);
@@ -38,7 +41,10 @@ export async function commitDeployment(db: Database, owner: Ownership, commit: D
   return rows[0];
 }
 
-/** The entities that change or go. `before` is the size of the stored state, and null without a row; `size` is null if the state stays. */
+/**
+ * The entities that change or are deleted (`goes`). `before` is the size of the stored state, or null without a row. `place` and `size`
+ * locate the new state in the buffer of `writeEntities`, and are null if the state stays.
+ */
 function touchedEntities({ id }: Ownership, { entities, ended, deleted }: DeploymentCommit): RawBuilder<unknown> {
   let next = 1;
   const changed = entities.map(({ state, ...entity }) => ({

@@ -22,20 +22,20 @@ import { commitDeployment, holdsEpoch } from './commit-deployment.ts';
 import { inEpoch } from './hold-epochs.ts';
 import { type Database, inTransaction } from './transaction.ts';
 
-const PURGED_AT_ONCE = 10_000;
+const ROWS_PER_PURGE = 10_000;
 
 const DEPLOYMENT = sql`
   id, tenant, name, versions, last_number as "lastNumber", turns, seconds, entities, state_bytes as "stateBytes",
   json_build_object('entities', max_entities, 'bytes', max_bytes) as limits
 `;
-const LISTED = sql`
+const SELECT_LISTED = sql`
   select ${DEPLOYMENT}, (select count(*)::int from deployment_messages where deployment = d.id and error is not null) as "setAside"
   from deployments d
 `;
 const ENTITY = sql`
   kind, id, turns, coalesce(octet_length(state), 0) as "stateBytes", active_at as "activeAt", device, crashes, last_crash as "lastCrash"
 `;
-const MESSAGES = {
+const MESSAGE_FILTERS = {
   queued: sql`due_at is null and error is null`,
   timers: sql`due_at is not null`,
   'set-aside': sql`error is not null`,
@@ -72,7 +72,7 @@ function sampleOf(deployment: string, kinds: readonly string[], each: number): R
 export function deploymentMethods(db: Database): DeploymentMethods {
   const rowsOf = async <Row>(query: RawBuilder<unknown>): Promise<Row[]> => (await query.execute(db)).rows as Row[];
 
-  /** Reads the stamp and the rows in one snapshot. The subquery decides their order. A reader that names only the id checks no stamp. */
+  /** Runs the query, and checks in the same snapshot that the deployment has the owner's version token (`stamp`). An id skips the check. */
   async function asOwner<Row>(owner: Ownership | string, query: RawBuilder<unknown>): Promise<Row[]> {
     if (typeof owner === 'string') return rowsOf<Row>(query);
     const rows = await rowsOf<Row & { found: true | null }>(sql`
@@ -156,17 +156,17 @@ export function deploymentMethods(db: Database): DeploymentMethods {
       const query = sql`
         select number, kind, id, message, payload, crashes, timer, due_at as "dueAt", every_ms as "everyMs",
           failing_since as "failingSince", turn, error
-        from deployment_messages where deployment = ${idOf(of)} and number > ${after} and ${MESSAGES[which]}
+        from deployment_messages where deployment = ${idOf(of)} and number > ${after} and ${MESSAGE_FILTERS[which]}
           ${entity === undefined ? sql`` : sql`and kind = ${entity.kind} and id = ${entity.id}`}
         order by ${which === 'timers' ? sql`due_at, number` : sql`number`} limit ${limit}
       `;
       return asOwner<MessageRow>(of, query);
     },
 
-    findDeployment: async (id) => (await rowsOf<ListedDeployment>(sql`${LISTED} where id = ${id}`))[0] ?? null,
+    findDeployment: async (id) => (await rowsOf<ListedDeployment>(sql`${SELECT_LISTED} where id = ${id}`))[0] ?? null,
     listDeployments: (tenant) =>
       rowsOf<ListedDeployment>(sql`
-        ${LISTED} ${tenant === null ? sql`` : sql`where tenant = ${tenant}`}
+        ${SELECT_LISTED} ${tenant === null ? sql`` : sql`where tenant = ${tenant}`}
         order by tenant collate "C", name collate "C"
       `),
     async deploymentsIn(partitions) {
@@ -219,9 +219,9 @@ function purge(db: Database, owner: Ownership): Promise<boolean> {
     if (rows.length === 0) throw lostOwnership(owner);
     for (const table of ['deployment_entities', 'deployment_messages', 'deployment_calls'].map((name) => sql.table(name))) {
       const { numAffectedRows = 0n } = await sql`
-        delete from ${table} where ctid = any(array(select ctid from ${table} where deployment = ${id} limit ${PURGED_AT_ONCE}))
+        delete from ${table} where ctid = any(array(select ctid from ${table} where deployment = ${id} limit ${ROWS_PER_PURGE}))
       `.execute(tx);
-      if (numAffectedRows >= PURGED_AT_ONCE) return true;
+      if (numAffectedRows >= ROWS_PER_PURGE) return true;
     }
     tx.send(sql`delete from deployments where id = ${id}`);
     return false;

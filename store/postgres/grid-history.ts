@@ -24,7 +24,7 @@ const SUMS = ['samples', ...FIGURES].map((name) => ({
 type TenantRow = { readonly tenant: string } & Partial<TenantFigures>;
 
 async function tenantFigures(db: Database, from: number, to: number): Promise<ReadonlyMap<string, TenantFigures>> {
-  // `tallyJobs` would also count every vote.
+  // Counts the unfinished shards directly, because `tallyJobs` would also count every vote.
   const jobs = await sql<{ id: string; tenant: string; open: number }>`
     select j.id, j.tenant, (
       (select count(*) from job_shards where job_id = j.id and state in ('pending', 'leased', 'voting'))

@@ -13,7 +13,7 @@ const COLUMNS = sql`id, tenant, type, job, name, reason, warning, schedule, at, 
 
 export const targetsJson = (targets: readonly StoredTarget[] = []) => sql`${targets.length === 0 ? null : JSON.stringify(targets)}::jsonb`;
 
-/** `event` selects at most one row. */
+/** Inserts one notice for each distinct recipient of the event and of its tenant. `event` selects at most one row. */
 function insertFor(event: RawBuilder<unknown>): RawBuilder<unknown> {
   return sql`
     insert into notices (id, tenant, type, job, name, reason, at, target, attempts, next_at, warning, schedule)
@@ -25,7 +25,7 @@ function insertFor(event: RawBuilder<unknown>): RawBuilder<unknown> {
   `;
 }
 
-/** For a job that has just ended. The coordinator's own jobs and skipped steps are not reported. */
+/** Inserts the notices for a job that has just ended. The coordinator's own jobs and skipped steps get none. */
 export function notifyOfJob(job: string): RawBuilder<unknown> {
   return insertFor(sql`
     select tenant, 'job.' || state, id, spec ->> 'name', reason, finished_at, notify, warning, spec -> 'schedule' ->> 'name' from jobs
@@ -34,7 +34,7 @@ export function notifyOfJob(job: string): RawBuilder<unknown> {
   `);
 }
 
-/** For an event of a schedule. */
+/** Inserts the notices for an event of a schedule. */
 export function insertNotices(event: Pick<NoticeRow, 'tenant' | 'type' | 'name' | 'reason' | 'at'>, targets: readonly StoredTarget[]) {
   const { tenant, type, name, reason, at } = event;
   const why = reason && storableText(reason);

@@ -9,7 +9,8 @@ import { WANTED } from './objects.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import type { Database } from './transaction.ts';
 
-const USERS = sql`
+/** Pairs of an object's hash and a description of what refers to it, such as `job ID`. */
+const REFERRERS = sql`
   select word as sha256, 'job ' || id as name from jobs cross join lateral unnest(string_to_array(spec::text, '"')) word where length(word) = 64
   union all select sha256, 'job ' || job_id from shard_attempts where state = 'voted' and bytes is null
   union all select sha256, 'job ' || job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
@@ -37,7 +38,7 @@ export function objectInventoryMethods(db: Database): ObjectInventoryMethods {
       const { rows } = await sql<{ sha256: string; names: string[] }>`
         with wanted as materialized (select distinct sha256 from (${WANTED}) w where sha256 = any(${[...hashes]}::text[]))
         select w.sha256, array_remove(array_agg(distinct u.name), null) as names
-        from wanted w left join (${USERS}) u on u.sha256 = w.sha256 group by w.sha256
+        from wanted w left join (${REFERRERS}) u on u.sha256 = w.sha256 group by w.sha256
       `.execute(db);
       return new Map(rows.map(({ sha256, names }) => [sha256, names.toSorted()]));
     },

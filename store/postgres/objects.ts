@@ -10,7 +10,7 @@ import { chunkedAttempts } from './shards/chunks.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 
-/** Whether the job `j` is open, or is a session without a result, whose user gets its last checkpoint instead. */
+/** Whether the job `j` is unfinished, or is an interactive session without a result, whose user gets its last checkpoint instead. */
 export const KEEPS_CHECKPOINTS = sql`(j.state <> 'done' and (j.state not in ('failed', 'cancelled') or j.spec->'publish' is not null))`;
 
 /**
@@ -39,13 +39,16 @@ export const WANTED = sql`
   union all select built->'archive'->>'sha256' from environments where built is not null
 `;
 
-/** See `Unwanted`. */
+/** The condition that an object was last needed before `before`, or with `withReleased`, last needed by a job that is now deleted. */
 function isIdle(before: number, withReleased = false) {
   if (!withReleased) return sql`recorded_at < ${before}`;
   return sql`(recorded_at < ${before} or recorded_at <= released_at)`;
 }
 
-/** For jobs that are about to be deleted. A job records its inputs before it is submitted, unless it receives them from its sources. */
+/**
+ * Sets `released_at` of the objects of jobs that are about to be deleted, to the latest time at which those can have needed them: the
+ * submission for uploaded inputs, and the job's end for everything else.
+ */
 export function releaseObjectsOf(jobs: readonly string[]) {
   const ids = sql`any(${[...jobs]}::uuid[])`;
   return sql`

@@ -2,7 +2,7 @@ import { sql } from 'kysely';
 
 import type { Database } from './transaction.ts';
 
-/** For the embedded server, whose role is a superuser. Deleting rows writes as much to the write-ahead log as their pages hold. */
+/** Deleting rows fills the write-ahead log, so a checkpoint is forced beyond this size. That needs the embedded server's superuser. */
 
 const MAX_UNCHECKPOINTED_BYTES = 4 * 1024 ** 2;
 
@@ -14,7 +14,7 @@ export async function recycleWal(db: Database): Promise<void> {
   if (rows.length > 0) await sql`checkpoint`.execute(db);
 }
 
-/** Returns the space of the newest logs to the file system, if they are deleted. `isSlow` limits it to about 7 MB a second. */
+/** Returns the deleted rows at the end of `attempt_logs` to the file system. `isSlow` limits the vacuum to about 7 MB a second. */
 export async function vacuumLogs(db: Database, isSlow: boolean): Promise<void> {
   await db.connection().execute(async (connection) => {
     await sql`set vacuum_cost_delay = ${sql.lit(isSlow ? 10 : 0)}`.execute(connection);

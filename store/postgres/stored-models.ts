@@ -39,7 +39,7 @@ export function storedModelMethods(db: Database, orm: MikroORM): StoredModelMeth
       const found = await em.findOne(StoredModel, { name });
       if (found === null) return null;
       const row = rowOf(found);
-      // First, so that a failure between the two statements leaves no settings for a later model of this name.
+      // The settings are deleted first, so that a failure between the two statements leaves no settings for a later model of this name.
       await em.nativeDelete(ModelSetting, { name });
       return (await em.nativeDelete(StoredModel, { name })) === 1 ? row : null;
     },

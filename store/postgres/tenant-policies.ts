@@ -7,7 +7,7 @@ import { jobLimitMethods } from './job-limits.ts';
 import { storageMethods } from './tenant-storage.ts';
 import type { Database } from './transaction.ts';
 
-/** Each has a column of its own, because claims read some of them. The pools are in `pool_bindings`. */
+/** The policy fields. Each has its own column in `tenants`, because claims read some of them. The pools are in `pool_bindings`. */
 const FIELDS = [...Object.keys(TENANT_SETTINGS).filter((name) => name !== 'pools'), 'notify'] as (keyof TenantPolicy)[];
 const columnOf = (field: string) => sql.id(field.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`));
 const valueOf = (value: unknown) => (Array.isArray(value) ? sql`nullif(${JSON.stringify(value)}::jsonb, '[]')` : (value ?? sql`default`));

@@ -14,12 +14,12 @@ import { type Database, inTransaction } from './transaction.ts';
 const hashesIn = (column: string) =>
   sql`(select word from unnest(string_to_array(${sql.ref(column)}::text, '"')) word where length(word) = 64)`;
 
-/** Skips locked rows, to avoid a deadlock. The transaction that holds such a lock is deleting or renewing the row. */
+/** Deletes upload reservations. It skips locked rows to avoid a deadlock; their lock holder is deleting or renewing them. */
 const release = (where: RawBuilder<unknown>) => sql`
   delete from upload_reservations where ctid = any(array(select ctid from upload_reservations r where ${where} for update skip locked))
 `;
 
-/** For jobs that are about to be deleted. Their uploads would otherwise count until they expire, unless a measurement saw them in use. */
+/** Deletes the upload reservations of jobs that are about to be deleted, which could otherwise count as storage until they expire. */
 export function releaseUploadsOf(jobs: readonly string[]): RawBuilder<unknown> {
   const ids = sql`any(${[...jobs]}::uuid[])`;
   return release(sql`(r.tenant, r.sha256) in (
@@ -28,7 +28,10 @@ export function releaseUploadsOf(jobs: readonly string[]): RawBuilder<unknown> {
   )`);
 }
 
-/** What the tenant's rows hold: an object (`sha256`), or `bytes` of their own. It mirrors `WANTED`. The array of job ids makes each branch use its index. */
+/**
+ * Everything that the tenant stores: references to objects (`sha256`, as in `WANTED` of objects.ts), and `bytes` in the database. The array
+ * of job ids makes each branch use its index.
+ */
 function partsOf(tenant: string) {
   const ofVotes = sql`job_id, 'outputs', case when bytes is null then sha256 end, octet_length(bytes)`;
   const ofDeployment = (table: string, bytes: string) =>
@@ -68,11 +71,11 @@ function partsOf(tenant: string) {
 
 interface Measured extends Pick<TenantStorage, 'largest'> {
   readonly kinds: Partial<TenantStorage['kinds']>;
-  /** Reserved hashes that count no longer. */
+  /** The reserved uploads that something now refers to. Their reservations no longer count. */
   readonly named: string[];
 }
 
-/** An object has the first of its kinds in the alphabet, so the environment of a job is not its input. */
+/** An object with several kinds counts under the alphabetically first, so a job's environment counts as `environments`, not `inputs`. */
 function measurement(tenant: string, at: number) {
   return sql<Measured>`
     with parts as materialized (

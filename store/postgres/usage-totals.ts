@@ -13,10 +13,11 @@ const each = (part: (column: RawBuilder<unknown>, field: RawBuilder<unknown>) =>
   sql.join(AMOUNTS.map((name) => part(sql.id(name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)), sql.id(name))));
 const COLUMNS = each((column) => column);
 const SUMS = each((column, field) => sql`sum(${column}) as ${field}`);
-const ADD = each((column) => sql`${column} = t.${column} + excluded.${column}`);
+const ADD_AMOUNTS = each((column) => sql`${column} = t.${column} + excluded.${column}`);
 const DAY = sql.lit(DAY_MS);
+/** One row for each pool of a device, or one with the empty name if it has none. */
 const POOL_NAMES = sql`jsonb_array_elements_text(case when pools -> 0 is null or pools = 'null' then '[""]' else pools end)`;
-const OWNERS = sql`
+const JOB_ATTRIBUTES = sql`
   select id, tenant, submitted_by, coalesce((spec #>> '{resources,cores}')::float8, 1) as cores,
     coalesce((spec #>> '{resources,gpu,count}')::float8, 0) as gpus
   from jobs
@@ -69,7 +70,7 @@ export async function sumEntries(tx: Tx): Promise<boolean> {
         sum(completion_tokens) as completion_tokens
       from taken group by 1, device, job_id, tenant, api_key, model
     ),
-    owners as materialized (${OWNERS} where id = any(array(select job_id from entries))),
+    owners as materialized (${JOB_ATTRIBUTES} where id = any(array(select job_id from entries))),
     work as materialized (
       select e.day, e.last_at, coalesce(e.device, '') as device, d.pools, coalesce(j.tenant, e.tenant) as tenant,
         coalesce(j.submitted_by, k.name, e.api_key) as key_name, coalesce(e.job_id::text, '') as job, coalesce(e.model, '') as model,
@@ -83,7 +84,7 @@ export async function sumEntries(tx: Tx): Promise<boolean> {
       insert into device_work as t (device, day, tenant, key_name, job, model, last_at, ${COLUMNS})
       select device, day, tenant, key_name, job, model, max(last_at), ${SUMS} from work where device <> ''
       group by device, day, tenant, key_name, job, model
-      on conflict (device, day, tenant, key_name, job, model) do update set last_at = greatest(t.last_at, excluded.last_at), ${ADD}
+      on conflict (device, day, tenant, key_name, job, model) do update set last_at = greatest(t.last_at, excluded.last_at), ${ADD_AMOUNTS}
     ),
     totals as (
       insert into usage_totals as t (dimension, step, start, tenant, name, ${COLUMNS})
@@ -96,7 +97,7 @@ export async function sumEntries(tx: Tx): Promise<boolean> {
           union all select 'pool', ${POOL_NAMES}
         ) names (dimension, name)
       group by dimension, step, start, tenant, name
-      on conflict (dimension, step, start, tenant, name) do update set ${ADD}
+      on conflict (dimension, step, start, tenant, name) do update set ${ADD_AMOUNTS}
     )
     select count(*)::int from taken
   `.execute(tx);
@@ -123,7 +124,7 @@ async function usageTotals(
   return rows;
 }
 
-/** Rows like those of the totals, with the amounts in the order of `AMOUNTS`. */
+/** The usage so far of running attempts, as rows like those of the totals, with the amounts in the order of `AMOUNTS`. */
 function runningWork(dimension: TotalsQuery['dimension'], at: number): RawBuilder<unknown> {
   const time = sql`job_id, device, greatest(0, coalesce(suspended_at, ${at}::bigint) - leased_at - coalesce(suspended_ms, 0)) as ms`;
   const hasStarted = sql`(not queued or leased_at <= ${at - QUEUED_MS}::bigint)`;
@@ -135,7 +136,7 @@ function runningWork(dimension: TotalsQuery['dimension'], at: number): RawBuilde
         union all select ${time} from (${chunkedAttempts(sql`d.state = 'leased' and ${hasStarted}`)}) chunked
       ) a where job_id not between ${PRIVATE_JOB_IDS[0]}::uuid and ${PRIVATE_JOB_IDS[1]}::uuid group by job_id, device
     ),
-    owners as materialized (${OWNERS} where id in (select job_id from running))
+    owners as materialized (${JOB_ATTRIBUTES} where id in (select job_id from running))
     select j.tenant, ${name} as name, ${dayStart(at)}::bigint as day, 0, seconds * j.cores, seconds * j.gpus, 0, 0, 0, 0, 0
     from running r join owners j on j.id = r.job_id left join devices d on d.id = r.device
   `;

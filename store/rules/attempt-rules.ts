@@ -5,7 +5,8 @@ import type { Fence } from '#contract/primitives.ts';
 import type { Interruptions } from '../rows.ts';
 
 /**
- * Copies and adoption (decision 0091).
+ * The rules for copies of attempts, and for adoption: an attempt that was silent (its device was disconnected) becomes `leased` again when
+ * the device returns with it (decision 0091).
  *
  * An attempt and its copies form a group. A group fills one of the attempts that its shard needs, and casts one vote: the first vote ends
  * the other members. Two devices therefore cannot reach a quorum by making one of them the other's copy.
@@ -22,6 +23,7 @@ export interface GroupedAttempt extends Interruptions {
 /** The states in which an attempt bars its device from another lease of the same shard: it is live, or it has voted. */
 export const BARRING_ATTEMPT_STATES: readonly AttemptState[] = ['leased', 'suspect', 'voted', 'refused'];
 
+/** A group's id is the `fence.seq` of its original attempt. */
 export function groupOf({ fence, copyOf }: Pick<GroupedAttempt, 'fence' | 'copyOf'>): number {
   return copyOf ?? fence.seq;
 }
@@ -37,8 +39,8 @@ export function isCovered(attempt: GroupedAttempt, ofShard: readonly GroupedAtte
 }
 
 /**
- * How a silent attempt gets its place back. `wanted`: its replacement has not been leased, and is no longer requested. Otherwise the listed
- * attempts become its copies. Null if it has no place any more, as when its replacement has voted.
+ * What adopting a silent attempt requires. `wanted`: its replacement is not leased yet, so the request for one is withdrawn. A list: those
+ * attempts become its copies. Null: the attempt cannot be adopted, as when its replacement has voted.
  */
 export function adoptionOf<T extends GroupedAttempt>(
   attempt: T,

@@ -3,8 +3,9 @@ import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inferen
 import type { ModelSettingsRow, StoredModelRow } from '../stored-models.ts';
 
 /**
- * A model's settings with the current limits of its base, because an adapter takes the base's weights to each of its devices. If the
- * base's name is unknown, the limits of every model with that file apply. Stored `baseLimits` are those of a removed base.
+ * A model's settings. For a model with an adapter, they include where its base model may run (`baseLimits`), because its devices also get
+ * the base's weights. If the base's name is unknown, the limits of every model with that file apply. Stored `baseLimits` are those of a
+ * removed base.
  */
 export function withBaseLimits(name: string, models: readonly StoredModelRow[], rows: readonly ModelSettingsRow[]): ModelSettings {
   const settingsOf = (model: string): ModelSettings => rows.find((row) => row.name === model)?.settings ?? DEFAULT_SETTINGS;

@@ -38,8 +38,8 @@ export interface KnownDevices {
 
 /**
  * The devices that may not run the shard: those that already have an attempt or a vote on it. If the job uses reputation (`known`), also
- * their principals' other devices, quarantined devices, and untrusted devices when only a trusted one may decide. `postgres/barred.ts` has
- * the same rule in SQL.
+ * their principals' other devices, quarantined devices, and untrusted devices when only a trusted one may decide.
+ * `postgres/claims/barred.ts` has the same rule in SQL.
  */
 export function barredFrom(
   attempts: readonly Pick<AttemptRow, 'state' | 'device'>[],

@@ -1,11 +1,11 @@
 import type { AttemptRow, DoubtState } from '../rows.ts';
 
-/** A failed attempt that is doubted or overruled (decision 0095). `at` is its end. */
+/** A failure that its machine may have caused (doubted) or did cause (overruled); see decision 0095. `at` is the attempt's end. */
 export interface DisputedFailure extends Pick<AttemptRow, 'fence' | 'index' | 'device' | 'failure'> {
   readonly doubt: DoubtState;
   readonly reason: string;
   readonly at: number;
-  /** Since its lease. */
+  /** The time from the attempt's lease to its end. */
   readonly seconds: number;
 }
 

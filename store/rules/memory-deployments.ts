@@ -53,7 +53,7 @@ function rowOf({ state, preview: _preview, creates: _creates, ...entity }: Entit
   return { ...entity, stateBytes: state?.length ?? 0 };
 }
 
-const MESSAGES: Readonly<Record<MessageQuery['which'], (row: MessageRow) => boolean>> = {
+const MESSAGE_FILTERS: Readonly<Record<MessageQuery['which'], (row: MessageRow) => boolean>> = {
   queued: ({ dueAt, error }) => dueAt === null && error === null,
   timers: ({ dueAt }) => dueAt !== null,
   'set-aside': ({ error }) => error !== null,
@@ -65,7 +65,7 @@ export function newDeployment(names: Pick<DeploymentRow, 'id' | 'tenant' | 'name
 }
 
 export function listed({ row, messages }: MemoryDeployment): ListedDeployment {
-  return { ...row, setAside: [...messages.values()].filter(MESSAGES['set-aside']).length };
+  return { ...row, setAside: [...messages.values()].filter(MESSAGE_FILTERS['set-aside']).length };
 }
 
 /** @param read runs the read of one method on the deployment's rows */
@@ -90,9 +90,9 @@ export function deploymentReads(
         all.sort((a, b) => a.activeAt - b.activeAt || compare(a.id, b.id));
         return kinds
           .map((kind) => all.filter((row) => row.kind === kind))
-          .flatMap((rows) => rows.map(({ kind, id }, n) => ({ entity: { kind, id }, place: Math.min(n, rows.length - 1 - n) })))
-          .filter(({ place }) => place < each)
-          .sort((a, b) => a.place - b.place || compare(nameOf(a.entity), nameOf(b.entity)))
+          .flatMap((rows) => rows.map(({ kind, id }, n) => ({ entity: { kind, id }, rank: Math.min(n, rows.length - 1 - n) })))
+          .filter(({ rank }) => rank < each)
+          .sort((a, b) => a.rank - b.rank || compare(nameOf(a.entity), nameOf(b.entity)))
           .map(({ entity }) => entity);
       }),
     messageNames: (of) =>
@@ -112,11 +112,11 @@ export function deploymentReads(
     deploymentMessages: (of, { which, entity, after = 0, limit }) =>
       read('deploymentMessages', of, ({ messages }) =>
         [...messages.values()]
-          .filter((row) => MESSAGES[which](row) && row.number > after && (entity === undefined || nameOf(row) === nameOf(entity)))
+          .filter((row) => MESSAGE_FILTERS[which](row) && row.number > after && (entity === undefined || nameOf(row) === nameOf(entity)))
           .sort((a, b) => (a.dueAt ?? 0) - (b.dueAt ?? 0) || a.number - b.number)
           .slice(0, limit),
       ),
-    countTimers: (of) => read('countTimers', of, ({ messages }) => [...messages.values()].filter(MESSAGES.timers).length),
+    countTimers: (of) => read('countTimers', of, ({ messages }) => [...messages.values()].filter(MESSAGE_FILTERS.timers).length),
     listEntities: (of, { kind, prefix = '', after, limit }) =>
       read('listEntities', of, ({ entities }) =>
         [...entities.values()]

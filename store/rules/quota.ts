@@ -27,16 +27,16 @@ export interface QuotaLevel {
 /** By `QuotaNeed.key`. A need without an entry is not limited. */
 export type QuotaLevels = ReadonlyMap<string, QuotaLevel>;
 
-/** The owner of a job, and the demand of one attempt. */
+/** The submitter of a job, and the demand of one attempt. */
 interface QuotaUser extends Pick<Resources, 'uses'> {
   readonly tenant: string;
   readonly person: string;
-  /** 0 for a build, because colleagues may wait for the same one. */
+  /** 0 for an environment build, which is exempt from the person's limit because colleagues may wait for the same one. */
   readonly cores: number;
   readonly gpus: number;
 }
 
-/** An open job, and its attempts by state. `running` includes those that are queued on a device. */
+/** An unfinished job, and its attempts by state. `running` includes those that are queued on a device. */
 export interface LimitedJob extends QuotaUser {
   readonly id: string;
   readonly running: number;
@@ -68,7 +68,7 @@ export function quotaNeeds({ tenant, person, cores, gpus, uses = {} }: QuotaUser
   ];
 }
 
-/** A suspended attempt keeps its GPUs and licences. A suspect one is replaced at once, unless it may still hold a licence. */
+/** A suspended attempt keeps its GPUs and licences. A suspect one, whose device is disconnected, counts only for licences. */
 export function countedAttempts({ running, suspended, suspect }: LimitedJob, kind: QuotaKind): number {
   if (kind === 'resource') return running + suspended + suspect;
   return kind === 'gpus' ? running + suspended : running;

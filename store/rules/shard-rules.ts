@@ -27,7 +27,7 @@ import { adoptionOf, type GroupedAttempt, groupOf, isCovered, othersInGroup, set
  * An attempt starts as `leased` and ends as `voted`, `refused`, `failed` or `released`. A lost session makes it `suspect`, which raises the
  * shard's `wanted` by one, only once whatever follows. An `expired` attempt has timed out but may still vote. The vote of a suspect or
  * expired attempt counts, and the replacement attempt is still needed unless that vote accepts the shard. A refused vote ends its attempt,
- * and the shard needs another one. A suspect or expired attempt whose device returns with it becomes `leased` again.
+ * and the shard needs another one. A suspect or expired attempt whose device returns with it is adopted: it becomes `leased` again.
  */
 
 /** A shard while changes are applied to it. */
@@ -42,7 +42,7 @@ export interface ShardUnderChange {
   coreOnly: boolean;
   decided?: Decided | undefined;
   retryAt?: number | undefined;
-  /** Only claims read it, so undefined keeps the stored value. */
+  /** The shard's new memory limit. The stored one is not loaded here, so undefined leaves it unchanged. */
   memoryMiB?: number | undefined;
 }
 
@@ -84,7 +84,7 @@ export const FINISHED_SHARD_STATES: readonly ShardState[] = ['provisional', 'fai
 export const STARTED_SHARD_STATES: readonly ShardState[] = ['leased', 'voting'];
 /** States in which an attempt may still vote. */
 export const VOTING_ATTEMPT_STATES: readonly AttemptState[] = ['leased', 'suspect', 'expired'];
-/** The `retryAt` of a shard that waits for a ruling on its doubted failures. */
+/** The `retryAt` of a shard that waits for a ruling on its doubted failures, those that their machines may have caused. */
 export const DEFERRED = Number.MAX_SAFE_INTEGER;
 const UNKNOWN: Outcome = { applied: false, shardState: null, failures: 0 };
 
@@ -310,7 +310,7 @@ function applyHold(workingSet: WorkingSet, { partition, fence, isSuspended, isDi
   return { ...outcome(isHeld, shard), attempts: attempts.map((one) => ({ ...one })) };
 }
 
-/** Makes a silent attempt `leased` again, if it has a place. Its silence counts as a suspension, unless `ranMs` says otherwise. */
+/** Makes a suspect or expired attempt `leased` again, if `adoptionOf` allows it. Time not covered by `ranMs` may count as suspended. */
 function adopt(workingSet: WorkingSet, { shard, attempt }: Found, at: number, ranMs = 0): boolean {
   const adoption = adoptionOf(attempt, workingSet.attemptsOf(shard.id), shard);
   if (adoption === null) return false;

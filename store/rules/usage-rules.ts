@@ -8,8 +8,9 @@ import type { Interruptions } from '../rows.ts';
 
 /**
  * How much time an attempt counts for. Both stores apply these rules in the transaction that ends the attempt, so it counts exactly once
- * (decision 0066). An attempt is counted when it leaves the state `leased`. If it was counted as lost and then has a `Result`, the loss
- * is reversed, and likewise when it is adopted. Suspended time counts as neither used nor lost.
+ * (decision 0066). An attempt is counted when it leaves the state `leased`. If it was counted as lost and then has a `Result`, the loss is
+ * reversed, and likewise when it is adopted (leased again, because its disconnected device has returned with it). Suspended time counts as
+ * neither used nor lost.
  */
 
 /** Time that a device spent on a job. It is multiplied by the job's cores and GPUs when it is added to the totals. */
@@ -52,7 +53,7 @@ export interface CountedAttempt {
   counted?: Pick<TimeEntry, 'usedMs' | 'lostMs'> | undefined;
 }
 
-/** The jobs whose leases of this claim count as queued. They do so together, because leases may share a row. */
+/** The jobs with a lease into a device's queue. All leases of such a job in this claim count as queued, because they may share a row. */
 export function queuedJobs(leases: readonly { readonly candidate: Candidate; readonly queued?: true }[]): ReadonlySet<string> {
   return new Set(leases.flatMap(({ queued, candidate }) => (queued === true ? candidate.job : [])));
 }

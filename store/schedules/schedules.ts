@@ -11,13 +11,13 @@ export interface ScheduleRow extends Omit<ScheduleSummary, 'notify' | 'lastRun' 
   readonly id: string;
   readonly revision: number;
   readonly state: Exclude<ScheduleSummary['state'], 'paused'>;
-  /** Apart from `state`, because a paused schedule can be run on request. */
+  /** Separate from `state`, because a paused schedule can be run on request. */
   readonly isPaused?: boolean;
   /** The schedule's runs get `{date}` and `TZ`. Absent in schedules of version 0.1.0, whose jobs run as they were stored. */
   readonly isDated?: boolean;
-  /** The schedule may have more runs than `keep` once the last one has ended. */
+  /** Old runs beyond the number `keep` may have to be deleted once the latest run has ended. */
   readonly needsTrim?: boolean;
-  /** How often the clock has gone back behind its runs, and its `nextAt` before the last time. */
+  /** How often a backward jump of the clock has made `nextAt` earlier, and the value of `nextAt` before the latest jump. */
   readonly rewound?: Readonly<{ times: number; from: number }> | undefined;
   readonly warnings?: readonly string[];
   readonly targets: readonly StoredTarget[];
@@ -25,7 +25,7 @@ export interface ScheduleRow extends Omit<ScheduleSummary, 'notify' | 'lastRun' 
 }
 
 export interface ScheduleMethods {
-  /** False unless the row follows the stored revision, or is revision 1 of a new name. The notice is stored in the same transaction. */
+  /** Saves the row and the notice atomically. Returns false unless `revision` is the stored one plus 1, or 1 for a new name. */
   saveSchedule(row: ScheduleRow, also: { steps?: ScheduleStep[]; notice?: Pick<NoticeRow, 'type' | 'reason' | 'at'> }): Promise<boolean>;
   /** By tenant and name. `dueAt` selects those that have not stopped, and are starting, due, in need of a trim, or without a valid key. */
   listSchedules(query: { tenant?: string | null; dueAt?: number }): Promise<readonly ScheduleRow[]>;

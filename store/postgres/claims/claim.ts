@@ -38,7 +38,7 @@ export async function claim(db: Database, fenceNumbers: FenceNumbers, asked: Cla
   const devices = [...new Set(request.devices)];
   if (devices.length === 0 || request.epochs.size === 0 || request.limit <= 0) return [];
   return inTransaction(db, async (tx) => {
-    const running = await holdWork(tx, request);
+    const running = await lockRunningWork(tx, request);
     if (running.size === 0) return [];
     const { at, classes } = request;
     const asking = askingDevices(devices, classes);
@@ -68,7 +68,10 @@ export async function claim(db: Database, fenceNumbers: FenceNumbers, asked: Cla
 }
 
 /** Locks the partitions and returns the jobs to scan, by priority and then submission time. */
-async function holdWork(tx: Tx, { epochs, draws }: Pick<ClaimRequest, 'epochs' | 'draws'>): Promise<ReadonlyMap<string, RunningJob>> {
+async function lockRunningWork(
+  tx: Tx,
+  { epochs, draws }: Pick<ClaimRequest, 'epochs' | 'draws'>,
+): Promise<ReadonlyMap<string, RunningJob>> {
   const drawn = draws === undefined ? sql`` : sql`and j.id = any(${words(draws.flatMap(({ jobs }) => jobs.filter(isJobId)))}::uuid[])`;
   const { rows } = await sql<{ partition: number; epoch: number; id: string | null; any_machine: boolean; is_limited: boolean }>`
     select p.id as partition, p.epoch, j.id, j.app is null and j.class_by is null as any_machine, j.max_parallel is not null as is_limited from (
@@ -94,7 +97,7 @@ interface LockedJob extends JobWithQuota {
   has_quota: boolean;
 }
 
-/** Mirrors `takesAnyMachine`. */
+/** Whether the job restricts devices neither by reputation nor by machine class, like `takesAnyMachine` in claim-rules.ts. */
 function takesAny({ app, class_by: classBy }: LockedJob): boolean {
   return app === null && classBy === null;
 }
@@ -105,15 +108,15 @@ interface Asked {
 }
 
 async function readCandidates(tx: Tx, claimable: readonly ClaimableShard[], { jobs, asking }: Asked): Promise<readonly Candidate[]> {
-  const ofAny: number[] = [];
-  const ofChosen: number[] = [];
+  const unrestrictedShards: number[] = [];
+  const restrictedShards: number[] = [];
   for (const { id, job, state } of claimable) {
     const held = jobs.get(job);
     if (held === undefined) continue;
-    if (!takesAny(held)) ofChosen.push(id);
-    else if (state !== 'pending') ofAny.push(id);
+    if (!takesAny(held)) restrictedShards.push(id);
+    else if (state !== 'pending') unrestrictedShards.push(id);
   }
-  const barred = new Map([...(await barredOfAnyMachine(tx, ofAny)), ...(await barredOfChosen(tx, ofChosen, asking))]);
+  const barred = new Map([...(await barredOfAnyMachine(tx, unrestrictedShards)), ...(await barredOfChosen(tx, restrictedShards, asking))]);
   return claimable.flatMap(({ id: shardId, job, index, wanted, state, copyOf, memoryMiB }) => {
     const held = jobs.get(job);
     if (held === undefined) return [];

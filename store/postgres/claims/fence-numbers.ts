@@ -6,8 +6,9 @@ import type { Tx } from '../transaction.ts';
 /**
  * Allocates the sequence numbers of one coordinator's fences.
  *
- * A vote under a fence that was issued twice would be refused, and would bar its device from the second lease's shard. So the coordinator
- * also skips its own numbers, in case a second failover loses the effect of `SKIP_LOST_NUMBERS`.
+ * A vote under a fence that was issued twice would be refused, and would bar its device from the second lease's shard. A database failover
+ * can set the sequence back, so `SKIP_LOST_NUMBERS` advances it. In case a second failover loses that too, the coordinator also skips every
+ * number up to the highest that it has issued.
  */
 export class FenceNumbers {
   #highest = 0;

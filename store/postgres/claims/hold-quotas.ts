@@ -22,7 +22,7 @@ export interface JobWithQuota {
 
 /**
  * Reads the limits of these jobs, and then counts the attempts in a newer snapshot. With `lock`, other coordinators' claims wait until the
- * transaction ends. The row of a tenant also guards the cores of its people.
+ * transaction ends. The lock on a tenant's row also covers the core limits of its people.
  */
 export async function countQuotas(tx: Queryable, jobs: readonly JobWithQuota[], mode: 'lock' | 'read'): Promise<Quotas> {
   if (jobs.length === 0) return NO_QUOTAS;
@@ -45,8 +45,9 @@ export async function readResources(tx: Queryable, ending = sql`order by name co
 }
 
 /**
- * The open jobs that use counted resources, are in `asked`, or have attempts and belong to these tenants. It uses the indexes of leased
- * attempts, whose size is bounded by the fleet, and `shard_attempts_disturbed`. A spec may be large, so it is parsed only for a limit.
+ * The unfinished jobs that use counted resources, are in `asked`, or have attempts and belong to these tenants. It uses the indexes of
+ * leased attempts, whose size is bounded by the fleet, and `shard_attempts_disturbed`. A spec may be large, so it is parsed only for a
+ * limit.
  */
 export async function readLimitedJobs(tx: Queryable, tenants: readonly string[], asked: readonly string[]): Promise<LimitedJob[]> {
   const { rows } = await sql<LimitedJob>`

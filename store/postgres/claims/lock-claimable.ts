@@ -50,12 +50,12 @@ export async function lockClaimable(
   const found: ClaimableShard[] = [];
   for (const draw of draws ?? [{ jobs: [...running.keys()], limit }]) {
     const until = Math.min(found.length + draw.limit, limit);
-    for (const jobs of alike(draw.jobs.flatMap((id) => running.get(id) ?? []))) {
+    for (const jobs of groupByStatement(draw.jobs.flatMap((id) => running.get(id) ?? []))) {
       const capacity = Math.min(until - found.length, scope.capacities.get(jobs[0]?.id ?? '') ?? limit);
       if (capacity <= 0) continue;
       const ids = words(jobs.map(({ id }) => id));
       const locked =
-        jobs[0]?.anyMachine === true ? await lockOfAnyMachine(tx, ids, capacity, scope) : await lockOfChosen(tx, ids, capacity, scope);
+        jobs[0]?.anyMachine === true ? await lockUnrestricted(tx, ids, capacity, scope) : await lockRestricted(tx, ids, capacity, scope);
       for (const shard of locked) found.push(shard);
     }
   }
@@ -63,7 +63,7 @@ export async function lockClaimable(
 }
 
 /** Adjacent jobs of one kind share a statement. A job with `maxParallel` has its own, because it has its own limit. */
-function alike(jobs: readonly RunningJob[]): RunningJob[][] {
+function groupByStatement(jobs: readonly RunningJob[]): RunningJob[][] {
   const runs: RunningJob[][] = [];
   for (const job of jobs) {
     const last = runs.at(-1);
@@ -84,7 +84,7 @@ interface Row extends Pick<ShardRecord, 'id' | 'shard_index' | 'wanted' | 'state
  * For jobs that accept any machine. A job's shards without rows come after those with rows, and are locked together. The result keeps the
  * order of the jobs, because a lateral join is a nested loop.
  */
-async function lockOfAnyMachine(tx: Tx, jobs: string, limit: number, { devices, at }: LockScope): Promise<ClaimableShard[]> {
+async function lockUnrestricted(tx: Tx, jobs: string, limit: number, { devices, at }: LockScope): Promise<ClaimableShard[]> {
   const { rows } = await sql<Row>`
     select claimable.* from unnest(${jobs}::uuid[]) job (id) cross join lateral (
       select * from (
@@ -106,14 +106,15 @@ async function lockOfAnyMachine(tx: Tx, jobs: string, limit: number, { devices, 
   `.execute(tx);
   const shards: ClaimableShard[] = [];
   for (const { id, job_id: job, shard_index: index, wanted, state, memory_mib: memoryMiB, unbegun } of rows) {
-    const several = Math.min(Math.max(unbegun, 1), limit - shards.length);
-    for (let n = 0; n < several; n++) shards.push({ id: id + n, job, index: index + n, wanted, state, memoryMiB, isUnbegun: unbegun > 0 });
+    const shardCount = Math.min(Math.max(unbegun, 1), limit - shards.length);
+    for (let n = 0; n < shardCount; n++)
+      shards.push({ id: id + n, job, index: index + n, wanted, state, memoryMiB, isUnbegun: unbegun > 0 });
   }
   return shards;
 }
 
 /** For jobs that restrict devices by reputation or machine class. */
-async function lockOfChosen(tx: Tx, jobs: string, limit: number, { asking, at }: LockScope): Promise<ClaimableShard[]> {
+async function lockRestricted(tx: Tx, jobs: string, limit: number, { asking, at }: LockScope): Promise<ClaimableShard[]> {
   const { rows } = await sql<Row>`
     with asking as materialized (${asking})
     select claimable.* from (

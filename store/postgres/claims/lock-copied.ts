@@ -8,9 +8,13 @@ import { MAX_CHUNK_SHARDS, unfoldWhere } from '../shards/chunks.ts';
 import type { Tx } from '../transaction.ts';
 import type { ClaimableShard } from './lock-claimable.ts';
 
-/** Locks the shards whose requests for a copy are still current, and returns them in the order of the requests. */
+/**
+ * Locks the shards that are to get a copy of an attempt, and returns them in the order of the requests. A request is dropped if its group
+ * (the attempt and its copies) no longer has the expected number of leased attempts.
+ */
 export async function lockCopied(tx: Tx, copies: readonly CopyRequest[]): Promise<ClaimableShard[]> {
   const ids = numbers(copies.map(({ shardId }) => shardId));
+  // Shards that share one row of `shard_chunks` first get rows of their own.
   await unfoldWhere(
     tx,
     sql`c.first_id = any(array(

@@ -37,7 +37,7 @@ export function writeLeases(
   const parts = [
     ...newAttempts(others, at, queued),
     ...newChunks(chunks, at, queued),
-    ...lessWanted(
+    ...reduceWanted(
       claimable.filter(({ id, isUnbegun }) => !isUnbegun && taken.has(id)),
       taken,
     ),
@@ -67,6 +67,7 @@ function newAttempts(leases: readonly Lease[], at: number, queued: string): RawB
   ];
 }
 
+/** A chunk is one row for consecutive shards that were leased to the same devices. */
 function newChunks(chunks: readonly LeasedChunk[], at: number, queued: string): RawBuilder<unknown>[] {
   if (chunks.length === 0) return [];
   const records = chunks.map(({ shards: [first, ...rest], devices }) => {
@@ -89,8 +90,8 @@ function newChunks(chunks: readonly LeasedChunk[], at: number, queued: string): 
   ];
 }
 
-/** Updates shards that have rows for their `taken` new attempts. */
-function lessWanted(shards: readonly ClaimableShard[], taken: ReadonlyMap<number, number>): RawBuilder<unknown>[] {
+/** For shards that have rows: lowers `wanted`, the number of attempts still needed, by their new leases (`taken`). */
+function reduceWanted(shards: readonly ClaimableShard[], taken: ReadonlyMap<number, number>): RawBuilder<unknown>[] {
   if (shards.length === 0) return [];
   return [
     sql`shards as (

@@ -35,7 +35,7 @@ export function orderErasures(jobs: RawBuilder<unknown>, reason: ErasureReason, 
   `;
 }
 
-/** The statement for a transaction that has ended this job. */
+/** Orders the erasure of a job that has just ended, if its tenant has `eraseAfterJob`. */
 export function eraseAfterJob(job: string, at: number): RawBuilder<unknown> {
   const chosen = sql`
     select j.id, j.tenant, j.submitted_at from jobs j join tenants t on t.name = j.tenant where j.id = ${job}::uuid and t.erase_after_job

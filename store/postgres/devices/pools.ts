@@ -42,7 +42,7 @@ export function namesColumn(names: readonly string[] | null | undefined): string
 }
 
 export function poolMethods(db: Database): PoolMethods {
-  /** The stamp is written first, so its row lock makes the changes take turns. */
+  /** Runs a change, and replaces the stamp, the version token that coordinators poll. The stamp's row lock serializes all changes. */
   function stamped<T>(change: (tx: Tx) => Promise<T>): Promise<T> {
     return inTransaction(db, async (tx) => {
       await sql`
@@ -74,7 +74,7 @@ export function poolMethods(db: Database): PoolMethods {
       await sql`update pools set autoscaler = ${JSON.stringify(autoscaler)}::jsonb where name = ${pool}`.execute(db);
     },
     async poolSnapshot(known) {
-      // One statement, because parts of two states could together allow what neither does.
+      // One statement, because old rules combined with new device settings could allow what neither version does.
       const { rows } = await sql<SnapshotRecord>`
         select stamp, ${RULES}, (select coalesce(json_agg(json_build_array(id, name, trusted, pools)), '[]') from devices where not retired) as devices
         from (select coalesce((select stamp from pool_stamp), ${FIRST_STAMP}) as stamp) s where stamp <> ${known}

@@ -49,7 +49,7 @@ export async function writeReports(tx: Tx, reports: readonly NewAttemptReport[])
 
 /**
  * Returns the jobs that exist, and keeps them from being deleted. The advisory lock makes the writers of one job commit in the order of
- * their ids, so a reader that follows the ids misses nothing.
+ * their log rows' ids, so a reader that follows the ids misses nothing.
  */
 async function holdJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlySet<string>> {
   const { rows } = await sql<{ id: string }>`
@@ -88,12 +88,12 @@ function writeLogs(tx: Tx, reports: readonly NewAttemptReport[]): void {
   );
   if (chunks.length === 0) return;
   let next = 1;
-  const places = chunks.map(({ bytes }) => (next += bytes.length) - bytes.length);
+  const bufferPositions = chunks.map(({ bytes }) => (next += bytes.length) - bytes.length);
   const rows = sql`unnest(
     ${words(chunks.map(({ job }) => job))}::uuid[], ${numbers(chunks.map(({ index }) => index))}::int[],
     ${numbers(chunks.map(({ attempt }) => attempt))}::bigint[], ${chunks.map(({ device }) => device)}::text[],
     ${words(chunks.map(({ stream }) => stream))}::text[], ${numbers(chunks.map(({ offset }) => offset))}::bigint[],
-    ${numbers(places)}::int[], ${numbers(chunks.map(({ bytes }) => bytes.length))}::int[]
+    ${numbers(bufferPositions)}::int[], ${numbers(chunks.map(({ bytes }) => bytes.length))}::int[]
   ) n (job, index, attempt, device, stream, start, place, size)`;
   // One binary parameter holds all bytes: an array of bytea would travel as hexadecimal text.
   tx.send(sql`

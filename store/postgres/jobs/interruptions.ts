@@ -6,7 +6,7 @@ import type { JobInterruptions } from '#contract/api/live.ts';
 import { DISPLACED, type GrownShard, NOT_NEEDED, RECLAIMED } from '../../history.ts';
 import type { Database } from '../transaction.ts';
 
-/** An expression for a job's `JobInterruptions`. It reads the index `shard_attempts_disturbed`, and is null if the job has no entry there. */
+/** An SQL expression for a job's `JobInterruptions`. Null if no attempt has a reason, is a copy or was suspended. */
 export function interruptionsJson(job: RawBuilder<unknown>): RawBuilder<unknown> {
   const others = sql`select from shard_attempts b where b.shard_id = a.shard_id`;
   const isSuspended = sql`a.state = 'leased' and not exists (${others} and b.state = 'leased' and b.suspended_at is null)`;
@@ -31,7 +31,7 @@ export async function countInterruptions(db: Database, job: string): Promise<Job
   return (await sql<{ n: JobInterruptions | null }>`select ${interruptionsJson(sql`${job}::uuid`)} as n`.execute(db)).rows[0]?.n ?? null;
 }
 
-/** It also reads the index `shard_attempts_disturbed`. */
+/** The unfinished shards whose memory limit was raised above the default. The query uses the index `shard_attempts_disturbed`. */
 export async function grownShards(db: Database, job: string): Promise<GrownShard[]> {
   const { rows } = await sql<GrownShard>`
     select distinct on (s.id) s.shard_index as index, s.memory_mib as "memoryMiB", s.wanted > 0 as "isWaiting",

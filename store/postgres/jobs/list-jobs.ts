@@ -12,16 +12,16 @@ import type { Database } from '../transaction.ts';
 
 type ListedRecord = ListedJobRecord & { outline: JobOutline | null; tally: JobTally | null };
 
-interface Kept {
+interface CacheEntry {
   readonly id: string;
   readonly outline: JobOutline;
   readonly tally: JobTally | null;
 }
 
 /**
- * A job's row caches the outline of its spec when it is first listed, and its tally when it is listed well after its end. So listing reads
- * no spec twice, and counts only the shards of open jobs. An outline without `commandLine` is of a release up to data format 3, and is
- * replaced.
+ * A job's row caches its outline (the part of its spec that lists show) when it is first listed, and its tally (shard counts) when it is
+ * listed well after its end. So listing reads no spec twice, and counts only the shards of unfinished jobs. An outline without
+ * `commandLine` is of a release up to data format 3, and is replaced.
  */
 export async function listJobs(db: Database, query: JobListQuery, at: number): Promise<readonly ListedJob[]> {
   const { tenant, limit, before, device, prefix, name, by, areOpen, ids, schedule, arePrivate = false } = query;
@@ -49,7 +49,7 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
     db,
     rows.flatMap(({ id, tally }) => (tally === null ? id : [])),
   );
-  const toCache: Kept[] = [];
+  const toCache: CacheEntry[] = [];
   const jobs = rows.flatMap((row): ListedJob | [] => {
     const outline = row.outline ?? outlines.get(row.id);
     const tally = row.tally ?? tallies.get(row.id);
@@ -60,7 +60,7 @@ export async function listJobs(db: Database, query: JobListQuery, at: number): P
     return { ...listedJobRow(row), outline, tally };
   });
   // A failure only loses the cache, and the next list tries again.
-  await keep(db, toCache).catch(() => {});
+  await writeCache(db, toCache).catch(() => {});
   return jobs;
 }
 
@@ -87,7 +87,7 @@ async function readOutlines(db: Database, ids: readonly string[]): Promise<Reado
 }
 
 /** Never waits: a locked row is skipped, and cached by a later list. */
-async function keep(db: Database, jobs: readonly Kept[]): Promise<void> {
+async function writeCache(db: Database, jobs: readonly CacheEntry[]): Promise<void> {
   if (jobs.length === 0) return;
   await sql`
     with free as materialized (select id from jobs where id = any(${jobs.map(({ id }) => id)}::uuid[]) for no key update skip locked)

@@ -4,6 +4,7 @@ import { disputedFailure, type MachineFaultMethods, type OverruledCount } from '
 import { ATTEMPT_COLUMNS, type AttemptRecord, attemptRow } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 
+/** Queries for failures that their machine may have caused (`doubt` is `doubted`) or did cause (`overruled`). */
 export function machineFaultMethods(db: Database): MachineFaultMethods {
   return {
     async faultEvidence(job) {

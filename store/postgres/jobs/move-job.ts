@@ -82,6 +82,7 @@ async function lockShards(tx: Tx, job: string): Promise<void> {
   `.execute(tx);
 }
 
+/** Gives the job's running shards rows of their own, where several share one row of `shard_chunks`. */
 function unfoldRunning(tx: Tx, job: string): Promise<void> {
   return unfoldWhere(
     tx,

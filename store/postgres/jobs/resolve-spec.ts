@@ -11,7 +11,10 @@ import { inEpoch } from '../hold-epochs.ts';
 import { isJobId } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 
-/** No other transaction locks the pending shards of a queued job, so the job's row may be locked before them. */
+/**
+ * Replaces the spec of a queued job once its dependencies are resolved, and creates its shards anew if `each` had left their number open.
+ * No other transaction locks the shards of a queued job, so the job's row may be locked before them.
+ */
 export async function resolveSpec(db: Database, id: string, epoch: number, resolved: JobSpec): Promise<boolean> {
   if (!isJobId(id)) return false;
   return inEpoch(db, id, epoch, async (tx) => {
@@ -21,6 +24,7 @@ export async function resolveSpec(db: Database, id: string, epoch: number, resol
     `.execute(tx);
     const [stored] = rows;
     if (stored === undefined) return false;
+    // A client may have closed a job with appended shards meanwhile. Its final `count` must stay.
     const spec = stored.count === null ? resolved : keepingClosed({ ...resolved, shards: { count: stored.count } }, resolved);
     await sql`
       update jobs set spec = ${JSON.stringify(spec)}::json, command_hash = ${commandHashOf(spec)}, outline = null,

@@ -10,11 +10,11 @@ import { releaseUploadsOf } from '../tenant-storage.ts';
 import { type Database, inTransaction } from '../transaction.ts';
 import { sumEntries } from '../usage-totals.ts';
 
-/** Matches the predicate of the index `jobs_open`. */
+/** The states of unfinished jobs, as in the predicate of the index `jobs_open`. */
 const OPEN = sql`('queued', 'running', 'paused', 'sealing')`;
 const FINISHED = sql`('done', 'failed', 'cancelled')`;
 
-/** The jobs that open jobs need or that retries inherited from, as text, each with the job that refers to it. */
+/** The jobs that unfinished jobs need or that retries inherited from, as text, each with the job that refers to it. */
 const NEEDED = sql`
   select needed, j.id as by from jobs j, json_array_elements_text(j.spec -> 'needs') needed where j.state in ${OPEN}
   union all
@@ -33,7 +33,7 @@ const MAX_KEYS_PER_SCAN = 100_000;
 const MAX_BATCH_ROWS = 2_000;
 /** Limits a batch of logs by size too, because their deletion writes as many bytes to the write-ahead log. */
 const LOG_BYTES_PER_ROW = 64 * 1024;
-/** A batch may have fifty thousand results. */
+/** A batch of the OpenAI API may have fifty thousand results. */
 const MAX_BATCHES_PER_DELETE = 5;
 
 export function retentionMethods(db: Database): RetentionMethods {

@@ -51,7 +51,7 @@ export async function seal(db: Database, manifest: ManifestRow, epoch: number, r
   });
 }
 
-/** No actor tracks the attempts of a sealed job, so those that are still live end here: a suspect one expires, a spare one is released. */
+/** No actor tracks the attempts of a sealed job, so those that are still live end here: a disconnected one expires, others are released. */
 async function endLiveAttempts(tx: Tx, { job, sealedAt }: ManifestRow): Promise<void> {
   await unfoldWhere(tx, sql`c.job_id = ${job} and exists (select from chunk_attempts d where d.chunk = c.first_id and d.state = 'leased')`);
   await countRunning(tx, job, sealedAt);

@@ -8,7 +8,10 @@ import { isJobId, sealedState } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 import { interruptionsJson } from './interruptions.ts';
 
-/** Jobs that do not exist are omitted. The join repeats the ids, because the planner would otherwise scan all jobs. */
+/**
+ * Counts the shards by state and the votes (rows with a null state) of each job that exists. The join repeats the ids, because the planner
+ * would otherwise scan all jobs.
+ */
 export async function tallyJobs(db: Database, ids: readonly string[]): Promise<ReadonlyMap<string, JobTally>> {
   const jobs = ids.filter(isJobId);
   if (jobs.length === 0) return new Map();

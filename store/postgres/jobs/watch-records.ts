@@ -7,7 +7,7 @@ import { numbers, words } from '../arrays.ts';
 import { chunkedShards } from '../shards/chunks.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
-/** Copies the records of successful attempts, without their times: this job did not spend them. */
+/** Copies the watch records (what the sandbox observed) of earlier jobs' successful attempts, with their time set to zero. */
 export function copyRecords(tx: Tx, job: string, copies: readonly RecordCopy[]): void {
   if (copies.length === 0) return;
   tx.send(sql`
@@ -24,8 +24,8 @@ export function copyRecords(tx: Tx, job: string, copies: readonly RecordCopy[]):
 }
 
 /**
- * A row for each accepted shard, and one for each report that counts. It uses no join, because a job that has just ended has no statistics,
- * and the planner would choose nested loops.
+ * A row for each accepted shard, and one for each report except the failed ones of accepted shards. It uses no join, because a job that has
+ * just ended has no statistics, and the planner would choose nested loops.
  */
 function reportsOf(job: string): RawBuilder<unknown> {
   return sql`

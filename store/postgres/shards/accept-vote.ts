@@ -10,10 +10,10 @@ import { isJobId } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 
 /**
- * The commit of a single call's result, in one statement: a vote without logs that decides its shard alone, on a chunk of that one shard.
- * It writes what `applyVote` and `entriesOfResult` would, and locks in the order of `commit`.
+ * A fast path of `commit`, in one statement, for a vote without logs that decides its shard alone. The shard must be the only one in its
+ * row of `shard_chunks`. It writes what `applyVote` and `entriesOfResult` would, and locks in the order of `commit`.
  *
- * The job's id is compared so that no plan scans the job's index, which a plan that was made for an empty table might.
+ * The job's id is compared with `is not distinct from`, which cannot use an index, so that no plan scans all chunks of the job.
  *
  * Returns false if it has written nothing: for any other change, at another epoch, and if the attempt is no longer leased.
  */

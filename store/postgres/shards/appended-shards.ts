@@ -16,7 +16,7 @@ import { isJobId } from '../rows.ts';
 import { shardOutcomes } from './shard-outcomes.ts';
 import type { Database } from '../transaction.ts';
 
-/** The stored objects that the shards of existing open jobs name. */
+/** The stored inputs of appended shards, which clients add to a job after submitting it. Deleted jobs are left out. */
 export const APPENDED_OBJECTS = sql`
   select a.sha256, a.job_id from appended_shards a join jobs j on j.id = a.job_id where a.bytes is null
   union

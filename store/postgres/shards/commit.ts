@@ -37,6 +37,7 @@ export async function commit(db: Database, changes: readonly Change[]): Promise<
     const outcomes = changes.map((change) => applyChange(workingSet, change));
     await writeWorkingSet(tx, workingSet);
     await countEnded(tx, workingSet);
+    // An attempt that is leased again after its device has returned (adopted) counts towards its quotas again.
     lockQuotasOf(tx, adoptingJobs(workingSet, workingSet.touchedAttempts));
     return outcomes;
   });

@@ -18,7 +18,7 @@ import type { PostgresWorkingSet } from './read-working-set.ts';
 import type { Tx } from '../transaction.ts';
 import { type AttemptRecord, interruptionsOf } from '../rows.ts';
 
-/** Applies usage-rules.ts. The attempts' shards must be locked. */
+/** Records the run time of attempts as usage, by the rules of usage-rules.ts. The attempts' shards must be locked. */
 
 /** Counts the attempts that a batch of changes has ended. Those without a vote must have their own rows by now. */
 export async function countEnded(tx: Tx, workingSet: PostgresWorkingSet): Promise<void> {
@@ -27,6 +27,7 @@ export async function countEnded(tx: Tx, workingSet: PostgresWorkingSet): Promis
   for (const attempt of workingSet.touchedAttempts) {
     const { result, stop, shardId, fence, reversed } = attempt;
     const job = workingSet.shard(shardId)?.job ?? '';
+    // The attempt's device has returned with it (adoption), so the usage that was counted at its loss is reversed.
     if (reversed !== undefined) results.push(...entriesOfAdoption(job, attempt, reversed));
     if (result !== undefined) results.push(...entriesOfResult(job, attempt, result));
     else if (stop !== undefined && hasRunTime(attempt, stop)) stopped.set(fence.seq, attempt);
@@ -42,7 +43,7 @@ export function countRunning(tx: Tx, job: string, at: number): Promise<void> {
   return countStops(tx, sql`a.job_id = ${job} and a.state = 'leased' and not a.queued`, (row) => stopOf(interruptionsOf(row), at, false));
 }
 
-/** `setSuspended` as assignments, for attempts that end with their job. */
+/** The SQL assignments that add an attempt's current suspension to its total, for attempts that end with their job. */
 export function endSuspension(at: number): RawBuilder<unknown> {
   return sql`suspended_at = null, suspended_ms = nullif(coalesce(suspended_ms, 0) + greatest(0, ${at}::bigint - suspended_at), 0)`;
 }

@@ -4,7 +4,10 @@ import type { LeasedAttempt } from '../../open-work.ts';
 import { chunkedAttempts } from './chunks.ts';
 import type { Database } from '../transaction.ts';
 
-/** Starts from the attempts, because retired devices are absent too. The state is a literal, so that the planner can use a partial index. */
+/**
+ * The attempts that are leased to these devices, or to absent or revoked ones. The query starts from the attempts, because the absent
+ * devices include all retired ones. The state is a literal, so that the planner can use a partial index.
+ */
 export async function leasedAttempts(db: Database, devices: readonly string[]): Promise<readonly LeasedAttempt[]> {
   const isWanted = sql`d.state = 'leased'
     and (d.device = any(${[...devices]}::text[]) or (select state in ('absent', 'revoked') from devices where id = d.device))`;
@@ -24,6 +27,7 @@ export async function leasedAttempts(db: Database, devices: readonly string[]): 
   }));
 }
 
+/** The jobs that are interactive sessions, which publish ports. */
 async function sessionsAmong(db: Database, jobs: ReadonlySet<string>): Promise<ReadonlySet<string>> {
   if (jobs.size === 0) return jobs;
   const { rows } = await sql<{ id: string }>`select id from jobs where id = any(${[...jobs]}) and spec->'publish' is not null`.execute(db);

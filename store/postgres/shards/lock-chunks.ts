@@ -9,7 +9,7 @@ import { numbers } from '../arrays.ts';
 import { MAX_CHUNK_SHARDS } from './chunks.ts';
 import type { Tx } from '../transaction.ts';
 
-/** A chunk while changes are applied to it. Its shards and attempts are expanded as if they had their own rows. */
+/** A chunk (consecutive shards that share one row) while changes are applied. Its shards and attempts are expanded in memory. */
 export interface ChunkUnderChange {
   readonly id: number;
   readonly shards: readonly ShardUnderChange[];
@@ -98,18 +98,18 @@ function spansOf(ids: readonly number[]): readonly (readonly [first: number, las
 
 function chunkOf(record: ChunkRecord, records: readonly DeviceRecord[]): ChunkUnderChange {
   const { first_id: id, job_id: job, first_index: firstIndex, state, accepted, leased_at: leasedAt, queued } = record;
-  const places = Array.from({ length: record.shards }, (_, i) => i);
+  const offsets = Array.from({ length: record.shards }, (_, i) => i);
   const devices = records.map(({ nth, device, state: attemptState, ended_at: endedAt, ...votes }) => ({
     nth,
     device,
     voted: outputsOf(votes),
-    attempts: places.map((i): AttemptUnderChange => {
+    attempts: offsets.map((i): AttemptUnderChange => {
       const fence = { epoch: record.epoch, seq: record.seq + i * record.attempts + nth };
       return { fence, shardId: id + i, device, state: attemptState, endedAt, reason: null, leasedAt, queued };
     }),
   }));
   const outputs = devices.find(({ nth }) => nth === accepted)?.voted;
-  const shards = places.map((i): ShardUnderChange => {
+  const shards = offsets.map((i): ShardUnderChange => {
     return { id: id + i, job, index: firstIndex + i, state, wanted: 0, failures: 0, output: outputs?.[i] ?? null, coreOnly: false };
   });
   return { id, shards, devices };

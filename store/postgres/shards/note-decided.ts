@@ -7,12 +7,13 @@ import { inEpoch } from '../hold-epochs.ts';
 import { isJobId } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 
-/** Writes only provisional shards, because sealed ones are immutable. Locks them in id order, like every other transaction. */
+/** Stores the rule that accepted each shard, by shard index. Sealed shards stay unchanged. Locks in id order, like every transaction. */
 export async function noteDecided(db: Database, job: string, epoch: number, decided: ReadonlyMap<number, Decided | null>): Promise<void> {
   if (!isJobId(job)) return;
   const entries = [...decided];
   await inEpoch(db, job, epoch, async (tx) => {
     const indexes = numbers(entries.map(([index]) => index));
+    // Shards that share one row of `shard_chunks` first get rows of their own.
     await unfoldWhere(
       tx,
       sql`c.job_id = ${job} and c.state = 'provisional' and not exists (select from jobs where id = ${job} and state = 'done')

@@ -26,7 +26,7 @@ export async function shardsOf(db: Queryable, job: string, range: ShardRange = n
   return rows.map(shardRow);
 }
 
-/** Includes chunked shards and shards that have no row yet. */
+/** Includes shards that share a row of `shard_chunks`, and shards that have no row yet. */
 function shardsIn(job: string, range: ShardRange) {
   const { from, to } = typeof range === 'number' ? { from: range, to: range + 1 } : (range ?? { from: 0, to: Number.MAX_SAFE_INTEGER });
   return sql`
@@ -59,22 +59,22 @@ export async function attemptsOf(db: Queryable, job: string, range: ShardRange):
 }
 
 /** The number of shard states that one statement reads. */
-const WINDOW = 100_000;
+const STATES_PER_QUERY = 100_000;
 
 /** Reads one character per shard, a window at a time. A million rows would be a hundred times as large. */
 export async function shardStates(db: Queryable, job: string): Promise<Uint8Array> {
   if (!isJobId(job)) return new Uint8Array();
   const windows: Uint8Array[] = [];
-  for (let from = 0; ; from += WINDOW) {
+  for (let from = 0; ; from += STATES_PER_QUERY) {
     const { rows } = await sql<{ states: string | null }>`
       select string_agg(array_position(${[...SHARD_STATES]}::text[], ${stateIn(job)})::text, '' order by shard_index) as states
-      from (${shardsIn(job, { from, to: from + WINDOW })}) s
+      from (${shardsIn(job, { from, to: from + STATES_PER_QUERY })}) s
     `.execute(db);
     const states = Buffer.from(rows[0]?.states ?? '', 'latin1');
-    windows.push(states.map((letter) => letter - FIRST));
-    if (states.length < WINDOW) return Buffer.concat(windows);
+    windows.push(states.map((letter) => letter - FIRST_STATE_DIGIT));
+    if (states.length < STATES_PER_QUERY) return Buffer.concat(windows);
   }
 }
 
-/** PostgreSQL counts from 1. */
-const FIRST = '1'.charCodeAt(0);
+/** Each state arrives as the digit of its position in `SHARD_STATES`, which PostgreSQL counts from 1. */
+const FIRST_STATE_DIGIT = '1'.charCodeAt(0);

@@ -35,7 +35,7 @@ const VOTE_COLUMNS = sql`a.epoch, a.seq, a.job_id, a.shard_id, a.shard_index, a.
 interface VotedAttempts {
   /** The `from` and `where` clauses, with the attempts table as `a`. */
   readonly attempts: RawBuilder<unknown>;
-  /** The condition for chunked attempts. */
+  /** The same condition for attempts whose shards share a row of `shard_chunks`. */
   readonly chunked: RawBuilder<unknown>;
 }
 

@@ -13,7 +13,7 @@ import { type AttemptRecord, interruptionsOf, shardColumns, type ShardRecord, sh
 import { type AuditChange, lockReputations } from '../devices/reputations.ts';
 import type { Tx } from '../transaction.ts';
 
-/** A working set that tracks what must be written back. */
+/** The rows that a batch of changes reads, with a record of those that must be written back. */
 export interface PostgresWorkingSet extends WorkingSet {
   /** The chunk that contains the shard, if the shard has no row of its own. */
   chunkOf(shardId: number): ChunkUnderChange | undefined;
@@ -39,7 +39,7 @@ export async function readWorkingSet(tx: Tx, changes: readonly Change[]): Promis
   }
   const withRows = await lockShards(
     tx,
-    changes.filter((change) => !isAbout(change, shards, attempts)),
+    changes.filter((change) => !isLoaded(change, shards, attempts)),
   );
   for (const shard of withRows) shards.set(shard.id, shard);
   await markSealed(tx, shards);
@@ -99,7 +99,7 @@ export async function readWorkingSet(tx: Tx, changes: readonly Change[]): Promis
 }
 
 /** Whether the change refers to a shard that is already loaded. */
-function isAbout(change: Change, shards: ReadonlyMap<number, unknown>, attempts: ReadonlyMap<number, unknown>): boolean {
+function isLoaded(change: Change, shards: ReadonlyMap<number, unknown>, attempts: ReadonlyMap<number, unknown>): boolean {
   if (change.type === 'vote') return shards.has(change.vote.shardId);
   if ('shardId' in change) return shards.has(change.shardId);
   return attempts.has('fence' in change ? change.fence.seq : change.vote.fence.seq);

@@ -9,7 +9,7 @@ import type { Database } from '../transaction.ts';
 
 type OutcomeRecord = Omit<ShardOutcome, 'output'> & { sha256: string | null; size: number };
 
-/** One statement, because a client waits for it. Every row is found by its key, however far apart the shards are. */
+/** The output or failure of each finished shard among `indexes`, with the end of its stderr. One statement, because a client waits. */
 export async function shardOutcomes(db: Database, job: string, indexes: readonly number[]): Promise<readonly ShardOutcome[]> {
   const { rows } = await sql<OutcomeRecord>`
     ${PREPARED}

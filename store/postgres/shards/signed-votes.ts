@@ -14,7 +14,7 @@ export interface SignedVote {
   readonly place: BatchPlace | undefined;
 }
 
-/** By the sequence number of the fence. The votes of a batch share a signature row if they are written together. */
+/** Assigns each vote its signature row, keyed by `fence.seq`. The votes of a batch share a signature row if they are written together. */
 export function signedVotes(votes: readonly VoteRow[]): ReadonlyMap<number, SignedVote> {
   const seqs = new Map<string, number>();
   const signed = new Map<number, SignedVote>();

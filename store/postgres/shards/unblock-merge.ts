@@ -4,7 +4,7 @@ import { inEpoch } from '../hold-epochs.ts';
 import { isJobId } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 
-/** A job has at most one blocked shard, and a single-row update needs no lock beforehand. */
+/** Makes the job's merge shard claimable. It is the only blocked shard, and a single-row update needs no lock beforehand. */
 export async function unblockMerge(db: Database, id: string, epoch: number): Promise<boolean> {
   if (!isJobId(id)) return false;
   return inEpoch(db, id, epoch, async (tx) => {

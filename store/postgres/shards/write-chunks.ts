@@ -8,28 +8,28 @@ import type { ChunkDevice, ChunkUnderChange } from './lock-chunks.ts';
 import type { SignedVote } from './signed-votes.ts';
 import type { Tx } from '../transaction.ts';
 
-/** A chunk that remains a chunk after the changes. */
-interface Folded {
+/** The update of a chunk (consecutive shards that share one row) whose shards still have identical states after the changes. */
+interface ChunkUpdate {
   readonly id: number;
   readonly state: ShardUnderChange['state'];
   /** The `nth` of the attempt whose results were accepted. */
   readonly accepted: number | null;
   /** The new votes. */
-  readonly votes: readonly FoldedVotes[];
+  readonly votes: readonly DeviceVotes[];
 }
 
-interface FoldedVotes {
+interface DeviceVotes {
   readonly nth: number;
   readonly endedAt: number | null;
   readonly votes: readonly SignedVote[];
 }
 
 /** The update to write for the chunk; null if its shards now differ. */
-export function fold({ id, shards, devices }: ChunkUnderChange, signed: ReadonlyMap<number, SignedVote>): Folded | null {
+export function fold({ id, shards, devices }: ChunkUnderChange, signed: ReadonlyMap<number, SignedVote>): ChunkUpdate | null {
   const state = shards[0]?.state;
   if (state !== 'leased' && state !== 'voting' && state !== 'provisional') return null;
   if (!shards.every((shard) => shard.state === state && isPlain(shard))) return null;
-  const votes: FoldedVotes[] = [];
+  const votes: DeviceVotes[] = [];
   for (const device of devices) {
     const [first] = device.attempts;
     if (first === undefined || !device.attempts.every((a) => a.state === first.state && a.endedAt === first.endedAt && a.reason === null))
@@ -72,7 +72,7 @@ function votesTogether({ attempts }: ChunkDevice, signed: ReadonlyMap<number, Si
  * Writes the states and new votes of the chunks. `others` is a further write, which runs as part of the same statement to save a round trip.
  * Arrays are sent as PostgreSQL literals inside the JSON.
  */
-export function writeChunks(tx: Tx, chunks: readonly Folded[], others: RawBuilder<unknown> | null): void {
+export function writeChunks(tx: Tx, chunks: readonly ChunkUpdate[], others: RawBuilder<unknown> | null): void {
   if (chunks.length === 0) return others === null ? undefined : tx.send(others);
   const states = chunks.map(({ id, state, accepted }) => ({ id, state, accepted }));
   const votes = chunks.flatMap((chunk) => chunk.votes.map((one) => votesRecord(chunk.id, one)));
@@ -89,7 +89,7 @@ export function writeChunks(tx: Tx, chunks: readonly Folded[], others: RawBuilde
   `);
 }
 
-function votesRecord(chunk: number, { nth, endedAt, votes }: FoldedVotes) {
+function votesRecord(chunk: number, { nth, endedAt, votes }: DeviceVotes) {
   const list = (values: readonly unknown[]): string => `{${values.join(',')}}`;
   return {
     chunk,

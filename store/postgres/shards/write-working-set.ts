@@ -13,7 +13,7 @@ import { writeAudits, writeReputations } from '../devices/reputations.ts';
 import type { Tx } from '../transaction.ts';
 import { fold, writeChunks } from './write-chunks.ts';
 
-/** No shard has this id. */
+/** A chunk (consecutive shards that share one row) has the id of its first shard, so none has this one. */
 const NO_CHUNK = -1;
 
 /** Writes back what a batch of changes touched, with one statement per table. A chunk whose shards are still identical stays one row. */
