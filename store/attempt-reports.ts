@@ -1,4 +1,4 @@
-import type { AttemptUsage, LogChunk, LogStream } from '#contract/agent/attempt-report.ts';
+import { type AttemptUsage, type LogChunk, type LogStream, usageOf } from '#contract/agent/attempt-report.ts';
 import type { JobWatchRecord, ObservationKind, WatchRecord } from '#contract/agent/watch-record.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
@@ -97,9 +97,7 @@ export function mergeReport(
     attempt,
     device,
     progress: progress ?? before?.progress ?? null,
-    exitCode: usage?.exitCode ?? before?.exitCode ?? null,
-    seconds: usage?.seconds ?? before?.seconds ?? null,
-    peakMemoryBytes: usage?.peakMemoryBytes ?? before?.peakMemoryBytes ?? null,
+    ...usageOf(usage, before),
     ...(failedFiles && { failedFiles }),
     ...(record && { record }),
   };

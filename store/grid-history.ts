@@ -1,4 +1,5 @@
 import type { LowestReputation } from '#contract/api/cluster-map.ts';
+import type { DeviceActivity } from '#contract/api/history.ts';
 
 export const GRID_FIGURES = ['devices', 'cores', 'coresClaimed', 'gpus', 'gpusBusy'] as const;
 export const TENANT_FIGURES = ['shardsPending', 'shardsRunning', 'tokens', 'failedAttempts', 'lostAttempts', 'failedCompletions'] as const;
@@ -24,13 +25,7 @@ export interface HistorySample {
 /** The sums of the samples in one step. */
 export type HistoryBucket = { readonly at: number; readonly samples: number } & GridFigures & TenantFigures;
 
-export interface RunningAttempt {
-  readonly job: string;
-  readonly tenant: string;
-  readonly shard: number;
-  readonly leasedAt: number;
-  readonly suspended?: true;
-}
+export type RunningAttempt = Readonly<DeviceActivity['attempts'][number] & { tenant: string }>;
 
 /** The data behind the overview, the cluster map and the device page. */
 export interface GridHistoryMethods {

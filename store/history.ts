@@ -1,16 +1,13 @@
-import type { AttemptMarks, JobInterruptions } from '#contract/api/live.ts';
+import type { HistoryEntry, JobInterruptions } from '#contract/api/live.ts';
 import type { AttemptState } from '#contract/jobs/job-states.ts';
 import type { Fence } from '#contract/primitives.ts';
 
 /** An event in a shard's history: an attempt started or ended, or a vote was refused. */
-export interface HistoryRow extends AttemptMarks {
-  readonly at: number;
+export interface HistoryRow extends Omit<HistoryEntry, 'shard' | 'deviceName'> {
   readonly index: number;
-  readonly device: string;
   readonly fence: Fence;
   /** `leased` is the start of an attempt. Every other state is the way in which it ended. */
   readonly event: AttemptState | 'vote refused';
-  readonly reason: string | null;
 }
 
 export interface HistoryQuery {

@@ -17,7 +17,14 @@ import { LOAD_PLANS } from '#contract/inference/model-settings.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
-import { CHAT_REVISION_2, CONVERTED_IMAGES, LONG_SUSPENSIONS, PLAIN_RESULTS, WATCH_RECORDS } from '#contract/agent/protocol-level.ts';
+import {
+  ANY_USAGE,
+  CHAT_REVISION_2,
+  CONVERTED_IMAGES,
+  LONG_SUSPENSIONS,
+  PLAIN_RESULTS,
+  WATCH_RECORDS,
+} from '#contract/agent/protocol-level.ts';
 
 import { isTooLarge } from './split-by-size.ts';
 
@@ -190,6 +197,7 @@ export function commandFor(command: AttemptSpec, features: ReadonlySet<string>):
     ...(process?.outputs !== undefined && features.has(FAILED_FILES) ? { failedFiles: true } : {}),
     ...(process !== undefined && features.has(SHARD_WARNINGS) ? { warnings: true } : {}),
     ...(features.has(RESOURCE_SAMPLES) ? { samples: true } : {}),
+    ...(features.has(ANY_USAGE) ? { anyUsage: true } : {}),
     ...(watch !== undefined && features.has(WATCH_RECORDS) ? { watch } : {}),
     ...(exactCores !== undefined && features.has(WATCH_RECORDS) ? { exactCores } : {}),
     ...(features.has(VOTE_REPORTS) ? { voteReports: true } : {}),

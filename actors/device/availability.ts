@@ -50,7 +50,7 @@ export class Availability {
     const { context, args, id, status, inference, attempts, renewLease } = this.#parts;
     const { load, memoryFreeBytes } = message;
     const vitals = status.limits.beat(message.vitals, context.clock.wall());
-    if (status.load !== load || (vitals && showsOtherVitals(status.condition.vitals, vitals))) status.changed();
+    if (status.load !== load || (vitals && showsOtherVitals(status.row, status.condition.vitals, vitals))) status.changed();
     status.load = load;
     this.resources.add(context.clock.wall(), {
       cores: load,

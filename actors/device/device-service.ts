@@ -15,6 +15,7 @@ import { deviceSummary } from './device-view.ts';
 import type { DeviceRef } from './device.protocol.ts';
 import type { DeviceService, DevicesRef } from './devices.protocol.ts';
 import { GRACE_SECONDS } from './draining.ts';
+import { ResourceSeries } from './resource-series.ts';
 
 export interface DeviceServiceArgs {
   readonly store: Store;
@@ -69,7 +70,7 @@ export function createDeviceService({ store, devices, placement, clock }: Device
     },
     async resources(id, attempt) {
       await rowOf(id);
-      return (await (await devices.find(id, ASK))?.resources(attempt, ASK)) ?? { times: [], cores: [], memoryBytes: [] };
+      return (await (await devices.find(id, ASK))?.resources(attempt, ASK)) ?? new ResourceSeries().read();
     },
     async pardon(id, app) {
       await rowOf(id);

@@ -2,8 +2,10 @@ import type { Capabilities, Gpu } from '#contract/agent/agent-link.ts';
 import { whyNotOffered } from '#contract/agent/gpu-choice.ts';
 import type { UpdateProgress } from '#contract/agent/agent-update.ts';
 import { MODEL_BARS, modelBarOf } from '#contract/agent/model-bars.ts';
+import { ShownCapabilities, ShownVitals } from '#contract/agent/shown-facts.ts';
 import { isDiskFull, isMeteredOut, UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import type { DeviceSummary, GpuSummary } from '#contract/api/live.ts';
+import { pickFields } from '#contract/pick-fields.ts';
 import { fingerprint } from '#runtime/identity/digest.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import { isTemporary } from '#store/principal.ts';
@@ -81,31 +83,17 @@ export function sleepOf({ state, sleep }: DeviceRow): Pick<DeviceSummary, 'sleep
 }
 
 /** Whether a summary would show different telemetry. Free disk space changes all the time, and only a full disk is shown. */
-export function showsOtherVitals(a: Vitals, b: Vitals): boolean {
-  const shown = (v: Vitals): string =>
-    JSON.stringify([
-      v.power,
-      v.owner,
-      v.metered,
-      v.measuredCelsius ?? v.celsius,
-      v.gpuUsedBytes,
-      v.gpuCelsius,
-      v.gpuWatts,
-      v.gpuUnused,
-      v.paused,
-      v.outsideHours,
-      v.limits,
-      v.suspended?.length,
-      isDiskFull(v),
-      v.cannotWrite,
-    ]);
+export function showsOtherVitals(row: DeviceRow, a: Vitals, b: Vitals): boolean {
+  // The session's `running` would cap `suspended`, and falls with each displaced attempt.
+  const shown = (vitals: Vitals): string =>
+    JSON.stringify([deviceSummary(row, { ...ABSENT, running: Infinity, vitals }), vitals.displaced?.length]);
   return shown(a) !== shown(b);
 }
 
 /** A device as the API shows it. Unknown values are null, never 0. */
 export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): DeviceSummary {
   const c = row.capabilities;
-  const { owner, power, worksOnBattery, celsius, paused, outsideHours, limits } = session.vitals;
+  const { owner, power, celsius, paused, outsideHours } = session.vitals;
   const bar = modelBarOf(session.vitals);
   // Displaced attempts hold no slot, so they are not part of `running`.
   const inSlots = (session.vitals.suspended?.length ?? 0) - (session.vitals.displaced?.length ?? 0);
@@ -132,25 +120,21 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     // The optional fields come last, because V8 adds each field after a spread with a separate runtime call.
     ...(session.drained ? { drained: true } : {}),
     ...(paused && (outsideHours === true ? { outsideHours: paused } : { paused })),
-    ...(limits && { limits }),
+    ...pickFields(ShownVitals, session.vitals),
     ...(isTemporary(row.principal) && { temporary: true }),
     ...(row.retired && { retired: true }),
-    ...(session.vitals.endsAt !== undefined && { endsAt: session.vitals.endsAt }),
     ...(suspended > 0 && { suspended }),
     ...(isDiskFull(session.vitals) ? { diskFull: true } : {}),
-    ...(session.vitals.cannotWrite !== undefined && { cannotWrite: session.vitals.cannotWrite }),
     ...((owner === 'present' || owner === 'unknown') && outsideHours !== true && { inUse: true }),
     ...(isMeteredOut(session.vitals) && { metered: true }),
     ...(bar && { whyNoModels: MODEL_BARS[bar] }),
     ...(session.tooHot && { tooHot: true }),
     ...(power !== 'unknown' && { power }),
-    ...(worksOnBattery && { worksOnBattery }),
     ...(celsius !== null && { celsius: session.vitals.measuredCelsius ?? celsius }),
     ...(session.completions > 0 && { completions: session.completions }),
-    ...(c?.site === undefined ? {} : { site: c.site }),
+    ...(c && pickFields(ShownCapabilities, c)),
     ...(row.pools === undefined ? {} : { pools: [...row.pools] }),
-    ...(c?.sandbox === undefined ? {} : { sandbox: c.sandbox }),
-    ...(c?.ownSandbox && { sandboxGrade: 'own', ownSandbox: c.ownSandbox }),
+    ...(c?.ownSandbox && { sandboxGrade: 'own' }),
     ...(session.peerAddresses?.length ? { peerAddresses: [...session.peerAddresses] } : {}),
     ...sleepOf(row),
     ...installationOf(c, session),

@@ -5,6 +5,7 @@ import {
   type LogStream,
   type ResourceSample,
   type ShardWarning,
+  usageOf,
   VOTE_RECORD_BYTES,
 } from '#contract/agent/attempt-report.ts';
 import { recordBytes, type WatchRecord } from '#contract/agent/watch-record.ts';
@@ -118,12 +119,13 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
     end(result, failedFiles) {
       if (state === 'ended') return undefined;
       state = 'ended';
-      const { exitCode = null, seconds = null, peakMemoryBytes = null } = result ?? {};
+      const { exitCode, seconds, peakMemoryBytes, ...others } = usageOf(result);
       const usage = {
         // The coordinator ends a session over a value outside its schema. A WASM module can exit with any 32-bit number.
         exitCode: exitCode !== null && Number.isInteger(exitCode) && exitCode >= 0 && exitCode <= 255 ? exitCode : null,
         seconds: seconds && Math.max(0, seconds),
         peakMemoryBytes: peakMemoryBytes && Math.max(0, Math.round(peakMemoryBytes)),
+        ...others,
       };
       const message = {
         ...report(result?.ok === true ? resultLogBytes : undefined),

@@ -1,5 +1,6 @@
 import type { RunningProcess } from '#agent/drivers/driver.ts';
-import type { ResourceSample } from '#contract/agent/attempt-report.ts';
+import { ResourceSample } from '#contract/agent/attempt-report.ts';
+import { pickFields } from '#contract/pick-fields.ts';
 
 /** Returns a function that measures the process. Its first sample has no CPU use, which is the difference between two readings. */
 export function resourceMeter({ sample }: RunningProcess, now: () => number): () => Promise<ResourceSample | undefined> {
@@ -7,9 +8,9 @@ export function resourceMeter({ sample }: RunningProcess, now: () => number): ()
   return async () => {
     const usage = await sample?.();
     if (usage === undefined) return undefined;
-    const { cpuSeconds = Number.NaN, memoryBytes } = usage;
+    const { cpuSeconds = Number.NaN } = usage;
     const cores = ((cpuSeconds - last.cpuSeconds) * 1_000) / (now() - last.at);
     last = { at: now(), cpuSeconds };
-    return { cores: Number.isFinite(cores) ? Math.max(0, cores) : null, memoryBytes };
+    return { cores: Number.isFinite(cores) ? Math.max(0, cores) : null, ...pickFields(ResourceSample, usage) };
   };
 }

@@ -7,7 +7,7 @@ import type { EnvironmentTree, ProcessTree, TreeFiles, TreeOptions, TreeUsage } 
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import type { AccessOrder } from '#contract/agent/access-order.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
-import type { LogStream, ShardWarning } from '#contract/agent/attempt-report.ts';
+import type { LogStream, PartialUsage, ShardWarning } from '#contract/agent/attempt-report.ts';
 import type { BuildOrder } from '#contract/environments/environment-request.ts';
 import type { WatchRecord } from '#contract/agent/watch-record.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
@@ -286,13 +286,7 @@ export interface DriverCheckpoints {
   made: (file: string, steps: number) => unknown;
 }
 
-/** What a driver measured. A field is left out if it is not known. */
-interface Measured {
-  exitCode?: number | undefined;
-  peakMemoryBytes?: number | undefined;
-}
-
-export type DriverResult = Measured & DriverOutcome;
+export type DriverResult = PartialUsage & DriverOutcome;
 
 type DriverOutcome =
   /** `seconds`: wall time in which the attempt ran; `size`: bytes of the output. */

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
 
-import type { LogStream } from '#contract/agent/attempt-report.ts';
+import type { LogStream, ResourceSample } from '#contract/agent/attempt-report.ts';
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 import type { ExecChannel, ExecCommand } from '#contract/exec/exec.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
@@ -226,10 +226,9 @@ export type CommandEnd = (CommandExit | SandboxLost) & {
   readonly exceeded: 'memory' | 'tasks' | null;
 };
 
-export interface TreeUsage {
+export interface TreeUsage extends Readonly<Omit<ResourceSample, 'cores'>> {
   /** A counter of CPU time, of which only differences have a meaning. Only on Linux. */
   readonly cpuSeconds?: number;
-  readonly memoryBytes: number;
   readonly exceeded: 'memory' | 'tasks' | null;
 }
 

@@ -138,8 +138,8 @@ export class SessionCommands {
 
   async #run(command: AttemptSpec): Promise<void> {
     const { uplink, attempts, results } = this.#parts;
-    const { fence, partition, reports, codes, voteReports } = command;
-    uplink.accepts = { reports, codes, voteReports };
+    const { fence, partition, reports, codes, voteReports, anyUsage } = command;
+    uplink.accepts = { reports, codes, voteReports, anyUsage };
     if (voteReports === true) results.outbox.takesBatches();
     if (attempts.has(fence) || this.#stoppedEarly.delete(fenceText(fence))) return;
     const refusal = attempts.refusalOf(command);

@@ -7,6 +7,7 @@ import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import type { AttemptReportMessage } from '#contract/agent/attempt-report.ts';
 import { fenceText, type Fence } from '#contract/primitives.ts';
 
+import { withBasicUsage } from './legacy/basic-usage.ts';
 import { createOutbox, type ResultOutbox } from './outbox.ts';
 import type { SessionArgs } from './session-args.ts';
 import type { SessionContext } from './session.protocol.ts';
@@ -166,7 +167,8 @@ export class SessionResults {
   #outgoing({ report, ...vote }: VoteMessage): VoteMessage {
     const unsent = this.#reports.get(fenceText(vote.fence));
     if (unsent === undefined || report === undefined) return vote;
-    return { ...vote, report: { ...report, ...(unsent.record && { record: unsent.record }) } };
+    const { usage } = this.#uplink.accepts.anyUsage === true ? unsent : report;
+    return { ...vote, report: { ...report, usage, ...(unsent.record && { record: unsent.record }) } };
   }
 
   #lost(vote: VoteMessage, failure: AttemptFailure): void {
@@ -181,11 +183,9 @@ export class SessionResults {
   }
 }
 
-/**
- * The vote for the journal. Its report lacks the field `record`, because version 0.2.0 must be able to read the journal after a rollback.
- */
+/** The vote for the journal. Its report has no `record` and only the basic usage, so that version 0.2.0 can read it after a rollback. */
 function withReport(vote: VoteMessage, { message, stdoutIsOutput }: OnlyReport): VoteMessage {
-  const { type: _type, fence: _fence, record: _record, ...whole } = message;
+  const { type: _type, fence: _fence, record: _record, ...whole } = withBasicUsage(message);
   const logs = whole.logs.filter(({ stream }) => stream !== 'stdout' || !stdoutIsOutput);
   return { ...vote, report: { ...whole, logs, ...(logs.length < whole.logs.length && { stdoutIsOutput: true }) } };
 }

@@ -4,6 +4,7 @@ import type { AgentHello, FromAgent, AttemptSpec } from '#contract/agent/agent-l
 import { Backlog } from '#runtime/link/backlog.ts';
 import type { LinkClient } from '#runtime/link/client.ts';
 
+import { withBasicUsage } from './legacy/basic-usage.ts';
 import type { SessionArgs } from './session-args.ts';
 import type { SessionContext } from './session.protocol.ts';
 
@@ -17,7 +18,7 @@ export class Uplink {
   isConnected = false;
   sessions = 0;
   /** The optional fields that the coordinator accepts, according to its last `run` command. */
-  accepts: Pick<AttemptSpec, 'reports' | 'codes' | 'voteReports'> = {};
+  accepts: Pick<AttemptSpec, 'reports' | 'codes' | 'voteReports' | 'anyUsage'> = {};
   readonly link: LinkClient<FromAgent>;
   readonly #backlog = new Backlog<FromAgent>({ send: (message) => this.link.send(message), lane: laneOfReport, maxMessages: MAX_WAITING });
 
@@ -43,7 +44,10 @@ export class Uplink {
   readonly send = (message: FromAgent): boolean => this.#backlog.send(message) === 'accepted';
 
   /** Sends without the limit of `MAX_WAITING`, because nobody repeats a lost part of a completion or log. Callers limit their own rate. */
-  readonly report = (message: FromAgent, taken?: () => void): void => this.#backlog.sendUnbounded(message, taken);
+  readonly report = (message: FromAgent, taken?: () => void): void => {
+    const isRestricted = message.type === 'attemptReport' && this.accepts.anyUsage !== true;
+    this.#backlog.sendUnbounded(isRestricted ? withBasicUsage(message) : message, taken);
+  };
 
   failed({ fence, job, shard }: AttemptName, { reason, fault, facts, cause: given = { code: 'other' } }: AttemptFailure): void {
     const { reports, codes } = this.accepts;

@@ -34,7 +34,7 @@ import { FILE_TIMES } from '#contract/jobs/file-times.ts';
 import { INPUT_LISTS } from '#contract/jobs/input-list.ts';
 import { LONG_COMMANDS, PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { WORKERS } from '#contract/jobs/worker.ts';
-import type { JobKind, SandboxGrade } from '#contract/jobs/requirements.ts';
+import type { JobKind } from '#contract/jobs/requirements.ts';
 import { GridError } from '#runtime/errors.ts';
 import { PROTOCOL_LEVEL } from '#contract/agent/protocol-level.ts';
 
@@ -100,8 +100,7 @@ const FROZEN_FEATURES: readonly string[] = [
   CHUNKS,
 ];
 
-/** The capabilities that this machine advertises. `slots` defaults to its cores; an agent that only serves models has none. */
-export function readCapabilities(options: {
+interface Options extends Pick<Capabilities, 'gpus' | 'site' | 'sandbox' | 'ownSandbox' | 'withoutCommands' | 'access' | 'installation'> {
   version: string;
   slots: number | undefined;
   models: readonly (OfferedModel | OfferedUpstream)[];
@@ -114,21 +113,15 @@ export function readCapabilities(options: {
   maxMemoryBytes?: number | undefined;
   /** Generations at once per model. */
   sequences: number;
-  gpus: Capabilities['gpus'];
-  /** The machine's site; undefined if none was configured. */
-  site?: string | undefined;
   /** The kinds of jobs that the agent runs if it has any slots. */
   kinds: readonly JobKind[];
   /** The link features that depend on the agent's job drivers. */
   driverFeatures?: readonly string[];
-  /** The grade of the agent's sandbox; undefined if the agent runs no jobs. */
-  sandbox?: SandboxGrade | undefined;
-  ownSandbox?: Capabilities['ownSandbox'];
-  withoutCommands?: Capabilities['withoutCommands'];
-  access?: Capabilities['access'];
-  installation?: Capabilities['installation'];
   checkOnly?: boolean | undefined;
-}): Capabilities {
+}
+
+/** The capabilities that this machine advertises. `slots` defaults to its cores; an agent that only serves models has none. */
+export function readCapabilities(options: Options): Capabilities {
   const cores = allocatedCores();
   const slots = options.slots ?? cores;
   const ownSandbox = options.kinds.includes('process') ? options.ownSandbox : undefined;

@@ -27,13 +27,23 @@ export const LogChunk = z.strictObject({
 });
 export type LogChunk = z.infer<typeof LogChunk>;
 
-/** Null: not known, such as the exit code of a process that was killed. */
-export const AttemptUsage = z.strictObject({
+/**
+ * What a driver measured of a finished attempt. `ShardReport` shows every field to those who can see the job. Null: not known, such as the
+ * exit code of a process that was killed.
+ */
+export const AttemptUsage = z.object({
   exitCode: z.number().int().min(0).max(255).nullable(),
   seconds: z.number().nonnegative().max(1e9).nullable(),
   peakMemoryBytes: z.number().int().nonnegative().nullable(),
 });
 export type AttemptUsage = z.infer<typeof AttemptUsage>;
+export type PartialUsage = { [Name in keyof AttemptUsage]?: AttemptUsage[Name] | undefined };
+
+/** Each field of `AttemptUsage`, and no other: from `source`, else from `fallback`, else null. */
+export function usageOf(source: PartialUsage | null | undefined, fallback?: PartialUsage): AttemptUsage {
+  const names = Object.keys(AttemptUsage.shape) as (keyof AttemptUsage)[];
+  return Object.fromEntries(names.map((name) => [name, source?.[name] ?? fallback?.[name] ?? null])) as AttemptUsage;
+}
 
 /** The feature of an agent that reports `ShardWarning`s, when a command asks for that. */
 export const SHARD_WARNINGS = 'shard-warnings';

@@ -52,6 +52,9 @@ export const MODEL_TRIALS = 'model-trials';
 /** The agent runs models of the architecture `onnx`, if ONNX Runtime exists for its platform. */
 export const ONNX_MODELS = 'onnx-models';
 
+/** The agent understands `anyUsage` in a command. */
+export const ANY_USAGE = 'any-usage';
+
 /** The features that each level adds, starting with level 1. Never change a level that has been released. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -65,7 +68,7 @@ const LEVELS: readonly (readonly string[])[] = [
     PLAIN_RESULTS,
     PLACEMENT_REPORTS,
   ],
-  [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, SESSIONS, CHAT_REVISION_2, MODEL_TRIALS, ONNX_MODELS],
+  [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, SESSIONS, CHAT_REVISION_2, MODEL_TRIALS, ONNX_MODELS, ANY_USAGE],
 ];
 
 /** From this level on, an agent delivers no result after one of its cached files was damaged. */

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
-import { forbidsOwnerAny, LimitSets } from './machine-limits.ts';
+import { forbidsOwnerAny } from './machine-limits.ts';
+import { ShownVitals } from './shown-facts.ts';
 import { WakeInfo } from './wake.ts';
 
 /** The machine's owner has paused it: until this time (ms since 1970), or until the owner resumes it (null). */
@@ -10,11 +11,9 @@ export type Pause = z.infer<typeof Pause>;
 export const MAX_REPORTED_ENVIRONMENTS = 64;
 
 /** A machine's telemetry, as its agent last read it. An unknown reading is reported as unknown, never as 0 or as healthy. */
-export const Vitals = z.object({
+export const Vitals = ShownVitals.extend({
   /** A machine without any battery is on mains. One whose power state cannot be read is not: it is `unknown`. */
   power: z.enum(['mains', 'battery', 'unknown']),
-  /** The power source holds back no work. Only the agent of `up --with-agent` reports this, because its user waits for that work. */
-  worksOnBattery: z.literal(true).optional(),
   /** The system marks the machine's link as metered. */
   metered: z.literal(true).optional(),
   /** `unwatched`: the machine has no user, so its agent does not check for one. `unknown` counts as present. */
@@ -25,8 +24,6 @@ export const Vitals = z.object({
   measuredCelsius: z.number().min(-100).max(500).optional(),
   /** Free bytes where attempts write; null when unknown. */
   diskFreeBytes: z.number().int().nonnegative().nullable(),
-  /** The system's error for a write to the state folder. `diskFreeBytes` is then 0, so that no coordinator gives the machine jobs. */
-  cannotWrite: z.string().max(200).optional(),
   /** What the files of jobs may take there if the caches are emptied. Absent if unknown, and for agents up to data format 3. */
   diskRoomBytes: z.number().int().nonnegative().optional(),
   /** The memory in use on each GPU by all programs, in the order of `capabilities.gpus`; null where unknown. */
@@ -45,8 +42,6 @@ export const Vitals = z.object({
   updateWaits: z.literal(true).optional(),
   /** Within its hours: the next period outside them, in ms since 1970. */
   closes: z.object({ at: z.number().nonnegative(), until: z.number().nonnegative() }).optional(),
-  /** When the agent will stop its work and end, in ms since 1970. */
-  endsAt: z.number().nonnegative().optional(),
   /** The agent has delivered everything, and ends now. */
   isDone: z.literal(true).optional(),
   /** The fence numbers of the suspended attempts whose commands had `longSuspensions`, and of delayed uploads of results. */
@@ -55,8 +50,6 @@ export const Vitals = z.object({
   displaced: z.array(z.number().int().nonnegative()).max(8192).optional(),
   /** Reported by servers and by machines with `wake: on`, unless someone has set `off`. */
   wake: WakeInfo.optional(),
-  /** The limits in force; absent if there are none. */
-  limits: LimitSets.optional(),
   /** The cache keys of the environments that the machine used last; absent if it has none. */
   environments: z.array(z.string().max(32)).max(MAX_REPORTED_ENVIRONMENTS).optional(),
 });

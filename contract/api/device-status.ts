@@ -26,13 +26,7 @@ export const DEVICE_STATUSES = [
 ] as const;
 export type DeviceStatus = (typeof DEVICE_STATUSES)[number];
 
-type StatusFields = Pick<
-  DeviceSummary,
-  'state' | 'running' | 'completions' | 'drained' | 'paused' | 'outsideHours' | 'diskFull' | 'inUse' | 'power' | 'worksOnBattery' | 'tooHot'
-> &
-  Pick<DeviceSummary, 'metered' | 'sleep' | 'cannotWrite'>;
-
-export function statusOf(device: StatusFields): DeviceStatus {
+export function statusOf(device: Partial<DeviceSummary> & Pick<DeviceSummary, 'state' | 'running'>): DeviceStatus {
   if (device.drained === true) return 'drained';
   if (device.state !== 'present') return device.sleep ?? device.state;
   if (device.cannotWrite !== undefined) return 'cannot write';

@@ -1,17 +1,16 @@
 import { z } from 'zod';
 
 import { UpdateProgress } from '../agent/agent-update.ts';
-import { LimitSets } from '../agent/machine-limits.ts';
+import { ShownCapabilities, ShownVitals } from '../agent/shown-facts.ts';
 import { Pause } from '../agent/vitals.ts';
 import { JobBuckets } from '../data/buckets.ts';
 import { JobFailure, ShardFailure } from '../jobs/failure.ts';
 import { DeviceState, JobState, ShardState } from '../jobs/job-states.ts';
 import { MachineClass } from '../jobs/machine-class.ts';
 import { When } from '../jobs/needs.ts';
-import { JobKind, SandboxGrade } from '../jobs/requirements.ts';
+import { JobKind } from '../jobs/requirements.ts';
 import { View } from '../jobs/view.ts';
 import { JobWait } from '../jobs/why-pending.ts';
-import { OwnSandbox } from '../pools/own-sandbox.ts';
 import { Bytes, DeviceId, Fence, JobId, ObjectRef, Sha256 } from '../primitives.ts';
 import { JobEnvironment } from './environments.ts';
 
@@ -244,24 +243,20 @@ export const DeviceSummary = z.strictObject({
   id: DeviceId,
   name: z.string(),
   state: DeviceState,
+  ...ShownCapabilities.shape,
+  ...ShownVitals.shape,
   /** The drain is complete, so the machine may be switched off. */
   drained: z.boolean().optional(),
   /** The device retires when its agent ends. */
   temporary: z.literal(true).optional(),
   /** The device has left for good, and lists omit it. Its results stay valid. */
   retired: z.literal(true).optional(),
-  /** When its agent's lifetime ends, in ms since 1970. */
-  endsAt: z.number().optional(),
   /** The device's owner has paused it. */
   paused: Pause.optional(),
   /** The device takes no work until its hours begin. `until` is null if the hours of its user and its pool never overlap. */
   outsideHours: Pause.optional(),
-  /** The limits of its user and its pool, while it is connected; absent if there are none. */
-  limits: LimitSets.optional(),
   /** The disk of its agent's state folder is full: it takes no jobs. */
   diskFull: z.literal(true).optional(),
-  /** Why its agent cannot write to its state folder. `diskFull` is then set too. */
-  cannotWrite: z.string().optional(),
   /** The latest jobs of the last 24 hours in which it failed what other devices completed. Events omit it. */
   faults: z.array(DeviceFault).optional(),
   /** The device takes no new work, because its network is metered. */
@@ -278,25 +273,18 @@ export const DeviceSummary = z.strictObject({
   tooHot: z.literal(true).optional(),
   /** The device's power source; absent if unknown. */
   power: z.enum(['mains', 'battery']).optional(),
-  /** The device takes all work on battery too. */
-  worksOnBattery: z.literal(true).optional(),
   /** The temperature of its hottest sensor; absent if unknown. */
   celsius: z.number().optional(),
   /** The completions that the device computes now; absent if there are none. */
   completions: z.number().int().optional(),
   /** First 16 hex digits of the SHA-256 of its public key. */
   fingerprint: z.string(),
-  /** The machine's site; absent if none is configured. */
-  site: z.string().optional(),
   /** The pools that an admin has put the device in; absent if there are none. */
   pools: z.array(z.string()).optional(),
   /** The device's results are accepted without a check, and it can receive secrets. Coordinators up to data format 2 omit it. */
   trusted: z.boolean().optional(),
-  /** Absent if it runs no jobs, or its agent is too old to report a grade. */
-  sandbox: SandboxGrade.optional(),
   /** The name of a grade that the closed list of `sandbox` lacks, and reports as `weak`. So far that is only `own`. */
   sandboxGrade: z.string().optional(),
-  ownSandbox: OwnSandbox.optional(),
   /** In the list of a grid whose only device has another system than Linux: the system of commands that name none. */
   defaultSystem: z.string().optional(),
   /** The `IP:PORT` at which it serves chunks to other devices; absent unless it does so now. */

@@ -1,4 +1,4 @@
-import type { LogStream } from '../agent/attempt-report.ts';
+import type { AttemptUsage, LogStream } from '../agent/attempt-report.ts';
 import type { ShardFailure } from '../jobs/failure.ts';
 import type { ShardState } from '../jobs/job-states.ts';
 import type { ObjectRef } from '../primitives.ts';
@@ -19,7 +19,7 @@ export interface ShardInput {
 }
 
 /** One shard. The device and the usage are those of the accepted attempt, else of a running one, else of the last. They are not signed. */
-export interface ShardReport extends AttemptMarks {
+export interface ShardReport extends AttemptMarks, Readonly<AttemptUsage> {
   readonly shard: number;
   readonly state: ShardState;
   readonly input: ShardInput;
@@ -27,11 +27,8 @@ export interface ShardReport extends AttemptMarks {
   readonly attempt?: number;
   readonly device: string | null;
   readonly deviceName: string | null;
-  readonly exitCode: number | null;
-  readonly seconds: number | null;
   /** While the shard runs: when its device got it. */
   readonly leasedAt?: number;
-  readonly peakMemoryBytes: number | null;
   readonly progress: number | null;
   /** Why the latest attempt failed, if the shard has no result. */
   readonly reason: string | null;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { LOG_HEAD_BYTES, LOG_TAIL_BYTES, type LogStream } from '#contract/agent/attempt-report.ts';
+import { type AttemptUsage, LOG_HEAD_BYTES, LOG_TAIL_BYTES, type LogStream } from '#contract/agent/attempt-report.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 import type { LogQuery, NewAttemptReport } from '#store/attempt-reports.ts';
 import { commandHashOf } from '#store/reused-shards.ts';
@@ -38,7 +38,7 @@ export function storeCommandsContract(open: OpenStore): void {
       const scene = await Scene.open(open);
       const { store } = scene;
       await scene.runningJob({ shards: { count: 2 } });
-      const usage = { exitCode: 3, seconds: 1.5, peakMemoryBytes: 2 ** 33 };
+      const usage: Required<AttemptUsage> = { exitCode: 3, seconds: 1.5, peakMemoryBytes: 2 ** 33 };
       const first = [
         { ...report(1, 7, 'stdout', 0, 'b\0'), progress: 0.5 },
         report(0, 9, 'stdout', 0, 'a'),

@@ -1,4 +1,5 @@
 import type { Services } from '#actors/services.ts';
+import { usageOf } from '#contract/agent/attempt-report.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { wasEntered } from '#contract/exec/entered.ts';
 import { isSession } from '#contract/exec/session.ts';
@@ -81,8 +82,6 @@ interface Known {
   readonly saved: ObjectRef | undefined;
 }
 
-const NO_USAGE = { exitCode: null, seconds: null, peakMemoryBytes: null, progress: null };
-
 function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow | null, known: Known): ShardReport {
   const { id, spec } = job;
   const vote = known.votes.get(index)?.find((each) => each.refusal === null && each.output.sha256 === output?.sha256);
@@ -93,7 +92,7 @@ function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow
   const last = attempts.findLast((attempt) => attempt.copyOf === undefined || attempt === failed);
   const reported = leased.flatMap(({ fence }) => known.usage.get(fence.seq)?.progress ?? []);
   const attempt = vote ?? (state === 'failed' ? failed : undefined) ?? running ?? last;
-  const { exitCode, seconds, peakMemoryBytes, progress } = (attempt && known.usage.get(attempt.fence.seq)) ?? NO_USAGE;
+  const stored = attempt && known.usage.get(attempt.fence.seq);
   const failedOutput = output === null ? (known.saved ?? (failed && known.usage.get(failed.fence.seq)?.failedFiles)) : undefined;
   const { okExitCodes = [0] } = spec;
   const outputPatterns = spec.outputs && shardCommandOf(spec, index, row).outputs;
@@ -104,12 +103,11 @@ function reportOf(job: JobRow, { index, state, output }: ShardRow, row: TableRow
     ...(attempt && attempts.length > 1 && { attempt: attempt.fence.seq }),
     device: attempt?.device ?? null,
     deviceName: attempt === undefined ? null : (known.names.get(attempt.device) ?? attempt.device),
+    ...usageOf(stored),
     // A reused result has no report, and a restart can lose one.
-    exitCode: exitCode ?? (output !== null && spec.run !== undefined && okExitCodes.length === 1 ? (okExitCodes[0] ?? null) : null),
-    seconds,
+    exitCode: stored?.exitCode ?? (output !== null && spec.run !== undefined && okExitCodes.length === 1 ? (okExitCodes[0] ?? null) : null),
     ...(output === null && running && { leasedAt: running.leasedAt, ...marksOf(running) }),
-    peakMemoryBytes,
-    progress: output !== null ? 1 : reported.length > 0 ? Math.max(...reported) : progress,
+    progress: output !== null ? 1 : reported.length > 0 ? Math.max(...reported) : (stored?.progress ?? null),
     reason: output === null ? (failed?.reason ?? null) : null,
     ...(output === null && failed && { failure: shardFailureOf(failed) }),
     output,

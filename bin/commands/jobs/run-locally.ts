@@ -13,6 +13,7 @@ import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import { missedLines } from '#bin/terminal/missed-lines.ts';
 import { OutputPrinter } from '#bin/terminal/output-printer.ts';
 import { EXIT, note, onOneLine, printJson } from '#bin/terminal/print.ts';
+import { usageOf } from '#contract/agent/attempt-report.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
@@ -262,9 +263,7 @@ function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResu
     input: shardInputOf(spec, index, row),
     device: null,
     deviceName: hostname(),
-    exitCode: result.exitCode ?? null,
-    seconds: result.seconds ?? null,
-    peakMemoryBytes: result.peakMemoryBytes ?? null,
+    ...usageOf(result),
     progress: null,
     reason: result.ok ? null : result.reason,
     output: result.ok ? made : null,

@@ -128,6 +128,8 @@ export const AttemptSpec = z.strictObject({
   warnings: z.literal(true).optional(),
   /** The coordinator accepts `sample` in an `attemptReport`. For agents with the feature `resource-samples`. */
   samples: z.literal(true).optional(),
+  /** The coordinator accepts any field in `usage`, and drops those that it does not know. For agents with the feature `any-usage`. */
+  anyUsage: z.literal(true).optional(),
   /** The coordinator wants `record` in the attempt's last report. For agents with the feature `watch-records`. */
   watch: z.literal(true).optional(),
   /** The result is compared with those of other machines, so the program must count only the job's cores. Needs `watch-records` too. */

@@ -2,12 +2,12 @@ import { z } from 'zod';
 
 import { GenerationId } from '../../inference/generation.ts';
 import { MODEL_KINDS } from '../../inference/model-kind.ts';
-import { GpuBackend, JobKind, ModelEngine, SandboxGrade } from '../../jobs/requirements.ts';
-import { OwnSandbox } from '../../pools/own-sandbox.ts';
+import { GpuBackend, JobKind, ModelEngine } from '../../jobs/requirements.ts';
 import { Fence, Label, Sha256 } from '../../primitives.ts';
 import { AccessOffer } from '../access-order.ts';
 import { CommandObstacle } from '../command-obstacle.ts';
 import { Installation } from '../agent-update.ts';
+import { ShownCapabilities } from '../shown-facts.ts';
 import { StageInventory } from '../stage-link.ts';
 import { UNKNOWN_VITALS, Vitals } from '../vitals.ts';
 import { DataScope, MAX_HELD_SCOPES } from '../erasure-link.ts';
@@ -44,7 +44,7 @@ export const GpuIndices = z.array(z.number().int().min(0).max(63)).max(64);
  * The capabilities that a machine reports. They are unverified: placement uses them, trust decisions never do. Unknown fields from a newer
  * agent, here and in the rest of the hello, are dropped and do not end the session.
  */
-export const Capabilities = z.object({
+export const Capabilities = ShownCapabilities.extend({
   agentVersion: z.string().max(40),
   hostname: Label,
   os: z.enum(['linux', 'darwin', 'win32']),
@@ -84,14 +84,6 @@ export const Capabilities = z.object({
   features: z.array(z.string().max(40)).max(64).optional(),
   /** See protocol-level.ts. */
   level: z.number().int().nonnegative().optional(),
-  /** The machine's site, if one is configured. */
-  site: Label.optional(),
-  /** The sandbox grade that its self-test found; absent if it was not tested. */
-  sandbox: SandboxGrade.optional(),
-  /**
-   * The agent runs programs in the grade `own`. `sandbox` is then `weak`, because that list is closed for coordinators of version 0.1.0.
-   */
-  ownSandbox: OwnSandbox.optional(),
   /** Absent if commands can run, and for agents up to data format 3. A code that a later version adds is read as absent. */
   withoutCommands: CommandObstacle.optional().catch(undefined),
   access: AccessOffer.optional(),

@@ -1,8 +1,12 @@
 import { expect, it } from 'vitest';
 
+import { deviceSummary, showsOtherVitals } from '#actors/device/device-view.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import { statusOf } from '#contract/api/device-status.ts';
+import { DeviceSummary } from '#contract/api/live.ts';
+import type { DeviceRow } from '#store/rows.ts';
 import { withSystem } from '#tests/support/actors.ts';
+import { plainCapabilities } from '#tests/support/plain-capabilities.ts';
 
 import { session, VITALS } from './scene.ts';
 
@@ -26,3 +30,32 @@ it('publishes why a device takes no work, and nothing for a change of free disk 
     expect(shown.map(statusOf)).toEqual(['idle', 'idle', 'in use', 'on battery', 'too hot', 'too hot', 'idle']);
     expect(shown.at(-1)).toMatchObject({ celsius: 60, power: 'mains' });
   }));
+
+const ROW: DeviceRow = {
+  id: 'desk',
+  name: 'desk',
+  publicKey: 'a'.repeat(64),
+  state: 'present',
+  sessionEpoch: 1,
+  capabilities: plainCapabilities({ site: 'berlin' }),
+  lastSeenAt: null,
+  enrolledAt: 0,
+  principal: 'ana',
+  trusted: false,
+};
+
+it('shows no capability that the summary does not declare', () => {
+  const summary = deviceSummary(ROW);
+  expect(summary.site).toBe('berlin');
+  expect(Object.keys(summary).filter((name) => !(name in DeviceSummary.shape))).toEqual([]);
+});
+
+it.each<[Partial<Vitals>, boolean]>([
+  [{ cannotWrite: 'EROFS' }, true],
+  [{ endsAt: 1 }, true],
+  [{ suspended: [1] }, true],
+  [{ suspended: [1], displaced: [1] }, true],
+  [{ environments: ['a'], closes: { at: 1, until: 2 }, diskRoomBytes: 1 }, false],
+])('clients learn of the vitals %j: %s', (reading, isShown) => {
+  expect(showsOtherVitals(ROW, VITALS, { ...VITALS, ...reading })).toBe(isShown);
+});

@@ -1,6 +1,10 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+
 import { expect, it } from 'vitest';
 
 import type { OnlyReport } from '#agent/attempt/attempt.protocol.ts';
+import { readFromAgent } from '#contract/agent/agent-link-readers.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 
 import { fence, openScene, run, vote } from './scene.ts';
@@ -70,6 +74,29 @@ it.each([
   await events.onMessage({ ...run(1), reports: true, ...(voteReports && { voteReports }) });
   session.finished({ vote: vote(1), report });
   await expect.poll(() => reported).toEqual(expected);
+});
+
+const laterUsage = { ...usage, laterField: 1 };
+
+it.each([
+  [{ voteReports: true, anyUsage: true }, laterUsage],
+  [{ anyUsage: true }, laterUsage],
+  [{ voteReports: true }, usage],
+  [{}, usage],
+] as const)('sends a coordinator that accepts %j the usage %j', async (accepts, expected) => {
+  const { session, events, reported, folder } = await openScene();
+  events.onOpen({ resumed: false });
+  await events.onMessage({ ...run(1), reports: true, ...accepts });
+  session.finished({ vote: vote(1), report: { ...report, message: { ...report.message, usage: laterUsage } } });
+  await expect.poll(() => reported.at(-1)?.type).toBe('vote');
+  expect(reported[0]).toHaveProperty('voteReports' in accepts ? 'report.usage' : 'usage', expected);
+  expect(() => readFromAgent(reported[0])).not.toThrow();
+
+  // Version 0.2.0 must be able to read the journal.
+  const files = readdirSync(folder, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+  const stored = files.map(({ parentPath, name }) => readFileSync(path.join(parentPath, name), 'latin1')).join('');
+  expect(stored.includes('peakMemoryBytes')).toBe('voteReports' in accepts);
+  expect(stored.includes('laterField')).toBe(false);
 });
 
 it('does not lose the logs and exit code of a short attempt when the agent restarts before its vote is settled', async () => {
