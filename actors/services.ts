@@ -1,5 +1,5 @@
 import type { System } from '#contract/jobs/requirements.ts';
-import type { Ledger } from '#runtime/database/ledger.ts';
+import type { CommitQueue } from '#runtime/database/commit-queue.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -22,7 +22,7 @@ export interface LocalAgent {
 export interface Services<Methods extends keyof Store = keyof Store> {
   readonly store: Pick<Store, Methods>;
   /** Group commit of a job's changes; its promise settles when they are durable. */
-  readonly ledger: Ledger<Change, Outcome>;
+  readonly commitQueue: CommitQueue<Change, Outcome>;
   readonly objects: Objects;
   readonly presence: Presence;
   /** The grid's own key: signs manifests and proves the coordinator to agents. */

@@ -46,7 +46,7 @@ const TARGETS = {
 type Round = Record<string, number>;
 
 /**
- * Measures shards per second from submission to seal, through a real coordinator process: the ledger, the actors, links over loopback, and
+ * Measures shards per second from submission to seal, through a real coordinator process: the commit queue, the actors, links over loopback, and
  * embedded PostgreSQL with fsync. The devices run in this process and vote at once, each on its own WebSocket. Their votes are signed, and
  * the coordinator verifies every signature.
  *

@@ -2,7 +2,7 @@ import { rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import { CLUSTER_TIMEOUT_MS, connectionName, createPostgresClusterStore } from '#runtime/cluster/postgres/cluster-store.ts';
-import { createLedger } from '#runtime/database/ledger.ts';
+import { createCommitQueue } from '#runtime/database/commit-queue.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { migrate, openOrm } from '#runtime/database/orm.ts';
 import { isKeyDamaged, shareKey } from '#runtime/identity/keys.ts';
@@ -20,9 +20,9 @@ import { DATABASE_TRIES, createRetrying } from './outage-retry.ts';
 import type { Startup } from './startup.ts';
 import { openTls, renewTls } from './tls.ts';
 
-/** The ledger here is the writer that commits the actors' changes in batches. This is the most changes in one batch. */
-const LEDGER_BATCH = 500;
-const LEDGER_DELAY_MS = 10;
+/** The most changes in one commit. */
+const COMMIT_BATCH = 500;
+const COMMIT_DELAY_MS = 10;
 
 export type Storage = Awaited<ReturnType<typeof openStorage>>;
 
@@ -56,14 +56,14 @@ export async function openStorage(startup: Startup) {
   shutdown.add('leases', membership.idle);
   // Connects now, because a slow machine can miss this pool's short timeout while the actors start. A failure shows at the next query.
   await membership.store.nodes().catch(() => undefined);
-  const ledger = createLedger<Change, Outcome>({
+  const commitQueue = createCommitQueue<Change, Outcome>({
     host,
     commit: (batch) => store.commit(batch),
-    maxBatch: LEDGER_BATCH,
-    maxDelayMs: LEDGER_DELAY_MS,
+    maxBatch: COMMIT_BATCH,
+    maxDelayMs: COMMIT_DELAY_MS,
     attempts: DATABASE_TRIES,
   });
-  shutdown.add('ledger', () => ledger.close());
+  shutdown.add('commit queue', () => commitQueue.close());
   const { objects, serve, close } = await openObjects({ s3: startup.s3, dataFolder, store, clock: host.clock, log });
   shutdown.add('objects', close);
   const presence = await openPresence({ redisUrl: startup.redisUrl, store, host, log, coordinator: coordinatorId });
@@ -71,6 +71,6 @@ export async function openStorage(startup: Startup) {
   const over = new AbortController();
   shutdown.add('database retries', () => over.abort());
   const retrying = createRetrying({ host, log, over: over.signal });
-  const services = { store, ledger, objects, presence, key, log, retrying };
+  const services = { store, commitQueue, objects, presence, key, log, retrying };
   return { services, database, orm, tls, renewCertificate, membership: membership.store, serveObject: serve };
 }

@@ -18,7 +18,7 @@ export type LeasedAttempt = Pick<AttemptRow, 'fence' | 'job' | 'device'> & {
  */
 export interface OpenWorkMethods {
   /** The jobs of these partitions that are not done, failed or cancelled, in submission order. */
-  openJobs(partitions: readonly number[]): Promise<readonly UnfinishedJob[]>;
+  unfinishedJobs(partitions: readonly number[]): Promise<readonly UnfinishedJob[]>;
   /** The attempts that are leased to these devices or to any absent or revoked device, oldest first. */
   leasedAttempts(devices: readonly string[]): Promise<readonly LeasedAttempt[]>;
 }

@@ -25,7 +25,7 @@ export const jobActor = defineActor({
   async start(context, args: JobArgs) {
     const { services, epoch } = args;
     // After a database outage, changes of an earlier incarnation may still be pending. Read the job after them.
-    await services.ledger.answered();
+    await services.commitQueue.answered();
     const active = await services.retrying(() => services.store.activateJob(args.job, epoch)).catch(takenElsewhere);
     // Stopping now would signal that the job has ended, and crashing would restart all other jobs. It is released shortly.
     if (active === 'taken') return takenJob(args.job);

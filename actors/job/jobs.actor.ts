@@ -13,7 +13,7 @@ import { createReportWriter } from './report-writer.ts';
 import { voteHandlers } from './vote-routing.ts';
 
 export interface JobsArgs extends Omit<JobArgs, 'services' | 'job' | 'epoch' | 'registry' | 'auditSecret' | 'reports'> {
-  readonly services: Services<JobStoreMethods | 'openJobs' | 'reputations' | 'clusterSecret' | 'recordAttemptReports'>;
+  readonly services: Services<JobStoreMethods | 'unfinishedJobs' | 'reputations' | 'clusterSecret' | 'recordAttemptReports'>;
   readonly createRegistry: typeof createTrustRegistry;
   readonly job: ActorDefinition<typeof JobProtocol, JobArgs>;
   /** The epochs of this coordinator's own partitions. Default: all in `services.epochs`. */
@@ -51,11 +51,11 @@ export const jobsActor = defineActor({
     const moving = new Set<string>();
     await wakeAll([...owned.keys()]);
     context.every(POLL_MS, () => {
-      if (owned.size > 0) wakeForgotten(services.store.openJobs([...owned.keys()]));
+      if (owned.size > 0) wakeForgotten(services.store.unfinishedJobs([...owned.keys()]));
     });
 
     async function wakeAll(partitions: readonly number[]): Promise<void> {
-      for (const job of await services.retrying(() => services.store.openJobs(partitions))) wakeListed(job);
+      for (const job of await services.retrying(() => services.store.unfinishedJobs(partitions))) wakeListed(job);
     }
 
     /** Ignores a row whose partition does not match its id, which would crash every coordinator that reads it. */
@@ -147,7 +147,7 @@ export const jobsActor = defineActor({
           wake(id);
         }
         // A failover may have rolled back the end of a job: it is open again and has no actor.
-        wakeForgotten(services.retrying(() => services.store.openJobs([...owned.keys()])));
+        wakeForgotten(services.retrying(() => services.store.unfinishedJobs([...owned.keys()])));
       },
       async gained(epochs) {
         for (const [partition, epoch] of epochs) owned.set(partition, epoch);
@@ -164,7 +164,7 @@ export const jobsActor = defineActor({
             await context.stopChild(id);
           });
         await Promise.all(stops);
-        await services.ledger.answered();
+        await services.commitQueue.answered();
       },
       find(id) {
         return live.get(id) ?? null;

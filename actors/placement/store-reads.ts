@@ -16,7 +16,7 @@ const REFRESH_MS = 10_000;
 export type ReadServices = Services<
   | keyof StorageServices['store']
   | 'findJob'
-  | 'openJobs'
+  | 'unfinishedJobs'
   | 'listDevices'
   | 'poolRules'
   | 'reputations'
@@ -160,7 +160,7 @@ export class StoreReads {
         if (job?.state === 'running') self.open(job);
       }
     }
-    this.#read('open jobs', store.openJobs([...epochs.keys()]), (open) => {
+    this.#read('unfinished jobs', store.unfinishedJobs([...epochs.keys()]), (open) => {
       const running = new Set(open.filter(({ state }) => state === 'running').map(({ id }) => id));
       for (const id of before) if (!running.has(id)) this.#placement.closeJob(id);
       this.adopted(this.#placement.held.all().flatMap((lease) => (lease.open === null ? lease.job : [])));

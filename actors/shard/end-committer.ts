@@ -12,7 +12,7 @@ import type { ShardProtocol } from './shard.protocol.ts';
 import type { EndState } from './shard.state.ts';
 
 export interface EndArgs {
-  readonly services: Pick<Services, 'ledger'>;
+  readonly services: Pick<Services, 'commitQueue'>;
   readonly job: JobRow;
   readonly epoch: number;
   readonly owner: JobRef;
@@ -55,7 +55,7 @@ export function createEndCommitter(
     } as const;
     // Failures may wait for a group commit. Lost or released work is committed at once, so that it is leased again soon.
     const lost = state !== 'failed';
-    context.pipe(services.ledger.submitOwed([change], { soon: lost }), (result) => {
+    context.pipe(services.commitQueue.submitOwed([change], { soon: lost }), (result) => {
       if (!result.ok) {
         if (isHandedOver(result.error)) return context.stop();
         throw result.error;

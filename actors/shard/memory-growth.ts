@@ -99,7 +99,7 @@ export function createMemoryGrowth(context: Context<typeof ShardProtocol>, args:
         const needed = `${grown.add(attempt.index).size === 1 ? 'a shard' : `${grown.size} shards`} needed more than 2 GiB of memory`;
         owner.grew(`${NOTE}${needed} and started again with up to ${mibWords(mostMiB)}; a given memory limit avoids the repetition`);
         end(attempt, 'released', reason, { ...reported, nextLimitMiB });
-        context.pipe(services.ledger.answered(), scheduleCheck);
+        context.pipe(services.commitQueue.answered(), scheduleCheck);
       });
       return true;
     },

@@ -76,7 +76,7 @@ export class ShardAttempts {
       .map(({ attempt: { fence }, suspension, ranMs: ran }) => {
         return { ...change, fence, isSuspended: suspension !== undefined, isDisplaced: suspension?.isDisplaced, ranMs: ran };
       });
-    const committed = changes.length === 0 ? Promise.resolve([]) : services.ledger.submitOwed(changes, { soon: true });
+    const committed = changes.length === 0 ? Promise.resolve([]) : services.commitQueue.submitOwed(changes, { soon: true });
     this.#context.pipe(committed, (result) => {
       if (!result.ok) {
         if (isHandedOver(result.error)) return this.#context.stop();
@@ -126,7 +126,7 @@ export class ShardAttempts {
   /** The slots become free only when the shard can be leased again, or less urgent work would take them. */
   release(attempts: readonly LiveAttempt[], reason: string, then?: () => void): void {
     for (const attempt of attempts) this.end(attempt, 'released', reason);
-    this.#context.pipe(this.#args.services.ledger.answered(), () => {
+    this.#context.pipe(this.#args.services.commitQueue.answered(), () => {
       for (const attempt of attempts) this.stop(attempt);
       then?.();
     });

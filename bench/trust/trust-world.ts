@@ -9,7 +9,7 @@ import type { Trust } from '#contract/jobs/spec/trust.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { createSystem } from '#runtime/actor/system.ts';
-import { createLedger } from '#runtime/database/ledger.ts';
+import { createCommitQueue } from '#runtime/database/commit-queue.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
@@ -27,7 +27,7 @@ import { testVault } from '#tests/support/test-vault.ts';
 import { OTHER_MESSAGES } from './other-messages.ts';
 
 /**
- * A fleet of honest, flaky and dishonest devices around the real QuorumActor, with the real ledger and store rules, in virtual time.
+ * A fleet of honest, flaky and dishonest devices around the real QuorumActor, with the real commit queue and store rules, in virtual time.
  * Placement, links and signatures (20 million would take hours to verify) are left out: they do not affect which result is accepted.
  */
 
@@ -187,7 +187,7 @@ class World {
 
   private constructor(
     options: WorldOptions,
-    parts: { host: VirtualHost; services: Omit<Services, 'ledger' | 'store'>; page: AppTrust; registry: TrustRegistry; store: Store },
+    parts: { host: VirtualHost; services: Omit<Services, 'commitQueue' | 'store'>; page: AppTrust; registry: TrustRegistry; store: Store },
   ) {
     const { host, store, services, page, registry } = parts;
     this.#host = host;
@@ -206,8 +206,8 @@ class World {
     };
     this.#random = seededRandom(options.seed * 7919 + 13);
     this.#store = store;
-    const ledger = createLedger<Change, Outcome>({ host: this.#host, commit: (batch) => store.commit(batch) });
-    this.#services = { ...services, store, ledger };
+    const commitQueue = createCommitQueue<Change, Outcome>({ host: this.#host, commit: (batch) => store.commit(batch) });
+    this.#services = { ...services, store, commitQueue };
     this.#system = createSystem({
       name: 'trust',
       host: this.#host,
@@ -485,7 +485,7 @@ class World {
     const down = this.#system.shutdown();
     await this.#host.advance(60_000);
     await down;
-    await this.#services.ledger.close();
+    await this.#services.commitQueue.close();
     this.#services.presence.close();
   }
 }

@@ -35,7 +35,7 @@ export const POOL_ROUTES = {
   },
   'DELETE /api/pools/:name': {
     id: 'deletePool',
-    summary: 'Delete a pool; its devices and tenants get no other work or devices',
+    summary: 'Delete a pool; its restrictions on devices and tenants remain',
     roles: ADMINS,
     params: ByName,
     response: DeletedPool,

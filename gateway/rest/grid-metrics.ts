@@ -38,7 +38,7 @@ function countBy<K extends string>(label: string, kinds: readonly K[], countOf: 
 
 /** Totals of the whole grid, which are the same on every coordinator. They name no tenant, job or device. */
 async function jobMetrics({ services: { store } }: MetricsSource): Promise<Metric[]> {
-  const jobs = await store.openJobs(ALL_PARTITIONS);
+  const jobs = await store.unfinishedJobs(ALL_PARTITIONS);
   const tallies = [...(await store.tallyJobs(jobs.map(({ id }) => id))).values()];
   return [
     gauge(

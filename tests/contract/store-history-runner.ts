@@ -141,7 +141,7 @@ export class HistoryRunner {
       devices: await store.listDevices(),
       reputations: [...reputations].sort((x, y) => (x.device < y.device ? -1 : 1)),
       listed: await store.listJobs({ tenant: null, limit: JOBS.length }, 0),
-      open: await store.openJobs(Array.from({ length: 256 }, (_, partition) => partition)),
+      open: await store.unfinishedJobs(Array.from({ length: 256 }, (_, partition) => partition)),
       log: await store.manifestLog(0),
     });
   }

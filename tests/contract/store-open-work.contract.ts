@@ -16,7 +16,7 @@ export function storeOpenWorkContract(open: OpenStore): void {
       await expect(store.setPriority(second, scene.epoch(second) - 1, -9)).rejects.toThrow(/epoch/i);
       expect(await store.findJob(second)).toMatchObject({ priority: 6, spec: { ...spec, priority: 0 } });
       expect(await store.listJobs({ tenant: null, limit: 2 }, 0)).toMatchObject([{ priority: 6 }, { priority: 5 }]);
-      expect(await store.openJobs([...scene.epochs.keys()])).toMatchObject([{ priority: 5 }, { priority: 6 }]);
+      expect(await store.unfinishedJobs([...scene.epochs.keys()])).toMatchObject([{ priority: 5 }, { priority: 6 }]);
       expect((await scene.lease('a')).job).toBe(second);
     });
 
@@ -29,9 +29,9 @@ export function storeOpenWorkContract(open: OpenStore): void {
       }
       const all = [...scene.epochs.keys()];
       const expected = states.slice(0, 4).map((state, n) => ({ id: jobId(n), partition: partitionOf(jobId(n)), state, priority: 0 }));
-      expect(await scene.store.openJobs(all)).toEqual(expected);
+      expect(await scene.store.unfinishedJobs(all)).toEqual(expected);
       const other = all.filter((partition) => partition !== partitionOf(jobId(0)));
-      expect(await scene.store.openJobs(other)).toEqual(expected.filter(({ partition }) => partition !== partitionOf(jobId(0))));
+      expect(await scene.store.unfinishedJobs(other)).toEqual(expected.filter(({ partition }) => partition !== partitionOf(jobId(0))));
     });
 
     it('is every lease of the given devices, and of absent or revoked ones', async () => {

@@ -211,7 +211,7 @@ describe('an object store outage', () => {
   });
 });
 
-describe('a disconnection that ends more attempts than the ledger can queue', () => {
+describe('a disconnection that ends more attempts than the commit queue holds', () => {
   it('has all of them written eventually, and restarts no job', async () => {
     const scene = async (stage: Stage, grid: SimulatedGrid): Promise<void> => {
       for (let n = 0; n < 8; n++) await grid.addDevice(`d${n}`, honest);

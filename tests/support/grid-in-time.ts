@@ -11,7 +11,7 @@ import type { GatewayArgs } from '#gateway/context.ts';
 import { createGateway } from '#gateway/gateway.ts';
 import type { CrashReport } from '#runtime/actor/crash-report.ts';
 import { createSystem } from '#runtime/actor/system.ts';
-import { createLedger } from '#runtime/database/ledger.ts';
+import { createCommitQueue } from '#runtime/database/commit-queue.ts';
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
@@ -51,10 +51,10 @@ export async function startGridInTime(): Promise<GridInTime> {
   const store = createMemoryStore();
   const record = logRecord();
   const log: Log = { ...record, child: () => log };
-  const ledger = createLedger<Change, Outcome>({ host, commit: (batch) => store.commit(batch), maxBatch: 500, maxDelayMs: 10 });
+  const commitQueue = createCommitQueue<Change, Outcome>({ host, commit: (batch) => store.commit(batch), maxBatch: 500, maxDelayMs: 10 });
   const presence = createInProcessPresence(host);
   const services: Services = { secrets: testVault(store),
-    store, ledger, presence, log, objects: memoryObjects(), key: generateKeyPair(), retrying: (work) => work(), epochs: new Map(),
+    store, commitQueue, presence, log, objects: memoryObjects(), key: generateKeyPair(), retrying: (work) => work(), epochs: new Map(),
   }; // prettier-ignore
   const crashes: CrashReport[] = [];
   const system = createSystem({ name: 'coordinator', host, onCrash: (report) => crashes.push(report) });
@@ -109,7 +109,7 @@ export async function startGridInTime(): Promise<GridInTime> {
       await gateway.close();
       await system.shutdown();
       presence.close();
-      await ledger.close();
+      await commitQueue.close();
       expectBalance(system);
       expect(system.inspect(), 'actors left').toMatchObject({ state: 'stopped', children: [] });
       expect(host.pendingTimers, 'timers left').toBe(0);

@@ -20,7 +20,7 @@ import { createSystem, type System } from '#runtime/actor/system.ts';
 import type { Cluster } from '#runtime/cluster/cluster.ts';
 import { sliceHost } from '#runtime/cluster/slices.ts';
 import { withDatabaseRetry } from '#runtime/database/connection-errors.ts';
-import { createLedger } from '#runtime/database/ledger.ts';
+import { createCommitQueue } from '#runtime/database/commit-queue.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import { createLinkServer } from '#runtime/link/server.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
@@ -65,7 +65,7 @@ export interface CoordinatorWorld {
 }
 
 /**
- * One coordinator process with the real actors, ledger, links and cluster, assembled as in `coordinator/start-actors.ts` but without the
+ * One coordinator process with the real actors, commit queue, links and cluster, assembled as in `coordinator/start-actors.ts` but without the
  * gateway. It listens at `address` for agents, and at `address peer` for other coordinators.
  */
 export class SimulatedCoordinator {
@@ -102,7 +102,7 @@ export class SimulatedCoordinator {
       (await store.listDevices())
         .filter(({ state }) => state === 'present' || state === 'draining')
         .map(({ id, sessionEpoch }) => ({ id, token: String(sessionEpoch), ttlMs: IDLE_LEASE_MS }));
-    const ledger = createLedger<Change, Outcome>({ host, commit: (batch) => store.commit(batch), maxBatch: 500, maxDelayMs: 10 });
+    const commitQueue = createCommitQueue<Change, Outcome>({ host, commit: (batch) => store.commit(batch), maxBatch: 500, maxDelayMs: 10 });
     const presence = shared === null ? createInProcessPresence(host) : simulatedPresence({ shared, host, name: this.name, known });
     const slices = sliceHost(host);
     const system = createSystem({ name: this.name, host: slices.host, onCrash: (report) => onCrash(this, report) });
@@ -125,7 +125,7 @@ export class SimulatedCoordinator {
     const services: Services = {
       secrets: testVault(store),
       store,
-      ledger,
+      commitQueue,
       objects,
       presence,
       key,

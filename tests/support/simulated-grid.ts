@@ -12,7 +12,7 @@ import { spawnGrid, type GridRefs } from '#coordinator/grid.ts';
 import { createRetrying } from '#coordinator/outage-retry.ts';
 import { pause } from '#runtime/actor/pause.ts';
 import type { ClusterStore } from '#runtime/cluster/cluster-store.ts';
-import { createLedger } from '#runtime/database/ledger.ts';
+import { createCommitQueue } from '#runtime/database/commit-queue.ts';
 import { generateKeyPair, type KeyPair } from '#runtime/identity/keys.ts';
 import type { Log } from '#runtime/observe/log.ts';
 import { createInProcessPresence } from '#runtime/presence/in-process-presence.ts';
@@ -74,7 +74,7 @@ export async function simulatedGrid(
   // The checks of presence are stretched with the heartbeats.
   const tickMs = Math.max(50, (host.minPeriodMs ?? 0) / 1_000);
   const presence = createInProcessPresence(host, { tickMs, stallMs: 20 * tickMs });
-  const ledger = createLedger<Change, Outcome>({
+  const commitQueue = createCommitQueue<Change, Outcome>({
     host,
     maxQueued,
     async commit(batch) {
@@ -86,7 +86,7 @@ export async function simulatedGrid(
   const services: Services = {
     secrets: testVault(store),
     store,
-    ledger,
+    commitQueue,
     objects,
     presence,
     key: generateKeyPair(random),
@@ -157,7 +157,7 @@ export async function simulatedGrid(
     async close() {
       over.abort();
       presence.close();
-      await ledger.close();
+      await commitQueue.close();
     },
   };
 }

@@ -9,7 +9,7 @@ import type { DeviceRef } from '../device.protocol.ts';
 import type { DevicesProtocol } from '../devices.protocol.ts';
 
 /**
- * Limits the leases of absent devices per scan: after a long outage they may exceed the capacity of `services.ledger`, which queues writes
+ * Limits the leases of absent devices per scan: after a long outage they may exceed the commit queue, which holds the writes
  * to the store. Later scans expire the other leases.
  */
 const TAKEN_BACK_AT_ONCE = 500;
@@ -52,7 +52,7 @@ export function strayLeaseScan(
 
 /** Expires a lease in the store. This may fail, for example while the partition is moving; the next scan retries. */
 export async function takeBack(
-  services: Pick<Services, 'ledger' | 'epochs' | 'log'>,
+  services: Pick<Services, 'commitQueue' | 'epochs' | 'log'>,
   { fence, job }: LeasedAttempt,
   at: number,
 ): Promise<void> {
@@ -60,7 +60,7 @@ export async function takeBack(
   const epoch = services.epochs.get(partition);
   if (epoch === undefined) return;
   try {
-    await services.ledger.submit({ type: 'end', partition, epoch, fence, state: 'expired', reason: 'no device held its lease', at });
+    await services.commitQueue.submit({ type: 'end', partition, epoch, fence, state: 'expired', reason: 'no device held its lease', at });
   } catch (error) {
     services.log.warn(
       { job, fence: fenceText(fence), error },

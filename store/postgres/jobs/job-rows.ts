@@ -14,7 +14,7 @@ export async function findJob(db: Database, id: string): Promise<JobRow | null> 
   return rows[0] ? jobRow(rows[0]) : null;
 }
 
-type Methods = Pick<Store, 'findJob' | 'jobNames' | 'openJobs' | 'noteWarning' | 'markEntered'>;
+type Methods = Pick<Store, 'findJob' | 'jobNames' | 'unfinishedJobs' | 'noteWarning' | 'markEntered'>;
 
 /** The reads and writes of a job's own row that need no epoch. */
 export function jobRowMethods(db: Database): Methods {
@@ -27,7 +27,7 @@ export function jobRowMethods(db: Database): Methods {
       `.execute(db);
       return new Map(rows.map(({ id, name }) => [id, name]));
     },
-    async openJobs(partitions) {
+    async unfinishedJobs(partitions) {
       const { rows } = await sql<UnfinishedJob>`
         select id, partition, state, priority from jobs
         where state in ('queued', 'running', 'paused', 'sealing') and partition = any(${[...partitions]}::int[])

@@ -24,12 +24,12 @@ export function hasQuota(tables: Tables, { tenant, submittedBy, spec }: JobRow):
   return usesCountedResources(spec) || limits.maxCores.some(([person]) => person === personName(submittedBy));
 }
 
-function openJobs(tables: Tables): MemoryJob[] {
+function unfinishedJobs(tables: Tables): MemoryJob[] {
   return [...tables.jobs.values()].filter(({ row }) => ['queued', 'running', 'paused'].includes(row.state));
 }
 
 function limitedJobs(tables: Tables, tenants: readonly string[]): LimitedJob[] {
-  return openJobs(tables).flatMap(({ row: { id, tenant, submittedBy, spec }, shards }) => {
+  return unfinishedJobs(tables).flatMap(({ row: { id, tenant, submittedBy, spec }, shards }) => {
     if (!tenants.includes(tenant) && !usesCountedResources(spec)) return [];
     const person = personName(submittedBy);
     const { cores = 1, gpu, uses = {} } = spec.resources ?? {};
@@ -68,7 +68,7 @@ export function jobLimitMethods(connection: Connection, tables: Tables): JobLimi
         await tx.statement();
         const name = personName(keyName);
         const priority = change.maxPriority ?? Infinity;
-        const above = openJobs(tables).filter(
+        const above = unfinishedJobs(tables).filter(
           ({ row }) => row.tenant === tenant && personName(row.submittedBy) === name && (row.priority ?? 0) > priority,
         );
         const ids = above.map(({ row }) => row.id);

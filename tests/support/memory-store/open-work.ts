@@ -5,8 +5,8 @@ import type { Connection } from './transaction.ts';
 
 export function openWorkMethods(connection: Connection, tables: Tables): OpenWorkMethods {
   return {
-    openJobs: (partitions) =>
-      connection.read('openJobs', () =>
+    unfinishedJobs: (partitions) =>
+      connection.read('unfinishedJobs', () =>
         [...tables.jobs.values()]
           .filter(({ row }) => !FINAL.has(row.state) && partitions.includes(row.partition))
           .sort(bySubmission)

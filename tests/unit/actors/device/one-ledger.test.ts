@@ -23,7 +23,7 @@ function machine(stage: Stage, memory: 'GPU' | 'machine') {
   let commit = Promise.resolve();
   const store = {
     tenantPolicies: async () => new Map(),
-    openJobs: async () => pending.map((id) => ({ id, state: 'running', priority: 0 })),
+    unfinishedJobs: async () => pending.map((id) => ({ id, state: 'running', priority: 0 })),
     reputations: async () => [],
     async claim({ place }: Parameters<Store['claim']>[0]) {
       const shards = pending.map((job) => candidate(job));

@@ -17,7 +17,7 @@ it('a job stored in the wrong partition is ignored and does not stop the coordin
     const released = refs.jobs.released([own], ASK);
     await stage.host.settle();
     await released;
-    store.openJobs = async () => [{ id: JOB, partition, state: 'running' }];
+    store.unfinishedJobs = async () => [{ id: JOB, partition, state: 'running' }];
     await stage.host.advance(6_000);
     const gained = refs.jobs.gained(new Map([[partition, epochs.get(partition) ?? 0]]), ASK);
     await stage.host.settle();
@@ -29,12 +29,12 @@ it('a job stored in the wrong partition is ignored and does not stop the coordin
 
 /** As after a failover that rolled back the end of a job: it is open and has no actor. */
 async function forget(stage: Stage, { store, refs, epochs }: SimulatedGrid): Promise<void> {
-  const openJobs = store.openJobs.bind(store);
-  store.openJobs = async () => [];
+  const unfinishedJobs = store.unfinishedJobs.bind(store);
+  store.unfinishedJobs = async () => [];
   const moved = refs.jobs.released([...epochs.keys()], ASK).then(() => refs.jobs.gained(epochs, ASK));
   await stage.host.advance(100);
   await moved;
-  store.openJobs = openJobs;
+  store.unfinishedJobs = unfinishedJobs;
   expect(await refs.jobs.find(JOB, ASK)).toBeNull();
 }
 

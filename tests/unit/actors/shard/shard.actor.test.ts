@@ -11,7 +11,7 @@ it('releases the attempts whose commands could not be made', async () => {
       commandsOf: () => Promise.reject(new Error('the object store is down')),
       services: {
         log: { warn() {} },
-        ledger: {
+        commitQueue: {
           submitOwed: async ([change]: readonly unknown[]) => {
             changes.push(change);
             return [{ applied: false, failures: 0 }];
@@ -35,7 +35,7 @@ it('releases the attempts whose commands could not be made', async () => {
 it('discards the checkpoint state of an expired attempt once its shard is accepted', async () => {
   await withSystem(async (stage) => {
     const args = {
-      services: { ledger: { submitOwed: async () => [{ applied: true, shardState: 'leased', failures: 0 }] } },
+      services: { commitQueue: { submitOwed: async () => [{ applied: true, shardState: 'leased', failures: 0 }] } },
       job: { id: 'job', partition: 0, spec: { shards: { count: 5 }, limits: { timeoutSeconds: 1 }, checkpoint: { everySeconds: 30 } } },
       epoch: 1,
       commandsOf: async () => [],
@@ -69,7 +69,7 @@ it('replaces an attempt with effects only when its session has ended, not when i
     };
     const job = { id: 'job', partition: 0, spec: { shards: { count: 5 }, limits: { timeoutSeconds: 1 }, secrets: ['TOKEN'] } };
     const args = {
-      services: { ledger: { submitOwed } },
+      services: { commitQueue: { submitOwed } },
       job,
       epoch: 1,
       owner: { disturbed() {} },

@@ -20,7 +20,12 @@ it('an agent that reconnects is charged for the GPU on which its attempt runs, n
   const { heldGpus } = AgentHello.parse(agent.hello());
 
   await withSystem(async (stage) => {
-    const store = { tenantPolicies: async () => new Map(), openJobs: async () => [], standings: async () => [], claim: async () => [] };
+    const store = {
+      tenantPolicies: async () => new Map(),
+      unfinishedJobs: async () => [],
+      standings: async () => [],
+      claim: async () => [],
+    };
     const services = { log: logRecord(), epochs: new Map(), store } as unknown as Services;
     const args = { services, jobs: anybody, others: () => new Map() };
     const placement = stage.system.spawn({ id: 'placement', actor: placementActor, restart: 'temporary', args });

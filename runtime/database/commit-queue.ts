@@ -15,7 +15,7 @@ import { isRetryable, type RetryOptions, withDatabaseRetry } from './connection-
  * After a transient failure the whole commit is retried, so changes must be idempotent. After any other failure the batch is bisected until
  * the faulty changes are isolated; they get the error, and the others their outcomes. The order of the changes is always kept.
  */
-export interface Ledger<Change, Outcome> {
+export interface CommitQueue<Change, Outcome> {
   /**
    * Settles after the commit that contains the change.
    * @throws GridError BUSY if `maxQueued` changes are queued; UNREACHABLE after `close`; otherwise what `commit` threw for it
@@ -36,7 +36,7 @@ export interface Ledger<Change, Outcome> {
   close(): Promise<void>;
 }
 
-export interface LedgerOptions<Change, Outcome> extends RetryOptions {
+export interface CommitQueueOptions<Change, Outcome> extends RetryOptions {
   /** Commits the changes atomically, and returns one outcome for each, in order. Must be idempotent. */
   readonly commit: (batch: readonly Change[]) => Promise<readonly Outcome[]>;
   /** The maximum number of changes in one commit. Default: 500. */
@@ -53,7 +53,7 @@ interface Entry<Change, Outcome> {
   readonly answer: PromiseWithResolvers<readonly Outcome[]>;
 }
 
-export function createLedger<Change, Outcome>(options: LedgerOptions<Change, Outcome>): Ledger<Change, Outcome> {
+export function createCommitQueue<Change, Outcome>(options: CommitQueueOptions<Change, Outcome>): CommitQueue<Change, Outcome> {
   const { commit, host, maxBatch = 500, maxDelayMs = 10, maxQueued = 10_000 } = options;
   type Entries = readonly Entry<Change, Outcome>[];
   const queue: Entry<Change, Outcome>[] = [];
