@@ -184,7 +184,8 @@ export function fleetNode({
     gpus: c.gpus.map((gpu, index) => ({
       backend: gpu.backend,
       driver: (gpu.backend === 'cuda' && Number.parseInt(gpu.driver ?? '')) || undefined,
-      traits: gpuTraitsOf(gpu),
+      // Agents up to version 0.2.0 also offer a card without a driver, which has no size.
+      traits: gpuTraitsOf(gpu.memoryBytes === 0 && (c.level ?? 0) < 2 ? { ...gpu, withheld: true } : gpu),
       languages: kernels.languages.filter((language) => runsOn(language, gpu)),
       totalMiB: Math.floor(gpu.memoryBytes / MIB),
       use: useOf(ledger, index),
@@ -270,7 +271,7 @@ export function charge(node: FleetNode, demand: Demand, running?: readonly numbe
     let best = -1;
     let least = Number.POSITIVE_INFINITY;
     for (const [index, gpu] of node.gpus.entries()) {
-      const free = freeVramMiB(gpu);
+      const free = gpu.totalMiB === 0 ? Number.MAX_VALUE : freeVramMiB(gpu);
       if (free < least && fitsGpu(demand, gpu) && !taken.some((t) => t.index === index)) {
         best = index;
         least = free;
@@ -279,7 +280,7 @@ export function charge(node: FleetNode, demand: Demand, running?: readonly numbe
     best = running?.[n] ?? best;
     const gpu = node.gpus[best];
     if (gpu === undefined) break;
-    // Some drivers report no size. A claim of nothing would leave that GPU idle for the next shard.
+    // A GPU whose driver reports no size is chosen last. A claim of nothing would leave it idle for the next shard.
     taken.push({ index: best, memoryMiB: demand.vramMiB ?? (gpu.totalMiB || node.memoryMiB) });
   }
   const { cores, diskMiB, inputMiB = 0 } = demand;

@@ -18,7 +18,7 @@ export function nodeLedger(node: FleetNode): DeviceLedger {
       gpus: 1,
       gpusFree: isIdle(gpu) ? 1 : 0,
       vramBytes: gpu.totalMiB * MIB,
-      vramClaimedBytes: gpu.use.shardsMiB * MIB,
+      vramClaimedBytes: gpu.totalMiB === 0 ? 0 : gpu.use.shardsMiB * MIB,
       vramUsedBytes: Math.ceil(gpu.use.modelsMiB + gpu.use.foreignMiB) * MIB,
     })),
   };

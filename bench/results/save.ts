@@ -35,7 +35,7 @@ export function describeRun(bench: string, options: StoredRun['options']): RunCo
 /** Whether a run measures all that an earlier one did. A part does not replace the whole, nor a quick run a full one. */
 function replaces({ bench, options }: StoredRun, earlier: StoredRun): boolean {
   if (bench !== earlier.bench) return false;
-  if ((options.trace === undefined) !== (earlier.options.trace === undefined)) return false;
+  if (options.trace !== earlier.options.trace || options.machines !== earlier.options.machines) return false;
   if (options.quick && !earlier.options.quick) return false;
   return options.part === undefined || options.part === earlier.options.part;
 }

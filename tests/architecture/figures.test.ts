@@ -36,7 +36,8 @@ function corrections(page: string, markdown: string, runs: readonly StoredRun[])
     const before = markdown.slice(0, match.index);
     const place = `${page}:${before.split('\n').length}: ${label}`;
     const candidates = runs.filter((run) => run.bench === bench && label in run.figures && Boolean(run.options.trace) === Boolean(trace));
-    const run = candidates.find(({ options }) => !options.quick) ?? candidates[0];
+    const long = candidates.filter(({ options }) => !options.quick);
+    const run = long.find(({ options }) => options.part === undefined) ?? long[0] ?? candidates[0];
     if (run === undefined)
       return [`${place}: no stored run of ${bench} has this figure; use a label from benchmarks.md, or remove the copy`];
 

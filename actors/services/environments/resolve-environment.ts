@@ -168,7 +168,10 @@ async function ready(
   build: NonNullable<JobSpec['environmentBuild']>,
   { built, builder }: Found,
 ): Promise<Resolution> {
-  const cuda = spec.resources?.gpu === undefined ? undefined : await storedCuda(services.objects, built);
+  const gpu = spec.resources?.gpu;
+  // A program need not use its image's CUDA, so a job that names its backend overrides the image.
+  const checksCuda = gpu !== undefined && (built.layout !== 'root' || gpu.backend === undefined);
+  const cuda = checksCuda ? await storedCuda(services.objects, built) : undefined;
   return {
     type: 'ready',
     spec: { ...spec, builtEnvironment: built, environmentBuild: { ...build, ...(builder !== null && { builder }), ...(cuda && { cuda }) } },

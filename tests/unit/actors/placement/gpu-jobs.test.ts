@@ -61,7 +61,10 @@ describe('a job that reserves a whole GPU', () => {
   });
 
   it('gets a card whose driver reports no size, and has it alone', () => {
-    const machine = { ...node('a', { gpus: [{ ...RADEON, memoryBytes: 0 }] }), freeSlots: 2 };
+    const card = { ...RADEON, memoryBytes: 0 };
+    expect(charge(node('released', { level: 1, gpus: [card] }), whole.demand).gpus).toEqual([]);
+    expect(charge(node('mixed', { level: 2, gpus: [card, L4] }), whole.demand).gpus).toMatchObject([{ index: 1 }]);
+    const machine = { ...node('a', { level: 2, gpus: [card] }), freeSlots: 2 };
     expect(roomBlock(machine, whole.demand)).toBeNull();
     const state = stateOf();
     state.openJob(whole);
