@@ -39,7 +39,7 @@ export const COMPARED: readonly Compared[] = [
   ['contract/api/shard-reports.ts', 'MAX_SHARD_REPORTS', 'the client reads results in pages', 'counts', 8],
   ['actors/job/sources/source-files.ts', 'WINDOW', 'a step’s outputs are read in pages', 'counts', 8],
   ['actors/job/evidence/read-evidence.ts', 'WINDOW', 'receipts are read in pages', 'rows', 8],
-  ['agent/drivers/process/walk-folder.ts', 'BATCH', 'the agent lists a folder in batches', 'counts', 8],
+  ['agent/drivers/process/walk-folder.ts', 'ENTRIES_PER_YIELD', 'the agent lists a folder in batches', 'counts', 8],
   ['sdk/client/pack/csv-table.ts', 'SAMPLE_LINES', 'rows do not decide the delimiter', 'rows', 8],
   ['contract/primitives.ts', 'INLINE_LIMIT', 'a JSON line is in a pack, and not in its row', 'lines'],
   ['sdk/client/pack/jsonl-table.ts', 'PACK_BYTES', 'JSON lines fill several packs', 'lines', 64 * KIB],
