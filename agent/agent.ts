@@ -102,7 +102,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       listSoftware,
     });
     const runsStages = options.modelsDiskBytes > 0 && options.llamaServer === undefined;
-    const stages = runsStages ? { stock: new StageStore(await listSlices(modelFolder)), start: stageStarter(options, compute) } : undefined;
+    const stages = runsStages
+      ? { stageStore: new StageStore(await listSlices(modelFolder)), start: stageStarter(options, compute) }
+      : undefined;
     const capabilities = readCapabilities({
       ...offerOf(options, compute),
       models,
@@ -116,7 +118,11 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const sensors = (opened = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log }));
     const { caches } = control;
     const shared = { now: () => host.clock.wall(), admit: caches.admit };
-    const { bundles, environments, jobData } = await openCaches(options, { folder, journal, compute, cool: () => runner.cool() }, shared);
+    const { bundles, environments, jobData } = await openCaches(
+      options,
+      { folder, journal, compute, cool: () => runner.closeIdle() },
+      shared,
+    );
     const modelFiles = { folder: modelFolder, quotaBytes: options.modelsDiskBytes, own: own.map(({ file }) => file), admit: caches.admit };
     const readRoom = await watchRoom(() => diskOf(folder.work), [bundles, environments]);
     let engines: ModelEngines | undefined = undefined;

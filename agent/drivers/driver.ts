@@ -35,7 +35,7 @@ export interface Driver {
   /** Ends the idle ("warm") sandboxes and runners that the driver keeps for reuse, and keeps none from now on. Never rejects. */
   close?(): Promise<void>;
   /** Ends the sandboxes and runners that are idle now, and so removes their jobs' data. Those of later attempts may be kept again. */
-  cool?(): Promise<void>;
+  closeIdle?(): Promise<void>;
 }
 
 export type Fingerprint =

@@ -24,7 +24,7 @@ export interface SelectedDrivers extends JobRunner {
   readonly kinds: readonly RunnableKind[];
   readonly features: readonly string[];
   /** Ends what the selected drivers keep warm. */
-  cool(): Promise<void>;
+  closeIdle(): Promise<void>;
   /** Closes every selected driver. */
   close(): Promise<void>;
 }
@@ -63,8 +63,8 @@ export async function selectDrivers(drivers: readonly Driver[], { allowed, log }
       const result = await driver.run({ ...request, explain: (more) => (facts = { ...facts, ...more }) });
       return result.ok || facts === undefined ? result : { ...result, facts };
     },
-    async cool() {
-      await Promise.all(Array.from(selected.values(), async (driver) => driver.cool?.()));
+    async closeIdle() {
+      await Promise.all(Array.from(selected.values(), async (driver) => driver.closeIdle?.()));
     },
     async close() {
       await Promise.all(Array.from(selected.values(), async (driver) => driver.close?.()));

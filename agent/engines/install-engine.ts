@@ -35,7 +35,7 @@ const STALE_MS = 24 * 3_600_000;
 const MAX_PARALLEL_DOWNLOADS = 4;
 const STAGING_PREFIX = '.installing-';
 /** Never loaded: source maps, the binaries of other platforms, and node-llama-cpp's ARM binaries, whose packages also declare x64. */
-const UNUSED = [
+const UNUSED_FILES = [
   '**/*.{js,ts}.map',
   `onnxruntime-node/bin/*/!(${process.platform})`,
   `onnxruntime-node/bin/*/*/!(${process.arch})`,
@@ -79,7 +79,8 @@ async function installBuild(engine: EngineName, build: PinnedBuild | undefined, 
   try {
     if (build === undefined && options.stateFolder === undefined) await runNpm(path.dirname(pins), staging, options);
     else await fetchPackages(packages, files, options);
-    for (const pattern of UNUSED) for await (const name of glob(pattern, { cwd: files })) await rm(path.join(files, name), RECURSIVELY);
+    for (const pattern of UNUSED_FILES)
+      for await (const name of glob(pattern, { cwd: files })) await rm(path.join(files, name), RECURSIVELY);
     for (const [name, to] of Object.entries(build?.links ?? {})) await symlink(to, path.join(files, name));
     // A build may need a newer system than this one.
     if (engine.startsWith('llama-server'))
@@ -122,7 +123,7 @@ async function fetchPackages(packages: readonly EnginePackage[], files: string, 
     const file = `${files}.${index}`;
     const url = grid === undefined && 'url' in one ? addressOf(one) : new URL(`/join/packages/${digestOf(one)}`, grid).href;
     try {
-      await writeFile(file, uncached(options, verified(one, url, options), [file]));
+      await writeFile(file, uncached(options, downloadVerified(one, url, options), [file]));
       await unpack(one, file, 'url' in one ? files : path.join(files, '..', one.folder), options);
       await rm(file);
     } catch (error) {
@@ -133,7 +134,7 @@ async function fetchPackages(packages: readonly EnginePackage[], files: string, 
 }
 
 /** The hashes came with the release, so neither the coordinator nor a mirror is trusted. */
-async function* verified(one: EnginePackage, url: string, options: InstallOptions): AsyncGenerator<Uint8Array> {
+async function* downloadVerified(one: EnginePackage, url: string, options: InstallOptions): AsyncGenerator<Uint8Array> {
   const host = realHost();
   const after: typeof host.scheduler.after = (ms, run) => host.scheduler.after(ms, run);
   const transfer = { ...options, gridUrl: url, after, random: () => host.random() };

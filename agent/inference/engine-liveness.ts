@@ -34,7 +34,7 @@ export class EngineLiveness {
     if (message.type !== 'tick') return;
     this.#computes = message.evaluating > 0;
     if (this.#computes) this.arm();
-    else if (this.#unconfirmed.size === 0) this.rest();
+    else if (this.#unconfirmed.size === 0) this.disarm();
   }
 
   arm(): void {
@@ -42,7 +42,7 @@ export class EngineLiveness {
     this.#heartbeat.arm();
   }
 
-  rest(): void {
+  disarm(): void {
     this.#progress.disarm();
     this.#heartbeat.disarm();
   }

@@ -41,7 +41,7 @@ export class EngineSession {
   /** Why the agent killed the process. If this is undefined, the exit itself gives the reason. */
   #killCause: { code: GenerationFailure; reason: string; crashed?: boolean } | undefined;
   /** The process was told to unload, or was killed while loading. */
-  #finishing = false;
+  #isUnloading = false;
   /** What the engine writes from now on may quote a request, and is not logged. */
   #hasHadRequests = false;
   #hasExited = false;
@@ -58,7 +58,7 @@ export class EngineSession {
     });
     this.#process = start({
       onMessage: (message) => this.#onMessage(message),
-      onNonsense: (reason) => this.terminate('HOST_LOST', reason),
+      onFault: (reason) => this.terminate('HOST_LOST', reason),
       onLine: (line) => this.#onLog('info', line),
       onExit: (reason, crashed = false) => this.#onExit(reason, crashed),
     });
@@ -78,7 +78,7 @@ export class EngineSession {
   }
 
   /** Why the agent killed the process, if it did. */
-  get killedFor(): string | undefined {
+  get killReason(): string | undefined {
     return this.#killCause?.reason;
   }
 
@@ -102,6 +102,7 @@ export class EngineSession {
     this.#parts.options.onState('ready', this.#memoryBytes);
   }
 
+  /** @param first the index of the first expected token, which is above 0 for a resumed completion */
   begin(generation: string, sink: GenerationSink, first: number, message: ToHost): GenerationHandle {
     const { running, limits } = this.#parts;
     running.add(generation, sink, first, message.type === 'generate' && message.request.grammar !== undefined);
@@ -132,11 +133,11 @@ export class EngineSession {
   drain(): void {
     const { running, limits } = this.#parts;
     if (this.#phase === 'loading') {
-      this.#finishing = true;
+      this.#isUnloading = true;
       this.#killCause ??= { code: 'UNLOADED', reason: 'it was unloaded meanwhile' };
       this.#process.kill(); // a partly loaded model cannot be unloaded
-    } else if (running.size === 0) this.#finish();
-    else if (this.#phase === 'ready') this.#after(limits.drainMs, () => this.#finish());
+    } else if (running.size === 0) this.#sendUnload();
+    else if (this.#phase === 'ready') this.#after(limits.drainMs, () => this.#sendUnload());
     this.#phase = 'draining';
   }
 
@@ -152,9 +153,9 @@ export class EngineSession {
   }
 
   /** Tells the engine to unload, once all generations have ended or the drain timeout has passed. */
-  #finish(): void {
-    if (this.#finishing) return;
-    this.#finishing = true;
+  #sendUnload(): void {
+    if (this.#isUnloading) return;
+    this.#isUnloading = true;
     this.#process.send({ type: 'unload' });
     this.#after(this.#parts.limits.killMs, () => this.#process.kill());
   }
@@ -198,8 +199,8 @@ export class EngineSession {
       case 'ended':
         running.end(message.id, message.end, this.#phase === 'draining');
         if (running.size > 0) return undefined;
-        this.#liveness.rest();
-        return this.#phase === 'draining' ? this.#finish() : undefined;
+        this.#liveness.disarm();
+        return this.#phase === 'draining' ? this.#sendUnload() : undefined;
       case 'log':
         return this.#onLog(message.level, message.text);
       case 'outgrown':
@@ -219,7 +220,7 @@ export class EngineSession {
   #onExit(reason: string, crashed: boolean): void {
     const { options, running, onGone } = this.#parts;
     const { name, log } = options;
-    this.#liveness.rest();
+    this.#liveness.disarm();
     for (const timer of this.#timers) timer.cancel();
     this.#hasExited = true;
     onGone();

@@ -17,8 +17,8 @@ export interface EngineProcess {
 /** Callbacks for an engine's messages and its exit. */
 export interface EngineEvents {
   onMessage(message: FromHost): void;
-  /** The engine sent a message that violates the protocol, and should be killed. */
-  onNonsense(reason: string): void;
+  /** The engine must be killed: it sent an invalid message, it is unresponsive, or one of its model files has changed. */
+  onFault(reason: string): void;
   /** The engine wrote a line of output. */
   onLine(line: string): void;
   /** The engine has exited; this is the last event. `reason` includes its last line of output. For `crashed`, see `isCrash`. */

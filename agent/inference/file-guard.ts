@@ -19,7 +19,7 @@ export function guardFiles(
 ): EngineEvents & { mayDeliver(): boolean } {
   function mayDeliver(): boolean {
     const changed = files.find(({ path, identity }) => withoutCtime(currentIdentity(path)) !== withoutCtime(identity));
-    if (changed !== undefined) events.onNonsense(new DamagedFileError(changed.path).message);
+    if (changed !== undefined) events.onFault(new DamagedFileError(changed.path).message);
     return changed === undefined;
   }
   return {

@@ -97,11 +97,15 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
       return trial.failure !== undefined ? failed(trial.failure) : { gpu, use: engine, workingSetBytes: trial.memoryBytes };
     if (engine === 'cuda') {
       const selector = cudaSelector(gpu, environment) ?? String(at);
-      const alone =
+      const singleGpuTrial =
         gpu.isSizeUnknown === true || trial.failure !== undefined ? await tryEngine(engine, { [CUDA_VISIBLE]: selector }) : trial;
-      if ('reason' in alone) return { gpu, use: alone };
-      if ('names' in alone && alone.failure !== undefined) return failed(alone.failure);
-      return { gpu: gpu.isSizeUnknown === true && 'names' in alone ? sized(gpu, alone.memoryBytes) : gpu, use: engine, selector };
+      if ('reason' in singleGpuTrial) return { gpu, use: singleGpuTrial };
+      if ('names' in singleGpuTrial && singleGpuTrial.failure !== undefined) return failed(singleGpuTrial.failure);
+      return {
+        gpu: gpu.isSizeUnknown === true && 'names' in singleGpuTrial ? withMemorySize(gpu, singleGpuTrial.memoryBytes) : gpu,
+        use: engine,
+        selector,
+      };
     }
     const device = matchVulkanDevices(found, await (vulkan ??= listVulkanDevices(trial, options)))[at];
     if (device === undefined)
@@ -110,11 +114,11 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
     if (device.integrated === true && gpu.backend === 'vulkan') {
       return { gpu: { ...gpu, integrated: true, memoryBytes: 0, isSizeUnknown: false }, use: engine, selector: device.index };
     }
-    return { gpu: gpu.isSizeUnknown === true ? sized(gpu, device.memoryBytes) : gpu, use: engine, selector: device.index };
+    return { gpu: gpu.isSizeUnknown === true ? withMemorySize(gpu, device.memoryBytes) : gpu, use: engine, selector: device.index };
   }
 
   async function plan(gpu: FoundGpu, at: number): Promise<Planned> {
-    const refusal = exclusionOf(gpu, found, options) ?? refusalOf(gpu, at, selection);
+    const refusal = exclusionOf(gpu, found, options) ?? integratedGpuRefusal(gpu, at, selection);
     if (refusal !== null) return { gpu, use: refusal };
     let planned: Planned = { gpu, use: { reason: 'no engine supports it' } };
     const reasons = new Set<string>();
@@ -127,7 +131,7 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
     if (typeof planned.use !== 'string') return { gpu, use: { ...planned.use, reason } };
     if (planned.gpu.isSizeUnknown === true)
       return { gpu, use: { reason: planned.note ?? 'neither its driver nor the engine reports its memory size' } };
-    return { ...planned, use: refusalOf(planned.gpu, at, selection) ?? planned.use, note: reason || planned.note };
+    return { ...planned, use: integratedGpuRefusal(planned.gpu, at, selection) ?? planned.use, note: reason || planned.note };
   }
 
   const planned = await Promise.all(found.map(plan));
@@ -154,7 +158,7 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
   };
 }
 
-function sized(gpu: FoundGpu, memoryBytes = 0): FoundGpu {
+function withMemorySize(gpu: FoundGpu, memoryBytes = 0): FoundGpu {
   return { ...gpu, memoryBytes, isSizeUnknown: memoryBytes === 0 };
 }
 
@@ -165,9 +169,15 @@ async function listVulkanDevices({ names }: SeenGpus, { environment, tryEngine }
   for (const index of given ?? Array.from({ length: names.length + MAX_SKIPPED_DEVICES }, (_, n) => String(n))) {
     const name = names[devices.length];
     if (name === undefined) break;
-    const alone = await tryEngine('vulkan', { [VULKAN_VISIBLE]: index });
-    if ('names' in alone && alone.names.join() === name)
-      devices.push({ name, index, memoryBytes: alone.memoryBytes, integrated: alone.integrated, failure: alone.failure });
+    const singleGpuTrial = await tryEngine('vulkan', { [VULKAN_VISIBLE]: index });
+    if ('names' in singleGpuTrial && singleGpuTrial.names.join() === name)
+      devices.push({
+        name,
+        index,
+        memoryBytes: singleGpuTrial.memoryBytes,
+        integrated: singleGpuTrial.integrated,
+        failure: singleGpuTrial.failure,
+      });
   }
   return devices;
 }
@@ -203,7 +213,7 @@ function exclusionOf(gpu: FoundGpu, found: readonly FoundGpu[], { selection, env
   return variable === undefined ? null : { reason: `${variable} hides it from the agent` };
 }
 
-function refusalOf(gpu: FoundGpu, at: number, selection: GpuSelection): Unused | null {
+function integratedGpuRefusal(gpu: FoundGpu, at: number, selection: GpuSelection): Unused | null {
   if (selection !== 'auto' || !gpu.integrated) return null;
   return { reason: 'it is a display GPU and no faster than the CPU', fix: `use it anyway with --gpu ${at}` };
 }

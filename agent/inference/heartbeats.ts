@@ -1,7 +1,7 @@
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 /** The heartbeat interval. One batch may take longer than a consumer's timeout for the next token. */
-const EVERY_MS = 5_000;
+const INTERVAL_MS = 5_000;
 
 /**
  * Sends heartbeats while an engine computes, even in the middle of a batch. It should run in the engine's own process, on another thread,
@@ -9,32 +9,32 @@ const EVERY_MS = 5_000;
  */
 export class Heartbeats {
   readonly #host: Pick<Host, 'clock' | 'scheduler'>;
-  readonly #tell: () => void;
+  readonly #sendHeartbeat: () => void;
   #reportedAt = -Infinity;
-  #next: Cancellable | undefined;
+  #timer: Cancellable | undefined;
 
-  constructor(host: Pick<Host, 'clock' | 'scheduler'>, tell: () => void) {
+  constructor(host: Pick<Host, 'clock' | 'scheduler'>, sendHeartbeat: () => void) {
     this.#host = host;
-    this.#tell = tell;
+    this.#sendHeartbeat = sendHeartbeat;
   }
 
-  /** Starts the heartbeats. Further calls have no effect until `rests` is called. */
-  computes(): void {
-    if (this.#next !== undefined) return;
+  /** Starts the heartbeats. Further calls have no effect until `stop` is called. */
+  start(): void {
+    if (this.#timer !== undefined) return;
     const { clock, scheduler } = this.#host;
     const now = clock.now();
-    if (now - this.#reportedAt >= EVERY_MS) {
+    if (now - this.#reportedAt >= INTERVAL_MS) {
       this.#reportedAt = now;
-      this.#tell();
+      this.#sendHeartbeat();
     }
-    this.#next = scheduler.after(this.#reportedAt + EVERY_MS - now, () => {
-      this.#next = undefined;
-      this.computes();
+    this.#timer = scheduler.after(this.#reportedAt + INTERVAL_MS - now, () => {
+      this.#timer = undefined;
+      this.start();
     });
   }
 
-  rests(): void {
-    this.#next?.cancel();
-    this.#next = undefined;
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
   }
 }

@@ -100,12 +100,14 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     const { modelPath, contextSize, sequences, kvCache } = options;
     const { signal } = (inspection = abort);
     let retry: Promise<void> | undefined;
+    // A failed load is not reported here if there are choices: the next device is tried instead.
     const onState: typeof options.onState = (state, memoryBytes, reason) => {
-      if (state === 'failed' && choices !== undefined && own.phase === 'loading') (retry = tryLoad(abort, choices, reason)).catch(() => {});
+      if (state === 'failed' && choices !== undefined && thisSession.phase === 'loading')
+        (retry = tryLoad(abort, choices, reason)).catch(() => {});
       else options.onState(state, memoryBytes, reason);
     };
     let files: CheckedFile[] = [];
-    let own: EngineSession;
+    let thisSession: EngineSession;
     try {
       if (modelPath !== null) files = await inspect(modelPath, signal);
       const choice = choices && (await choices.next(failure));
@@ -113,8 +115,9 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       loadedOn = choice?.value ?? loadedOn;
       // A known, unchanged file is not read, so nothing has checked the signal yet.
       signal.throwIfAborted();
-      own = new EngineSession({ options: { ...options, onState }, limits, running, onGone: () => (session = undefined) }, (events) =>
-        (loadedOn.server ?? startEngine)(guardFiles(events, files), loadedOn.visible),
+      thisSession = new EngineSession(
+        { options: { ...options, onState }, limits, running, onGone: () => (session = undefined) },
+        (events) => (loadedOn.server ?? startEngine)(guardFiles(events, files), loadedOn.visible),
       );
     } catch (error) {
       if (signal.aborted) options.onState('unloaded', 0);
@@ -124,17 +127,17 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
       // No other code runs before `session` is set, so a later `unload` finds the session.
       inspection = undefined;
     }
-    session = own;
-    const part = adapter && { path: adapter.file.path, size: adapter.file.size, scale: adapter.scale };
+    session = thisSession;
+    const adapterOptions = adapter && { path: adapter.file.path, size: adapter.file.size, scale: adapter.scale };
     const threads = (threadsNow = options.threads ?? defaultThreads());
-    await own
+    await thisSession
       .load({
         modelPath: modelPath ?? '',
         contextSize,
         sequences,
         threads,
         gpu: loadedOn.engine,
-        adapter: part,
+        adapter: adapterOptions,
         overheadBytes: limits.overheadBytes,
         projector,
         kvCache,
@@ -145,19 +148,19 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     const now = await Promise.all(files.map(({ path }) => fileIdentity(path).catch(() => undefined)));
     if (files.some(({ identity }, i) => identity !== now[i]?.identity))
       session?.terminate('NOT_READY', 'the model file was replaced while it was loaded');
-    if (own.killedFor !== undefined || own.phase !== 'loading') await own.ended;
+    if (thisSession.killReason !== undefined || thisSession.phase !== 'loading') await thisSession.ended;
     if (retry !== undefined) return retry;
-    if (session !== own)
-      throw new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${own.killedFor ?? 'its host ended'}.`);
-    own.open();
+    if (session !== thisSession)
+      throw new GridError('MODEL_FAILED', `The model ${name} could not be loaded: ${thisSession.killReason ?? 'its host ended'}.`);
+    thisSession.open();
   }
 
   async function unload(): Promise<void> {
     inspection?.abort();
-    const own = session;
-    if (own === undefined) return;
-    own.drain();
-    await own.ended;
+    const thisSession = session;
+    if (thisSession === undefined) return;
+    thisSession.drain();
+    await thisSession.ended;
   }
 
   function begin(generation: string, sink: GenerationSink, first: number, message: ToHost): GenerationHandle {

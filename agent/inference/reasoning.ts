@@ -46,16 +46,16 @@ export function reasoningFormOf(template: string): ReasoningForm | null {
   if (template.includes(CHANNEL) && template.includes(MESSAGE)) return CHANNELS;
   // Detect by the closing mark, because some templates do not contain the opening one.
   const [open, close] = PAIRS.find((pair) => template.includes(pair[1])) ?? [];
-  return open === undefined || close === undefined ? null : between(open, close);
+  return open === undefined || close === undefined ? null : formWithMarks(open, close);
 }
 
-function between(open: string, close: string): ReasoningForm {
+function formWithMarks(open: string, close: string): ReasoningForm {
   return {
     marks: [open, close],
     placeOf(end) {
       const openedAt = end.lastIndexOf(open);
-      const over = end.lastIndexOf(close);
-      return openedAt > over ? 'open' : over >= 0 ? 'closed' : 'free';
+      const closedAt = end.lastIndexOf(close);
+      return openedAt > closedAt ? 'open' : closedAt >= 0 ? 'closed' : 'free';
     },
     close: (place) => (place === 'closed' ? '' : `${place === 'open' ? '' : `${open}\n`}\n${close}\n\n`),
     open: `${open}\n`,
@@ -66,7 +66,7 @@ function between(open: string, close: string): ReasoningForm {
 class MarkTranslator implements Translator {
   /** The marks that are still expected, each with its replacement. */
   readonly #marks: [mark: string, common: string][];
-  #held: string;
+  #buffered: string;
 
   constructor(open: string, close: string, place: ReasoningState) {
     this.#marks =
@@ -77,11 +77,11 @@ class MarkTranslator implements Translator {
             [close, REASONING_CLOSE],
           ];
     // If the prompt has opened the reasoning, the output still needs the opening mark.
-    this.#held = place === 'open' ? open : '';
+    this.#buffered = place === 'open' ? open : '';
   }
 
   push(text: string): string {
-    let all = this.#held + text;
+    let all = this.#buffered + text;
     let done = '';
     for (let next = this.#marks[0]; next !== undefined; next = this.#marks[0]) {
       const [mark, common] = next;
@@ -93,20 +93,20 @@ class MarkTranslator implements Translator {
         break;
       }
       if (at < 0) {
-        this.#held = all.slice(settled);
+        this.#buffered = all.slice(settled);
         return done + all.slice(0, settled);
       }
       done += all.slice(0, at) + common;
       all = all.slice(at + mark.length);
       this.#marks.shift();
     }
-    this.#held = '';
+    this.#buffered = '';
     return done + all;
   }
 
   end(): string {
-    const rest = this.#held;
-    this.#held = '';
+    const rest = this.#buffered;
+    this.#buffered = '';
     return rest;
   }
 }
@@ -126,7 +126,7 @@ const MAX_HEADER = 200;
 class ChannelTranslator implements Translator {
   #state: 'header' | 'thought' | 'answer';
   /** An incomplete header, or the possible start of a mark. */
-  #held = '';
+  #buffered = '';
   #hasStarted: boolean;
   /** Once the answer has begun, further reasoning is dropped, because reasoning must precede the answer. */
   #answered: boolean;
@@ -140,51 +140,51 @@ class ChannelTranslator implements Translator {
   push(text: string): string {
     let done = this.#hasStarted ? '' : REASONING_OPEN;
     this.#hasStarted = true;
-    this.#held += text;
+    this.#buffered += text;
     for (let more: string | null = this.#step(); more !== null; more = this.#step()) done += more;
     return done;
   }
 
   end(): string {
-    const rest = this.#held;
-    this.#held = '';
+    const rest = this.#buffered;
+    this.#buffered = '';
     if (this.#state === 'thought') return this.#answered ? '' : rest;
     if (this.#state === 'answer') return rest.startsWith(END) ? '' : rest;
     // Text without a mark is not a header, but the whole answer.
-    return rest === '' || rest.includes(START) || rest.includes(CHANNEL) ? '' : this.#answer() + rest;
+    return rest === '' || rest.includes(START) || rest.includes(CHANNEL) ? '' : this.#beginAnswer() + rest;
   }
 
   /** Returns null when it needs more input. */
   #step(): string | null {
-    const held = this.#held;
-    if (held === '') return null;
+    const buffered = this.#buffered;
+    if (buffered === '') return null;
     // An answer may mention the marks, so it ends only where another message starts.
     const mark = { header: MESSAGE, thought: END, answer: END + START }[this.#state];
-    const at = held.indexOf(mark);
+    const at = buffered.indexOf(mark);
     if (this.#state !== 'header') {
-      const taken = this.#take(at >= 0 ? at : held.length - overlap(held, mark));
+      const taken = this.#take(at >= 0 ? at : buffered.length - overlap(buffered, mark));
       const text = this.#state === 'thought' && this.#answered ? '' : taken;
       if (at < 0) return text === '' ? null : text;
-      this.#held = held.slice(at + END.length);
+      this.#buffered = buffered.slice(at + END.length);
       this.#state = 'header';
       return text;
     }
-    if (at < 0 && held.length <= MAX_HEADER) return null;
-    const isReasoning = at >= 0 && held.slice(0, at).includes(`${CHANNEL}analysis`);
-    this.#held = at < 0 ? held : held.slice(at + mark.length);
+    if (at < 0 && buffered.length <= MAX_HEADER) return null;
+    const isReasoning = at >= 0 && buffered.slice(0, at).includes(`${CHANNEL}analysis`);
+    this.#buffered = at < 0 ? buffered : buffered.slice(at + mark.length);
     this.#state = isReasoning ? 'thought' : 'answer';
-    return isReasoning ? '' : this.#answer();
+    return isReasoning ? '' : this.#beginAnswer();
   }
 
-  #answer(): string {
+  #beginAnswer(): string {
     const close = this.#answered ? '' : REASONING_CLOSE;
     this.#answered = true;
     return close;
   }
 
   #take(length: number): string {
-    const text = this.#held.slice(0, length);
-    this.#held = this.#held.slice(length);
+    const text = this.#buffered.slice(0, length);
+    this.#buffered = this.#buffered.slice(length);
     return text;
   }
 }
@@ -200,17 +200,17 @@ export function thinkingParameters(thinking: Thinking): Record<string, boolean |
  * The text to append to a prompt so that the model reasons or not, as requested.
  *
  * @param end the end of the rendered prompt
- * @param held a grammar applies after the reasoning, so the model cannot be left to choose whether it reasons
+ * @param hasGrammar a grammar applies after the reasoning, so the model cannot be left to choose whether it reasons
  * @param withoutReasoning renders the end with reasoning off; if that closes the reasoning, the model reasons by default
  */
 export function leadIn(
   form: ReasoningForm,
-  { end, thinking, held, withoutReasoning }: { end: string; thinking: Thinking; held: boolean; withoutReasoning: () => string },
+  { end, thinking, hasGrammar, withoutReasoning }: { end: string; thinking: Thinking; hasGrammar: boolean; withoutReasoning: () => string },
 ): { readonly more: string; readonly place: ReasoningState } {
   const place = form.placeOf(end);
   // The model does not reason, although its template has the marks. A resumed completion requests no reasoning, and must get the same
   // prompt.
-  if (held && place === 'free' && form.placeOf(withoutReasoning()) !== 'closed') return { more: '', place: 'closed' };
+  if (hasGrammar && place === 'free' && form.placeOf(withoutReasoning()) !== 'closed') return { more: '', place: 'closed' };
   if (thinking === 'none') return { more: form.close(place), place: 'closed' };
-  return held && place === 'free' ? { more: form.open, place: 'open' } : { more: '', place };
+  return hasGrammar && place === 'free' ? { more: form.open, place: 'open' } : { more: '', place };
 }

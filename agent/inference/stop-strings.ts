@@ -15,24 +15,24 @@ export interface StopStrings {
 export function createStopStrings(stops: readonly string[], included: readonly string[] = []): StopStrings {
   // Half a surrogate pair would match half a character.
   const wanted = stops.map((stop) => stop.toWellFormed()).filter((stop) => stop !== '');
-  let held = '';
+  let buffered = '';
   return {
     push(text) {
-      const all = held + text;
+      const all = buffered + text;
       const hits = wanted.map((stop) => all.indexOf(stop)).filter((index) => index >= 0);
       if (hits.length > 0) {
-        held = '';
+        buffered = '';
         const at = Math.min(...hits);
         const [shortest = ''] = included.filter((stop) => all.startsWith(stop, at)).toSorted((a, b) => a.length - b.length);
         return { text: all.slice(0, at) + shortest, stopped: true };
       }
       const keep = Math.max(0, ...wanted.map((stop) => overlap(all, stop)));
-      held = all.slice(all.length - keep);
+      buffered = all.slice(all.length - keep);
       return { text: all.slice(0, all.length - keep), stopped: false };
     },
     end() {
-      const rest = held;
-      held = '';
+      const rest = buffered;
+      buffered = '';
       return rest;
     },
   };

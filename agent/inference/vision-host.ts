@@ -49,8 +49,9 @@ interface EngineRequest {
 
 export class VisionHost implements InferenceHost {
   readonly #options: VisionOptions;
-  readonly #text: InferenceHost;
+  readonly #textEngine: InferenceHost;
   readonly #server: InferenceHost;
+  /** Keeps requests from timing out while they wait for their engine to start. */
   readonly #heartbeats: Heartbeats;
   readonly #requests = new Set<EngineRequest>();
   readonly #starting = new Map<InferenceHost, Promise<void>>();
@@ -58,7 +59,7 @@ export class VisionHost implements InferenceHost {
   #open: AbortController | undefined;
   #closing: Promise<void> | undefined;
   /** The engines start and exit one after the other. */
-  #changes: Promise<unknown> = Promise.resolve();
+  #engineChanges: Promise<unknown> = Promise.resolve();
   #exiting: InferenceHost | undefined;
   #idleTimer: Cancellable | undefined;
   #textDevice: Device;
@@ -67,7 +68,7 @@ export class VisionHost implements InferenceHost {
 
   constructor(options: VisionOptions) {
     this.#options = options;
-    this.#text = options.createHost((state, memoryBytes, reason) => this.#onTextState(state, memoryBytes, reason));
+    this.#textEngine = options.createHost((state, memoryBytes, reason) => this.#onTextState(state, memoryBytes, reason));
     this.#server = options.createHost((state) => this.#reportMemory(state));
     this.#heartbeats = new Heartbeats(options.host, () => this.#waiting.forEach(({ sink }) => sink.alive?.()));
   }
@@ -77,59 +78,62 @@ export class VisionHost implements InferenceHost {
   }
 
   get absent(): boolean {
-    return !this.ready && this.#closing === undefined && this.#text.absent;
+    return !this.ready && this.#closing === undefined && this.#textEngine.absent;
   }
 
   /** The projector's memory stays reserved, so that the server can always replace the built-in engine. */
   get memoryBytes(): number {
-    if (!this.ready || this.#text.device?.server !== undefined) return this.#text.memoryBytes;
-    const isBeside = this.#text.ready && this.#server.ready && this.#server.gpus.length === this.gpus.length;
-    return this.#textBytes + (isBeside ? this.#server.memoryBytes : projectorMemory(this.#options.projector));
+    if (!this.ready || this.#textEngine.device?.server !== undefined) return this.#textEngine.memoryBytes;
+    // The result covers one kind of memory, so a server that runs elsewhere (on the CPU beside a model on GPUs) is not added.
+    const areBothInSameMemory = this.#textEngine.ready && this.#server.ready && this.#server.gpus.length === this.gpus.length;
+    return this.#textBytes + (areBothInSameMemory ? this.#server.memoryBytes : projectorMemory(this.#options.projector));
   }
 
   get pid(): number | undefined {
-    return this.#text.pid ?? this.#server.pid;
+    return this.#textEngine.pid ?? this.#server.pid;
   }
 
   get gpus(): readonly number[] {
-    return this.#text.gpus;
+    return this.#textEngine.gpus;
   }
 
   get offload(): Offload | undefined {
-    return this.#text.offload;
+    return this.#textEngine.offload;
   }
 
   get device(): ComputeDevice | undefined {
-    const { device } = this.#text;
+    const { device } = this.#textEngine;
     return device && { ...device, server: (this.#server.absent ? device : this.#server.device)?.server };
   }
 
   async load(device: Device): Promise<void> {
     if (!this.absent) throw new GridError('CONFLICT', 'The model is already loaded or loading.');
     this.#textDevice = device;
-    await this.#text.load(device);
+    await this.#textEngine.load(device);
   }
 
   generate(request: GenerateRequest, sink: GenerationSink): GenerationHandle {
     // A model with its experts offloaded to main memory already runs on a llama-server, which then takes images too.
-    const engine = hasImages(request.request) && this.#text.device?.server === undefined ? this.#server : this.#text;
+    const engine = hasImages(request.request) && this.#textEngine.device?.server === undefined ? this.#server : this.#textEngine;
     return this.#enqueue(engine, sink, (watched) => engine.generate(request, watched));
   }
 
   compute(request: ComputeRequest, sink: GenerationSink): GenerationHandle {
     // Both engines have the same tokens, so counting them needs no change of engine.
     const engine =
-      request.task.kind.includes('tokenize') && this.#isAccepting(this.#server) && this.#text.absent ? this.#server : this.#text;
+      request.task.kind.includes('tokenize') && this.#isAccepting(this.#server) && this.#textEngine.absent
+        ? this.#server
+        : this.#textEngine;
     return this.#enqueue(engine, sink, (watched) => engine.compute(request, watched));
   }
 
   useThreads(threads: number): void {
     this.#threads = threads;
-    this.#text.useThreads(threads);
+    this.#textEngine.useThreads(threads);
   }
 
   unload(): Promise<void> {
-    return this.#closing ?? (this.ready ? this.#close('unloaded') : this.#text.unload());
+    return this.#closing ?? (this.ready ? this.#close('unloaded') : this.#textEngine.unload());
   }
 
   get #waiting(): EngineRequest[] {
@@ -168,15 +172,15 @@ export class VisionHost implements InferenceHost {
       if (this.#isAccepting(engine)) request.handle = request.start({ ...sink, ended });
       else if (this.#open && !this.#starting.has(engine)) this.#starting.set(engine, this.#start(engine, this.#open.signal));
     }
-    if (this.#waiting.length > 0) this.#heartbeats.computes();
-    else this.#heartbeats.rests();
+    if (this.#waiting.length > 0) this.#heartbeats.start();
+    else this.#heartbeats.stop();
   }
 
   async #start(engine: InferenceHost, signal: AbortSignal): Promise<void> {
-    const isText = engine === this.#text;
+    const isText = engine === this.#textEngine;
     const load: LoadServer = (device, fitsBeside) =>
-      this.#change(async () => {
-        if (!fitsBeside) await this.#stop(isText ? this.#server : this.#text);
+      this.#queueEngineChange(async () => {
+        if (!fitsBeside) await this.#stop(isText ? this.#server : this.#textEngine);
         signal.throwIfAborted();
         await engine.load(device);
         if (!isText) this.#stopServerWhenIdle();
@@ -190,9 +194,9 @@ export class VisionHost implements InferenceHost {
     this.#dispatch();
   }
 
-  #change(work: () => Promise<void>): Promise<void> {
-    const done = this.#changes.then(work);
-    this.#changes = done.catch(() => {});
+  #queueEngineChange(work: () => Promise<void>): Promise<void> {
+    const done = this.#engineChanges.then(work);
+    this.#engineChanges = done.catch(() => {});
     return done;
   }
 
@@ -207,7 +211,7 @@ export class VisionHost implements InferenceHost {
     this.#idleTimer?.cancel();
     this.#idleTimer = this.#options.host.scheduler.after(IDLE_MS, () => {
       const isIdle = [...this.#requests].every(({ engine }) => engine !== this.#server);
-      if (isIdle && this.#text.ready) void this.#change(() => this.#stop(this.#server));
+      if (isIdle && this.#textEngine.ready) void this.#queueEngineChange(() => this.#stop(this.#server));
     });
   }
 
@@ -236,8 +240,8 @@ export class VisionHost implements InferenceHost {
   #close(state: 'unloaded' | 'failed', reason?: string): Promise<void> {
     this.#open?.abort();
     this.#open = undefined;
-    this.#heartbeats.rests();
-    this.#closing = Promise.all([this.#text.unload(), this.#server.unload(), ...this.#starting.values()]).then(() => {
+    this.#heartbeats.stop();
+    this.#closing = Promise.all([this.#textEngine.unload(), this.#server.unload(), ...this.#starting.values()]).then(() => {
       this.#idleTimer?.cancel();
       this.#closing = undefined;
       return this.#options.onState(state, 0, reason);

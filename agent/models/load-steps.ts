@@ -7,7 +7,7 @@ import { buildOf, type EngineName, installCommand, isEngineInstalled, SERVERS } 
 import { type ComputeDevice, type DeviceChoices, PROCESSOR } from '#agent/inference/compute-device.ts';
 import { type GpuPlan, unusedText } from '#agent/inference/gpu-plan.ts';
 import { ServedError } from '#agent/inference/http-engine/http-client.ts';
-import { DIFFERS } from '#agent/inference/llama-server/vocabulary-check.ts';
+import { VOCABULARY_MISMATCH } from '#agent/inference/llama-server/vocabulary-check.ts';
 import { type Offload, planOffload } from '#agent/inference/offload.ts';
 import type { LoadServer } from '#agent/inference/vision-host.ts';
 import { replaceFile } from '#agent/session/durable-file.ts';
@@ -34,8 +34,8 @@ const REMEMBER_MS = 6 * 3_600_000;
 const SERVER_RETRY_MS = 300_000;
 const MAX_CAUSE_LENGTH = 300;
 /** How many ways to divide a model between GPUs and main memory have failed to load, and why the first did. */
-const Failed = z.object({ count: z.number(), cause: z.string(), at: z.number() });
-const PlansFile = z.array(z.tuple([z.string(), Failed])).catch([]);
+const FailedLoads = z.object({ count: z.number(), cause: z.string(), at: z.number() });
+const PlansFile = z.array(z.tuple([z.string(), FailedLoads])).catch([]);
 
 export interface StepsArgs {
   readonly clock: Clock;
@@ -54,32 +54,35 @@ export interface Load extends Waiter {
   readonly use: ModelUse;
   readonly order: LoadOrder;
   /** The operator's `--llama-server` runs the model. */
-  readonly hasGivenServer: boolean;
+  readonly usesOperatorServer: boolean;
 }
 
 /** Chooses the engine and the hardware for loading a model, and puts less of the model on the GPUs after each failure. */
 export class LoadSteps {
   readonly #args: StepsArgs;
-  #failed = new Map<string, z.infer<typeof Failed>>();
-  #onDisk: Promise<void>;
+  #failed = new Map<string, z.infer<typeof FailedLoads>>();
+  #fileSynced: Promise<void>;
   /** Why a build of llama-server cannot run a model, by the build and the model's files. */
   readonly #unsuitable = new Map<string, { readonly failure: string; readonly until: number }>();
 
   constructor(args: StepsArgs) {
     this.#args = args;
     const text = args.plansFile === undefined ? Promise.resolve('') : readFile(args.plansFile, 'utf8').catch(() => '');
-    this.#onDisk = text.then((json) => void (this.#failed = new Map(PlansFile.parse(parseJson(json)))));
+    this.#fileSynced = text.then((json) => void (this.#failed = new Map(PlansFile.parse(parseJson(json)))));
   }
 
   /** Saves or forgets the failures of a load. If the write fails, the same loads are merely tried again after a restart. */
-  #remember(key: string, failed?: z.infer<typeof Failed>): Promise<void> {
+  #remember(key: string, failed?: z.infer<typeof FailedLoads>): Promise<void> {
     if (failed === undefined) this.#failed.delete(key);
     else this.#failed.set(key, failed);
     const { plansFile } = this.#args;
     const json = JSON.stringify([...this.#failed]);
-    return plansFile === undefined ? this.#onDisk : (this.#onDisk = this.#onDisk.then(() => replaceFile(plansFile, json)).catch(() => {}));
+    return plansFile === undefined
+      ? this.#fileSynced
+      : (this.#fileSynced = this.#fileSynced.then(() => replaceFile(plansFile, json)).catch(() => {}));
   }
 
+  /** Yields the devices to try, in order. The caller passes the reason for each failed load to `next`. */
   async *of(load: Load): DeviceChoices {
     const { engines, gpus: plan } = this.#args;
     const { offer, order } = load;
@@ -87,7 +90,7 @@ export class LoadSteps {
       await engines?.onnx(load);
       return void (yield PROCESSOR);
     }
-    if (engines === undefined || load.hasGivenServer) return void (yield* this.#devicesToTry({ plan }, load, []));
+    if (engines === undefined || load.usesOperatorServer) return void (yield* this.#devicesToTry({ plan }, load, []));
     const notes: string[] = [];
     const hasExperts = offer.file.header.layout?.layers.some(({ expertBytes }) => expertBytes > 0) === true;
     // The built-in engine moves whole layers only.
@@ -97,7 +100,7 @@ export class LoadSteps {
     if (movesExperts && servers.some(isEngineInstalled)) {
       const failures = new Set<string>();
       for (const name of servers.filter(isEngineInstalled)) {
-        const server = await this.#server(name, load);
+        const server = await this.#findServer(name, load);
         failures.add(typeof server === 'string' ? server : yield* this.#devicesToTry(server, load, [], true));
       }
       notes.push(`llama-server did not load it on the GPU: ${[...failures].join('; ')}`);
@@ -109,11 +112,11 @@ export class LoadSteps {
   }
 
   /** Tries the builds of llama-server until one runs a vision model. @throws ServedError with the reason of each */
-  async forImages(load: Load, loadServer: LoadServer): Promise<void> {
+  async loadImageServer(load: Load, loadServer: LoadServer): Promise<void> {
     const failures: string[] = [];
     const servers = SERVERS.filter((name) => buildOf(name));
     for (const name of servers) {
-      const server = await this.#server(name, load);
+      const server = await this.#findServer(name, load);
       const failure =
         typeof server === 'string'
           ? server
@@ -127,12 +130,12 @@ export class LoadSteps {
       if (failure.includes(WHEN_IDLE) && !servers.slice(failures.length).some(isEngineInstalled))
         throw new ServedError('NOT_READY', failure);
     }
-    const isLasting = servers.slice(-1).every((name) => this.#unsuitable.get(serverKey(name, load))?.until === Infinity);
-    throw new ServedError(isLasting ? 'UNSUPPORTED' : 'NOT_READY', `no engine for images runs it (${failures.join('; ')})`);
+    const isPermanent = servers.slice(-1).every((name) => this.#unsuitable.get(serverKey(name, load))?.until === Infinity);
+    throw new ServedError(isPermanent ? 'UNSUPPORTED' : 'NOT_READY', `no engine for images runs it (${failures.join('; ')})`);
   }
 
   /** A build of llama-server, or why it cannot be used. */
-  async #server(name: EngineName, load: Load): Promise<ReadyEngine | string> {
+  async #findServer(name: EngineName, load: Load): Promise<ReadyEngine | string> {
     const known = this.#unsuitable.get(serverKey(name, load));
     if (known !== undefined && this.#args.clock.wall() < known.until) return known.failure;
     const server = await this.#args.engines?.server(name, load.offer.file, load).catch(messageOf);
@@ -144,7 +147,7 @@ export class LoadSteps {
   async #fitsSecondCopy(server: ReadyEngine, { offer, use, order }: Load): Promise<boolean> {
     const device = server.plan.deviceFor(order.gpus ?? []);
     const bytes = estimateModelMemory(offer.file.header, use) + projectorMemory(offer.projector);
-    const onGpus = device.engine === false ? [] : [await this.#measure(server, device)];
+    const onGpus = device.engine === false ? [] : [await this.#measureFreeGpuBytes(server, device)];
     return [this.#args.freeBytes(), ...onGpus].every((free) => Number.isFinite(free) && bytes <= free / 2);
   }
 
@@ -159,35 +162,39 @@ export class LoadSteps {
     const { plan, server } = engine;
     const { offer, use, order } = load;
     // The grid does not know the size of a GPU whose engine was installed after the agent started.
-    const sized = [...advertised.gpus.keys()].filter(
+    const newlySizedGpus = [...advertised.gpus.keys()].filter(
       (at) => advertised.gpus[at]?.isSizeUnknown === true && typeof plan.uses[at] === 'string',
     );
-    const device = plan.deviceFor(order.gpus?.length ? order.gpus : sized);
-    const limits = { gpus: device.gpus.length, movesExperts: server !== undefined || load.hasGivenServer };
-    const within = (gpuBytes: number): Offload => planOffload(offer.file.header, use, { ...limits, gpuBytes });
+    const device = plan.deviceFor(order.gpus?.length ? order.gpus : newlySizedGpus);
+    const limits = { gpus: device.gpus.length, movesExperts: server !== undefined || load.usesOperatorServer };
+    const planWithin = (gpuBytes: number): Offload => planOffload(offer.file.header, use, { ...limits, gpuBytes });
     const granted = order.plan?.gpuBytes ?? Infinity;
     const extraBytes = (offer.adapter?.file.size ?? 0) + projectorMemory(offer.projector);
-    const room = Math.min(granted, await this.#measure(engine, device)) - extraBytes;
-    const onGpus = device.engine === false ? [] : offloadsOf(within, room).map((offload) => ({ ...device, offload }));
+    const room = Math.min(granted, await this.#measureFreeGpuBytes(engine, device)) - extraBytes;
+    const onGpus = device.engine === false ? [] : offloadsOf(planWithin, room).map((offload) => ({ ...device, offload }));
     const key = JSON.stringify([identityOf(offer), use, limits, onGpus[0], engine.name, plan.gpus.map(({ driver }) => driver)]);
-    await this.#onDisk;
+    await this.#fileSynced;
     for (const [known, { at }] of this.#failed) if (Math.abs(clock.wall() - at) > REMEMBER_MS) this.#failed.delete(known);
 
     let failure = whyNoGpu(plan);
     for (const [index, step] of [...onGpus, ...(needsGpu ? [] : [PROCESSOR])].entries()) {
+      // Skip the GPU plans that have failed recently. The CPU is never skipped.
       const { count = 0, cause } = this.#failed.get(key) ?? {};
       if (index < Math.min(count, onGpus.length)) continue;
       const why = step.engine === false && index === 0 ? failure : (plan.notes?.[device.gpus[0] ?? -1] ?? '');
       const note = [...notes, why, cause === undefined ? '' : `a load with more on the GPU failed: ${cause}`].filter(Boolean).join('; ');
       // The grid has reserved main memory only for its own plan.
-      const cpuBytes = step.engine === false ? within(0).cpuBytes : (step.offload?.cpuBytes ?? 0);
-      if (order.gpus?.length && cpuBytes > Math.max(within(granted - extraBytes).cpuBytes, freeBytes())) {
+      const cpuBytes = step.engine === false ? planWithin(0).cpuBytes : (step.offload?.cpuBytes ?? 0);
+      if (order.gpus?.length && cpuBytes > Math.max(planWithin(granted - extraBytes).cpuBytes, freeBytes())) {
         await this.#remember(key);
         throw new GridError('MODEL_FAILED', `too little main memory is free for the layers outside the GPU; ${note || failure}`);
       }
       failure = yield { ...step, server, note: note || undefined };
       // A GPU's back end may fail on a file that the CPU loads.
-      if (engine.name !== undefined && (failure.includes(DIFFERS) || (failure.includes(ENGINE_REFUSES) && step.engine === false))) {
+      if (
+        engine.name !== undefined &&
+        (failure.includes(VOCABULARY_MISMATCH) || (failure.includes(ENGINE_REFUSES) && step.engine === false))
+      ) {
         this.#unsuitable.set(serverKey(engine.name, load), { failure, until: Infinity });
         break;
       }
@@ -199,7 +206,7 @@ export class LoadSteps {
   }
 
   /** Measures the free memory where the grid may not know it. With CUDA, the grid has the driver's readings. */
-  async #measure({ plan, tryEngine }: ReadyEngine, { engine, visible }: ComputeDevice): Promise<number> {
+  async #measureFreeGpuBytes({ plan, tryEngine }: ReadyEngine, { engine, visible }: ComputeDevice): Promise<number> {
     if (engine === 'metal') return (plan.workingSetBytes || Infinity) - this.#args.metalBytes() - MARGIN_BYTES;
     const seen = engine === 'vulkan' ? await tryEngine?.(engine, visible) : undefined;
     return seen !== undefined && 'names' in seen ? (seen.freeBytes ?? Infinity) - MARGIN_BYTES : Infinity;
@@ -211,11 +218,11 @@ function serverKey(name: EngineName, { offer }: Load): string {
 }
 
 /** The plans on GPUs, the largest first. Undefined stands for the whole model. */
-function offloadsOf(within: (gpuBytes: number) => Offload, room: number): (Offload | undefined)[] {
-  const whole = within(Infinity);
-  const first = within(room);
-  const none = within(0);
-  const plans = GPU_SHARES.map((share) => (share === 1 ? first : within(none.gpuBytes + share * (first.gpuBytes - none.gpuBytes))));
+function offloadsOf(planWithin: (gpuBytes: number) => Offload, room: number): (Offload | undefined)[] {
+  const whole = planWithin(Infinity);
+  const first = planWithin(room);
+  const none = planWithin(0);
+  const plans = GPU_SHARES.map((share) => (share === 1 ? first : planWithin(none.gpuBytes + share * (first.gpuBytes - none.gpuBytes))));
   return plans
     .filter(({ gpuBytes }, at) => gpuBytes !== plans[at - 1]?.gpuBytes)
     .flatMap((plan) => (plan.gpuBytes === whole.gpuBytes ? [undefined] : plan.gpuLayers > 0 || plan === first ? [plan] : []));

@@ -27,7 +27,7 @@ import { cachedSlice, downloadSlice, SLICE_NOTE, type SliceFile, sliceKeyOf } fr
 const File = z.object({ path: z.string(), size: z.number(), sha256: Sha256, identity: z.string() });
 
 /** The JSON file that records a model's verified files, so that unchanged ones are not hashed again at every start. */
-const Note = z.object({
+const ModelRecord = z.object({
   name: Label,
   contextSize: z.number().int().positive(),
   file: z.object({ ...File.shape, header: z.record(z.string(), z.unknown()) }),
@@ -73,40 +73,41 @@ export class ModelFiles implements SharedCache {
     const names = await readdir(this.#options.folder).catch(() => []);
     const found: OfferedModel[] = [];
     for (const name of names.filter((n) => n.endsWith('.json')).sort()) {
-      const note = path.join(this.#options.folder, name);
-      // A concurrent fetch may just have deleted the note of an incomplete model.
-      const read = Note.safeParse(parseJson(await readFile(note, 'utf8').catch(() => '')));
+      const recordFile = path.join(this.#options.folder, name);
+      // A concurrent fetch may just have deleted the record of an incomplete model.
+      const read = ModelRecord.safeParse(parseJson(await readFile(recordFile, 'utf8').catch(() => '')));
       if (!read.success) continue;
-      const { file: known, adapter, projector: noted, ...rest } = read.data;
-      const file = await this.#unchanged(known as unknown as ModelFile, inspectModelFile);
-      const changing = adapter && (await this.#unchanged(adapter.file, inspectFile));
-      if (file === null || changing === null) {
-        await rm(note, { force: true });
+      const { file: known, adapter, projector: knownProjector, ...rest } = read.data;
+      const file = await this.#verifyOrDelete(known as unknown as ModelFile, inspectModelFile);
+      const adapterFile = adapter && (await this.#verifyOrDelete(adapter.file, inspectFile));
+      if (file === null || adapterFile === null) {
+        await rm(recordFile, { force: true });
         continue;
       }
       // Without its projector the model still serves text.
-      const projector = (noted && (await this.#unchanged(noted, inspectFile))) ?? undefined;
+      const projector = (knownProjector && (await this.#verifyOrDelete(knownProjector, inspectFile))) ?? undefined;
       const model: OfferedModel = {
         ...rest,
         file,
-        ...(adapter && changing && { adapter: { ...adapter, file: changing } }),
+        ...(adapter && adapterFile && { adapter: { ...adapter, file: adapterFile } }),
         ...(projector && { projector }),
       };
-      const before = [known, adapter?.file, noted];
-      if ([file, changing, projector].some((now, at) => now?.identity !== before[at]?.identity)) await this.#noteAgain(note, model);
+      const before = [known, adapter?.file, knownProjector];
+      if ([file, adapterFile, projector].some((now, at) => now?.identity !== before[at]?.identity))
+        await this.#updateRecord(recordFile, model);
       found.push(model);
     }
     return found;
   }
 
   /** Records the new identity of unchanged files, as after a restore, so they are not hashed again. This does not count as a use. */
-  async #noteAgain(note: string, model: OfferedModel): Promise<void> {
+  async #updateRecord(recordFile: string, model: OfferedModel): Promise<void> {
     try {
-      const { atime, mtime } = await stat(note);
-      await writeDurably(note, JSON.stringify(model));
-      await utimes(note, atime, mtime);
+      const { atime, mtime } = await stat(recordFile);
+      await writeDurably(recordFile, JSON.stringify(model));
+      await utimes(recordFile, atime, mtime);
     } catch {
-      // The old note still works; its files are only hashed once more.
+      // The old record still works; its files are only hashed once more.
     }
   }
 
@@ -115,7 +116,7 @@ export class ModelFiles implements SharedCache {
   }
 
   /** Null if the file's content has changed; the cached file is then deleted. */
-  async #unchanged<T extends CheckedFile>(known: T, inspect: (path: string, known: T) => Promise<T>): Promise<T | null> {
+  async #verifyOrDelete<T extends CheckedFile>(known: T, inspect: (path: string, known: T) => Promise<T>): Promise<T | null> {
     const file = await inspect(known.path, known).catch(() => null);
     if (file?.sha256 === known.sha256) return file;
     await rm(this.#pathOf(known.sha256), { force: true });
@@ -132,20 +133,20 @@ export class ModelFiles implements SharedCache {
     const { folder, own = [] } = this.#options;
     const { adapter, projector, contextSize } = order;
     await mkdir(folder, { recursive: true, mode: 0o700 });
-    const here = await this.list();
+    const downloaded = await this.list();
     const base = adapter?.base ?? sha256;
     const wanted = { name, keep: deliveredHashes(sha256, order), transfer };
     const ownFile = own.find((known) => known.sha256 === base);
     const ownNow = ownFile && (await inspectModelFile(ownFile.path, ownFile, transfer.signal).catch(() => undefined));
     const file =
-      [ownNow, ...here.map((model) => model.file)].find((known) => known?.sha256 === base) ??
+      [ownNow, ...downloaded.map((model) => model.file)].find((known) => known?.sha256 === base) ??
       (await this.#models.load(base, transfer, () => this.#download(base, order, { ...wanted, inspect: inspectModelFile, onProgress })));
     const model: OfferedModel = {
       name,
       contextSize,
       file,
-      ...(adapter && { adapter: { file: await this.#companion(adapter, here, wanted), scale: adapter.scale } }),
-      ...(projector && { projector: await this.#companion(projector, here, wanted) }),
+      ...(adapter && { adapter: { file: await this.#fetchCompanion(adapter, downloaded, wanted), scale: adapter.scale } }),
+      ...(projector && { projector: await this.#fetchCompanion(projector, downloaded, wanted) }),
     };
     if (model.adapter !== undefined) checkAdapterFile(model.adapter.file.path, file.path);
     if (model.projector !== undefined) checkProjectorFile(model.projector.path, file.path);
@@ -176,27 +177,27 @@ export class ModelFiles implements SharedCache {
   }
 
   /** Returns the file of an adapter or a projector, and downloads it if necessary. */
-  async #companion(
+  async #fetchCompanion(
     order: AdapterDelivery | ProjectorDelivery,
-    here: readonly OfferedModel[],
-    wanted: Pick<Wanted<CheckedFile>, 'name' | 'keep' | 'transfer'>,
+    downloaded: readonly OfferedModel[],
+    wanted: Pick<DownloadOptions<CheckedFile>, 'name' | 'keep' | 'transfer'>,
   ): Promise<CheckedFile> {
     const { sha256 } = order;
     return (
-      here.flatMap(filesOf).find((known) => known.sha256 === sha256) ??
+      downloaded.flatMap(filesOf).find((known) => known.sha256 === sha256) ??
       this.#companions.load(sha256, wanted.transfer, () =>
         this.#download(sha256, order, { ...wanted, inspect: inspectFile, onProgress() {} }),
       )
     );
   }
 
-  async #download<T extends CheckedFile>(sha256: string, order: FileDelivery, wanted: Wanted<T>): Promise<T> {
+  async #download<T extends CheckedFile>(sha256: string, order: FileDelivery, wanted: DownloadOptions<T>): Promise<T> {
     const { name, keep, transfer, inspect, onProgress } = wanted;
     const target = this.#pathOf(sha256);
     const part = `${target}.part`;
     // The file may be left from a model whose other file was evicted.
-    const left = await inspect(target, undefined, transfer.signal).catch(() => null);
-    if (left?.sha256 === sha256) return left;
+    const existing = await inspect(target, undefined, transfer.signal).catch(() => null);
+    if (existing?.sha256 === sha256) return existing;
     transfer.signal.throwIfAborted();
     await rm(target, { force: true });
     await this.#reserve(sha256, order.size, keep);
@@ -223,12 +224,12 @@ export class ModelFiles implements SharedCache {
       await utimes(path.join(this.#options.folder, `${sha256}.${ending}`), now, now).catch(() => {});
   }
 
-  /** When each file was last used. A use touches the model's note, because touching the file would look like a change. */
-  async #uses(): Promise<ReadonlyMap<string, number>> {
+  /** When each file was last used. A use touches the model's record, because touching the file would look like a change. */
+  async #lastUseTimes(): Promise<ReadonlyMap<string, number>> {
     const uses = new Map<string, number>();
     for (const model of await this.list()) {
-      const note = await stat(path.join(this.#options.folder, `${identityOf(model)}.json`)).catch(() => null);
-      for (const { sha256 } of filesOf(model)) uses.set(sha256, Math.max(uses.get(sha256) ?? 0, note?.mtimeMs ?? 0));
+      const recordFile = await stat(path.join(this.#options.folder, `${identityOf(model)}.json`)).catch(() => null);
+      for (const { sha256 } of filesOf(model)) uses.set(sha256, Math.max(uses.get(sha256) ?? 0, recordFile?.mtimeMs ?? 0));
     }
     return uses;
   }
@@ -242,7 +243,7 @@ export class ModelFiles implements SharedCache {
   }
 
   /** The whole and partial files, without the downloads in progress. */
-  async #stored(uses?: ReadonlyMap<string, number>): Promise<{ sha256: string; size: number; usedAt: number }[]> {
+  async #listStored(uses?: ReadonlyMap<string, number>): Promise<{ sha256: string; size: number; usedAt: number }[]> {
     const { folder } = this.#options;
     const files = [];
     for (const entry of await readdir(folder).catch(() => [])) {
@@ -255,31 +256,31 @@ export class ModelFiles implements SharedCache {
   }
 
   async bytes(): Promise<number> {
-    return [...(await this.#stored()).map(({ size }) => size), ...this.#reserved.values()].reduce((sum, size) => sum + size, 0);
+    return [...(await this.#listStored()).map(({ size }) => size), ...this.#reserved.values()].reduce((sum, size) => sum + size, 0);
   }
 
   async entries(): Promise<CacheEntry[]> {
     const evict = async (sha256: string): Promise<void> => {
       if (!this.#options.inUse().has(sha256) && !this.#slices.isPinned(sha256)) await this.#delete(sha256);
     };
-    return (await this.#stored(await this.#uses())).map(({ sha256, usedAt }) => ({ usedAt, evict: () => evict(sha256) }));
+    return (await this.#listStored(await this.#lastUseTimes())).map(({ sha256, usedAt }) => ({ usedAt, evict: () => evict(sha256) }));
   }
 
   /** Evicts the least recently used files until this file and all downloads in progress fit. */
   async #makeRoom(wanted: string, bytes: number, keep: readonly string[]): Promise<void> {
     const { quotaBytes, inUse } = this.#options;
-    const files = (await this.#stored(await this.#uses())).filter(({ sha256 }) => sha256 !== wanted);
-    let taken = [...files.map(({ size }) => size), ...this.#reserved.values()].reduce((sum, size) => sum + size, bytes);
+    const files = (await this.#listStored(await this.#lastUseTimes())).filter(({ sha256 }) => sha256 !== wanted);
+    let usedBytes = [...files.map(({ size }) => size), ...this.#reserved.values()].reduce((sum, size) => sum + size, bytes);
     const busy = new Set([...keep, ...inUse()]);
     const idle = files.filter((f) => !busy.has(f.sha256) && !this.#slices.isPinned(f.sha256));
     const reclaimable = idle.reduce((sum, f) => sum + f.size, 0);
     // Check before deleting anything, so that no file is evicted needlessly.
-    if (taken - reclaimable > quotaBytes)
+    if (usedBytes - reclaimable > quotaBytes)
       throw new TransferError(`not enough space: the file has ${bytes} bytes, and --models-disk allows ${quotaBytes} in total`);
     await evictUntilFits({
       idle: () => idle,
-      fits: () => taken <= quotaBytes,
-      evict: ({ sha256, size }) => this.#delete(sha256).then(() => void (taken -= size)),
+      fits: () => usedBytes <= quotaBytes,
+      evict: ({ sha256, size }) => this.#delete(sha256).then(() => void (usedBytes -= size)),
     });
   }
 
@@ -294,7 +295,7 @@ export function deliveredHashes(identity: string, { adapter, projector }: ModelD
   return [adapter?.base ?? identity, adapter?.sha256, projector?.sha256].filter((hash) => hash !== undefined);
 }
 
-interface Wanted<T> {
+interface DownloadOptions<T> {
   /** The model's name. */
   readonly name: string;
   /** The hashes of the model's own files, which must not be evicted for each other. */

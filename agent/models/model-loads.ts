@@ -7,7 +7,7 @@ import { diskFile } from '#runtime/files/disk-file.ts';
 import { deliveredHashes, type ModelFiles } from './model-files.ts';
 import type { Engine } from './model-usage.ts';
 import type { LoadOrder, ModelsProtocol } from './models.protocol.ts';
-import { filesOf, hashesOf, identityOf, isHere, type ModelOffer } from './offered-model.ts';
+import { filesOf, hashesOf, identityOf, hasUsableFiles, type ModelOffer } from './offered-model.ts';
 import type { Served, ServedModels, ServingArgs } from './served-models.ts';
 
 interface LoadParts extends Pick<ServingArgs, 'host' | 'log' | 'send'> {
@@ -55,7 +55,7 @@ export class ModelLoads {
   load(order: LoadOrder): void {
     const { context, served } = this.#parts;
     const { model, sha256, file } = order;
-    served.notePlan(order);
+    served.recordPlan(order);
     const pending = this.#pending.get(model);
     if (pending !== undefined) return void (pending.wanted = order);
     const known = served.all.get(model);
@@ -75,10 +75,10 @@ export class ModelLoads {
     const offer = same
       .map((o) => (file !== undefined && file.projector === undefined ? { ...o, projector: undefined } : o))
       .find(hasProjector);
-    if (offer !== undefined && (known?.inference.ready === true || isHere(offer, file !== undefined)))
+    if (offer !== undefined && (known?.inference.ready === true || hasUsableFiles(offer, file !== undefined)))
       return this.#start(model, known ?? served.add(model, offer, order), order);
     if (file !== undefined) return this.#fetchFiles(order, file);
-    served.tellState(model, 'failed', 0, 'this machine does not have the file any more');
+    served.reportState(model, 'failed', 0, 'this machine does not have the file any more');
   }
 
   unload(model: string): void {
@@ -86,7 +86,7 @@ export class ModelLoads {
     const pending = this.#pending.get(model);
     if (pending !== undefined) {
       pending.wanted = null;
-      return served.tellState(model, 'unloaded', 0);
+      return served.reportState(model, 'unloaded', 0);
     }
     const inference = served.all.get(model)?.inference;
     if (inference === undefined) return;
@@ -116,7 +116,7 @@ export class ModelLoads {
     for (const { path, sha256, size } of order.file === undefined || 'engine' in offer ? [] : filesOf(offer))
       peers?.offer({ sha256, size, use: { model }, file: diskFile(path, size) });
     // The model was loaded in an earlier session, so it only has to be reported again.
-    if (inference.ready) return served.tellState(model, 'ready', inference.memoryBytes);
+    if (inference.ready) return served.reportState(model, 'ready', inference.memoryBytes);
     void files.used(identityOf(offer), new Date(host.clock.wall()));
     context.pipe(served.load(one, order), (result) => {
       if (!result.ok) log.warn({ model, error: result.error }, 'model not loaded');
@@ -145,7 +145,7 @@ export class ModelLoads {
       } else log.warn({ model, error: result.error }, 'model not fetched');
       if (wanted === null) return;
       if (result.ok || download.signal.aborted || wanted.sha256 !== sha256) return this.load(wanted);
-      served.tellState(model, 'failed', 0, `the file could not be fetched: ${messageOf(result.error)}`);
+      served.reportState(model, 'failed', 0, `the file could not be fetched: ${messageOf(result.error)}`);
     });
   }
 }

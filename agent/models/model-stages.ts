@@ -31,14 +31,14 @@ export interface ModelStagesArgs extends Pick<StageOptions, 'isDedicated'> {
   readonly gpus: GpuPlan;
   readonly engines?: Pick<ModelEngines, 'builtIn'> | undefined;
   readonly files: ModelFiles;
-  readonly stock: StageStore;
+  readonly stageStore: StageStore;
   readonly start: StartStage;
   readonly transfer: (signal: AbortSignal) => Transfer;
   readonly send: (message: StageMessage) => void;
   /** Ends the generations that run on this engine. */
   readonly cancelAll: (inference: InferenceHost) => void;
   /** A stage has started to compute after a pause. */
-  readonly woke: () => void;
+  readonly onBusy: () => void;
 }
 
 /** The head of a split model: its last stage, which runs the generations. */
@@ -52,6 +52,7 @@ export interface ServingHead {
 
 interface StageEntry {
   readonly spec: StageSpec;
+  /** The cache key of the slice, the file with this stage's layers. */
   readonly slice: string;
   readonly abort: AbortController;
   readonly speed: StageSpeed;
@@ -66,6 +67,7 @@ interface StageEntry {
   stage?: Stage;
   route: number;
   readonly routes: (readonly StagePart[])[];
+  /** When the stage last received a frame, which carries hidden states from the previous stage. */
   frameAt: number;
 }
 
@@ -79,12 +81,12 @@ export class ModelStages {
   readonly #args: ModelStagesArgs;
   readonly #entries = new Map<string, StageEntry>();
   /** The stages that are being unloaded, by model. */
-  readonly #leaving = new Map<string, Promise<void>>();
+  readonly #unloading = new Map<string, Promise<void>>();
   #session = 0;
 
   constructor(args: ModelStagesArgs) {
     this.#args = args;
-    args.stock.loaded = () =>
+    args.stageStore.loaded = () =>
       [...this.#entries.values()].flatMap((entry) => {
         const { spec, stage, route } = entry;
         entry.isListed = stage?.model.ready === true;
@@ -92,7 +94,7 @@ export class ModelStages {
       });
     args.context.onStop(async () => {
       for (const entry of this.#entries.values()) this.#drop(entry);
-      await Promise.all(this.#leaving.values());
+      await Promise.all(this.#unloading.values());
     });
   }
 
@@ -120,7 +122,7 @@ export class ModelStages {
     return { inference: entry.stage.model, sha256: entry.spec.sha256, routes: entry.routes };
   }
 
-  obey(command: StageCommand): void {
+  handleCommand(command: StageCommand): void {
     if (command.type === 'frame') return this.#receive(command.stage, command.frame);
     if (command.type === 'loadStage') return this.#load(command);
     const entry = this.#entries.get(command.model);
@@ -149,7 +151,7 @@ export class ModelStages {
   }
 
   /** A new session has started. Generations on a head wait for its next route. */
-  abandon(): void {
+  resetSession(): void {
     this.#session += 1;
     for (const entry of this.#entries.values()) {
       entry.id = null;
@@ -166,7 +168,7 @@ export class ModelStages {
       known.id = id;
       known.isClaimed = true;
       known.isRouted = false;
-      return this.#tellReady(known, known.stage.model);
+      return this.#reportReady(known, known.stage.model);
     }
     if (known !== undefined) this.#drop(known);
     const entry: StageEntry = {
@@ -189,17 +191,17 @@ export class ModelStages {
   }
 
   async #start(entry: StageEntry, { spec, slice: delivery, gpus }: LoadCommand): Promise<void> {
-    const { host, log, files, stock, transfer, start, threads, isDedicated } = this.#args;
+    const { host, log, files, stageStore, transfer, start, threads, isDedicated } = this.#args;
     const { signal } = entry.abort;
     const { model: name, contextSize, sequences, kvCache } = spec;
     let reportedAt = Number.NEGATIVE_INFINITY;
-    await this.#leaving.get(name);
+    await this.#unloading.get(name);
     const slice = await files.fetchSlice(delivery, transfer(signal), (received, size) => {
       if (host.clock.now() - reportedAt < PROGRESS_EVERY_MS) return;
       reportedAt = host.clock.now();
-      this.#tell(entry, { state: 'downloading', memoryBytes: 0, progress: Math.min(1, received / size) });
+      this.#reportState(entry, { state: 'downloading', memoryBytes: 0, progress: Math.min(1, received / size) });
     });
-    stock.used({ table: delivery.table.sha256, ...delivery.layers });
+    stageStore.used({ table: delivery.table.sha256, ...delivery.layers });
     await files.used(entry.slice, new Date(host.clock.wall()));
     const { plan = this.#args.gpus } = (await this.#args.engines?.builtIn(gpus, { signal })) ?? {};
     const stage = await start({
@@ -213,8 +215,8 @@ export class ModelStages {
       isDedicated,
       slice,
       onState: (state, memoryBytes, reason) => {
-        if (state === 'loading') this.#tell(entry, { state, memoryBytes });
-        else if (state === 'ready') this.#tellReady(entry, stage.model);
+        if (state === 'loading') this.#reportState(entry, { state, memoryBytes });
+        else if (state === 'ready') this.#reportReady(entry, stage.model);
         else this.#fail(entry, reason ?? 'its engine has ended', 'its engine has ended');
       },
       onFrame: (frame) => this.#sendFrame(entry, frame),
@@ -241,16 +243,16 @@ export class ModelStages {
     }
     entry.speed.received(frame, now);
     entry.stage.receive(frame);
-    if (wasIdle) this.#args.woke();
+    if (wasIdle) this.#args.onBusy();
   }
 
   #sendFrame({ id, isClaimed, speed, stage }: StageEntry, frame: Uint8Array): void {
-    const { host, send, stock } = this.#args;
+    const { host, send, stageStore } = this.#args;
     if (id === null || !isClaimed) return;
     send({ type: 'frame', stage: id, frame });
     const bytesPerSecond = speed.sent(frame, host.clock.now());
     if (bytesPerSecond === undefined) return;
-    stock.speeds[stage?.model.gpus.length === 0 ? 'cpu' : 'gpu'] = bytesPerSecond;
+    stageStore.speeds[stage?.model.gpus.length === 0 ? 'cpu' : 'gpu'] = bytesPerSecond;
     send({ type: 'stageSpeed', stage: id, bytesPerSecond });
   }
 
@@ -258,7 +260,7 @@ export class ModelStages {
     const { context, send } = this.#args;
     const session = this.#session;
     if (entry !== undefined) this.#drop(entry);
-    context.pipe(this.#leaving.get(model) ?? Promise.resolve(), () => {
+    context.pipe(this.#unloading.get(model) ?? Promise.resolve(), () => {
       if (session === this.#session) send({ type: 'stageState', stage, state: 'unloaded', memoryBytes: 0 });
     });
   }
@@ -268,7 +270,7 @@ export class ModelStages {
     const { model, from, to } = entry.spec;
     if (this.#entries.get(model) !== entry) return;
     this.#args.log.warn({ model, from, to, reason: logged }, 'stage failed');
-    this.#tell(entry, { state: 'failed', memoryBytes: 0, reason: reason.slice(0, MAX_REASON_LENGTH) });
+    this.#reportState(entry, { state: 'failed', memoryBytes: 0, reason: reason.slice(0, MAX_REASON_LENGTH) });
     this.#drop(entry);
   }
 
@@ -280,17 +282,17 @@ export class ModelStages {
     if (stage === undefined || stage.model.absent) return;
     // The generations cannot finish without this stage, so they are ended at once, and can continue on another replica.
     this.#args.cancelAll(stage.model);
-    const leaving = stage.model.unload().finally(() => {
-      if (this.#leaving.get(spec.model) === leaving) this.#leaving.delete(spec.model);
+    const unloading = stage.model.unload().finally(() => {
+      if (this.#unloading.get(spec.model) === unloading) this.#unloading.delete(spec.model);
     });
-    this.#leaving.set(spec.model, leaving);
+    this.#unloading.set(spec.model, unloading);
   }
 
-  #tellReady(entry: StageEntry, { memoryBytes, gpus }: InferenceHost): void {
-    this.#tell(entry, { state: 'ready', memoryBytes, gpus: [...gpus] });
+  #reportReady(entry: StageEntry, { memoryBytes, gpus }: InferenceHost): void {
+    this.#reportState(entry, { state: 'ready', memoryBytes, gpus: [...gpus] });
   }
 
-  #tell({ id }: StageEntry, state: State): void {
+  #reportState({ id }: StageEntry, state: State): void {
     if (id !== null) this.#args.send({ type: 'stageState', stage: id, ...state });
   }
 }

@@ -37,7 +37,7 @@ export interface ModelsArgs extends ServingArgs, GenerationArgs {
   readonly freeMemory?: () => number;
   readonly usage?: ModelUsage | undefined;
   /** Absent if this machine runs no stages of split models. */
-  readonly stages?: { readonly stock: StageStore; readonly start: StartStage } | undefined;
+  readonly stages?: { readonly stageStore: StageStore; readonly start: StartStage } | undefined;
 }
 
 /** Loads, serves and unloads the offered models; each loaded one is an inference host process. */
@@ -57,7 +57,7 @@ export const modelsActor = defineActor({
     const cancelAll = (engine: InferenceHost): void => generations.cancelWhere((inference) => inference === engine);
     const stages: ModelStages | undefined =
       args.stages &&
-      new ModelStages({ ...args.stages, ...shared, gpus, engines: args.engines, threads, isDedicated, cancelAll, woke: shareThreads });
+      new ModelStages({ ...args.stages, ...shared, gpus, engines: args.engines, threads, isDedicated, cancelAll, onBusy: shareThreads });
     const engines = (): Engine[] => [...loads.engines, ...(stages?.engines ?? [])];
     const loaded = (): LoadedModel[] => describeModels(engines(), generations.running, stages?.busy ?? []);
 
@@ -151,6 +151,7 @@ export const modelsActor = defineActor({
         if (stages?.busy.length === 0 && generations.running.length === 0)
           stages.unloadAll('the user of its machine has emptied the caches');
       },
+      // The machine's limits have changed.
       limited() {
         const hasServer = engineFor !== undefined || engines().some(([, engine]) => engine?.device?.server !== undefined);
         const hasTooManyThreads = hasServer && room().maxCores < Math.min(threads, maxCores);
@@ -161,17 +162,19 @@ export const modelsActor = defineActor({
       generate: (order) => generations.generate(order, engineOf(order.model)),
       compute: (order) => generations.compute(order, engineOf(order.model)?.inference),
       cancel: (generation) => generations.cancel(generation),
-      stage: (command) => stages?.obey(command),
+      stage: (command) => stages?.handleCommand(command),
+      // The machine's user has arrived or left.
       inUse() {
         shareThreads();
         if (args.isInUse()) loads.abortUnwanted();
       },
+      // The session has changed. Only generations whose tokens are logged can be resumed in the new one.
       abandon() {
         served.endSession();
         generations.forgetAnnouncements();
-        stages?.abandon();
+        stages?.resetSession();
         generations.cancelWhere((_, generation) => !logs.has(generation));
-        for (const [model, { inference }] of served.all) if (inference.ready) served.tellState(model, 'ready', inference.memoryBytes);
+        for (const [model, { inference }] of served.all) if (inference.ready) served.reportState(model, 'ready', inference.memoryBytes);
       },
     };
   },

@@ -74,6 +74,6 @@ export function hashesOf(offer: ModelOffer): string[] {
 }
 
 /** False if one of its files was evicted, or has changed and can be fetched again. */
-export function isHere(offer: ModelOffer, canFetch: boolean): boolean {
+export function hasUsableFiles(offer: ModelOffer, canFetch: boolean): boolean {
   return 'engine' in offer || filesOf(offer).every((file) => (canFetch ? isUnchanged(file) : existsSync(file.path)));
 }

@@ -82,7 +82,7 @@ export class ServedModels {
     const onState: InferenceHostOptions['onState'] = (state, memoryBytes, reason) => {
       reported = { at: host.clock.now(), memoryBytes };
       if (state !== 'ready') served.trial?.abort();
-      if (this.#served.get(model) === served) this.tellState(model, state, memoryBytes, reason);
+      if (this.#served.get(model) === served) this.reportState(model, state, memoryBytes, reason);
     };
     const onLoadProgress = (share: number): void => {
       if ('engine' in offer || this.#served.get(model) !== served || inference.ready) return;
@@ -123,7 +123,8 @@ export class ServedModels {
             projector: offer.projector,
             onState,
             createHost,
-            findServer: (load, signal) => this.#steps.forImages({ offer, use, order: served.order, hasGivenServer: false, signal }, load),
+            findServer: (load, signal) =>
+              this.#steps.loadImageServer({ offer, use, order: served.order, usesOperatorServer: false, signal }, load),
           });
     const served: Served = { offer, use, inference, order };
     this.#served.set(model, served);
@@ -134,7 +135,7 @@ export class ServedModels {
     this.#served.delete(model);
   }
 
-  notePlan({ model, plan }: LoadOrder): void {
+  recordPlan({ model, plan }: LoadOrder): void {
     if (plan === undefined) this.#planned.delete(model);
     else this.#planned.set(model, plan);
   }
@@ -156,8 +157,8 @@ export class ServedModels {
       reported = note;
       send({ type: 'modelState', model, state: 'loading', memoryBytes: 0, receivedBytes: 0, placement: { engine: null, note } });
     };
-    const hasGivenServer = engineFor?.(offer.file) !== undefined;
-    return inference.load((signal) => this.#steps.of({ offer, use, order, hasGivenServer, signal, onProgress }));
+    const usesOperatorServer = engineFor?.(offer.file) !== undefined;
+    return inference.load((signal) => this.#steps.of({ offer, use, order, usesOperatorServer, signal, onProgress }));
   }
 
   async runTrial(model: string, template: string | undefined): Promise<void> {
@@ -175,8 +176,8 @@ export class ServedModels {
     let retryMs = IMAGE_RETRY_MS;
     while (offer.projector !== undefined && isWanted()) {
       const { result, retryable } = await tryImages(inference, template);
-      const isNews = result.works || result.detail !== reported;
-      if (isWanted() && isNews) send({ type: 'modelTried', model, results: [...results, result], isComplete: true });
+      const shouldReport = result.works || result.detail !== reported;
+      if (isWanted() && shouldReport) send({ type: 'modelTried', model, results: [...results, result], isComplete: true });
       if (!retryable) return;
       reported = result.detail;
       // Back off, because each try may interrupt the model's text completions. A try that only waits for an idle machine does not.
@@ -193,7 +194,7 @@ export class ServedModels {
     return identityOf(offer) === order.sha256 && isSameUse && (keepsSequences || use.sequences === wanted.sequences);
   }
 
-  tellState(model: string, state: ModelState, memoryBytes: number, reason?: string): void {
+  reportState(model: string, state: ModelState, memoryBytes: number, reason?: string): void {
     const { gpus: plan, send } = this.#args;
     const gpus = state === 'ready' && plan.uses.length > 0 ? { gpus: [...(this.#served.get(model)?.inference.gpus ?? [])] } : {};
     const served = state === 'ready' && this.#planned.has(model) ? this.#served.get(model) : undefined;

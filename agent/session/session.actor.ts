@@ -68,7 +68,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   /** Lists what the agent still holds, which the grid compares with its leases. */
   function hello(): AgentHello {
     const { held, ...gpus } = attempts.inventory();
-    const stages = args.modelArgs.stages?.stock.inventory();
+    const stages = args.modelArgs.stages?.stageStore.inventory();
     const state = { vitals: heartbeat.stated, held: [...held, ...results.fences()], epochs: args.epochs.all(), generations: logs.ids() };
     return { capabilities: args.capabilities, ...state, ...gpus, ...erasures.inventory(), ...(stages && { stages }) };
   }

@@ -160,9 +160,9 @@ export async function withCallbacks(callbacks: Callbacks, use: (params: Params) 
 
 /** Loads the model, and silences the engine, whose messages would be stored as the job's log. Call it once. */
 export function loadModel(file: WhisperFile): Pointer {
-  let said = '';
+  let firstError = '';
   let isAtEnd = false;
-  const log = (level: number, text: string): void => void (said = level === LOG_ERROR && said === '' ? text : said);
+  const log = (level: number, text: string): void => void (firstError = level === LOG_ERROR && firstError === '' ? text : firstError);
   bind<(callback: Pointer, data: null) => void>('void whisper_log_set(void *, void *)')(koffi.register(log, CALLBACKS.log), null);
   function read(_context: null, into: Pointer, size: number): number {
     const count = file.read(new Uint8Array(koffi.view(into, size)));
@@ -180,6 +180,6 @@ export function loadModel(file: WhisperFile): Pointer {
     'void *whisper_init_with_params(whisper_model_loader *, whisper_context_params)',
   );
   const model = init(loader, params);
-  if (model === null) throw new Error(`whisper.cpp cannot load the model: ${said.trim()}`);
+  if (model === null) throw new Error(`whisper.cpp cannot load the model: ${firstError.trim()}`);
   return model;
 }

@@ -12,7 +12,7 @@ import { wordsOf } from './words.ts';
 const MIN_REST_FRAMES = 15;
 /** A segment is kept only if there is sound within this many seconds of it. */
 const TIME_TOLERANCE_SECONDS = 0.5;
-/** A window has no speech if the model says so, and is not sure of its text either. */
+/** A window, the audio that the model encodes at once, has no speech if the model says so, and is not sure of its text either. */
 const NO_SPEECH = { minProbability: 0.7, maxLogprob: -0.5 };
 /** Nor has it speech if the model has this much doubt and the piece has no pitch, however sure the model is of its text. */
 const MIN_PROBABILITY_WITHOUT_PITCH = 0.3;
@@ -63,7 +63,7 @@ export class SpeechModel {
     let windows = 0;
     const endWindow = (): void => {
       const count = whisper.segments(this.#model);
-      if (count > read) segments.push(...this.#windowOf(read, count, audio, sound, hasWords));
+      if (count > read) segments.push(...this.#segmentsOfWindow(read, count, audio, sound, hasWords));
       read = count;
     };
     const mayBegin = (): boolean => {
@@ -105,7 +105,7 @@ export class SpeechModel {
   }
 
   /** The segments of the window that the engine has encoded last. */
-  #windowOf(from: number, to: number, audio: Int16Array, sound: Uint8Array, hasWords: boolean): PieceSegment[] {
+  #segmentsOfWindow(from: number, to: number, audio: Int16Array, sound: Uint8Array, hasWords: boolean): PieceSegment[] {
     const model = this.#model;
     const found = Array.from({ length: to - from }, (_, n) => ({
       start: whisper.segmentStart(model, from + n) / TICKS_PER_SECOND,

@@ -1,7 +1,7 @@
 import type { Driver } from '#agent/drivers/driver.ts';
 import { listKernelBackends } from '#agent/drivers/kernel/backends.ts';
 import { messageOf } from '#agent/drivers/kernel/child/kernel-error.ts';
-import type { KernelPlace } from '#agent/drivers/kernel/run-kernel.ts';
+import type { KernelSetup } from '#agent/drivers/kernel/run-kernel.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import type { KernelBackend, KernelLanguage } from '#contract/jobs/kernels/kernel-sources.ts';
@@ -25,7 +25,7 @@ export interface Subject {
 interface Substitute {
   readonly name: string;
   /** Rejects if it is not available. */
-  open(machine: KernelPlace, folder: string): Promise<KernelPlace>;
+  open(machine: KernelSetup, folder: string): Promise<KernelSetup>;
 }
 
 const SUBSTITUTES: Readonly<Record<KernelBackend, Substitute>> = {
@@ -53,7 +53,7 @@ export async function findSubjects(folder: string, note: (text: string) => void)
   const subjects: Subject[] = [];
   for (const report of await listKernelBackends({ ...machine, trialFolder: folder })) {
     const [language = 'wgsl'] = report.languages;
-    const add = (name: string, place: KernelPlace): void =>
+    const add = (name: string, place: KernelSetup): void =>
       void subjects.push({ name, language, driver: driverAt(place, language), environment: place.gpus.environment, folder });
     note(`${report.backend}: ${'missing' in report ? report.missing : report.devices.join(', ')}`);
     if (!('missing' in report)) {

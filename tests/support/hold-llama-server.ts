@@ -5,7 +5,7 @@ import { realHost } from '#runtime/host.ts';
 
 const [program = '', modelPath = ''] = process.argv.slice(2);
 const start = llamaServer({ host: realHost(), program, file: await inspectModelFile(modelPath) });
-const engine = start({ onMessage() {}, onNonsense() {}, onLine() {}, onExit() {} });
+const engine = start({ onMessage() {}, onFault() {}, onLine() {}, onExit() {} });
 engine.send({ type: 'load', options: { modelPath, contextSize: 64, sequences: 1, threads: 1, gpu: false, overheadBytes: 2 ** 30 } });
 const look = setInterval(() => {
   if (engine.pid === undefined) return;

@@ -180,7 +180,7 @@ export class Machine {
         host, offered: whole.map((one) => ({ ...one, engine: simulatedEngine(host, { memoryBytes: one.file.size, slowdown: () => this.slowdown }) })),
         gpus: { gpus: [], uses: [], deviceFor: () => PROCESSOR }, files: () => files, gridUrl: () => 'http://grid',
         signatory: { device: this.id, key: this.#key }, sequences: 4, log: silent,
-        stages: isOld ? undefined : { stock: new StageStore(slices().reverse()), start },
+        stages: isOld ? undefined : { stageStore: new StageStore(slices().reverse()), start },
       },
       openLink: ((events, hello) =>
         createLinkClient<ToAgent, FromAgent>({

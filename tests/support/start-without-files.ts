@@ -15,7 +15,7 @@ const start = program === undefined ? null : llamaServer({ host: realHost(), pro
 const taken: number[] = [];
 const events: EngineEvents = {
   onMessage() {},
-  onNonsense() {},
+  onFault() {},
   onLine() {},
   onExit(reason) {
     for (const file of taken) closeSync(file);

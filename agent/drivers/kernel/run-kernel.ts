@@ -14,14 +14,14 @@ import { openKernelCheckpoints } from './kernel-checkpoints.ts';
 import { runKernelProcess } from './kernel-process.ts';
 import { kernelProgramOf } from './kernel-program.ts';
 
-export interface KernelPlace extends DriverSetup {
+export interface KernelSetup extends DriverSetup {
   readonly gpus: MachineGpus;
 }
 
 type KernelAttempt = PreparedAttempt & { readonly kernel: KernelLaunch };
 
 /** Runs one attempt with the module's source in this language, on the first GPU that the attempt was granted. */
-export async function runKernel(setup: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<UncheckedResult> {
+export async function runKernel(setup: KernelSetup, language: KernelLanguage, request: KernelAttempt): Promise<UncheckedResult> {
   try {
     return await run(setup, language, request);
   } catch (error) {
@@ -30,7 +30,7 @@ export async function runKernel(setup: KernelPlace, language: KernelLanguage, re
   }
 }
 
-async function run(setup: KernelPlace, language: KernelLanguage, request: KernelAttempt): Promise<UncheckedResult> {
+async function run(setup: KernelSetup, language: KernelLanguage, request: KernelAttempt): Promise<UncheckedResult> {
   const { kernel: launch, args, inputPath, outputPath, limits, signal, started } = request;
   const { steps, outputBytes, buffers = [] } = launch;
   const [grant] = request.gpus ?? [];

@@ -37,7 +37,7 @@ export function commandProblem(command: string, { layers = [], environment, own 
     if (entry.path !== name || entry.type === 'folder') return command.includes('/') ? 'it is a folder' : null;
     if (entry.type !== 'file') return null;
     if (!command.includes('/')) return `the working directory is not on the PATH, so write ./${name}`;
-    const start = startOf(path.join(folder, name));
+    const start = readFileStart(path.join(folder, name));
     const problem = startProblem(start, entry.executable);
     if (problem !== null) return `it ${problem}`;
     const interpreter = interpreterOf(start);
@@ -48,7 +48,7 @@ export function commandProblem(command: string, { layers = [], environment, own 
   return ADVICE_BY_COMMAND.get(command) ?? null;
 }
 
-function startOf(location: string): string {
+function readFileStart(location: string): string {
   const start = Buffer.alloc(SCRIPT_START_BYTES);
   try {
     const file = openSync(location, 'r');
@@ -68,7 +68,7 @@ const CARRIAGE_RETURN =
 /** The words with which dash and Bash report a command that they could not start. */
 const NOT_STARTED =
   /: ([^\s:]+): (?:command not found|not found|No such file or directory|Permission denied|cannot execute[^\n]*|[^\s:]+: bad interpreter[^\n]*)\s*$/;
-const NO_LOOKUP =
+const NETWORK_ERROR =
   /Name or service not known|Temporary failure (in name resolution|resolving)|(Could not|Couldn't|unable to|Failed to) resolve (host|')|getaddrinfo (ENOTFOUND|EAI_AGAIN)|UnknownHostException|Network is unreachable|dial tcp: lookup|failed to lookup address|nodename nor servname|couldn't connect to 'https?:/i;
 const HOST =
   /(?:host='|translate host name "|resolve host(?:name| address)?:? ['‘]?|ENOTFOUND |EAI_AGAIN |UnknownHostException: |tcp: lookup |connect to 'https:\/\/)([a-z\d-]{1,63}(?:\.[a-z\d-]{1,63}){1,8})/i;
@@ -82,7 +82,7 @@ const LAST_LINES = 12;
  * Failures specific to the sandbox grade `own`, which has no namespaces. Each row has the patterns of an error and of a path on the same
  * line, and the cause. The path patterns exclude the job's own folders, which may be below these paths.
  */
-const OWN_LIMITS = [
+const OWN_GRADE_LIMITS = [
   [
     /Permission denied|EACCES/i,
     /(^|['"‘ ])\/etc\/|\b(tmpfile|openpty|pseudo-terminal)\b/,
@@ -104,21 +104,21 @@ const OWN_LIMITS = [
 /** The limit of the grade `own` that a program's stderr points to. */
 export function ownLimitIn(stderr: string): string | undefined {
   const lines = stderr.split('\n');
-  return OWN_LIMITS.find(([error, file]) => lines.some((line) => error.test(line) && file.test(line)))?.[2];
+  return OWN_GRADE_LIMITS.find(([error, file]) => lines.some((line) => error.test(line) && file.test(line)))?.[2];
 }
 
 /** The cause that a program's exit code and stderr point to, or null. */
-export function causeOf(code: number | null, stderr: string, surroundings: HintContext, exists = existsSync): string | null {
+export function causeOf(code: number | null, stderr: string, context: HintContext, exists = existsSync): string | null {
   const lines = stderr.trimEnd().split('\n').slice(-LAST_LINES);
   const text = `${lines.join('\n')}${stderr.includes('\r\n') ? '\r' : ''}`;
   const last = lines.slice(-3).join('\n');
   if (CARRIAGE_RETURN.test(text)) return `a script ${CRLF_PROBLEM}`;
   const command = code === 126 || code === 127 ? NOT_STARTED.exec(last)?.[1] : undefined;
-  const problem = command === undefined ? null : commandProblem(command, surroundings);
+  const problem = command === undefined ? null : commandProblem(command, context);
   if (problem !== null) return `${JSON.stringify(command)} cannot be started: ${problem}`;
-  const ownLimit = surroundings.own && ownLimitIn(stderr);
+  const ownLimit = context.own && ownLimitIn(stderr);
   if (ownLimit !== undefined) return ownLimit;
-  if (NO_LOOKUP.test(text)) return networkCause(text, surroundings);
+  if (NETWORK_ERROR.test(text)) return networkCause(text, context);
   if (/\bsudo: |are you root\?|must be (run as )?root/i.test(last))
     return 'a job never runs as root: name the software that it needs with --conda, --pip or --image';
   if (/Read-only file system/i.test(last))
@@ -128,7 +128,7 @@ export function causeOf(code: number | null, stderr: string, surroundings: HintC
     return 'AppArmor on this machine may keep /usr/bin/gs from opening files in the working directory: give the job its own with --conda ghostscript';
   if (NO_PACKAGE.test(last))
     return 'the job lacks a package: name it with --pip or --conda, or with --pip . if it is your own project. A module that is a file of yours needs --input';
-  if (surroundings.own?.protectsFiles === true && /^(?=.*Permission denied).*['"‘ ]\/etc\//im.test(last))
+  if (context.own?.protectsFiles === true && /^(?=.*Permission denied).*['"‘ ]\/etc\//im.test(last))
     return 'the sandbox grade "own" closes most of /etc: tell the program to skip that file, or send a copy with --input';
   const folder = /No such file|Permission denied/i.test(last) ? PRIVATE_PATH.exec(last)?.[1] : undefined;
   return folder === undefined ? null : `the sandbox does not have your ${folder}: send files with --input, and use relative paths`;

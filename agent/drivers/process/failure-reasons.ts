@@ -83,13 +83,13 @@ function notFound(command: string | undefined, layout: EnvironmentLayout | undef
 }
 
 /** `command` is the first word of the command, or undefined for a module. */
-export function startFailure(errno: string, command: string | undefined, surroundings: HintContext = {}): ShardFailure {
-  const layout = surroundings.environment?.layout;
+export function startFailure(errno: string, command: string | undefined, context: HintContext = {}): ShardFailure {
+  const layout = context.environment?.layout;
   const name = command === undefined ? 'the program' : JSON.stringify(oneLine(command, 200));
   const failure = (message: string): ShardFailure => ({ cause: 'other', message, startError: errno });
   const refused = (why: string): ShardFailure => failure(`${name} cannot be started: ${why}`);
   const missing = (fix: string): ShardFailure => failure(`${command === undefined ? name : `the command ${name}`} was not found: ${fix}`);
-  const problem = command !== undefined && (errno === 'ENOENT' || errno === 'EACCES') ? commandProblem(command, surroundings) : null;
+  const problem = command !== undefined && (errno === 'ENOENT' || errno === 'EACCES') ? commandProblem(command, context) : null;
   if (problem !== null) return refused(problem);
   if (errno === 'EACCES') return refused('it is not an executable file (chmod +x)');
   if (errno === 'E2BIG')
@@ -116,9 +116,9 @@ export function exitFailure(
   { code, signal }: CommandExit,
   { stderr, stdout = '' }: { readonly stderr: string; readonly stdout?: string },
   { processes, memoryMiB }: ProgramLimits,
-  surroundings: HintContext = {},
+  context: HintContext = {},
 ): ShardFailure {
-  const layout = surroundings.environment?.layout;
+  const layout = context.environment?.layout;
   const last = lastLines(stderr);
   const text = last !== '' || stdout.includes('\0') ? last : lastLines(stdout);
   const failure = (hint: string | null): ShardFailure => ({
@@ -128,20 +128,20 @@ export function exitFailure(
   });
   // The program's stderr can explain a failure, but never decides whether the machine is at fault.
   if (FULL_HEAP.test(stderr)) return { ...failure(null), limit: { name: 'memoryMiB', value: memoryMiB } };
-  const unlinked = missingLibraryIn(stderr.trimEnd().split('\n').slice(-MAX_STDERR_LINES).join('\n'));
-  if (unlinked !== undefined) {
-    const { program, library } = unlinked;
+  const missingLibrary = missingLibraryIn(stderr.trimEnd().split('\n').slice(-MAX_STDERR_LINES).join('\n'));
+  if (missingLibrary !== undefined) {
+    const { program, library } = missingLibrary;
     const needs = `${JSON.stringify(program)} needs the library ${library}`;
     if (layout !== undefined) return failure(`${needs}, which the job’s environment lacks`);
     return { ...failure(`${needs}, which the machine lacks${bringAdvice(program, 'to send both')}`), missingProgram: program };
   }
   const isNotFound = code === NOT_FOUND && /not found|no such file/i.test(last);
-  const known = causeOf(code, stderr, surroundings);
+  const known = causeOf(code, stderr, context);
   const command = isNotFound ? unknownCommandIn(last) : undefined;
   const { fix, ...facts } = notFound(command, layout);
   // For a program in a home folder, `causeOf` would recommend --input, which leaves its libraries behind.
-  const isElsewhere = facts.missingProgram?.startsWith('/') === true && commandProblem(facts.missingProgram, surroundings) === null;
-  if (known !== null && (!isElsewhere || stderr.includes('\r'))) return failure(known);
+  const isOutsideSandbox = facts.missingProgram?.startsWith('/') === true && commandProblem(facts.missingProgram, context) === null;
+  if (known !== null && (!isOutsideSandbox || stderr.includes('\r'))) return failure(known);
   if (isNotFound) return { ...failure(`a command was not found: ${fix}`), ...facts };
   if (!/can(no|')t (fork|start new thread)|fork.*temporarily unavailable|BlockingIOError: \[Errno 11\]/i.test(last)) return failure(null);
   const hint = `it may have reached its limit of ${processes} processes and threads: ${raiseAdvice('processes', processes)}`;

@@ -21,7 +21,7 @@ function readingsOf(bytes: Buffer): string[] {
 
 /** Returns a function that converts the next bytes of one stream. Without an argument it returns what it has held back. */
 export function createLogDecoder(readings: (bytes: Buffer) => string[] = readingsOf): (bytes?: Uint8Array) => Buffer {
-  let held = Buffer.alloc(0);
+  let buffered = Buffer.alloc(0);
   function convert(line: Buffer): Buffer {
     if (isUtf8(line)) return line;
     // The wrong code page gives symbols and capitals where text has small letters.
@@ -29,14 +29,14 @@ export function createLogDecoder(readings: (bytes: Buffer) => string[] = reading
     return Buffer.from(readings(line).reduce((best, text) => (letters(text) > letters(best) ? text : best)));
   }
   return (next) => {
-    const bytes = Buffer.concat([held, next ?? Buffer.alloc(0)]);
-    held = Buffer.alloc(0);
+    const bytes = Buffer.concat([buffered, next ?? Buffer.alloc(0)]);
+    buffered = Buffer.alloc(0);
     if (bytes.length % 2 === 0 && bytes.includes(UTF16_LINE_END)) return Buffer.from(new TextDecoder('utf-16le').decode(bytes));
     if (isUtf8(bytes) || bytes.includes(0)) return bytes;
     const lines = (bytes.toString('latin1').match(/[^\r\n]*[\r\n]*/g) ?? []).filter(Boolean).map((line) => Buffer.from(line, 'latin1'));
     // The last line is held back if it may end in the middle of a multi-byte character.
     const isOpen = next !== undefined && (bytes.at(-1) ?? 0) >= 0x80 && (lines.at(-1)?.length ?? 0) < MAX_HELD_BYTES;
-    if (isOpen) held = lines.pop() ?? held;
+    if (isOpen) buffered = lines.pop() ?? buffered;
     return Buffer.concat(lines.map(convert));
   };
 }

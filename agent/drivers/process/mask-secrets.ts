@@ -42,7 +42,7 @@ export interface Masker {
 
 export function createMasker(values: readonly string[]): Masker {
   const forms = [...new Set(values.flatMap(formsOf))].map((form) => Buffer.from(form)).filter(({ length }) => length >= MIN_SECRET_BYTES);
-  let held: Buffer = NOTHING;
+  let buffered: Buffer = NOTHING;
   /** This many of the held bytes belong to a value whose mask has been passed on. */
   let covered = 0;
   let hasMasked = false;
@@ -57,7 +57,7 @@ export function createMasker(values: readonly string[]): Masker {
       at = Math.max(at, end);
       hasMasked = true;
     }
-    held = Buffer.from(text.subarray(until));
+    buffered = Buffer.from(text.subarray(until));
     covered = Math.max(0, at - until);
     return Buffer.concat([...parts, text.subarray(Math.min(at, until), until)]);
   }
@@ -65,10 +65,10 @@ export function createMasker(values: readonly string[]): Masker {
   return {
     write(bytes) {
       if (forms.length === 0) return bytes;
-      const text = Buffer.concat([held, bytes]);
+      const text = Buffer.concat([buffered, bytes]);
       return release(text, Math.min(...forms.map((form) => unfinishedAt(text, form))));
     },
-    end: () => release(held, held.length),
+    end: () => release(buffered, buffered.length),
     get hasMasked() {
       return hasMasked;
     },

@@ -34,7 +34,7 @@ const SUSPEND_AFTER_MS = 2_000;
 
 type State = 'starting' | 'idle' | 'busy' | 'ended';
 
-const EXPECTED: Readonly<Record<State, readonly FromWorker['type'][]>> = {
+const EXPECTED_MESSAGES: Readonly<Record<State, readonly FromWorker['type'][]>> = {
   starting: ['ready', 'error'],
   idle: [],
   busy: ['mark', 'result', 'error'],
@@ -82,7 +82,7 @@ class PersistentWorker implements KeptWorker {
   /** Resolves when the current shard no longer needs the sandbox. */
   #serving: Promise<unknown> = Promise.resolve();
   #watch: LimitWatch | undefined;
-  #suspending: Cancellable | undefined;
+  #suspendTimer: Cancellable | undefined;
   /** Why the agent has ended the worker, and what the worker was doing then: starting, or computing a certain item. */
   #ending: { readonly cause: WorkerCause; readonly at: FailurePlace } | undefined;
 
@@ -123,7 +123,7 @@ class PersistentWorker implements KeptWorker {
     const shard = new WorkerShard(this.#host, request, this.#needs.limits, (cause) => this.#end(cause));
     const stop = (): void => this.#end('stopped');
     this.#shard = shard;
-    this.#suspending?.cancel();
+    this.#suspendTimer?.cancel();
     request.signal.addEventListener('abort', stop);
     if (this.#state === 'starting') void this.#run(shard);
     else shard.attach(this.#sandbox.tree);
@@ -141,8 +141,9 @@ class PersistentWorker implements KeptWorker {
     }
     const observed = this.#observed.splice(0);
     if (!request.signal.aborted) deliverRecord(observed, this.#sandbox, request, reply?.type !== 'result');
+    // Someone who used `corpgrid exec` may have changed the sandbox, so it serves no further shard.
     if (this.isIdle && this.#sandbox.tree.isEntered === true) this.#end('stopped');
-    if (this.isIdle) this.#suspending = this.#host.scheduler.after(SUSPEND_AFTER_MS, () => this.#sandbox.tree.freeze());
+    if (this.isIdle) this.#suspendTimer = this.#host.scheduler.after(SUSPEND_AFTER_MS, () => this.#sandbox.tree.freeze());
     const measured = { seconds: shard.seconds, peakMemoryBytes: this.#watch?.peakBytes() || undefined };
     if (reply?.type === 'result' && this.#ending?.cause !== 'disk') return { ok: true, ...measured, bytes: shard.result.bytes };
     const { at, failure, ...rest }: Failed =
@@ -160,18 +161,18 @@ class PersistentWorker implements KeptWorker {
   /** Resolves when the shard has its reply and its log, and the worker is idle or has ended. */
   async #exchange(shard: WorkerShard): Promise<WorkerReply> {
     await this.#ready.promise;
-    const reply = await (this.isIdle ? this.#requests(shard) : shard.reply.promise);
+    const reply = await (this.isIdle ? this.#serveRequests(shard) : shard.reply.promise);
     await (this.isIdle ? this.#channel.drainOutput() : this.#ended.promise);
     return reply;
   }
 
-  async #requests(shard: WorkerShard): Promise<WorkerReply> {
+  async #serveRequests(shard: WorkerShard): Promise<WorkerReply> {
     shard.begin();
     const header = await shard.provide(this.#channel);
-    return shard.calls === undefined ? this.#request(shard, header) : this.#serveCalls(shard, header, shard.calls);
+    return shard.calls === undefined ? this.#sendRequest(shard, header) : this.#serveCalls(shard, header, shard.calls);
   }
 
-  async #request(shard: WorkerShard, header: object, input?: Uint8Array): Promise<WorkerReply> {
+  async #sendRequest(shard: WorkerShard, header: object, input?: Uint8Array): Promise<WorkerReply> {
     if (!this.isIdle) return null;
     this.#state = 'busy';
     shard.reply = Promise.withResolvers();
@@ -183,14 +184,14 @@ class PersistentWorker implements KeptWorker {
   async #serveCalls(shard: WorkerShard, header: object, calls: LeasedCalls): Promise<WorkerReply> {
     let served = 0;
     let repliedSeconds = 0;
-    shard.rest();
+    shard.stopTimeLimit();
     for (let input = await calls.next(); input !== null && this.isIdle; input = await calls.next()) {
       // The failure of a call must not quote an earlier one.
       if (served > 0) shard.output.forgetTail('stderr');
       shard.begin();
-      const reply = await this.#request(shard, header, input);
+      const reply = await this.#sendRequest(shard, header, input);
       if (reply?.type !== 'result' || shard.callResult === null) return reply;
-      shard.rest();
+      shard.stopTimeLimit();
       if ((await shard.request.areFilesIntact?.()) === false) return { type: 'error', message: 'its files are damaged' };
       calls.reply(Buffer.concat(shard.callResult), shard.seconds - repliedSeconds);
       served = served + 1;
@@ -203,7 +204,7 @@ class PersistentWorker implements KeptWorker {
 
   #end(cause: WorkerCause): void {
     if (this.#ending !== undefined) return;
-    this.#suspending?.cancel();
+    this.#suspendTimer?.cancel();
     this.#ending = { cause, at: this.#shard === undefined ? null : this.#shard.at };
     this.#sandbox.tree.kill();
   }
@@ -240,7 +241,7 @@ class PersistentWorker implements KeptWorker {
       end = { kind: 'lost', reason: String(error), exceeded: null };
     }
     this.#state = 'ended';
-    this.#suspending?.cancel();
+    this.#suspendTimer?.cancel();
     this.#ready.resolve();
     this.#shard?.reply.resolve(null);
     this.#shard?.calls?.close();
@@ -286,7 +287,8 @@ class PersistentWorker implements KeptWorker {
     if (frame.part === 'body') return shard.write(frame.bytes);
     const { header } = frame;
     if (frame.part === 'head') {
-      if (!EXPECTED[this.#state].includes(header.type)) throw new WorkerProtocolError(`it sent ${header.type} while it was ${this.#state}`);
+      if (!EXPECTED_MESSAGES[this.#state].includes(header.type))
+        throw new WorkerProtocolError(`it sent ${header.type} while it was ${this.#state}`);
       if (header.type !== 'result' && frame.bodySize > 0) throw new WorkerProtocolError(`it sent ${header.type} with a body`);
       shard.expect(frame.bodySize);
       if (frame.bodySize > this.#needs.limits.outputMiB * MIB) this.#end('output');

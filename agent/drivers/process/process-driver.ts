@@ -90,7 +90,7 @@ export function createProcessDriver(context: DriverContext): Required<Driver> {
     kind: 'process',
     fingerprint: () => Promise.resolve(fingerprint),
     run: (request) => completeOutput(request, () => run(request)),
-    cool: () => pool.cool(),
+    closeIdle: () => pool.closeIdle(),
     close: () => pool.close(),
   };
 }

@@ -70,7 +70,7 @@ export async function runProgram(
   const differences = process?.warn && (await machineDifferences(process, host.clock.wall()));
   if (differences) warn(needs.request, 'machine', differences);
   for (const { relative, place } of borrowed.tree.unplaced ?? [])
-    noteOf(needs.request)(`warning: this machine cannot put an input at ${relative}, so the command finds it only as ${place}`);
+    noteWriterFor(needs.request)(`warning: this machine cannot put an input at ${relative}, so the command finds it only as ${place}`);
   const ran = await supervise(host, borrowed, needs, store);
   if (ran.cause === 'stopped') return { ok: false, reason: 'stopped', seconds: ran.seconds };
   if (!ran.hasStarted && borrowed.isWarm) return null;
@@ -86,21 +86,21 @@ export async function runProgram(
 async function holdForShell({ tree }: BorrowedSandbox, { request, gpus }: SandboxNeeds, hasFailed: boolean): Promise<void> {
   const { shell, network } = request.process ?? {};
   if (shell === undefined) return;
-  let using: Promise<void> | undefined;
-  const started = (): void => void (using = shell(tree, hasFailed).finally(() => tree.kill()));
-  const nothing = { argv: [], entries: [], stdinPath: devNull, maxFileBytes: Number.MAX_SAFE_INTEGER, output: () => undefined };
-  const proxy = network && createProxy({ ...network, note: noteOf(request) });
-  await tree.run({ ...commandOf(request), ...nothing, env: environmentOf(tree, request, gpus), started, proxy });
-  await (using ?? noteOf(request)('there is no shell, because the sandbox has ended with the program'));
+  let shellEnded: Promise<void> | undefined;
+  const started = (): void => void (shellEnded = shell(tree, hasFailed).finally(() => tree.kill()));
+  const emptyCommand = { argv: [], entries: [], stdinPath: devNull, maxFileBytes: Number.MAX_SAFE_INTEGER, output: () => undefined };
+  const proxy = network && createProxy({ ...network, note: noteWriterFor(request) });
+  await tree.run({ ...commandOf(request), ...emptyCommand, env: environmentOf(tree, request, gpus), started, proxy });
+  await (shellEnded ?? noteWriterFor(request)('there is no shell, because the sandbox has ended with the program'));
 }
 
 async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request, limits, own }: SandboxNeeds): Promise<UncheckedResult> {
-  const surroundings = { ...request.process, own };
+  const hintContext = { ...request.process, own };
   const { end, cause, seconds, sampledBytes, bytes } = ran;
   const exit = end.kind === 'exit' ? end : undefined;
   // A cgroup kills at the limit, which is then the best figure.
-  const killedAt = exit === undefined && cause === 'memory' ? limits.memoryMiB * MIB : 0;
-  const peakMemoryBytes = Math.max(sampledBytes, exit?.maxResidentBytes ?? 0, killedAt) || undefined;
+  const killedAtBytes = exit === undefined && cause === 'memory' ? limits.memoryMiB * MIB : 0;
+  const peakMemoryBytes = Math.max(sampledBytes, exit?.maxResidentBytes ?? 0, killedAtBytes) || undefined;
   const measured = { seconds, exitCode: exit?.code ?? undefined, peakMemoryBytes };
   const failed = (failure: ShardFailure | string, machineFailed = false): UncheckedResult => ({
     ok: false,
@@ -112,13 +112,13 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   if (cause !== null) return failed(failureFor(cause, limits), cause === 'disk' || cause === 'diskLimit');
   if (end.kind === 'lost') return failed(`the sandbox ended unexpectedly: ${end.reason}`, true);
   if (end.startError !== null)
-    return failed(startFailure(end.startError, request.process?.argv && commandOf(request).argv[0], surroundings));
+    return failed(startFailure(end.startError, request.process?.argv && commandOf(request).argv[0], hintContext));
   if (!isSuccess(end, request)) {
-    return isOomVictim(end, borrowed.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, ran, limits, surroundings));
+    return isOomVictim(end, borrowed.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, ran, limits, hintContext));
   }
   // An error caused by the sandbox grade `own` gets a warning, because a script without `set -e` succeeds in spite of it.
   const ownLimit = own && ownLimitIn(ran.stderr);
-  if (ownLimit !== undefined) noteOf(request)(`warning: ${ownLimit}`);
+  if (ownLimit !== undefined) noteWriterFor(request)(`warning: ${ownLimit}`);
   const problem = await collect(borrowed, request);
   if (problem !== null) return failed(problem);
   if (request.process?.warn !== undefined)
@@ -155,15 +155,15 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
   const network = request.process?.network;
   const observed: Observed[] = [];
   let watch: LimitWatch | undefined;
-  let taker: CheckpointTaker | undefined;
+  let checkpointTaker: CheckpointTaker | undefined;
   let idleWatch: Repeating | undefined;
-  let finishing: Cancellable | undefined;
+  let killTimer: Cancellable | undefined;
 
   function finish(reason?: string): void {
-    if (finishing !== undefined || suspension.sandbox?.() === null) return;
-    if (reason !== undefined) noteOf(request)(reason);
+    if (killTimer !== undefined || suspension.sandbox?.() === null) return;
+    if (reason !== undefined) noteWriterFor(request)(reason);
     const kill = (): void => tree.kill();
-    finishing = host.scheduler.after(suspension.isPaused() ? 0 : TERMINATION_MS, kill);
+    killTimer = host.scheduler.after(suspension.isPaused() ? 0 : TERMINATION_MS, kill);
     tree.signalHandlers('SIGTERM').then((handlers) => handlers === 0 && kill(), kill);
   }
 
@@ -181,7 +181,14 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     const note = (text: string): void => output.note(text);
     const saved = order && session ? savedOutputs(session, tree.files(), order.folder, note) : store;
     if (order !== undefined && saved !== undefined)
-      taker = takeCheckpoints(host, { order, store: saved, tree, suspension, note, warn: (code, text) => warn(request, code, text) });
+      checkpointTaker = takeCheckpoints(host, {
+        order,
+        store: saved,
+        tree,
+        suspension,
+        note,
+        warn: (code, text) => warn(request, code, text),
+      });
     if (session !== undefined)
       idleWatch = watchIdle(host.scheduler, {
         ...session,
@@ -193,8 +200,8 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
         end: finish,
       });
     suspension.attach(tree);
-    request.started?.({ ...suspension, save: taker?.save, ...(session && { finish }) });
-    order?.started?.(() => taker?.request());
+    request.started?.({ ...suspension, save: checkpointTaker?.save, ...(session && { finish }) });
+    order?.started?.(() => checkpointTaker?.request());
   }
 
   signal.addEventListener('abort', stop);
@@ -210,14 +217,15 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       maxFileBytes: Math.max(scratch.maxBytes, output.stdoutPath === undefined ? 0 : limits.outputMiB * MIB) + 1,
       started,
       observed: (each) => void observed.push(each),
-      onStaleFolder: () => noteOf(request)(OVERLAY_WARNINGS.staleFolder),
+      onStaleFolder: () => noteWriterFor(request)(OVERLAY_WARNINGS.staleFolder),
       proxy: network && createProxy({ ...network, bulk: request.bulk, note: (text) => output.note(text) }),
       output: (stream, bytes) => output.write(stream, bytes),
     });
     suspension.attach(null);
-    finishing?.cancel();
-    if (finishing !== undefined && end.kind === 'exit') end = { ...end, code: okExitCodes[0] ?? 0, signal: null, leftovers: 0 };
-    const [sampledBytes = 0] = await Promise.all([watch?.stop(), taker?.stop(), idleWatch?.stop().catch(() => undefined)]);
+    killTimer?.cancel();
+    // A session that was told to finish succeeds, however its program exited.
+    if (killTimer !== undefined && end.kind === 'exit') end = { ...end, code: okExitCodes[0] ?? 0, signal: null, leftovers: 0 };
+    const [sampledBytes = 0] = await Promise.all([watch?.stop(), checkpointTaker?.stop(), idleWatch?.stop().catch(() => undefined)]);
     const hasStarted = watch !== undefined;
     await output.follow();
     await output.flush();
@@ -231,7 +239,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       warn(request, 'logged', text);
     }
     if (tree.files().changes !== undefined && /Interrupted system call|\bEINTR\b/i.test(output.tail('stderr')))
-      noteOf(request)(OVERLAY_WARNINGS.interrupted);
+      noteWriterFor(request)(OVERLAY_WARNINGS.interrupted);
     return {
       end,
       cause,
@@ -258,7 +266,7 @@ function warn({ process }: PreparedAttempt, code: ShardWarning['code'], text: st
   });
 }
 
-function noteOf(request: PreparedAttempt): (text: string) => void {
+function noteWriterFor(request: PreparedAttempt): (text: string) => void {
   return (text) => {
     request.log?.('stderr', Buffer.from(`corpgrid: ${oneLine(maskText(text, request.process?.secrets ?? []))}\n`));
     // The line also becomes a warning, because users do not read the logs of many shards.
@@ -269,7 +277,7 @@ function noteOf(request: PreparedAttempt): (text: string) => void {
 async function collectFailed({ tree }: BorrowedSandbox, request: PreparedAttempt): Promise<void> {
   const { process } = request;
   try {
-    await process?.collectFailed?.(tree.files(), noteOf(request));
+    await process?.collectFailed?.(tree.files(), noteWriterFor(request));
   } catch {
     // The attempt has failed for another reason, which is the one to report.
   }
@@ -282,7 +290,7 @@ async function collect({ tree }: BorrowedSandbox, request: PreparedAttempt): Pro
   await rm(outputPath);
   try {
     const tooLarge = (): void => explain?.(exceeded('outputMiB', limits.outputMiB));
-    return await process.collect(tree.files(), noteOf(request), tooLarge, ({ code, text }) => warn(request, code, text));
+    return await process.collect(tree.files(), noteWriterFor(request), tooLarge, ({ code, text }) => warn(request, code, text));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

@@ -50,11 +50,11 @@ export interface SandboxPool {
   /** @throws if no sandbox can be started */
   acquire(needs: SandboxNeeds, mayBeWarm: boolean): Promise<BorrowedSandbox>;
   /** Closes the idle sandboxes. */
-  cool(): Promise<void>;
+  closeIdle(): Promise<void>;
   close(): Promise<void>;
 }
 
-interface Opened extends Pick<BorrowedSandbox, 'copied'> {
+interface OpenSandbox extends Pick<BorrowedSandbox, 'copied'> {
   readonly tree: ProcessTree;
   readonly shared: WorkPlan;
   /** Attempts with the same key may reuse the sandbox. Null: it is not reused. */
@@ -71,30 +71,30 @@ export function createSandboxPool({
   listSoftware,
 }: DriverContext): SandboxPool {
   const settings = settingsFolder === undefined || process.platform !== 'linux' ? undefined : new PublicSettings(settingsFolder);
-  const idle = new Map<Opened, Cancellable>();
+  const idle = new Map<OpenSandbox, Cancellable>();
   const closing = new Set<Promise<void>>();
   const room = new CopyRoom(trialFolder);
   let isClosed = false;
   let lastProblem: string | null | undefined;
 
-  function take(opened: Opened): void {
+  function removeFromIdle(opened: OpenSandbox): void {
     idle.get(opened)?.cancel();
     idle.delete(opened);
   }
 
-  function close(opened: Opened): Promise<void> {
-    take(opened);
+  function close(opened: OpenSandbox): Promise<void> {
+    removeFromIdle(opened);
     const done = opened.tree.close().finally(() => closing.delete(done));
     closing.add(done);
     return done;
   }
 
-  async function cool(): Promise<void> {
+  async function closeIdle(): Promise<void> {
     for (const opened of idle.keys()) void close(opened);
     await Promise.all(closing);
   }
 
-  function lend(opened: Opened, own: WorkPlan, isWarm: boolean): BorrowedSandbox {
+  function lend(opened: OpenSandbox, own: WorkPlan, isWarm: boolean): BorrowedSandbox {
     const { tree, shared, key, oomKills, copied } = opened;
     return {
       tree,
@@ -125,7 +125,7 @@ export function createSandboxPool({
     layers: readonly Layer[],
     shared: WorkPlan,
     key: string | null,
-  ): Promise<Opened> {
+  ): Promise<OpenSandbox> {
     const program = request.process?.argv === undefined ? request.modulePath : undefined;
     // The program was downloaded without the execute permission. Its folder is private.
     if (program !== undefined) await chmod(program, 0o555);
@@ -170,21 +170,21 @@ export function createSandboxPool({
       const ownComeLast = layers.every(({ isOwn }, n) => isOwn || layers[n - 1]?.isOwn !== true);
       const common = layers.filter(({ isOwn }) => !isOwn);
       const key = keyOf(needs);
-      const findWarm = (): Opened | undefined => [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
+      const findWarm = (): OpenSandbox | undefined => [...idle.keys()].findLast((each) => each.key === key && each.tree.isReusable);
       const shared = findWarm()?.shared ?? planLayers(common);
       if (!canAdd(own, shared, ownComeLast)) return lend(await open(needs, layers, planLayers(layers), null), planLayers([]), false);
       // Another job may have changed the times of the files that an idle sandbox has mounted, so they are set again.
-      const hasOuter = findWarm() !== undefined && outerInputsIn(needs.request.process?.env ?? {}).length > 0;
-      if (hasOuter || findWarm()?.tree.files().changes !== undefined) await prepareOverlay(common, sandbox.overlays?.owner);
+      const hasOuterInputs = findWarm() !== undefined && outerInputsIn(needs.request.process?.env ?? {}).length > 0;
+      if (hasOuterInputs || findWarm()?.tree.files().changes !== undefined) await prepareOverlay(common, sandbox.overlays?.owner);
       const warm = mayBeWarm ? findWarm() : undefined;
       if (warm === undefined) return lend(await open(needs, common, shared, key), own, false);
-      take(warm);
+      removeFromIdle(warm);
       return lend(warm, own, true);
     },
-    cool,
+    closeIdle,
     close() {
       isClosed = true;
-      return cool();
+      return closeIdle();
     },
   };
 }

@@ -66,13 +66,13 @@ export class WorkerShard {
 
   /** Starts the time limit of a new request. */
   begin(): void {
-    this.rest();
+    this.stopTimeLimit();
     this.#limit = this.#requestLimit();
     this.#time(this.#isTimed);
   }
 
   /** Stops the current time limit, because the worker is ready and has no request. */
-  rest(): void {
+  stopTimeLimit(): void {
     this.#limit?.stop();
     this.#earlierSeconds = this.seconds;
     this.#limit = null;

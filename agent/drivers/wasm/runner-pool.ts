@@ -13,7 +13,7 @@ export interface RunnerPool {
   acquire(key: string, start: () => Runner): Runner;
   release(key: string, runner: Runner): void;
   /** Stops all idle runners. */
-  cool(): Promise<void>;
+  closeIdle(): Promise<void>;
   /** Stops all idle runners, and those that are released later. */
   close(): Promise<void>;
 }
@@ -40,7 +40,7 @@ export function createRunnerPool(scheduler: Pick<Scheduler, 'after'>): RunnerPoo
     stopping.add(stopped);
   }
 
-  async function cool(): Promise<void> {
+  async function closeIdle(): Promise<void> {
     for (const entry of idle) stop(remove(entry));
     await Promise.all(stopping);
   }
@@ -58,10 +58,10 @@ export function createRunnerPool(scheduler: Pick<Scheduler, 'after'>): RunnerPoo
       const entry: Idle = { key, runner, timer: scheduler.after(IDLE_MS, () => stop(remove(entry))) };
       idle.push(entry);
     },
-    cool,
+    closeIdle,
     close() {
       isClosed = true;
-      return cool();
+      return closeIdle();
     },
   };
 }

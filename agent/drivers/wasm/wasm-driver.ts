@@ -34,7 +34,7 @@ export function createWasmDriver(setup: DriverSetup): Required<Driver> {
     kind: 'wasm',
     fingerprint: () => Promise.resolve({ state: 'healthy' }),
     run: (request) => completeOutput(request, () => runModule(setup, pool, request)),
-    cool: () => pool.cool(),
+    closeIdle: () => pool.closeIdle(),
     close: () => pool.close(),
   };
 }

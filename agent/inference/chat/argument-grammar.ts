@@ -13,10 +13,11 @@ import { inAnyOrder, requiredInOrder } from './member-order.ts';
 import { type JsonType, typeOf, type TypesOf } from './parameter-reader.ts';
 import { textThen, textWithout } from './text-until.ts';
 
-/** Rewrites the JSON grammar of a tool's schema: in the family's syntax, and with the members in the order that the model chooses. */
+/** Rewrites the JSON grammar of a tool's schema: in the model family's syntax, and with the members in the order that the model chooses. */
 
 /** A key that the schema does not name: letters of the common scripts, and no character that a family uses as punctuation. */
 const KEY_CHARACTERS = String.raw`A-Za-z0-9\u00C0-\u167F\u1E00-\u1FFF\u3040-\uD7FF_.$@/#-`;
+/** A key has at most 100 characters, and does not start with a space. */
 const ANY_KEY = `[${KEY_CHARACTERS}] [ ${KEY_CHARACTERS}]{0,99}`;
 const PYTHON_WORDS: Readonly<Record<string, string>> = { true: 'True', false: 'False', null: 'None' };
 const PYTHON_STRING = String.raw`"'" ([^'\\] | "\\" (['"\\bfnrt] | ${ANY_ESCAPE}))* "'"`;
@@ -82,8 +83,8 @@ export function parameterTypes(gbnf: Gbnf, rule: string): TypesOf {
  */
 function mayReorder(leaves: readonly Leaf[]): boolean {
   const containers = leaves.flatMap(({ shape }) => ('members' in shape ? [shape] : []));
-  const isAlone = new Set(containers.map(({ type }) => type)).size === containers.length;
-  return isAlone && containers.every(({ members }) => members.length <= MAX_PARSE_PATHS);
+  const hasOnePerType = new Set(containers.map(({ type }) => type)).size === containers.length;
+  return hasOnePerType && containers.every(({ members }) => members.length <= MAX_PARSE_PATHS);
 }
 
 export interface ArgumentOptions {
@@ -143,7 +144,7 @@ export class ArgumentGrammar {
   }
 
   /** Builds a rule once. Its name is known while `write` runs, because a schema may refer to itself. */
-  #once(key: string, write: () => string): string {
+  #defineOnce(key: string, write: () => string): string {
     const known = this.#rewritten.get(key);
     if (known !== undefined) return known;
     const name = this.#gbnf.reserve('value');
@@ -161,7 +162,7 @@ export class ArgumentGrammar {
       if (shape.type !== 'object' || shape.members.length === 0) return json;
       return `"{" ${this.#members(shape, COMMA, true, (key, inner) => `${key} ":" " "? ${value(inner)}`, JSON_KEYS)} "}"`;
     };
-    return this.#once(rule, () => either(leaves.map(rewrite)));
+    return this.#defineOnce(rule, () => either(leaves.map(rewrite)));
   }
 
   #tagged(pattern: string, key: string, rule: string, reorders: boolean): string {
@@ -203,10 +204,10 @@ export class ArgumentGrammar {
   }
 
   /** The content of an element. That of a call can only be an object. */
-  #elements(rule: string, prefix: string, mayChange: boolean, isCall = false): string {
+  #elements(rule: string, prefix: string, parentReorders: boolean, isCall = false): string {
     const gbnf = this.#gbnf;
     const leaves = leavesOf(gbnf, rule).filter(({ shape }) => !isCall || shape.type === 'object');
-    const reorders = mayChange && mayReorder(leaves);
+    const reorders = parentReorders && mayReorder(leaves);
     const element = (key: string, inner: string): string =>
       `${literal(`${prefix}<`)} ${key} ">" ${this.#elements(inner, prefix, reorders)} ${literal(`${prefix}</`)} ${key} ">"`;
     const rewrite = ({ rule: json, shape }: Leaf): string => {
@@ -220,12 +221,12 @@ export class ArgumentGrammar {
         ? gbnf.repeated('[^<]', min, max)
         : `${min > 0 ? gbnf.repeated(String.raw`[^\]]`, min, min) : ''} ${textWithout(gbnf, [prefix])}`;
     };
-    return this.#once(`${rule} ${reorders} ${isCall}`, () => (leaves.length === 0 ? '""' : either(leaves.map(rewrite))));
+    return this.#defineOnce(`${rule} ${reorders} ${isCall}`, () => (leaves.length === 0 ? '""' : either(leaves.map(rewrite))));
   }
 
-  #bareKeys(rule: string, quote: string, mayChange: boolean): string {
+  #bareKeys(rule: string, quote: string, parentReorders: boolean): string {
     const leaves = leavesOf(this.#gbnf, rule);
-    const reorders = mayChange && mayReorder(leaves);
+    const reorders = parentReorders && mayReorder(leaves);
     const value = (inner: string): string => this.#bareKeys(inner, quote, reorders);
     const rewrite = ({ rule: json, shape }: Leaf): string => {
       if (shape.type === 'string') return `${literal(quote)} ${this.#rawString(shape, '', quote)}`;
@@ -235,7 +236,7 @@ export class ArgumentGrammar {
       const members = shape.members.toSorted((a, b) => (a.name.toLowerCase() < b.name.toLowerCase() ? -1 : 1));
       return `"{" ${this.#members({ ...shape, members }, COMMA, reorders, (key, inner) => `${key} ":" " "? ${value(inner)}`)} "}"`;
     };
-    return this.#once(`${rule} ${reorders}`, () => either(leaves.map(rewrite)));
+    return this.#defineOnce(`${rule} ${reorders}`, () => either(leaves.map(rewrite)));
   }
 }
 

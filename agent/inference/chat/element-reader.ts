@@ -10,7 +10,7 @@ interface Element {
 /** Reads arguments that are nested XML elements. It reports each argument when its element has ended. */
 export function elementReader(prefix: string, typesOf: TypesOf): ArgumentReader {
   const open: Element[] = [];
-  let held = '';
+  let buffered = '';
   let count = 0;
 
   function jsonOf({ text, children }: Element, path: readonly string[]): string {
@@ -28,21 +28,21 @@ export function elementReader(prefix: string, typesOf: TypesOf): ArgumentReader 
 
   return {
     push(text) {
-      held += text;
+      buffered += text;
       for (let json = ''; ;) {
-        const start = held.indexOf(prefix);
-        const end = start < 0 ? -1 : held.indexOf('>', start + prefix.length);
+        const start = buffered.indexOf(prefix);
+        const end = start < 0 ? -1 : buffered.indexOf('>', start + prefix.length);
         if (end < 0) return { json };
-        const name = held.slice(start + prefix.length + 1, end);
+        const name = buffered.slice(start + prefix.length + 1, end);
         // A key may begin with a slash too. No element opens after text.
         if (name === `/${open.at(-1)?.name ?? 'invoke'}` || start > 0) {
           const element = open.pop();
-          if (element === undefined) return { json: json + (count === 0 ? '{}' : '}'), rest: held };
-          element.text = held.slice(0, start);
+          if (element === undefined) return { json: json + (count === 0 ? '{}' : '}'), rest: buffered };
+          element.text = buffered.slice(0, start);
           open.at(-1)?.children.push(element);
           if (open.length === 0) json += (count++ === 0 ? '{' : ', ') + memberOf(element, []);
         } else open.push({ name, text: '', children: [] });
-        held = held.slice(end + 1);
+        buffered = buffered.slice(end + 1);
       }
     },
   };

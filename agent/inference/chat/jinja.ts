@@ -78,13 +78,13 @@ function itemsOf({ value }: Value): Value[] | undefined {
 }
 
 /** Python's `str`. */
-function printed(given: Value): string {
+function pythonStr(given: Value): string {
   if (given.type === 'UndefinedValue') return '';
-  return typeof given.value === 'string' ? given.value : represented(given);
+  return typeof given.value === 'string' ? given.value : pythonRepr(given);
 }
 
 /** Python's `repr`. */
-function represented(given: Value): string {
+function pythonRepr(given: Value): string {
   const { value } = given;
   if (value === null || value === undefined) return 'None';
   if (typeof value === 'boolean') return value ? 'True' : 'False';
@@ -92,8 +92,8 @@ function represented(given: Value): string {
   if (value instanceof ExactNumber) return String(value);
   if (typeof value === 'string') return quoted(value);
   if (value instanceof Map)
-    return `{${Array.from(value as Map<string, Value>, ([key, item]) => `${quoted(key)}: ${represented(item)}`).join(', ')}}`;
-  return `[${(itemsOf(given) ?? []).map(represented).join(', ')}]`;
+    return `{${Array.from(value as Map<string, Value>, ([key, item]) => `${quoted(key)}: ${pythonRepr(item)}`).join(', ')}}`;
+  return `[${(itemsOf(given) ?? []).map(pythonRepr).join(', ')}]`;
 }
 
 function quoted(text: string): string {
@@ -103,17 +103,17 @@ function quoted(text: string): string {
 }
 
 /** Applies a binary operator as Python does. Returns undefined for the cases that are left to the library. */
-function operate(operator: string, left: Value, right: Value): unknown {
-  if (operator === '~') return printed(left) + printed(right);
+function applyOperator(operator: string, left: Value, right: Value): unknown {
+  if (operator === '~') return pythonStr(left) + pythonStr(right);
   if (operator === '+' && [left, right].some(({ value }) => typeof value === 'string')) {
     if ([left, right].some(({ value }) => value instanceof Map)) throw new TypeError('a mapping cannot be added to a string');
-    if ([left, right].some(({ value }) => value == null)) return printed(left.value == null ? right : left);
+    if ([left, right].some(({ value }) => value == null)) return pythonStr(left.value == null ? right : left);
   }
   if (operator === '*' && typeof left.value === 'string' && typeof right.value === 'number') return left.value.repeat(right.value);
   if (['in', 'not in'].includes(operator) && (left.value == null || right.value == null))
     return (itemsOf(right)?.some(({ type }) => type === left.type) ?? false) === (operator === 'in');
   if (['==', '!='].includes(operator) && [left, right].every(({ value }) => typeof value === 'object' && value !== null))
-    return (represented(left) === represented(right)) === (operator === '==');
+    return (pythonRepr(left) === pythonRepr(right)) === (operator === '==');
   return undefined;
 }
 
@@ -130,16 +130,16 @@ function callMethod(name: unknown, object: Value, args: () => Value[]): Value | 
     return wrap(
       args()
         .flatMap((given) => itemsOf(given) ?? [])
-        .map(printed)
+        .map(pythonStr)
         .join(object.value),
     );
   if (name !== 'format') return undefined;
-  const values = args().map(printed);
+  const values = args().map(pythonStr);
   return wrap(object.value.replaceAll('{}', () => values.shift() ?? ''));
 }
 
 class PythonInterpreter extends LibraryInterpreter {
-  readonly #numbered = new Map<Value, Value>();
+  readonly #numericKeyPairs = new Map<Value, Value>();
   stepsLeft = MAX_STEPS;
 
   override evaluate(node: Node | undefined, scope: Environment): Value {
@@ -170,7 +170,7 @@ class PythonInterpreter extends LibraryInterpreter {
     let text = '';
     for (const node of nodes) {
       const result = this.evaluate(node, scope);
-      if (!NO_OUTPUT.has(node.type) && result.value != null) text += printed(result);
+      if (!NO_OUTPUT.has(node.type) && result.value != null) text += pythonStr(result);
     }
     return wrap(text);
   }
@@ -178,11 +178,11 @@ class PythonInterpreter extends LibraryInterpreter {
   override applyFilter(operand: Value, filter: Node, scope: Environment): Value {
     const name = String((filter.callee ?? filter).value);
     const items = itemsOf(operand);
-    const pairs = name === 'dictsort' ? this.#numbered.get(operand) : undefined;
+    const pairs = name === 'dictsort' ? this.#numericKeyPairs.get(operand) : undefined;
     if (pairs !== undefined) return pairs;
-    if (name === 'string') return wrap(printed(operand));
+    if (name === 'string') return wrap(pythonStr(operand));
     if (name === 'default' && filter.callee === undefined) return operand.type === 'UndefinedValue' ? wrap('') : operand;
-    if (TEXT_FILTERS.has(name) && typeof operand.value !== 'string') return super.applyFilter(wrap(printed(operand)), filter, scope);
+    if (TEXT_FILTERS.has(name) && typeof operand.value !== 'string') return super.applyFilter(wrap(pythonStr(operand)), filter, scope);
     if (LIST_FILTERS.has(name) && operand.value == null) return wrap(name === 'length' ? 0 : name === 'join' ? '' : []);
     if (items === undefined) return super.applyFilter(operand, filter, scope);
     if (name === 'min' || name === 'max') return wrap(Math[name](...items.map(({ value }) => Number(value))));
@@ -198,7 +198,7 @@ class PythonInterpreter extends LibraryInterpreter {
     if (operator === 'and' || operator === 'or') return super.evaluate(node, scope);
     const left = this.evaluate(node.left, scope);
     const right = this.evaluate(node.right, scope);
-    const result = operate(operator, left, right);
+    const result = applyOperator(operator, left, right);
     return result === undefined ? super.evaluate({ ...node, left: constant(left), right: constant(right) }, scope) : wrap(result);
   }
 
@@ -208,9 +208,9 @@ class PythonInterpreter extends LibraryInterpreter {
       node.value as Map<Node, Node>,
       ([key, item]) => [this.evaluate(key, scope), this.evaluate(item, scope)] as const,
     );
-    const mapping = super.evaluate({ ...node, value: pairs.map(([key, item]) => [constant(wrap(printed(key))), constant(item)]) }, scope);
+    const mapping = super.evaluate({ ...node, value: pairs.map(([key, item]) => [constant(wrap(pythonStr(key))), constant(item)]) }, scope);
     if (pairs.length > 0 && pairs.every(([key]) => typeof key.value === 'number'))
-      this.#numbered.set(mapping, list(pairs.toSorted(([a], [b]) => Number(a.value) - Number(b.value)).map((pair) => list(pair))));
+      this.#numericKeyPairs.set(mapping, list(pairs.toSorted(([a], [b]) => Number(a.value) - Number(b.value)).map((pair) => list(pair))));
     return mapping;
   }
 
@@ -219,7 +219,7 @@ class PythonInterpreter extends LibraryInterpreter {
     const object = this.evaluate(node.object, scope);
     const key = this.evaluate(node.property, scope);
     if (object.value == null || key.value == null) return wrap(undefined);
-    const property = object.value instanceof Map ? wrap(printed(key)) : key;
+    const property = object.value instanceof Map ? wrap(pythonStr(key)) : key;
     return super.evaluate({ ...node, object: constant(object), property: constant(property) }, scope);
   }
 
@@ -273,6 +273,6 @@ export function compileTemplate(source: string, maxSteps = MAX_STEPS): Render {
     for (const [name, value] of Object.entries(variables)) scope.setVariable(name, withNumbers(wrap(value), value));
     const interpreter = new PythonInterpreter(scope);
     interpreter.stepsLeft = maxSteps;
-    return printed(interpreter.evaluate(program, scope));
+    return pythonStr(interpreter.evaluate(program, scope));
   };
 }

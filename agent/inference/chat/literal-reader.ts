@@ -23,7 +23,7 @@ export class LiteralReader implements ArgumentReader {
   readonly #rawEnds: readonly string[];
   /** The brackets that are open. */
   readonly #open: string[] = [];
-  #held = '';
+  #buffered = '';
   #json = '';
   /** The mark that ends the current string. */
   #quote: string | undefined;
@@ -37,14 +37,14 @@ export class LiteralReader implements ArgumentReader {
   }
 
   push(text: string): { json: string; rest?: string } {
-    this.#held += text;
+    this.#buffered += text;
     this.#json = '';
-    while (!this.#isDone && this.#held !== '' && (this.#quote === undefined ? this.#readStructure() : this.#readString(this.#quote)));
-    return this.#isDone ? { json: this.#json, rest: this.#held } : { json: this.#json };
+    while (!this.#isDone && this.#buffered !== '' && (this.#quote === undefined ? this.#readStructure() : this.#readString(this.#quote)));
+    return this.#isDone ? { json: this.#json, rest: this.#buffered } : { json: this.#json };
   }
 
   #take(length: number, json: string): true {
-    this.#held = this.#held.slice(length);
+    this.#buffered = this.#buffered.slice(length);
     this.#json += json;
     return true;
   }
@@ -56,14 +56,14 @@ export class LiteralReader implements ArgumentReader {
 
   /** Returns false when it needs more input. */
   #readStructure(): boolean {
-    const held = this.#held;
-    const char = held.charAt(0);
-    const quote = [this.#rawQuote, '"', "'"].find((mark) => mark !== undefined && held.startsWith(mark));
+    const buffered = this.#buffered;
+    const char = buffered.charAt(0);
+    const quote = [this.#rawQuote, '"', "'"].find((mark) => mark !== undefined && buffered.startsWith(mark));
     if (quote !== undefined) {
       this.#quote = quote;
       return this.#take(quote.length, '"');
     }
-    if (this.#rawQuote?.startsWith(held) === true) return false;
+    if (this.#rawQuote?.startsWith(buffered) === true) return false;
     if (/\s/.test(char)) return this.#take(1, this.#open.length === 0 ? '' : char);
     if ('{[]},:'.includes(char)) {
       if (char === '{' || char === '[') this.#open.push(char);
@@ -71,23 +71,23 @@ export class LiteralReader implements ArgumentReader {
       this.#expectsKey = (char === '{' || char === ',') && this.#open.at(-1) === '{';
       return this.#endValue(1, char);
     }
-    const end = this.#expectsKey ? held.indexOf(':') : held.slice(1).search(/[^\w.+-]/) + 1;
+    const end = this.#expectsKey ? buffered.indexOf(':') : buffered.slice(1).search(/[^\w.+-]/) + 1;
     if (end <= 0) return false;
-    const word = held.slice(0, end);
+    const word = buffered.slice(0, end);
     return this.#endValue(end, this.#expectsKey ? JSON.stringify(word.trim()) : (PYTHON_WORDS.get(word) ?? word));
   }
 
   #readString(quote: string): boolean {
-    const held = this.#held;
-    const raw = quote === this.#rawQuote ? findEnd(held, quote, this.#rawEnds) : undefined;
-    if (raw === undefined ? held.startsWith(quote) : raw.isEnd && raw.at === 0) {
+    const buffered = this.#buffered;
+    const raw = quote === this.#rawQuote ? findEnd(buffered, quote, this.#rawEnds) : undefined;
+    if (raw === undefined ? buffered.startsWith(quote) : raw.isEnd && raw.at === 0) {
       this.#quote = undefined;
       return this.#endValue(quote.length, '"');
     }
-    if (raw !== undefined) return raw.at > 0 && this.#take(raw.at, escaped(held.slice(0, raw.at)));
-    if (held.startsWith('\\')) return held.length > 1 && this.#take(2, held[1] === "'" ? "'" : held.slice(0, 2));
-    const stop = held.search(quote === '"' ? /["\\]/ : /['\\]/);
-    const text = stop < 0 ? held : held.slice(0, stop);
+    if (raw !== undefined) return raw.at > 0 && this.#take(raw.at, escaped(buffered.slice(0, raw.at)));
+    if (buffered.startsWith('\\')) return buffered.length > 1 && this.#take(2, buffered[1] === "'" ? "'" : buffered.slice(0, 2));
+    const stop = buffered.search(quote === '"' ? /["\\]/ : /['\\]/);
+    const text = stop < 0 ? buffered : buffered.slice(0, stop);
     return this.#take(text.length, escaped(text));
   }
 }

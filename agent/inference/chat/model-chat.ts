@@ -43,6 +43,7 @@ const MAX_CACHED_TEMPLATES = 4;
 const CUT = 'cgxcutxz';
 const PROBE: ChatMessage = { role: 'user', content: 'probeUser' };
 
+/** The final assistant message, if the completion continues it. */
 function prefillOf(messages: readonly ChatMessage[]): ChatMessage | undefined {
   const last = messages.at(-1);
   return last?.role === 'assistant' && (last.toolCalls ?? []).length === 0 ? last : undefined;
@@ -63,6 +64,7 @@ export class ModelChat {
   /** `replyEnd`, unless it is a control token. A reply may spell out the name of a control token, such as `</s>`, and continue. */
   readonly endTexts: readonly string[];
   readonly #render: Render;
+  /** A shield keeps the names of control tokens in users' text from becoming control tokens in the prompt. */
   readonly #newShield: () => Shield;
   readonly #outputs = new Map<string, OutputConstraint>();
 
@@ -136,6 +138,7 @@ export class ModelChat {
         ...templateVariables({ messages: conversation, tools: listed, plainResults, parse }, this.traits, shield, alternates),
         add_generation_prompt: !continues,
       });
+    // If the template raises an error, retry with alternating roles, and then with simpler schemas for the tools that it refuses.
     let text = tryRender(() => write(toRender, tools)) ?? tryRender(() => write(toRender, tools, true));
     if (text === undefined) {
       const listed = tools.map((tool) => (tryRender(() => write([PROBE], [tool])) === undefined ? withFlatSchema(tool) : tool));

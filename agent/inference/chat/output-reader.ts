@@ -93,7 +93,7 @@ type State =
 export class OutputReader implements Translator {
   readonly #syntax: OutputSyntax;
   #state: State;
-  #held = '';
+  #buffered = '';
   #output: string;
   /** Whitespace at the start, which is dropped unless text follows it. Null once the answer has begun. */
   #space: string | null = '';
@@ -106,7 +106,7 @@ export class OutputReader implements Translator {
   }
 
   push(text: string): string {
-    this.#held += text;
+    this.#buffered += text;
     return this.#read(false);
   }
 
@@ -118,7 +118,7 @@ export class OutputReader implements Translator {
   }
 
   #read(isFinal: boolean): string {
-    while (this.#held !== '' && this.#step(isFinal));
+    while (this.#buffered !== '' && this.#step(isFinal));
     const output = this.#output;
     this.#output = '';
     return output;
@@ -140,8 +140,8 @@ export class OutputReader implements Translator {
   }
 
   #take(length: number): string {
-    const text = this.#held.slice(0, length);
-    this.#held = this.#held.slice(length);
+    const text = this.#buffered.slice(0, length);
+    this.#buffered = this.#buffered.slice(length);
     return text;
   }
 
@@ -153,7 +153,7 @@ export class OutputReader implements Translator {
   }
 
   #readText(isFinal: boolean): boolean {
-    const { at, mark } = this.#syntax.findMark(this.#held, isFinal);
+    const { at, mark } = this.#syntax.findMark(this.#buffered, isFinal);
     this.#emit(this.#take(at));
     if (mark === undefined) return false;
     const format = this.#syntax.formatOf(mark);
@@ -177,14 +177,14 @@ export class OutputReader implements Translator {
     const close = this.#syntax.reasoning?.close ?? REASONING_CLOSE;
     const ends = [close, this.#syntax.endsReasoning ?? close];
     const [at = -1] = ends
-      .map((mark) => this.#held.indexOf(mark))
+      .map((mark) => this.#buffered.indexOf(mark))
       .filter((index) => index >= 0)
       .toSorted((a, b) => a - b);
-    const partial = isFinal ? 0 : Math.max(...[...ends, REASONING_CLOSE].map((mark) => overlap(this.#held, mark)));
+    const partial = isFinal ? 0 : Math.max(...[...ends, REASONING_CLOSE].map((mark) => overlap(this.#buffered, mark)));
     // The output ends reasoning with `</think>` for every model, so that text is altered where the reasoning only mentions it.
-    this.#output += this.#take(at >= 0 ? at : this.#held.length - partial).replaceAll(REASONING_CLOSE, '</ think>');
+    this.#output += this.#take(at >= 0 ? at : this.#buffered.length - partial).replaceAll(REASONING_CLOSE, '</ think>');
     if (at < 0) return false;
-    if (this.#held.startsWith(close)) this.#take(close.length);
+    if (this.#buffered.startsWith(close)) this.#take(close.length);
     this.#output += REASONING_CLOSE;
     this.#state = { in: 'text' };
     return true;
@@ -192,9 +192,9 @@ export class OutputReader implements Translator {
 
   /** The grammar allows only more calls after a call, so all other text there is the family's punctuation. */
   #readHead(format: CallFormat, isFirst: boolean): boolean {
-    const head = this.#syntax.findHead(format, isFirst ? 'first' : 'later', this.#held);
+    const head = this.#syntax.findHead(format, isFirst ? 'first' : 'later', this.#buffered);
     if (head === null) {
-      if (this.#held.length <= MAX_HEAD_LENGTH) return false;
+      if (this.#buffered.length <= MAX_HEAD_LENGTH) return false;
       const skipped = this.#take(1);
       if (!isFirst) return true;
       this.#emit(skipped);
@@ -209,9 +209,9 @@ export class OutputReader implements Translator {
   }
 
   #readArguments(format: CallFormat, reader: ArgumentReader): boolean {
-    const { json, rest } = reader.push(this.#held);
+    const { json, rest } = reader.push(this.#buffered);
     this.#output += rest === undefined ? json : json + CALL_CLOSE;
-    this.#held = rest ?? '';
+    this.#buffered = rest ?? '';
     if (rest !== undefined) this.#state = { in: 'later head', format };
     return rest !== undefined;
   }

@@ -18,7 +18,7 @@ export class ParameterReader implements ArgumentReader {
   readonly #end: string;
   readonly #valueReader: (key: string) => ArgumentReader;
   #value: ArgumentReader | undefined;
-  #held = '';
+  #buffered = '';
   #count = 0;
 
   /** @param head captures a parameter's key, and ends where its value begins @param end the mark after the last parameter */
@@ -42,20 +42,20 @@ export class ParameterReader implements ArgumentReader {
 
   push(text: string): { json: string; rest?: string } {
     let json = '';
-    this.#held += text;
+    this.#buffered += text;
     for (;;) {
       if (this.#value !== undefined) {
-        const read = this.#value.push(this.#held);
+        const read = this.#value.push(this.#buffered);
         json += read.json;
-        this.#held = read.rest ?? '';
+        this.#buffered = read.rest ?? '';
         if (read.rest === undefined) return { json };
         this.#value = undefined;
       }
-      if (this.#held.trimStart().startsWith(this.#end)) return { json: json + (this.#count === 0 ? '{}' : '}'), rest: this.#held };
-      const [head, key = ''] = this.#head.exec(this.#held) ?? [];
+      if (this.#buffered.trimStart().startsWith(this.#end)) return { json: json + (this.#count === 0 ? '{}' : '}'), rest: this.#buffered };
+      const [head, key = ''] = this.#head.exec(this.#buffered) ?? [];
       if (head === undefined) return { json };
       json += `${this.#count++ === 0 ? '{' : ', '}${JSON.stringify(key)}: `;
-      this.#held = this.#held.slice(head.length);
+      this.#buffered = this.#buffered.slice(head.length);
       this.#value = this.#valueReader(key);
     }
   }
@@ -72,15 +72,15 @@ interface RawDelimiters {
 function taggedValueReader(delimiters: RawDelimiters, types: ReadonlySet<JsonType>): ArgumentReader {
   if (types.has('string') || !(types.has('array') || types.has('object'))) return rawValueReader(delimiters, types);
   let reader: ArgumentReader | undefined;
-  let held = '';
+  let buffered = '';
   return {
     push(text) {
       if (reader !== undefined) return reader.push(text);
-      held += text;
-      const first = held.trimStart().charAt(0);
+      buffered += text;
+      const first = buffered.trimStart().charAt(0);
       if (first === '') return { json: '' };
       reader = '[{'.includes(first) ? containerReader(delimiters.close) : rawValueReader(delimiters, types);
-      return reader.push(held);
+      return reader.push(buffered);
     },
   };
 }
@@ -103,22 +103,22 @@ function containerReader(close: string): ArgumentReader {
 function rawValueReader({ before, after, close, ends }: RawDelimiters, types: ReadonlySet<JsonType>): ArgumentReader {
   const isStreamed = types.size === 1 && types.has('string');
   const parts: string[] = [];
-  let held = '';
+  let buffered = '';
   let isStarted = false;
   return {
     push(text) {
-      held += text;
-      if (!isStarted && held.length < Math.max(1, before.length)) return { json: '' };
+      buffered += text;
+      if (!isStarted && buffered.length < Math.max(1, before.length)) return { json: '' };
       const start = isStreamed && !isStarted ? '"' : '';
-      if (!isStarted && held.startsWith(before)) held = held.slice(before.length);
+      if (!isStarted && buffered.startsWith(before)) buffered = buffered.slice(before.length);
       isStarted = true;
-      const { at, isEnd } = findEnd(held, close, ends);
-      const raw = held.slice(0, at);
+      const { at, isEnd } = findEnd(buffered, close, ends);
+      const raw = buffered.slice(0, at);
       const value = isEnd && after !== '' && raw.endsWith(after) ? raw.slice(0, -after.length) : raw;
-      held = held.slice(raw.length);
+      buffered = buffered.slice(raw.length);
       if (!isStreamed) parts.push(value);
       if (!isEnd) return { json: isStreamed ? start + escaped(value) : '' };
-      return { json: isStreamed ? `${start}${escaped(value)}"` : typed(parts.join(''), types), rest: held.slice(close.length) };
+      return { json: isStreamed ? `${start}${escaped(value)}"` : typed(parts.join(''), types), rest: buffered.slice(close.length) };
     },
   };
 }

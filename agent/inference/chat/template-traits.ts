@@ -80,14 +80,14 @@ const TOOLS = [{ type: 'function', function: { name: 'probeTool', description: '
 const SHORT_ID = 'probeId01';
 
 export function traitsOf(source: string, render: Render): TemplateTraits {
-  const attempt = (messages: readonly object[], variables: object = {}): string => {
+  const renderOrEmpty = (messages: readonly object[], variables: object = {}): string => {
     try {
       return render({ messages, add_generation_prompt: true, enable_thinking: true, ...variables });
     } catch {
       return '';
     }
   };
-  const blocks = !attempt([{ role: 'user', content: 'probeUser' }]).includes('probeUser');
+  const blocks = !renderOrEmpty([{ role: 'user', content: 'probeUser' }]).includes('probeUser');
   const message = (role: string, text: string): object => ({ role, content: contentOf(text, { blocks }) });
   const user = message('user', 'probeUser');
   const usual: MessageShape = {
@@ -99,45 +99,48 @@ export function traitsOf(source: string, render: Render): TemplateTraits {
     reasoningField: 'reasoning_content',
     textBesideReasoning: true,
   };
-  const exchange = (shape: MessageShape, overrides: Partial<AssistantReply> = {}, id = SHORT_ID): string => {
+  const renderToolExchange = (shape: MessageShape, overrides: Partial<AssistantReply> = {}, id = SHORT_ID): string => {
     const calls = [{ id, name: 'probeTool', arguments: shape.textArguments ? '{"probeKey": "probeValue"}' : { probeKey: 'probeValue' } }];
     const result = { ...message('tool', 'probeResult'), name: 'probeTool', tool_call_id: id };
-    return attempt([user, assistantMessage({ content: '', calls, ...overrides }, shape), result], { tools: TOOLS });
+    return renderOrEmpty([user, assistantMessage({ content: '', calls, ...overrides }, shape), result], { tools: TOOLS });
   };
-  const answered = (shape: MessageShape): string =>
-    attempt([user, assistantMessage({ content: 'probeAnswer', reasoning: 'probeReasoning' }, shape)], { add_generation_prompt: false });
+  const renderAnswer = (shape: MessageShape): string =>
+    renderOrEmpty([user, assistantMessage({ content: 'probeAnswer', reasoning: 'probeReasoning' }, shape)], {
+      add_generation_prompt: false,
+    });
 
   const callShape = [{}, { nullContent: true }, { textArguments: true }, { textArguments: true, nullContent: true }]
     .map((change) => ({ ...usual, ...change }))
-    .find((shape) => exchange(shape).includes('probeValue'));
+    .find((shape) => renderToolExchange(shape).includes('probeValue'));
   const base = callShape ?? usual;
   const reasoningShape = (['reasoning_content', 'thinking', 'reasoning', 'blocks'] as const)
     .map((reasoningField) => ({ ...base, reasoningField }))
-    .find((shape) => /(?<!['"])probeReasoning/.test(answered(shape) + exchange(shape, { reasoning: 'probeReasoning' })));
-  const sample = exchange(base);
+    .find((shape) => /(?<!['"])probeReasoning/.test(renderAnswer(shape) + renderToolExchange(shape, { reasoning: 'probeReasoning' })));
+  const sample = renderToolExchange(base);
   const shape: MessageShape = {
     ...(reasoningShape ?? base),
     inlineResults: source.includes('tool_responses') && !sample.includes('response:probeTool'),
-    shortIds: sample !== '' && exchange(base, {}, 'call_with_a_longer_id') === '',
-    textBesideReasoning: sample === '' || exchange(reasoningShape ?? base, { content: 'probeAnswer', reasoning: 'probeReasoning' }) !== '',
+    shortIds: sample !== '' && renderToolExchange(base, {}, 'call_with_a_longer_id') === '',
+    textBesideReasoning:
+      sample === '' || renderToolExchange(reasoningShape ?? base, { content: 'probeAnswer', reasoning: 'probeReasoning' }) !== '',
   };
-  const answer = answered(shape);
+  const answer = renderAnswer(shape);
   const evidence = [source, sample, answer].join('\n');
   const later = [message('system', 'probeSystem'), user, message('assistant', 'probeAnswer'), message('system', 'probeLater'), user];
   return {
     calls: CALL_FORMATS.find(({ detect }) => detect.every((text) => evidence.includes(text))),
     reasoning: REASONING_FORMATS.find(({ detect, close }) => evidence.includes(detect ?? close)),
-    showsTools: attempt([user], { tools: TOOLS }).includes('probeDescription'),
+    showsTools: renderOrEmpty([user], { tools: TOOLS }).includes('probeDescription'),
     showsCalls: callShape !== undefined,
     showsResults: sample.includes('probeResult'),
-    showsSystem: attempt([message('system', 'probeSystem'), user]).includes('probeSystem'),
-    showsLaterSystem: attempt(later).includes('probeLater'),
-    showsDocuments: attempt([user], { documents: [{ doc_id: 1, title: 'a', text: 'probeDocument' }] }).includes('probeDocument'),
-    hasThinkingMode: attempt([user], { thinking_mode: 'enabled' }) !== attempt([user], { thinking_mode: 'disabled' }),
-    hasThinkingSwitch: attempt([user]) !== attempt([user], { enable_thinking: false, thinking: false }),
-    efforts: effortLevelsOf((variables) => attempt([user], variables)),
+    showsSystem: renderOrEmpty([message('system', 'probeSystem'), user]).includes('probeSystem'),
+    showsLaterSystem: renderOrEmpty(later).includes('probeLater'),
+    showsDocuments: renderOrEmpty([user], { documents: [{ doc_id: 1, title: 'a', text: 'probeDocument' }] }).includes('probeDocument'),
+    hasThinkingMode: renderOrEmpty([user], { thinking_mode: 'enabled' }) !== renderOrEmpty([user], { thinking_mode: 'disabled' }),
+    hasThinkingSwitch: renderOrEmpty([user]) !== renderOrEmpty([user], { enable_thinking: false, thinking: false }),
+    efforts: effortLevelsOf((variables) => renderOrEmpty([user], variables)),
     shape,
-    replyStart: attempt([user]).slice(attempt([user], { add_generation_prompt: false }).length),
+    replyStart: renderOrEmpty([user]).slice(renderOrEmpty([user], { add_generation_prompt: false }).length),
     replyEnd: answer.split('probeAnswer')[1] ?? '',
   };
 }

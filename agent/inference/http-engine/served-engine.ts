@@ -41,7 +41,7 @@ export interface ServedBackend {
   /** Returns the number of input tokens. @throws as `complete` does */
   compute(task: ServedTask): Promise<number>;
   /** A liveness check that resolves when the server responds, even while it is busy. Without it, a frozen server looks like a busy one. */
-  living?(signal: AbortSignal): Promise<unknown>;
+  checkHealth?(signal: AbortSignal): Promise<unknown>;
   /** Shuts the backend down, gracefully or immediately. `onExit` follows exactly once. */
   close(how: 'kindly' | 'at once'): void;
 }
@@ -49,20 +49,20 @@ export interface ServedBackend {
 /** The requests that a server works on. Each change is reported with the number of those that wait for the server. */
 class OpenRequests {
   readonly #open = new Map<string, { readonly cancel: AbortController; readonly credit: Credit }>();
-  readonly #tell: EngineEvents['onMessage'];
+  readonly #emit: EngineEvents['onMessage'];
   readonly #onTick: (evaluating: number) => void;
   /** The number of generations that are waiting for their consumer, and not for the server. */
   #waiting = 0;
 
-  constructor(tell: EngineEvents['onMessage'], onTick: (evaluating: number) => void) {
-    this.#tell = tell;
+  constructor(emit: EngineEvents['onMessage'], onTick: (evaluating: number) => void) {
+    this.#emit = emit;
     this.#onTick = onTick;
   }
 
   begin(id: string, credit = new Credit(0)): AbortSignal {
     const cancel = new AbortController();
     this.#open.set(id, { cancel, credit });
-    this.#tell({ type: 'accepted', id });
+    this.#emit({ type: 'accepted', id });
     this.tick();
     return cancel.signal;
   }
@@ -93,13 +93,13 @@ class OpenRequests {
 
   end(id: string, end: GenerationEnd): void {
     this.#open.delete(id);
-    this.#tell({ type: 'ended', id, end });
+    this.#emit({ type: 'ended', id, end });
     this.tick();
   }
 
   tick(computes = false): void {
     const evaluating = this.#open.size - this.#waiting;
-    this.#tell({ type: 'tick', evaluating, computes });
+    this.#emit({ type: 'tick', evaluating, computes });
     this.#onTick(evaluating);
   }
 }
@@ -111,27 +111,27 @@ export function serveEngine(
   makeBackend: (onExit: EngineEvents['onExit']) => ServedBackend,
 ): EngineProcess {
   const lifetime = new AbortController();
-  let over = false;
+  let hasExited = false;
   let loaded: LoadOptions | undefined;
   /**
    * A server sends nothing while it reads a prompt, and no other replica may be able to resume its completion. Heartbeats therefore give it
    * the watchdog's full timeout.
    */
   const heartbeatTimer = new Heartbeats(host, () => {
-    const alive = (): void => tell({ type: 'alive' });
-    if (backend.living === undefined) alive();
-    else backend.living(lifetime.signal).then(alive, () => {});
+    const alive = (): void => emit({ type: 'alive' });
+    if (backend.checkHealth === undefined) alive();
+    else backend.checkHealth(lifetime.signal).then(alive, () => {});
   });
   /** Messages after the engine's exit are dropped. */
-  const tell: EngineEvents['onMessage'] = (message) => {
-    if (!over) events.onMessage(message);
+  const emit: EngineEvents['onMessage'] = (message) => {
+    if (!hasExited) events.onMessage(message);
   };
-  const requests = new OpenRequests(tell, (evaluating) => (evaluating > 0 && !over ? heartbeatTimer.computes() : heartbeatTimer.rests()));
+  const requests = new OpenRequests(emit, (evaluating) => (evaluating > 0 && !hasExited ? heartbeatTimer.start() : heartbeatTimer.stop()));
   const onProgress = (): void => requests.tick(true);
   const backend = makeBackend((reason, crashed) => {
-    if (over) return;
-    over = true;
-    heartbeatTimer.rests();
+    if (hasExited) return;
+    hasExited = true;
+    heartbeatTimer.stop();
     lifetime.abort();
     requests.cancelAll();
     events.onExit(reason, crashed);
@@ -141,9 +141,9 @@ export function serveEngine(
     try {
       const { memoryBytes, contextSize } = await backend.open(options, lifetime.signal);
       loaded = { ...options, contextSize: Math.min(options.contextSize, contextSize) };
-      tell({ type: 'loaded', memoryBytes, contextSize: loaded.contextSize });
+      emit({ type: 'loaded', memoryBytes, contextSize: loaded.contextSize });
     } catch (error) {
-      tell({ type: 'loadFailed', reason: shortReason(error) });
+      emit({ type: 'loadFailed', reason: shortReason(error) });
     }
   }
 
@@ -157,7 +157,7 @@ export function serveEngine(
       host,
       (batch) => {
         completionTokens = batch.from + batch.ids.length;
-        tell({ type: 'tokens', id, ...batch, ...(batch.from === 0 && prompt) });
+        emit({ type: 'tokens', id, ...batch, ...(batch.from === 0 && prompt) });
       },
       completionTokens,
     );
@@ -176,7 +176,7 @@ export function serveEngine(
 
   async function compute({ id, task }: Extract<ToHost, { type: 'compute' }>): Promise<void> {
     const signal = requests.begin(id);
-    const values: ServedTask['values'] = (computed) => tell({ type: 'values', id, values: computed });
+    const values: ServedTask['values'] = (computed) => emit({ type: 'values', id, values: computed });
     const end = await (
       loaded === undefined
         ? Promise.reject(new ServedError('NOT_READY', 'the model is not loaded'))

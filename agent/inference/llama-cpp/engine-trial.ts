@@ -83,7 +83,7 @@ function hideCuda13(): void {
   ifPossible(() => writeFileSync(path.join(engineFiles('cuda-12'), name), ''));
 }
 
-const computes = (trial: EngineTrial): boolean => 'names' in trial && trial.failure === undefined;
+const hasPassed = (trial: EngineTrial): boolean => 'names' in trial && trial.failure === undefined;
 
 /** Tries the built-in engine, and installs what it lacks. Without `install`, it reports that as `missing`. */
 export function installingTrial(
@@ -93,19 +93,19 @@ export function installingTrial(
 ): PlanOptions['tryEngine'] {
   return async (engine, visible) => {
     let trial = await tryEngine(engine, visible);
-    if (computes(trial) || visible !== undefined) return trial;
+    if (hasPassed(trial) || visible !== undefined) return trial;
     if (!isPublished(engine)) return { reason: `there is no ${engine} engine for ${process.platform}-${process.arch}` };
     const runtime = engine === 'cuda' ? cudaRuntimeFor(gpus) : [];
     if (runtime === undefined) return { reason: 'the cuda engine needs NVIDIA’s driver 550 or newer' };
     for (const name of ['cpu' as const, cxxRuntime(), engine === 'metal' ? [] : engine, runtime].flat()) {
       // The machine may have a CUDA runtime of its own.
-      if (has(name) || computes(trial)) continue;
+      if (has(name) || hasPassed(trial)) continue;
       if (install === undefined) return { missing: name };
       const failure = await install(name).catch(messageOf);
       if (typeof failure === 'string') return 'names' in trial ? trial : { reason: failure };
       trial = await tryEngine(engine);
     }
-    if (runtime !== 'cuda-12' || !('names' in trial) || computes(trial)) return trial;
+    if (runtime !== 'cuda-12' || !('names' in trial) || hasPassed(trial)) return trial;
     hideCuda13();
     return tryEngine(engine);
   };

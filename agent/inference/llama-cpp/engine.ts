@@ -17,7 +17,7 @@ import { binaryFor, findGpuPackages } from './gpu-packages.ts';
 import { openLlama } from './open-llama.ts';
 import { createGrammars } from './grammar.ts';
 import { type LoadedModel, modelTextOf } from './loaded-model.ts';
-import { createNumberContexts, type NumberContext, type Taken, takenBy } from './number-contexts.ts';
+import { createNumberContexts, type NumberContext, type MemoryUsage, estimateContextMemory } from './number-contexts.ts';
 import { BATCH_SIZE, Rounds } from './rounds.ts';
 import { warmUp } from './warm-up.ts';
 
@@ -54,13 +54,13 @@ export interface Engine {
 }
 
 /** Sums the memory of a model and its adapter. On discrete GPUs, its main memory is not counted. */
-function bytesOf(parts: readonly Taken[], { gpu, adapter, offload }: LoadOptions): number {
+function bytesOf(parts: readonly MemoryUsage[], { gpu, adapter, offload }: LoadOptions): number {
   const onCards = gpu === 'cuda' || gpu === 'vulkan' || offload !== undefined;
   return Math.ceil(parts.reduce((sum, { ram, vram }) => sum + vram + (onCards ? 0 : ram), adapter?.size ?? 0));
 }
 
 /** The limits and the memory of a sequence's saved states. A model whose header does not give their size gets the general limit. */
-function checkpointsOf(frame: GgufFrame, { isRecurrent, isHybrid }: GgufInsights, options: LoadOptions): CheckpointLimits & Taken {
+function checkpointsOf(frame: GgufFrame, { isRecurrent, isHybrid }: GgufInsights, options: LoadOptions): CheckpointLimits & MemoryUsage {
   const purpose = purposeOf(frame);
   const known = checkpointLimitsOf({ layout: layoutOf(frame), purpose }, options);
   const isUnknown = known.count === 0 && purpose === 'text' && (isRecurrent || isHybrid || architectureOf(frame) === 'deepseek4');
@@ -77,7 +77,7 @@ async function estimate(llama: Llama, options: LoadOptions): Promise<number> {
   const frame = readModelFrame(options.modelPath);
   if (purposeOf(frame) !== 'text') {
     const contextSize = Math.min(options.contextSize, insights.trainContextSize ?? options.contextSize);
-    return bytesOf([own, takenBy({ fileInsights: insights }, { contextSize, gpuLayers })], options);
+    return bytesOf([own, estimateContextMemory({ fileInsights: insights }, { contextSize, gpuLayers })], options);
   }
   const shape = { contextSize: options.contextSize, sequences, batchSize: BATCH_SIZE, modelGpuLayers: gpuLayers };
   const type = CACHE_TYPES[options.kvCache ?? 'f16'];
@@ -110,7 +110,7 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
       ...(adapter && { lora: { adapters: [{ filePath: adapter.path, scale: adapter.scale }] } }),
     });
     const checkpoints = checkpointsOf(frame, model.fileInsights, options);
-    const memoryBytes = (): number => bytesOf([model.memoryUsage, context.memoryUsage, checkpoints, ...numbers.taken], options);
+    const memoryBytes = (): number => bytesOf([model.memoryUsage, context.memoryUsage, checkpoints, ...numbers.memoryUsages], options);
     const threads = (): number => Math.min(options.threads, llama.maxThreads || Infinity);
     const numbers = createNumberContexts(model, options, encoderSettingsOf(frame), {
       onMade: () => grown(memoryBytes()),
@@ -142,7 +142,7 @@ async function load(llama: Llama, given: LoadOptions, { host, evaluating, grown,
       purpose,
       options,
       openSequence: addonSequences({ model, context: addon, batches, window, checkpoints, piecesOf: (tokens) => rounds.piecesOf(tokens) }),
-      roundsFor: ({ canWait }) => (canWait ? rounds.later : rounds),
+      roundsFor: ({ canWait }) => (canWait ? rounds.lowPriority : rounds),
       embedder: () => numbers.embedder().then(betweenBatches),
       ranker: () => numbers.ranker().then(betweenBatches),
       grammar: createGrammars(llama, model),
@@ -164,7 +164,7 @@ export async function startEngine(gpu: LoadOptions['gpu'], options: EngineOption
   const llama = await openLlama({
     gpu: binaryFor(gpu),
     logger: (level, text) => log(LlamaLogLevelGreaterThan(level, LlamaLogLevel.info) ? 'warn' : 'info', text.trim()),
-    // The ledger decides how much GPU memory may be used.
+    // The coordinator decides how much GPU memory may be used.
     vramPadding: 0,
     // Only the context's own thread count applies until `useThreads` is called.
     maxThreads: 0,

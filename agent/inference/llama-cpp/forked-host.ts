@@ -76,7 +76,7 @@ export function forkHost(
       if (over) return;
       const message = FromHost.safeParse(raw);
       if (message.success) events.onMessage(message.data);
-      else events.onNonsense(`the inference host sent an invalid message: ${message.error.issues[0]?.message ?? 'unknown'}`);
+      else events.onFault(`the inference host sent an invalid message: ${message.error.issues[0]?.message ?? 'unknown'}`);
     }
   });
 

@@ -90,7 +90,7 @@ export async function runGeneration(options: RunOptions): Promise<RunResult> {
       : await generate(sequence, { last, before }, options);
     const { outcome, completionTokens, drafts } = result;
     const counts = { completionTokens, cachedTokens: Math.min(cached, options.prompt.length), ...(drafts && { drafts }) };
-    const end = lastOf(result, options);
+    const end = likelihoodTokenOf(result, options);
     if (end === undefined || outcome === 'cancelled') {
       pool.release(sequence);
       return { outcome, ...counts };
@@ -104,7 +104,7 @@ export async function runGeneration(options: RunOptions): Promise<RunResult> {
 }
 
 /** The token after which the likelihoods are computed. Undefined if none are requested, or the context is full. */
-function lastOf({ completionTokens, last }: RunOutput, { likelihoods, prompt, loaded }: RunOptions): LastToken | undefined {
+function likelihoodTokenOf({ completionTokens, last }: RunOutput, { likelihoods, prompt, loaded }: RunOptions): LastToken | undefined {
   const at = prompt.length + completionTokens - 1;
   return likelihoods && last !== undefined && at + 1 < loaded.options.contextSize ? { token: last, at } : undefined;
 }
@@ -123,24 +123,25 @@ async function generate(sequence: Sequence, beginning: Beginning, options: RunOp
   const text = createText(options);
   const history = new PenaltyHistory(sampling, prompt, beginning.before);
   const shared = { sequence, sampling, history, isEnd: text.isEnd, bytesOf: loaded.bytesOf };
-  const held = createTokenSource({ ...shared, grammar });
+  const constrained = createTokenSource({ ...shared, grammar });
   // The grammar does not apply to the reasoning.
-  const free = grammar === undefined ? held : createTokenSource({ ...shared, grammar: undefined });
+  const unconstrained = grammar === undefined ? constrained : createTokenSource({ ...shared, grammar: undefined });
   // One source verifies a whole draft, so the source must not change between tokens.
-  const canDraft = options.drafts && request.deterministic !== true && !sequence.isRecurrent && !(free !== held && text.mayThink);
+  const canDraft =
+    options.drafts && request.deterministic !== true && !sequence.isRecurrent && !(unconstrained !== constrained && text.mayThink);
   const drafter = canDraft ? new Drafter({ loaded, prompt, before: beginning.before, grammar }) : undefined;
   try {
-    return await sample({ held, free, drafter }, text, beginning, options);
+    return await sample({ constrained, unconstrained, drafter }, text, beginning, options);
   } finally {
-    await free.end();
-    await held.end();
+    await unconstrained.end();
+    await constrained.end();
   }
 }
 
-/** `held` samples with the grammar, and `free` samples the reasoning without it. */
+/** `constrained` samples with the grammar, and `unconstrained` samples the reasoning without it. */
 interface Sources {
-  readonly held: TokenSource;
-  readonly free: TokenSource;
+  readonly constrained: TokenSource;
+  readonly unconstrained: TokenSource;
   readonly drafter: Drafter | undefined;
 }
 
@@ -153,12 +154,12 @@ async function sample(sources: Sources, text: AnswerText, { last, before }: Begi
   let unread = last;
   let lastToken = before.at(-1);
   /** The tokens of the last batch that are not reported yet. All but its last one are accepted draft tokens. */
-  let ahead: (SampledToken | null)[] = [];
+  let unreported: (SampledToken | null)[] = [];
   const drafts = { proposed: 0, accepted: 0 };
 
-  /** @param rest also send the held-back text. A cancelled generation keeps it, because another device may complete the character. */
-  const settle = (outcome: RunResult['outcome'], rest: boolean): RunOutput => {
-    if (rest) batcher.addText(text.end());
+  /** @param sendsHeldText false after a stop string, and after a cancellation, where another device may complete a partial character */
+  const settle = (outcome: RunResult['outcome'], sendsHeldText: boolean): RunOutput => {
+    if (sendsHeldText) batcher.addText(text.end());
     batcher.flush();
     return { outcome, completionTokens, last: lastToken, drafts: drafts.proposed > 0 ? drafts : undefined };
   };
@@ -190,19 +191,19 @@ async function sample(sources: Sources, text: AnswerText, { last, before }: Begi
     await credit.take();
     if (cancelled.aborted) return settle('cancelled', false);
     const { thinking } = text;
-    const source = thinking ? sources.free : sources.held;
-    if (ahead.length === 0) ahead = await nextBatch(source);
+    const source = thinking ? sources.unconstrained : sources.constrained;
+    if (unreported.length === 0) unreported = await nextBatch(source);
     if (cancelled.aborted) return settle('cancelled', false);
-    const next = ahead.shift();
+    const next = unreported.shift();
     if (next == null) return settle('stop', true);
     const { token, logprob } = next;
     completionTokens += 1;
-    if (ahead.length > 0) drafts.accepted += 1;
+    if (unreported.length > 0) drafts.accepted += 1;
     drafter?.push(token);
     unread = [token];
     lastToken = token;
     const shown = text.push(token);
-    if (thinking !== text.thinking && sources.free !== sources.held) await source.end();
+    if (thinking !== text.thinking && sources.unconstrained !== sources.constrained) await source.end();
     batcher.add(token, shown.text, logprob);
     if (shown.stopped) return settle('stop', false);
   }

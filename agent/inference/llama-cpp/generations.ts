@@ -56,6 +56,7 @@ export class Generations {
   readonly #all = new Map<string, Generation>();
   readonly #waiting: Generation[] = [];
   readonly #pool: SequencePool;
+  /** Tokenizes a prompt, and marks the positions at which its cache is worth a checkpoint. */
   readonly #markedPrompt = withMarks((request, room) => this.#prompt(request, room));
   #running = 0;
   #onIdle: (() => void) | undefined;
@@ -154,7 +155,9 @@ export class Generations {
     if (purpose !== 'text') throw new Failure('UNSUPPORTED', `the model is made for ${purpose} and does not generate text`);
     const before = checkTokens(model, resume?.tokens ?? []);
     const { parts, place }: WrittenPrompt =
-      request.prompt === undefined ? written(() => chatPrompt(template, request)) : { parts: plainPrompt(model, request), place: 'free' };
+      request.prompt === undefined
+        ? renderOrFail(() => chatPrompt(template, request))
+        : { parts: plainPrompt(model, request), place: 'free' };
     const tokens = await tokenizer.read(parts, { room: contextSize - 1 - before.length, contextSize, pause: () => yieldToEventLoop(host) });
     if (tokens.length === 0) throw new Failure('PROMPT', 'The prompt is empty.');
     return { tokens, place };
@@ -249,7 +252,7 @@ export class Generations {
 }
 
 /** Runs the model's chat template, and converts its errors to `Failure`. */
-function written(prompt: () => WrittenPrompt): WrittenPrompt {
+function renderOrFail(prompt: () => WrittenPrompt): WrittenPrompt {
   try {
     return prompt();
   } catch (error) {

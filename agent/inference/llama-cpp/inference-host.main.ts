@@ -66,8 +66,8 @@ const heartbeatTimer = new Heartbeats(realHost(), () => tellAgent({ type: 'alive
 
 stream.on('message', (messages: readonly FromHost[]) => {
   for (const message of messages) {
-    if (message.type === 'tick' && message.evaluating > 0) heartbeatTimer.computes();
-    else if (message.type === 'tick') heartbeatTimer.rests();
+    if (message.type === 'tick' && message.evaluating > 0) heartbeatTimer.start();
+    else if (message.type === 'tick') heartbeatTimer.stop();
     if (message.type === 'grown') setMemoryLimit(message.memoryBytes);
   }
   tellAgent(messages, messages.some(({ type }) => type === 'defect') ? endAtOnce : undefined);

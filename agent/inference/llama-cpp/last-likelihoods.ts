@@ -4,7 +4,7 @@ import { MAX_LIKELIHOODS } from '#contract/receipts/answer-receipt.ts';
 
 import type { GenerationRounds } from './rounds.ts';
 import type { Sequence } from './sequence.ts';
-import { FAR } from './audit/token-deviation.ts';
+import { MAX_DEVIATION } from './audit/token-deviation.ts';
 
 const LIKELIEST = { temperature: 1, topK: MAX_LIKELIHOODS, topP: 1, minP: 0 };
 /** Likelihoods are rounded to five decimal places, a thousandth of the difference that two machines may have. */
@@ -40,7 +40,7 @@ export async function lastLikelihoods(
 
 /** The root mean square difference of two lists of likelihoods, in logits. */
 export function distanceBetween(signed: readonly number[], own: readonly number[]): number {
-  if (signed.length !== own.length || own.length === 0) return FAR;
+  if (signed.length !== own.length || own.length === 0) return MAX_DEVIATION;
   const squares = own.reduce((sum, value, i) => sum + (value - (signed[i] ?? 0)) ** 2, 0);
-  return Math.min(FAR, Math.sqrt(squares / own.length));
+  return Math.min(MAX_DEVIATION, Math.sqrt(squares / own.length));
 }

@@ -6,7 +6,7 @@ import type { LoadOptions } from '../host-protocol.ts';
 import { addonContextOf } from './addon.ts';
 
 /** Bytes of main memory and of GPU memory. */
-export interface Taken {
+export interface MemoryUsage {
   readonly ram: number;
   readonly vram: number;
 }
@@ -26,7 +26,7 @@ export interface NumberContexts {
   /** @throws Error if the model has an adapter */
   ranker(): Promise<NumberContext>;
   /** The memory of the contexts created so far. It is estimated, because the library does not report it. */
-  readonly taken: readonly Taken[];
+  readonly memoryUsages: readonly MemoryUsage[];
   dispose(): Promise<void>;
 }
 
@@ -47,7 +47,7 @@ export function createNumberContexts(
   const { contextSize, threads, adapter } = options;
   // These contexts read each text in one batch.
   const shape = { contextSize, batchSize: contextSize, threads };
-  const taken: Taken[] = [];
+  const memoryUsages: MemoryUsage[] = [];
 
   async function make(ranks: boolean): Promise<NumberContext> {
     // These contexts take no adapter, so the results would be those of the base model.
@@ -56,7 +56,7 @@ export function createNumberContexts(
     if (hasEncoder && hasDecoder) throw new Error('the engine computes no embeddings or scores with an encoder-decoder model');
     const pooled = { ...shape, _embeddings: true, _ranking: ranks };
     const context = await model.createContext(pooled);
-    taken.push(takenBy(model, { ...shape, gpuLayers: model.gpuLayers }));
+    memoryUsages.push(estimateContextMemory(model, { ...shape, gpuLayers: model.gpuLayers }));
     hooks.onMade();
     return numberContext(context, settings, hooks);
   }
@@ -66,7 +66,7 @@ export function createNumberContexts(
   return {
     embedder: embedder.make,
     ranker: ranker.make,
-    taken,
+    memoryUsages,
     async dispose() {
       for (const made of [embedder.made, ranker.made]) await made?.then((context) => context.dispose()).catch(() => {});
     },
@@ -101,10 +101,10 @@ function numberContext(context: LlamaContext, settings: EncoderSettings, { onBat
 }
 
 /** Estimates the memory of one such context from the file's header. */
-export function takenBy(
+export function estimateContextMemory(
   { fileInsights }: Pick<LlamaModel, 'fileInsights'>,
   { contextSize, gpuLayers }: { readonly contextSize: number; readonly gpuLayers: number },
-): Taken {
+): MemoryUsage {
   const shape = { contextSize, batchSize: contextSize, sequences: 1, isEmbeddingContext: true, modelGpuLayers: gpuLayers };
   const { cpuRam: ram, gpuVram: vram } = fileInsights.estimateContextResourceRequirements(shape);
   return { ram, vram };

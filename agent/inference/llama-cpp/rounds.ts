@@ -5,13 +5,13 @@ import { DraftPlanner, type DraftOffer } from './drafts/draft-planner.ts';
 import type { Evaluating } from './evaluating.ts';
 import { RowCosts } from './row-costs.ts';
 
-/** The number of rows in one batch. Smaller batches react to a cancellation sooner, and larger ones read prompts faster. */
+/** The number of rows (tokens) in one batch. Smaller batches react to a cancellation sooner, and larger ones read prompts faster. */
 export const BATCH_SIZE = 512;
 /**
  * The largest batch whose rows are computed exactly as each would be alone. From 64 rows on, llama.cpp sums attention differently
  * (`ggml_compute_forward_flash_attn_ext_tiled`), and the logits of an 8-bit model differ by up to 0.15.
  */
-export const ALIKE = 63;
+export const MAX_EXACT_ROWS = 63;
 /** The maximum number of prompt tokens in one piece, which bounds the delay of a cancellation. */
 const LONGEST_PIECE = 256;
 /** Low-priority work joins at least one in this many rounds. In this file, a round is one batch of the engine. */
@@ -28,16 +28,19 @@ export interface RoundsOptions {
   readonly evaluating: Evaluating;
   /** The number of rows in the engine's batch. */
   readonly size: number;
-  /** The maximum number of concurrent streams. */
+  /** The maximum number of concurrent streams, which are generations that submit one token at a time. */
   readonly sequences: number;
   readonly order: RowOrder;
 }
 
 interface RoundEntry {
   readonly rows: number;
+  /** The work needs a round to itself. */
   readonly alone: boolean;
+  /** The work has low priority. */
   readonly canWait: boolean;
-  readonly isFirst: boolean;
+  readonly isFirstToken: boolean;
+  /** A draft is a list of guessed next tokens, which one batch verifies. */
   readonly offer?: DraftOffer;
   /** Never rejects. */
   readonly begin: (draftLength: number) => Promise<void>;
@@ -78,7 +81,7 @@ export class Rounds {
   #waiting: RoundEntry[] = [];
   #running = false;
   #wasAlone = false;
-  #wasFirst = false;
+  #wasFirstTokenRound = false;
   #lowPrioritySkips = 0;
 
   constructor(options: RoundsOptions) {
@@ -113,23 +116,23 @@ export class Rounds {
    * @param alone gives it its own round, because it reads a result other than that of its first row, or must be deterministic
    */
   take<T>(rows: number, work: () => Promise<T>, alone = false): Promise<T> {
-    return this.#take({ rows, alone, canWait: false, isFirst: false }, work);
+    return this.#take({ rows, alone, canWait: false, isFirstToken: false }, work);
   }
 
   /** Like `take`, for a completion's first token, when only the last token of the prompt is left to read. */
   takeFirst<T>(work: () => Promise<T>): Promise<T> {
-    return this.#take({ rows: 1, alone: false, canWait: false, isFirst: true }, work);
+    return this.#take({ rows: 1, alone: false, canWait: false, isFirstToken: true }, work);
   }
 
   /** Like `take`, for one token and a draft. The work gets the draft's length, which may be 0, or more than was offered. */
   takeDraft<T>(offer: DraftOffer, work: (length: number) => Promise<T>, canWait = false): Promise<T> {
-    return this.#take({ rows: 1, alone: false, canWait, isFirst: false, offer }, work);
+    return this.#take({ rows: 1, alone: false, canWait, isFirstToken: false, offer }, work);
   }
 
   /** The same methods for low-priority work. */
-  get later(): GenerationRounds {
+  get lowPriority(): GenerationRounds {
     const take = <T>(rows: number, work: () => Promise<T>, alone = false): Promise<T> =>
-      this.#take({ rows, alone, canWait: true, isFirst: false }, work);
+      this.#take({ rows, alone, canWait: true, isFirstToken: false }, work);
     return {
       piecesOf: (tokens) => this.piecesOf(tokens),
       piecesBeforeAnswer: (tokens) => this.piecesBeforeAnswer(tokens),
@@ -151,7 +154,7 @@ export class Rounds {
     this.#running = true;
     // Yield to the event loop first, because the streams that just got a result are about to submit again.
     this.#options.host.scheduler.yieldThen(() => {
-      void this.#run(this.#next()).then(() => {
+      void this.#run(this.#takeNextEntries()).then(() => {
         this.#running = false;
         this.#startNext();
       });
@@ -164,6 +167,7 @@ export class Rounds {
     const offers = entries.flatMap(({ offer }) => offer ?? []);
     const delaysOthers = this.#waiting.some(({ canWait }) => !canWait);
     const length = offers.length === entries.length ? this.#planner.lengthFor(offers, delaysOthers) : 0;
+    // `apart` makes the engine compute the rows one after the other, where that was measured to be faster.
     order.apart = onlyStreams && length === 0 && this.#costs.isApartBetter(entries.length);
     const from = host.clock.now();
     await Promise.all(entries.map(({ begin }) => begin(length)));
@@ -172,29 +176,29 @@ export class Rounds {
     if (onlyStreams && length === 0) this.#costs.took(entries.length, order.apart, ms);
   }
 
-  #next(): RoundEntry[] {
-    const beginning = this.#beginning();
-    this.#wasFirst = beginning.length > 0;
-    const entries = this.#wasFirst ? beginning : this.#inOrder();
+  #takeNextEntries(): RoundEntry[] {
+    const firstTokens = this.#firstTokenEntries();
+    this.#wasFirstTokenRound = firstTokens.length > 0;
+    const entries = this.#wasFirstTokenRound ? firstTokens : this.#alternateEntries();
     this.#waiting = this.#waiting.filter((entry) => !entries.includes(entry));
     return entries;
   }
 
   /** The first tokens that get the next round to themselves, if any. A waiting prompt is estimated as one stream. */
-  #beginning(): RoundEntry[] {
-    const pressing = this.#waiting.filter(({ canWait }) => !canWait);
-    const first = pressing.filter(({ isFirst }) => isFirst);
-    const others = pressing.length - first.length;
-    if (this.#wasFirst || first.length === 0 || others === 0) return [];
+  #firstTokenEntries(): RoundEntry[] {
+    const urgent = this.#waiting.filter(({ canWait }) => !canWait);
+    const first = urgent.filter(({ isFirstToken }) => isFirstToken);
+    const others = urgent.length - first.length;
+    if (this.#wasFirstTokenRound || first.length === 0 || others === 0) return [];
     const apart = this.#costs.of(first.length) + this.#costs.of(others);
-    return apart < this.#costs.of(pressing.length) * MAX_SLOWDOWN ? first : [];
+    return apart < this.#costs.of(urgent.length) * MAX_SLOWDOWN ? first : [];
   }
 
   /** Alternates between work that needs its own round and the shared rounds. */
-  #inOrder(): RoundEntry[] {
+  #alternateEntries(): RoundEntry[] {
     const eligible = this.#eligible();
     const alone = eligible.find((entry) => entry.alone);
-    const together = this.#together(eligible);
+    const together = this.#sharedEntries(eligible);
     this.#wasAlone = alone !== undefined && (!this.#wasAlone || together.length === 0);
     return alone !== undefined && this.#wasAlone ? [alone] : together;
   }
@@ -211,7 +215,7 @@ export class Rounds {
   }
 
   /** All streams, and the prompt pieces that fit into the batch. */
-  #together(eligible: readonly RoundEntry[]): RoundEntry[] {
+  #sharedEntries(eligible: readonly RoundEntry[]): RoundEntry[] {
     let left = this.#options.size;
     const streamsFirst = eligible.filter((entry) => !entry.alone).sort((a, b) => Math.min(a.rows, 2) - Math.min(b.rows, 2));
     return streamsFirst.filter(({ rows }) => {

@@ -6,6 +6,8 @@ import type { Sequence } from './sequence.ts';
 const MIN_PREFIX_TOKENS = 16;
 /** Rereading this many tokens costs about as much as a few dozen steps lose when their rows are not computed together. */
 const CHEAP_TOKENS = 128;
+/** A prompt that repeats this share of the previous one continues its chat. */
+const MIN_CONTINUED_SHARE = 7 / 8;
 
 interface Slot {
   sequence: Sequence;
@@ -71,9 +73,9 @@ export class SequencePool {
       if (this.#lastPrompts.get(sequence)?.tenant === tenant && this.#continues(sequence, commonLength(sequence.tokens, prompt)))
         await released;
     const { sequence } = this.#choose(fresh ? undefined : this.#bestMatch(prompt, tenant));
-    const held = this.#lastPrompts.get(sequence);
-    const shared = fresh || held?.tenant !== tenant ? 0 : Math.min(commonLength(sequence.tokens, prompt), prompt.length - 1);
-    const earlierReplyAt = held !== undefined && held.replyAt <= shared ? held.replyAt : Infinity;
+    const lastPrompt = this.#lastPrompts.get(sequence);
+    const shared = fresh || lastPrompt?.tenant !== tenant ? 0 : Math.min(commonLength(sequence.tokens, prompt), prompt.length - 1);
+    const earlierReplyAt = lastPrompt !== undefined && lastPrompt.replyAt <= shared ? lastPrompt.replyAt : Infinity;
     this.#lastPrompts.set(sequence, { tenant, length: prompt.length, replyAt: replyAt ?? earlierReplyAt });
     try {
       await sequence.truncateTo(shared);
@@ -136,7 +138,7 @@ export class SequencePool {
    */
   #continues(sequence: Sequence, common: number): boolean {
     const { length = 0, replyAt = Infinity } = this.#lastPrompts.get(sequence) ?? {};
-    return common * 8 >= Math.min(length, sequence.length) * 7 || common >= Math.max(replyAt, MIN_PREFIX_TOKENS);
+    return common >= Math.min(length, sequence.length) * MIN_CONTINUED_SHARE || common >= Math.max(replyAt, MIN_PREFIX_TOKENS);
   }
 
   /** The index of the idle sequence to evict. `#idle` is ordered from least to most recently used. */

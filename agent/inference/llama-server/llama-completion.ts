@@ -67,7 +67,7 @@ function bodyOf({ sampling, grammar }: GenerationRequest, before: number, contex
 }
 
 /** Whether a text ends at a character boundary. A completion can be resumed only there. */
-function isWhole(text: string): boolean {
+function endsAtCharacterBoundary(text: string): boolean {
   return !text.endsWith('�');
 }
 
@@ -90,7 +90,7 @@ export async function completeByLlama(
   slots = new ServerSlots(1),
   withImages?: PreparedCompletion,
 ): Promise<CompletionEnd> {
-  const { request, options, batcher, take, signal } = completion;
+  const { request, options, batcher, take: takeCredit, signal } = completion;
   refuseUnsupported(request);
   const prepared = withImages ?? (await prepareCompletion(http, request, traits, signal));
   const { prompt, shownText, keepsSpace, media } = prepared;
@@ -115,7 +115,8 @@ export async function completeByLlama(
 
   if (before.length > 0) {
     const content = await detokenize(http, before, signal);
-    if (!isWhole(content)) throw new ServedError('NOT_READY', 'llama-server cannot resume a completion in the middle of a character');
+    if (!endsAtCharacterBoundary(content))
+      throw new ServedError('NOT_READY', 'llama-server cannot resume a completion in the middle of a character');
     const shown = show(content);
     batcher.addText(shown.text.slice(request.resume?.textLength ?? 0));
     if (shown.stopped) return ended('stop');
@@ -128,9 +129,9 @@ export async function completeByLlama(
     // No other device can continue a completion with images, so its tokens are not reported.
     const tokens = media === undefined ? event.tokens : [];
     if (tokens.length === 0) batcher.addText(shown.text);
-    if (media !== undefined && shown.text !== '') await take().then(() => batcher.flush());
+    if (media !== undefined && shown.text !== '') await takeCredit().then(() => batcher.flush());
     for (const [i, token] of tokens.entries()) {
-      await take();
+      await takeCredit();
       // The text goes with the last token, because it may lag behind the tokens but never run ahead.
       batcher.add(token, i === tokens.length - 1 ? shown.text : '', likelihoodOf(event, i, logprobs));
     }
@@ -158,7 +159,7 @@ async function* budgetedEvents(
   const { request, options, signal } = completion;
   const { sampling, reasoningBudget = Infinity } = request;
   const written = [...(request.resume?.tokens ?? [])];
-  const isSpent = (): boolean => closing !== undefined && shownText.thinking && written.length >= reasoningBudget;
+  const isReasoningBudgetSpent = (): boolean => closing !== undefined && shownText.thinking && written.length >= reasoningBudget;
   let text = media?.text ?? '';
   let grammar = first;
   while (written.length < sampling.maxTokens && prompt.length + written.length < options.contextSize) {
@@ -177,15 +178,20 @@ async function* budgetedEvents(
       written.push(...tokens);
       text += event.content;
       yield { ...event, tokens };
-      if (isSpent()) break;
+      if (isReasoningBudgetSpent()) break;
     }
-    if (closing === undefined || !isSpent()) return;
+    if (closing === undefined || !isReasoningBudgetSpent()) return;
     const tokens = await tokenize(http, closing.text, { special: true, begin: false }, signal);
     if (written.push(...tokens) > sampling.maxTokens) break;
     text += closing.text;
     grammar = closing.grammar;
-    const certain = tokens.map((id, at) => ({ id, logprob: 0, bytes: at === 0 ? [...Buffer.from(closing.text)] : [], top_logprobs: [] }));
-    yield { content: closing.text, tokens, stop: false, completion_probabilities: certain };
+    const forcedLikelihoods = tokens.map((id, at) => ({
+      id,
+      logprob: 0,
+      bytes: at === 0 ? [...Buffer.from(closing.text)] : [],
+      top_logprobs: [],
+    }));
+    yield { content: closing.text, tokens, stop: false, completion_probabilities: forcedLikelihoods };
   }
   yield { content: '', tokens: [], stop: true, stop_type: 'limit' };
 }

@@ -40,7 +40,7 @@ import { checkVocabulary, type VocabularySample } from './vocabulary-check.ts';
 
 /** The interval of the health checks while the server loads its model. */
 const POLL_MS = 100;
-const GPU_LAYERS = '999';
+const ALL_GPU_LAYERS = '999';
 /** Extra HTTP threads, which cost almost nothing while idle. */
 const SPARE_THREADS = 8;
 
@@ -100,7 +100,7 @@ function createBackend(
       '--parallel': String(sequences),
       // The server cannot change its thread count later, so it leaves cores free for a user who may return.
       '--threads': String(threadShare({ cores: allocatedCores(), alone: threads, models: 1, isInUse: mayBeUsed })),
-      '--n-gpu-layers': gpu === false ? '0' : String(offload?.gpuLayers ?? GPU_LAYERS),
+      '--n-gpu-layers': gpu === false ? '0' : String(offload?.gpuLayers ?? ALL_GPU_LAYERS),
       ...(offload !== undefined && offload.cpuExpertLayers > 0 && { '--n-cpu-moe': String(offload.cpuExpertLayers) }),
       '--cache-type-k': kvCache,
       '--cache-type-v': kvCache,
@@ -108,9 +108,9 @@ function createBackend(
       ...(adapter && { '--lora-scaled': `${path.relative('', adapter.path)}:${adapter.scale}` }),
     };
     const purpose = readModelPurpose(modelPath);
-    const args = [...Object.entries(settings).flat(), ...forPurpose(purpose, contextSize), ...FIXED_FLAGS];
+    const args = [...Object.entries(settings).flat(), ...purposeFlags(purpose, contextSize), ...FIXED_FLAGS];
     // Without layers, the server would still compute large batches on a GPU.
-    args.push(...forProjector(load), ...(gpu === false ? ['--device', 'none'] : []));
+    args.push(...projectorFlags(load), ...(gpu === false ? ['--device', 'none'] : []));
     const env = {
       ...hostEnvironment(process.env, visible),
       // On the command line, the key would be visible to every process of the machine.
@@ -151,9 +151,9 @@ function createBackend(
     return (offload?.gpuBytes ?? estimateModelMemory(file.header, use) - offGpu) + (adapter?.size ?? 0) + projectorMemory(projector);
   }
 
-  const living = async (signal: AbortSignal): Promise<unknown> => http?.get('/health', Healthy, signal);
+  const checkHealth = async (signal: AbortSignal): Promise<unknown> => http?.get('/health', Healthy, signal);
 
-  async function ready(client: HttpClient, signal: AbortSignal): Promise<void> {
+  async function waitUntilHealthy(client: HttpClient, signal: AbortSignal): Promise<void> {
     for (;;) {
       signal.throwIfAborted();
       const refused = await client.get('/health', Healthy, signal).then(
@@ -178,13 +178,13 @@ function createBackend(
       start(port, key, load);
       slots = new ServerSlots(load.sequences);
       http = createHttpClient(`http://127.0.0.1:${port}`, key);
-      await ready(http, signal);
+      await waitUntilHealthy(http, signal);
       if (vocabulary !== undefined) await checkVocabulary(http, vocabulary, signal);
       const props = await http.get('/props', Props, signal);
       const controlNames = controlNamesOf(readModelTokens(load.modelPath));
       traits = await traitsOf(http, { template: props.chat_template, bos: props.bos_token, eos: props.eos_token, controlNames }, signal);
       const proof = { engine: `llama-server ${props.build_info}`.slice(0, 200), template: textDigestOf(props.chat_template, sha256) };
-      imageServer = load.projector && { host, http, slots, ping: living, controlNames, proof, traits, marker: props.media_marker };
+      imageServer = load.projector && { host, http, slots, ping: checkHealth, controlNames, proof, traits, marker: props.media_marker };
       return {
         memoryBytes: memoryOf(load),
         contextSize: props.default_generation_settings.n_ctx,
@@ -198,7 +198,7 @@ function createBackend(
       if (imageServer !== undefined && hasImages(completion.request)) return completeWithImages(imageServer, completion);
       return completeByLlama(http, completion, traits, slots);
     },
-    living,
+    checkHealth,
     async compute(task) {
       if (http === undefined) throw new ServedError('NOT_READY', 'llama-server is not running');
       if (task.task.kind === 'tokenize' || task.task.kind === 'detokenize') {
@@ -221,14 +221,14 @@ function createBackend(
   };
 }
 
-function forProjector({ projector, gpu }: LoadOptions): string[] {
+function projectorFlags({ projector, gpu }: LoadOptions): string[] {
   if (projector === undefined) return [];
   // By default the projector goes to a GPU even if the model does not.
   return ['--mmproj', projector.path, ...(gpu === false ? ['--no-mmproj-offload'] : [])];
 }
 
 /** An embedding or reranking server does nothing else, and reads each text in one batch. */
-function forPurpose(purpose: ModelPurpose, contextSize: number): string[] {
+function purposeFlags(purpose: ModelPurpose, contextSize: number): string[] {
   if (purpose === 'text') return [];
   const size = String(contextSize);
   return [purpose === 'scores' ? '--reranking' : '--embeddings', '--batch-size', size, '--ubatch-size', size];

@@ -3,7 +3,7 @@ import { commonLength } from '#agent/inference/llama-cpp/sequence-pool.ts';
 interface Slot {
   readonly id: number;
   /** The last prompt that the slot has read, and its tenant. Null if there is none or it is unknown. */
-  held: { readonly tenant: string | undefined; readonly prompt: readonly number[] } | null;
+  cached: { readonly tenant: string | undefined; readonly prompt: readonly number[] } | null;
 }
 
 /** A slot that is reserved for one completion. */
@@ -26,16 +26,16 @@ export class ServerSlots {
   readonly #waiting: ((slot: Slot) => void)[] = [];
 
   constructor(count: number) {
-    this.#idle = Array.from({ length: count }, (_, id) => ({ id, held: null }));
+    this.#idle = Array.from({ length: count }, (_, id) => ({ id, cached: null }));
   }
 
   /** Reserves a slot, and waits if all are taken. */
   async take(prompt: readonly number[], tenant: string | undefined): Promise<TakenSlot> {
     const [idle] = this.#idle.splice(this.#best(prompt, tenant), 1);
     const slot = idle ?? (await new Promise<Slot>((resolve) => this.#waiting.push(resolve)));
-    const isOwn = slot.held !== null && slot.held.tenant === tenant;
-    if (!isOwn) slot.held = null;
-    return { id: slot.id, isOwn, read: () => void (slot.held = { tenant, prompt }), release: () => this.#release(slot) };
+    const isOwn = slot.cached !== null && slot.cached.tenant === tenant;
+    if (!isOwn) slot.cached = null;
+    return { id: slot.id, isOwn, read: () => void (slot.cached = { tenant, prompt }), release: () => this.#release(slot) };
   }
 
   #release(slot: Slot): void {
@@ -46,10 +46,10 @@ export class ServerSlots {
 
   #best(prompt: readonly number[], tenant: string | undefined): number {
     let best = { index: 0, common: 0 };
-    for (const [index, { held }] of this.#idle.entries()) {
-      if (held === null || held.tenant !== tenant) continue;
-      const common = commonLength(held.prompt, prompt);
-      if (common > best.common && common * 2 >= held.prompt.length) best = { index, common };
+    for (const [index, { cached }] of this.#idle.entries()) {
+      if (cached === null || cached.tenant !== tenant) continue;
+      const common = commonLength(cached.prompt, prompt);
+      if (common > best.common && common * 2 >= cached.prompt.length) best = { index, common };
     }
     return best.index;
   }

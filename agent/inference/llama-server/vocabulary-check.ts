@@ -14,7 +14,7 @@ import { detokenize, tokenize } from './llama-tokens.ts';
 const PROGRAM = fileURLToPath(new URL('../llama-cpp/vocabulary.main.ts', import.meta.url));
 const SAMPLE_TIMEOUT_MS = 120_000;
 
-export const DIFFERS = 'it differs from the built-in engine';
+export const VOCABULARY_MISMATCH = 'it differs from the built-in engine';
 
 /** A text with its tokens, and all tokens that end a completion. */
 const VocabularySample = z.object({ text: z.string(), tokens: z.array(z.int()), ends: z.array(z.int()) });
@@ -33,19 +33,19 @@ export async function sampleVocabulary(modelPath: string, signal: AbortSignal): 
   return VocabularySample.parse(JSON.parse(stdout.slice(stdout.lastIndexOf('\n'))));
 }
 
-/** @throws Error that starts with `DIFFERS`, unless the server tokenizes and stops as in the sample */
+/** @throws Error that starts with `VOCABULARY_MISMATCH`, unless the server tokenizes and stops as in the sample */
 export async function checkVocabulary(http: HttpClient, expected: VocabularySample, signal: AbortSignal): Promise<void> {
   const quote = async (tokens: number[]): Promise<string> => JSON.stringify(await detokenize(http, tokens, signal));
   const tokens = await tokenize(http, expected.text, { special: true, begin: false }, signal);
   const at = [...tokens, undefined].findIndex((token, index) => token !== expected.tokens[index]);
-  if (at >= 0) throw new Error(`${DIFFERS} in the tokens of ${await quote(expected.tokens.slice(at, at + 3))}`);
+  if (at >= 0) throw new Error(`${VOCABULARY_MISMATCH} in the tokens of ${await quote(expected.tokens.slice(at, at + 3))}`);
   // For `ignore_eos` the server bans each of its end tokens, and lists the bans in its response.
   const body = { prompt: tokens.slice(0, 1), n_predict: 1, ignore_eos: true, grammar: 'root ::= "a"', cache_prompt: false };
   const { generation_settings: settings } = await http.post('/completion', body, Biases, signal);
   const listed = settings.logit_bias.map(({ token }) => token);
   const ends = listed.length > 0 ? listed : await forcedEnds(http, expected, signal);
   const disputed = [...ends, ...expected.ends].find((token) => ends.includes(token) !== expected.ends.includes(token));
-  if (disputed !== undefined) throw new Error(`${DIFFERS} in whether ${await quote([disputed])} ends a reply`);
+  if (disputed !== undefined) throw new Error(`${VOCABULARY_MISMATCH} in whether ${await quote([disputed])} ends a reply`);
 }
 
 /** Build 8646 lists no bans, so it is made to write each expected end token, and `</s>`, which is an HTML tag in some vocabularies. */

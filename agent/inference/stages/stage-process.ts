@@ -52,10 +52,8 @@ export function startStageProcess(options: StageProcessOptions, events: EngineEv
 
   // The inference host watches the head, which has generations. Any other stage must show progress only between receiving a frame and
   // becoming idle.
-  const progress = createWatchdog(host, limits.silenceMs, () => events.onNonsense(`the stage was unresponsive for ${limits.silenceMs} ms`));
-  const heartbeatWatchdog = createWatchdog(host, limits.frozenMs, () =>
-    events.onNonsense(`its process was frozen for ${limits.frozenMs} ms`),
-  );
+  const progress = createWatchdog(host, limits.silenceMs, () => events.onFault(`the stage was unresponsive for ${limits.silenceMs} ms`));
+  const heartbeatWatchdog = createWatchdog(host, limits.frozenMs, () => events.onFault(`its process was frozen for ${limits.frozenMs} ms`));
 
   function armWatchdogs(): void {
     if (isHead || !isLoaded || isOver) return;
@@ -128,7 +126,7 @@ export function startStageProcess(options: StageProcessOptions, events: EngineEv
         if (!isOver) decode(chunk);
       } catch (error) {
         started.stdout?.destroy();
-        events.onNonsense(`the stage sent an invalid message: ${shortReason(error)}`);
+        events.onFault(`the stage sent an invalid message: ${shortReason(error)}`);
       }
     });
     readLines(started.stderr, (line) => onLine(line, setup));

@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 import { FARTHEST, LIKELIHOODS } from '#actors/audit/judgement.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
-import { FAR } from '#agent/inference/llama-cpp/audit/token-deviation.ts';
+import { MAX_DEVIATION } from '#agent/inference/llama-cpp/audit/token-deviation.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { writeChatModel } from '#tests/support/gguf/chat-models.ts';
 import { END_TOKEN, FIRST_BYTE_TOKEN, spell, tinyVocabulary } from '#tests/support/gguf/tiny-vocabulary.ts';
@@ -267,7 +267,7 @@ describe('audits of completions', () => {
     expect(full.outcome).toBe('length');
     expect(worst(await gapsOf(model, full))).toBeLessThan(NEAR);
     for (const place of [3, full.tokens.length - 1])
-      expect((await gapsOf(model, { ...full, tokens: full.tokens.with(place, 1e9) }))[place]).toBe(FAR);
+      expect((await gapsOf(model, { ...full, tokens: full.tokens.with(place, 1e9) }))[place]).toBe(MAX_DEVIATION);
   });
 
   it('detects tokens after a stop string and after the end token', async () => {
@@ -281,7 +281,7 @@ describe('audits of completions', () => {
     const stopped = await answer(model, request);
     expect(stopped.outcome).toBe('stop');
     expect(worst(await gapsOf(model, stopped))).toBeLessThan(NEAR);
-    expect(worst(await gapsOf(model, { ...honest, request }))).toBe(FAR);
+    expect(worst(await gapsOf(model, { ...honest, request }))).toBe(MAX_DEVIATION);
   });
 });
 

@@ -50,7 +50,7 @@ function drive(start: StartEngine): Driven {
         answer.text += message.text;
       } else if (message.type === 'ended') answers.get(message.id)?.end(message.end);
     },
-    onNonsense: (reason) => exit.resolve(`nonsense: ${reason}`),
+    onFault: (reason) => exit.resolve(`nonsense: ${reason}`),
     onLine() {},
     onExit: exit.resolve,
   };

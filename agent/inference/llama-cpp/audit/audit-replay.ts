@@ -11,7 +11,7 @@ import { engineDraw } from './engine-draw.ts';
 import type { LoadedModel } from '../loaded-model.ts';
 import type { GrammarState } from '../sequence.ts';
 import type { PromptTokens } from '../text/prompt.ts';
-import { besideDraw, type Candidate, candidatesOf, deviationOf, FAR } from './token-deviation.ts';
+import { besideDraw, type Candidate, candidatesOf, deviationOf, MAX_DEVIATION } from './token-deviation.ts';
 
 export type AuditTask = Extract<ModelTask, { kind: 'audit' }>;
 
@@ -80,26 +80,26 @@ export function createReplay(
 
   function gapOf(drawn: number | null, raw: Distribution | undefined, wanted: (token: number) => boolean): number {
     const forced = text.budget?.forced;
-    if (forced !== undefined) return wanted(forced) && grammar?.allows(forced) !== false ? 0 : FAR;
-    if (raw === undefined) return drawn === null || grammar?.allows(drawn) === false ? FAR : 0;
+    if (forced !== undefined) return wanted(forced) && grammar?.allows(forced) !== false ? 0 : MAX_DEVIATION;
+    if (raw === undefined) return drawn === null || grammar?.allows(drawn) === false ? MAX_DEVIATION : 0;
     const sorted = candidatesOf(raw, sampling, history.counts);
     // Several tokens may be acceptable: a model has more than one end token, and only those may follow a complete JSON object.
     const good = sorted.filter((candidate) => wanted(candidate.token)).slice(0, MAX_END_TOKENS);
-    return Math.min(FAR, ...good.map(({ token }) => gapTo(token, drawn, sorted)));
+    return Math.min(MAX_DEVIATION, ...good.map(({ token }) => gapTo(token, drawn, sorted)));
   }
 
   function gapTo(token: number, drawn: number | null, sorted: readonly Candidate[]): number {
     const activeGrammar = grammar;
     const [first, second] = drawsOf(request, position);
     if (activeGrammar === undefined) return deviationOf(sorted, token, sampling, first);
-    if (!activeGrammar.allows(token)) return FAR;
+    if (!activeGrammar.allows(token)) return MAX_DEVIATION;
     const masked = deviationOf(allowedOf(sorted, token), token, sampling, sampling.logprobs === undefined ? second : first);
     if (sampling.logprobs !== undefined || sampling.temperature === 0) return masked;
     // The engine first draws without the grammar, and draws again with it if the grammar rejects the token.
     const isRefused = (other: Candidate): boolean => !activeGrammar.allows(other.token);
     const fromRefused = (): number => {
       const refused = [...sorted.slice(0, REJECTED_TOP_TOKENS).filter(isRefused), ...besideDraw(sorted, drawn, sampling, isRefused)];
-      return Math.min(FAR, ...refused.map((other) => deviationOf(sorted, other.token, sampling, first)));
+      return Math.min(MAX_DEVIATION, ...refused.map((other) => deviationOf(sorted, other.token, sampling, first)));
     };
     const again = drawn !== null && !activeGrammar.allows(drawn) ? 0 : fromRefused();
     return Math.min(deviationOf(sorted, token, sampling, first), Math.max(again, masked));
@@ -111,8 +111,8 @@ export function createReplay(
     gap(drawn, raw) {
       const token = tokens[position];
       if (token === undefined) return outcome === 'length' || stopped ? 0 : gapOf(drawn, raw, text.isEnd);
-      const gap = stopped || text.isEnd(token) ? FAR : gapOf(drawn, raw, (other) => other === token);
-      if (gap < FAR) grammar?.accept(token);
+      const gap = stopped || text.isEnd(token) ? MAX_DEVIATION : gapOf(drawn, raw, (other) => other === token);
+      if (gap < MAX_DEVIATION) grammar?.accept(token);
       history.push(token);
       stopped ||= text.push(token).stopped;
       grammar = text.thinking ? undefined : answerGrammar;

@@ -4,7 +4,7 @@ import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
 
 import type { Distribution } from '../../token-sampler.ts';
 import type { LoadedModel } from '../loaded-model.ts';
-import { ALIKE, type GenerationRounds } from '../rounds.ts';
+import { MAX_EXACT_ROWS, type GenerationRounds } from '../rounds.ts';
 import type { Prediction, Row, Sequence } from '../sequence.ts';
 
 /**
@@ -45,7 +45,7 @@ const MAX_EXPLAINED = 1;
 /** The coordinator accepts a smaller gap anyway, so its noise is not measured. */
 const ACCEPTED_GAP = 0.005;
 /** The smallest batch for which llama.cpp uses its tiled attention kernel, which rounds differently. */
-const TILED_ROWS = ALIKE + 1;
+const TILED_ROWS = MAX_EXACT_ROWS + 1;
 const READ = { result: 'distribution', sampler: { temperature: 1, topK: 40, topP: 1, minP: 0 } } as const;
 
 export interface RoundingOptions {

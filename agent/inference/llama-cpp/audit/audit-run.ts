@@ -17,7 +17,7 @@ import { distanceBetween, type LastToken, lastLikelihoods } from '../last-likeli
 import { prefill, prefillCheckpoints } from '../prefill.ts';
 import type { MarkedPrompt } from '../text/prompt-marks.ts';
 import type { PromptTokens } from '../text/prompt.ts';
-import { ALIKE, type GenerationRounds } from '../rounds.ts';
+import { MAX_EXACT_ROWS, type GenerationRounds } from '../rounds.ts';
 import type { Row, Sequence } from '../sequence.ts';
 import type { SequencePool } from '../sequence-pool.ts';
 import { distributionSettings, samplerSettings } from '../token-source.ts';
@@ -36,12 +36,12 @@ export interface AuditOptions extends ReplayOptions {
 }
 
 /** The maximum total size of the distributions in memory. Each has one entry per token of the vocabulary. */
-const ENTRIES_AT_ONCE = 4_000_000;
+const MAX_DISTRIBUTION_ENTRIES = 4_000_000;
 
 /** The number of distributions that may be requested in one batch. */
 export function distributionsAtOnce(loaded: LoadedModel): number {
   const vocabulary = vocabularyOf(loaded);
-  return Math.max(1, Math.min(ALIKE, Math.floor(ENTRIES_AT_ONCE / vocabulary)));
+  return Math.max(1, Math.min(MAX_EXACT_ROWS, Math.floor(MAX_DISTRIBUTION_ENTRIES / vocabulary)));
 }
 
 /**
@@ -74,12 +74,12 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
     // Read the prompt in the same batches as a generation does, so that the rounding is the same.
     await prefillCheckpoints(acquired, marked, options);
     const before = rounds.piecesOf(prompt.slice(sequence.length));
-    const beside = before.pop() ?? [];
+    const lastPromptPiece = before.pop() ?? [];
     await prefill(sequence, before, options);
-    for (const piece of piecesOf(beside, read, distributionsAtOnce(loaded))) {
+    for (const piece of piecesOf(lastPromptPiece, read, distributionsAtOnce(loaded))) {
       if (cancelled.aborted) break;
       const start = sequence.length;
-      const drawn = await draws(sequence, piece, sampler, options);
+      const drawn = await drawTokens(sequence, piece, sampler, options);
       const doubtful = drawn.flatMap((token, n) => (token !== null && replay.expects(piece.from + n, token) ? [] : [n]));
       if (doubtful.length > 0 && sequence.length > start) await sequence.truncate(start, cancelled);
       const raw = await distributions(sequence, piece, { ...sampler, places: doubtful }, options);
@@ -88,11 +88,11 @@ export async function audit(given: AuditTask, options: AuditOptions): Promise<vo
       values({ from: piece.from, gaps, ...(piece.from === 0 ? digestsOf(task, { tokens: prompt, place }, loaded) : {}) });
     }
     if (read.length < task.tokens.length && !cancelled.aborted) values({ from: task.tokens.length, gaps: [0] });
-    const last = lastOf(prompt, task);
+    const last = lastTokenOf(prompt, task);
     if (task.likelihoods !== undefined && last !== undefined && !cancelled.aborted) {
       const own = await lastLikelihoods(sequence, last, rounds);
-      const apart = own === undefined ? 0 : distanceBetween(task.likelihoods, own);
-      values({ from: task.tokens.length + 1, gaps: await unexplained('likelihoods', [apart], sequence, options) });
+      const distance = own === undefined ? 0 : distanceBetween(task.likelihoods, own);
+      values({ from: task.tokens.length + 1, gaps: await unexplained('likelihoods', [distance], sequence, options) });
     }
     pool.release(sequence);
   } catch (error) {
@@ -122,7 +122,7 @@ function digestsOf(
   return { prompt, texts: [textDigestOf(text.slice(0, textFrom), sha256), textDigestOf(text.slice(textFrom), sha256)] };
 }
 
-function lastOf(prompt: readonly Token[], { tokens }: AuditTask): LastToken | undefined {
+function lastTokenOf(prompt: readonly Token[], { tokens }: AuditTask): LastToken | undefined {
   const token = tokens.at(-1);
   return token === undefined ? undefined : { token: token as Token, at: prompt.length + tokens.length - 1 };
 }
@@ -140,10 +140,11 @@ interface Piece {
 function piecesOf(last: readonly Token[], answer: readonly number[], max: number): Piece[] {
   const tokens = answer.map((token) => token as Token);
   const rows = last.length + tokens.length;
-  const atOnce = Math.ceil(rows / Math.ceil(rows / max));
-  const beside = Math.max(0, atOnce - last.length);
-  const pieces: Piece[] = [{ tokens: [...last, ...tokens.slice(0, beside)], unread: last.length - 1, from: 0 }];
-  for (let at = beside; at < tokens.length; at += atOnce) pieces.push({ tokens: tokens.slice(at, at + atOnce), unread: 0, from: at + 1 });
+  const rowsPerPiece = Math.ceil(rows / Math.ceil(rows / max));
+  const answerRowsInFirst = Math.max(0, rowsPerPiece - last.length);
+  const pieces: Piece[] = [{ tokens: [...last, ...tokens.slice(0, answerRowsInFirst)], unread: last.length - 1, from: 0 }];
+  for (let at = answerRowsInFirst; at < tokens.length; at += rowsPerPiece)
+    pieces.push({ tokens: tokens.slice(at, at + rowsPerPiece), unread: 0, from: at + 1 });
   return pieces;
 }
 
@@ -159,7 +160,7 @@ function samplerOf({ request: { sampling }, tokens }: AuditTask, prompt: readonl
 }
 
 /** The token that the engine's sampler draws at each position of a piece, or null where the draw cannot be reproduced. */
-async function draws(
+async function drawTokens(
   sequence: Sequence,
   { tokens, unread, from }: Piece,
   { sampling, historyAt }: Sampler,

@@ -7,7 +7,7 @@ import { type Distribution, type Filters, isDrawnById, logitChanges } from '../.
  */
 
 /** A deviation that no rounding difference can explain. */
-export const FAR = 100;
+export const MAX_DEVIATION = 100;
 /** The number of candidates by which a filter's cutoff may differ on another machine. */
 const CUTOFF_SLACK = 3;
 /** The smallest positive float32. */
@@ -36,10 +36,10 @@ export function deviationOf(sorted: readonly Candidate[], token: number, filters
   const place = sorted.findIndex((candidate) => candidate.token === token);
   const own = sorted[place];
   const top = sorted[0];
-  if (own === undefined || top === undefined) return FAR;
-  if (filters.temperature === 0) return Math.min(FAR, top.logit - own.logit);
+  if (own === undefined || top === undefined) return MAX_DEVIATION;
+  if (filters.temperature === 0) return Math.min(MAX_DEVIATION, top.logit - own.logit);
   const byId = isDrawnById(filters);
-  let least = FAR;
+  let least = MAX_DEVIATION;
   for (const { end, cost } of endsOf(sorted, filters)) {
     if (cost >= least) continue;
     // In a draw by id, rounding cannot change the order of the tokens.
@@ -87,7 +87,8 @@ function endsOf(sorted: readonly Candidate[], { topK = 0, topP, minP = 0 }: Filt
   const massCost = (kept: number): number => Math.abs(logOdds((masses[kept - 1] ?? sum) / sum) - logOdds(topP)) / 2;
   const floorCost = (index: number): number => Math.abs((sorted[index]?.logit ?? 0) - floor) / 2;
   for (let end = Math.max(1, usual - CUTOFF_SLACK); end <= Math.min(max, usual + CUTOFF_SLACK); end++) {
-    if (end < usual) ends.push({ end, cost: Math.min(topP < 1 ? massCost(end) : FAR, minP > 0 ? floorCost(end) : FAR) });
+    if (end < usual)
+      ends.push({ end, cost: Math.min(topP < 1 ? massCost(end) : MAX_DEVIATION, minP > 0 ? floorCost(end) : MAX_DEVIATION) });
     if (end > usual) ends.push({ end, cost: Math.max(byMass < end ? massCost(end - 1) : 0, byFloor < end ? floorCost(end - 1) : 0) });
   }
   return ends.sort((a, b) => a.cost - b.cost);
@@ -132,7 +133,7 @@ function distance(
   const low = before / total;
   const high = (before + own) / total;
   if (at >= low && at <= high) return 0;
-  return Math.min(FAR, (temperature * Math.abs(logOdds(at) - logOdds(at < low ? low : high))) / 2);
+  return Math.min(MAX_DEVIATION, (temperature * Math.abs(logOdds(at) - logOdds(at < low ? low : high))) / 2);
 }
 
 function logOdds(share: number): number {

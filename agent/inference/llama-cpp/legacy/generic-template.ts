@@ -105,7 +105,7 @@ export function withoutChat(why: string): GenericTemplate {
 /** Records the library's calls to its tokenizer, in order, as the parts of a prompt. */
 function partsOf(model: LlamaModel, text: LlamaText): PromptPart[] {
   const parts: PromptPart[] = [];
-  const asked = (piece: string, special: boolean | 'builtin' = false, option?: 'trimLeadingSpace'): Token[] => {
+  const recordingTokenizer = (piece: string, special: boolean | 'builtin' = false, option?: 'trimLeadingSpace'): Token[] => {
     if (piece === '') return [];
     if (special !== 'builtin') {
       parts.push({ text: piece, special, option });
@@ -116,7 +116,7 @@ function partsOf(model: LlamaModel, text: LlamaText): PromptPart[] {
     parts.push(...tokens.map((token) => ({ token })));
     return tokens;
   };
-  text.tokenize(asked as EngineTokenizer); // the library only calls the tokenizer, and uses none of its properties
+  text.tokenize(recordingTokenizer as EngineTokenizer); // the library only calls the tokenizer, and uses none of its properties
   return parts;
 }
 
@@ -124,7 +124,7 @@ function partsOf(model: LlamaModel, text: LlamaText): PromptPart[] {
 function readTemplate(source: string, form: ReasoningForm): Template | null {
   try {
     const template = new Template(source);
-    templateText(template, form, [{ role: 'user', content: 'a' }], { thinking: 'auto', held: false });
+    templateText(template, form, [{ role: 'user', content: 'a' }], { thinking: 'auto', hasGrammar: false });
     return template;
   } catch {
     return null;

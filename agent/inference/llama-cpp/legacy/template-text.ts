@@ -35,7 +35,7 @@ const MARK_END = 'xz';
 export interface TemplateOptions {
   readonly thinking: Thinking;
   /** The completion is constrained by a grammar. */
-  readonly held: boolean;
+  readonly hasGrammar: boolean;
 }
 
 /**
@@ -63,7 +63,7 @@ function textAsGiven(
   template: Template,
   form: ReasoningForm,
   messages: readonly ChatMessage[],
-  { thinking, held }: TemplateOptions,
+  { thinking, hasGrammar }: TemplateOptions,
 ): TemplateText {
   const messagePieces: PromptPiece[] = [
     { type: 'begin', text: '' },
@@ -88,7 +88,7 @@ function textAsGiven(
     return { pieces: piecesOf(text.slice(0, end), messagePieces), place: 'closed' };
   }
   const endOf = (whole: string): string => whole.slice(whole.lastIndexOf(MARK_END) + MARK_END.length);
-  const { more, place } = leadIn(form, { end: endOf(text), thinking, held, withoutReasoning: () => endOf(write('none')) });
+  const { more, place } = leadIn(form, { end: endOf(text), thinking, hasGrammar, withoutReasoning: () => endOf(write('none')) });
   return { pieces: piecesOf(text + more, messagePieces), place };
 }
 

@@ -55,7 +55,7 @@ export function chatPrompt(template: ChatTemplate, request: PromptRequest): Writ
   const native = nativeFor(template, request);
   if (native !== null) return native.prompt(request);
   if (thinking === undefined || template.thoughts === null) return { parts: template.prompt(messages, toolUse), place: 'free' };
-  return template.thoughts.prompt(messages, toolUse, { thinking, held: grammar !== undefined });
+  return template.thoughts.prompt(messages, toolUse, { thinking, hasGrammar: grammar !== undefined });
 }
 
 /** @throws Error if the request has a template that cannot be used */

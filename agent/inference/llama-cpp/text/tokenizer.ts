@@ -18,9 +18,9 @@ const USUAL_BYTES_PER_TOKEN = 4;
 const CONTROL_TOKEN_TYPE = 3;
 
 /** Where a text may be split: between two words, or after a line. A text without such a place is tokenized in one piece. */
-const CUT = /[A-Za-z](?= [A-Za-z])|\S\n(?=[A-Za-z\u0400-\u052f\u3041-\u9fff\uac00-\ud7a3])/g;
+const SPLIT_POINT = /[A-Za-z](?= [A-Za-z])|\S\n(?=[A-Za-z\u0400-\u052f\u3041-\u9fff\uac00-\ud7a3])/g;
 /** Matches the bytes of a token that spans such a split point. */
-const ACROSS = /[A-Za-z] [A-Za-z]|\n[A-Za-z\xd0-\xff]/;
+const SPANS_SPLIT_POINT = /[A-Za-z] [A-Za-z]|\n[A-Za-z\xd0-\xff]/;
 const LETTERS = /[A-Za-z]+/g;
 
 /** Properties of the vocabulary that hold for any text. */
@@ -53,7 +53,7 @@ export class Tokenizer {
     const wordPiece = wordPieceOf(model);
     this.#tokenize = (text, special, option) =>
       wordPiece === null ? model.tokenize(text, special, option) : (wordPiece.tokenize(text, special) as Token[]);
-    this.#vocabulary = wordPiece === null ? vocabularyOf(model) : WORDS;
+    this.#vocabulary = wordPiece === null ? vocabularyOf(model) : WORD_PIECE_VOCABULARY;
   }
 
   /**
@@ -67,8 +67,8 @@ export class Tokenizer {
         `The ${name} has ${about}${count} tokens and the model's context holds ${contextSize}${name === 'prompt' ? ', including the completion' : ''}.`,
         count,
       );
-    const least = size > UNITS_PER_YIELD ? this.#leastOf(parts) : 0;
-    if (least > room) throw tooLong(Math.max(least, Math.round(size / USUAL_BYTES_PER_TOKEN)), 'about ');
+    const minTokens = size > UNITS_PER_YIELD ? this.#minTokenCount(parts) : 0;
+    if (minTokens > room) throw tooLong(Math.max(minTokens, Math.round(size / USUAL_BYTES_PER_TOKEN)), 'about ');
     const tokens: Token[] = [];
     let read = 0;
     let pausedAt = 0;
@@ -112,7 +112,7 @@ export class Tokenizer {
   }
 
   /** A lower bound of the number of tokens. */
-  #leastOf(parts: readonly PromptPart[]): number {
+  #minTokenCount(parts: readonly PromptPart[]): number {
     let bytes = 0;
     let letters = 0;
     for (const part of parts) {
@@ -129,8 +129,8 @@ export class Tokenizer {
     const pieces: string[] = [];
     let from = 0;
     while (text.length - from > UNITS_PER_YIELD) {
-      CUT.lastIndex = from + UNITS_PER_YIELD;
-      const found = CUT.exec(text);
+      SPLIT_POINT.lastIndex = from + UNITS_PER_YIELD;
+      const found = SPLIT_POINT.exec(text);
       if (found === null) break;
       const to = found.index + found[0].length;
       pieces.push(text.slice(from, to));
@@ -141,10 +141,10 @@ export class Tokenizer {
 }
 
 /** For vocabularies that drop parts of a text, or map any unknown word to one token. */
-const UNKNOWN: Vocabulary = { bytes: Infinity, letters: Infinity, isCuttable: false, isCuttableWithNames: false };
+const UNBOUNDED_VOCABULARY: Vocabulary = { bytes: Infinity, letters: Infinity, isCuttable: false, isCuttableWithNames: false };
 
 /** WordPiece tokenizes each word alone. */
-const WORDS: Vocabulary = { ...UNKNOWN, isCuttable: true, isCuttableWithNames: true };
+const WORD_PIECE_VOCABULARY: Vocabulary = { ...UNBOUNDED_VOCABULARY, isCuttable: true, isCuttableWithNames: true };
 
 const WordPieceOptions = z.object({
   unknown_token_id: z.number().catch(100),
@@ -171,18 +171,18 @@ function wordPieceOf(model: LlamaModel): WordPiece | null {
 
 function vocabularyOf(model: LlamaModel): Vocabulary {
   const known = model.fileInfo.metadata.tokenizer?.ggml;
-  if (known === undefined) return UNKNOWN;
+  if (known === undefined) return UNBOUNDED_VOCABULARY;
   let bytes = 1;
   let letters = 1;
   let isCuttable = true;
   let isCuttableWithNames = true;
   for (const [token, piece] of known.tokens.entries()) {
     const own = bytesOfPiece(piece, known.model);
-    if (own === null) return UNKNOWN;
+    if (own === null) return UNBOUNDED_VOCABULARY;
     const text = Buffer.from(own.buffer, own.byteOffset, own.byteLength).toString('latin1');
     bytes = Math.max(bytes, own.length);
     if (own.length > letters) letters = Math.max(letters, text.replaceAll(/[^A-Za-z]/g, '').length);
-    if (!ACROSS.test(text)) continue;
+    if (!SPANS_SPLIT_POINT.test(text)) continue;
     isCuttableWithNames = false;
     isCuttable &&= Number(known.token_type?.[token]) === CONTROL_TOKEN_TYPE;
   }

@@ -30,6 +30,8 @@ import { TokenHistory } from './token-history.ts';
  * A head with all layers is always routed, and sends nothing. Otherwise up to one batch more than there are stages is in flight, so that
  * all stages work at once: on the pieces of a prompt, or on different streams. When a route ends, its batches and all caches are abandoned.
  * Requests stay pending, and each is preceded in the next route by the earlier tokens of its sequence.
+ *
+ * A row is one token of a batch. A stream is a generation that submits one row at a time.
  */
 
 /** Low-priority work gets at least one in this many batches. */
@@ -48,6 +50,7 @@ export interface PipelineOptions extends RingOutlet {
 export interface Scheduling {
   /** The sequence shares its batches with no other sequence. */
   readonly alone: boolean;
+  /** The request has low priority. */
   readonly canWait: boolean;
   /** While the pipeline is held, a cancelled request is rejected with this signal's reason. */
   readonly cancelled: AbortSignal;
@@ -103,7 +106,7 @@ export class HeadPipeline {
   #route: Route | undefined;
   /** The waiting requests, in the order in which they get their next batch. */
   #waiting: Request[] = [];
-  #flights: BatchInFlight[] = [];
+  #batchesInFlight: BatchInFlight[] = [];
   /** Called whenever batches in flight were computed or abandoned. */
   #onBatchesEnded: (() => void)[] = [];
   #isScheduled = false;
@@ -116,7 +119,7 @@ export class HeadPipeline {
 
   /** Whether the head depends on other machines to go on. */
   get isWaitingForRing(): boolean {
-    return this.#route === undefined || this.#flights.some(({ input }) => input === undefined);
+    return this.#route === undefined || this.#batchesInFlight.some(({ input }) => input === undefined);
   }
 
   /** The number of stages of the route, or 0 while the pipeline is held. */
@@ -129,12 +132,12 @@ export class HeadPipeline {
     const start = lane.history.tokens.length;
     if (tokens.length === 0 || tokens.length > MAX_BATCH_ROWS || start + tokens.length > this.#options.slice.shape.contextSize)
       return Promise.reject(new RangeError(`${tokens.length} tokens cannot be computed at position ${start}`));
-    const isMarked = lane.checkpointAt === start;
+    const startsAtCheckpoint = lane.checkpointAt === start;
     lane.checkpointAt = undefined;
     // Of the work that reads several rows, only a draft is not `alone`.
-    const isMerged = !isMarked && !scheduling.alone && (tokens.length === 1 || outputs !== undefined);
+    const isMerged = !startsAtCheckpoint && !scheduling.alone && (tokens.length === 1 || outputs !== undefined);
     // A later prompt usually differs from this one in its last piece, and an audit may compute a piece twice.
-    lane.history.add(tokens, { checkpoint: isMarked || (outputs !== undefined && tokens.length > 1 && !isMerged), isMerged });
+    lane.history.add(tokens, { checkpoint: startsAtCheckpoint || (outputs !== undefined && tokens.length > 1 && !isMerged), isMerged });
     this.#lanes.add(lane);
     return new Promise((resolve, reject) => {
       this.#waiting.push({ ...scheduling, lane, start, outputs, resolve, reject });
@@ -147,7 +150,7 @@ export class HeadPipeline {
     if (length < lane.sent) {
       // The head's cache tells how far the stages can go back, once it has seen the same batches.
       const mustWait = (): boolean =>
-        length > 0 && this.#flights.some(({ segments }) => segments.some(({ sequence }) => sequence === lane.id));
+        length > 0 && this.#batchesInFlight.some(({ segments }) => segments.some(({ sequence }) => sequence === lane.id));
       while (mustWait()) await new Promise<void>((resolve) => void this.#onBatchesEnded.push(resolve));
       lane.sent = this.#options.slice.cache.reachable(lane.id, length);
     }
@@ -164,7 +167,7 @@ export class HeadPipeline {
       const batch = ring.reader.read(frame);
       ring.deadline.feed();
       if (batch === undefined) return;
-      const flight = this.#flights.find(({ input }) => input === undefined);
+      const flight = this.#batchesInFlight.find(({ input }) => input === undefined);
       if (flight === undefined || !isDeepStrictEqual(batch.segments, flight.segments))
         throw new BadFrame('it is not the next batch that was sent');
       flight.input = batch;
@@ -187,14 +190,18 @@ export class HeadPipeline {
     this.#route = { stages, ring };
   }
 
+  /** Ends the current route. Requests wait until `reroute` starts the next one. */
   hold(): void {
     if (this.#options.embed === undefined) return;
     this.#route?.ring?.deadline.disarm();
     this.#route = undefined;
     this.#options.slice.cache.clear();
     for (const lane of this.#lanes) lane.sent = 0;
-    this.#waiting = [...this.#flights.flatMap(({ readers }) => readers.filter((request) => request !== undefined)), ...this.#waiting];
-    this.#flights = [];
+    this.#waiting = [
+      ...this.#batchesInFlight.flatMap(({ readers }) => readers.filter((request) => request !== undefined)),
+      ...this.#waiting,
+    ];
+    this.#batchesInFlight = [];
     this.#batchesEnded();
     this.poll();
   }
@@ -227,16 +234,16 @@ export class HeadPipeline {
       this.#waiting = this.#waiting.filter(({ cancelled }) => !cancelled.aborted);
       return false;
     }
-    return this.#send(route) || this.#finish(route);
+    return this.#send(route) || this.#computeReturnedBatch(route);
   }
 
   #send({ stages, ring }: Route): boolean {
     const { slice, embed } = this.#options;
-    if (this.#waiting.length === 0 || this.#flights.length >= (ring === undefined ? 1 : stages + 1)) return false;
+    if (this.#waiting.length === 0 || this.#batchesInFlight.length >= (ring === undefined ? 1 : stages + 1)) return false;
     const requests = this.#nextRequests(stages);
     const segments = requests.map((request) => segmentOf(request));
-    const rows = rowCountOf([...this.#flights.flatMap((flight) => flight.segments), ...segments]);
-    if (this.#flights.length > 0 && rows * slice.shape.width * Float32Array.BYTES_PER_ELEMENT > MAX_BYTES_IN_FLIGHT) return false;
+    const rows = rowCountOf([...this.#batchesInFlight.flatMap((flight) => flight.segments), ...segments]);
+    if (this.#batchesInFlight.length > 0 && rows * slice.shape.width * Float32Array.BYTES_PER_ELEMENT > MAX_BYTES_IN_FLIGHT) return false;
 
     this.#lowPrioritySkips = requests.some(({ canWait }) => canWait) ? 0 : this.#lowPrioritySkips + 1;
     this.#waiting = this.#waiting.filter((request) => !requests.includes(request));
@@ -251,7 +258,7 @@ export class HeadPipeline {
       else if (outputs === undefined) request.resolve();
       return isComplete && outputs !== undefined ? request : undefined;
     });
-    this.#flights.push({ segments, readers, input: ring === undefined ? { segments, tokens } : undefined });
+    this.#batchesInFlight.push({ segments, readers, input: ring === undefined ? { segments, tokens } : undefined });
     if (ring === undefined || embed === undefined) return true;
     for (const frame of ring.writer.framesOf({ segments, rows: embed(tokens) })) this.#options.sendFrame(frame);
     ring.deadline.arm();
@@ -266,7 +273,7 @@ export class HeadPipeline {
     const isStream = (request: Request): boolean => !request.alone && segmentOf(request).rows === 1;
     if (first === undefined || !isStream(first)) return eligible.slice(0, 1);
     const streams = eligible.filter(isStream);
-    const inFlight = this.#flights.flatMap(({ segments }) => segments).filter(({ rows }) => rows === 1).length;
+    const inFlight = this.#batchesInFlight.flatMap(({ segments }) => segments).filter(({ rows }) => rows === 1).length;
     const size = Math.min(MAX_BATCH_ROWS, Math.ceil((streams.length + inFlight) / stages));
     // llama.cpp computes rows together only if their sequences are consecutive.
     const distance = ({ lane }: Request): number => Math.abs(lane.id - first.lane.id);
@@ -276,15 +283,15 @@ export class HeadPipeline {
       .sort((a, b) => a.lane.id - b.lane.id);
   }
 
-  #finish({ ring }: Route): boolean {
+  #computeReturnedBatch({ ring }: Route): boolean {
     const { slice, onBatch } = this.#options;
-    const [flight] = this.#flights;
+    const [flight] = this.#batchesInFlight;
     if (flight?.input === undefined) return false;
     onBatch();
     // Several segments have one row each, so a segment's index is that of its first row.
     const outputs = flight.readers.flatMap((request, first) => request?.outputs?.rows.map((row) => first + row) ?? []);
     slice.finish(flight.input, outputs);
-    this.#flights.shift();
+    this.#batchesInFlight.shift();
     for (const [first, request] of flight.readers.entries()) {
       try {
         for (const row of request?.outputs?.rows ?? []) request?.outputs?.read(row, slice.logits(first + row));

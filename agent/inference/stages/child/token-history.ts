@@ -1,6 +1,6 @@
 import type { Token } from 'node-llama-cpp';
 
-import { ALIKE } from '../../llama-cpp/rounds.ts';
+import { MAX_EXACT_ROWS } from '../../llama-cpp/rounds.ts';
 
 interface Piece {
   end: number;
@@ -22,7 +22,7 @@ export class TokenHistory {
     this.tokens.push(...tokens);
     const end = this.tokens.length;
     const last = this.#pieces.at(-1);
-    if (isMerged && last !== undefined && last.isMerged && end - (this.#pieces.at(-2)?.end ?? 0) <= ALIKE) last.end = end;
+    if (isMerged && last !== undefined && last.isMerged && end - (this.#pieces.at(-2)?.end ?? 0) <= MAX_EXACT_ROWS) last.end = end;
     else this.#pieces.push({ end, checkpoint, isMerged });
   }
 

@@ -111,7 +111,7 @@ it('a warm worker does not keep the damaged link to a file that was fetched agai
 
 it('an engine delivers no token after its file was damaged, and its crash is not blamed on a request', async () => {
   const { file } = await scene();
-  const events = { onMessage: vi.fn(), onNonsense: vi.fn(), onLine: vi.fn(), onExit: vi.fn() };
+  const events = { onMessage: vi.fn(), onFault: vi.fn(), onLine: vi.fn(), onExit: vi.fn() };
   const guarded = guardFiles(events, [{ path: file, identity: currentIdentity(file) }]);
   chmodSync(file, 0o666);
   guarded.onMessage({ type: 'tokens', id: 'a', from: 0, ids: [1], text: 'right' });
@@ -119,7 +119,7 @@ it('an engine delivers no token after its file was damaged, and its crash is not
   guarded.onMessage({ type: 'tokens', id: 'a', from: 1, ids: [2], text: 'wrong' });
   guarded.onExit('SIGBUS', true);
   expect(events.onMessage.mock.calls).toMatchObject([[{ text: 'right' }]]);
-  expect(events.onNonsense).toHaveBeenCalledWith(new DamagedFileError(file).message);
+  expect(events.onFault).toHaveBeenCalledWith(new DamagedFileError(file).message);
   expect(events.onExit).toHaveBeenCalledWith('SIGBUS', false);
 });
 

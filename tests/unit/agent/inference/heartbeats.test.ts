@@ -43,11 +43,11 @@ it('are sent periodically while the engine computes, however often it reports pr
   let reported = 0;
   const signs = new Heartbeats(host, () => void (reported += 1));
   for (let quarter = 0; quarter < 120; quarter++) {
-    signs.computes();
+    signs.start();
     await host.advance(250);
   }
   expect(reported).toBe(7);
-  signs.rests();
+  signs.stop();
   expect(host.pendingTimers).toBe(0);
 });
 
@@ -56,13 +56,13 @@ it('continue while a slow processor computes one batch', async () => {
   const { engine, signs, ends } = await askedModel(host);
   const process = new Heartbeats(host, () => engine.onMessage({ type: 'alive' }));
   engine.onMessage({ type: 'tick', evaluating: 1, computes: true });
-  process.computes();
+  process.start();
   await host.advance(50_000);
   expect([signs(), ends]).toEqual([11, []]);
   // A hang is still detected.
   await host.advance(10_000);
   expect(ends).toEqual(['HOST_SILENT']);
-  process.rests();
+  process.stop();
   expect(host.pendingTimers).toBe(0);
 });
 

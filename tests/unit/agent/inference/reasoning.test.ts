@@ -17,15 +17,15 @@ function formOf(source: string): NonNullable<ReturnType<typeof reasoningFormOf>>
   return form;
 }
 
-function written(source: string, thinking: Thinking, { held = false, messages = HI } = {}): TemplateText {
-  return templateText(new Template(source), formOf(source), messages, { thinking, held });
+function written(source: string, thinking: Thinking, { hasGrammar = false, messages = HI } = {}): TemplateText {
+  return templateText(new Template(source), formOf(source), messages, { thinking, hasGrammar });
 }
 
 const textOf = ({ pieces }: TemplateText): string => pieces.map(({ type, text }) => (type === 'begin' ? '<s>' : type === 'end' ? '</s>' : text)).join(''); // prettier-ignore
 
 /** How the prompt ends, and where that leaves the model. */
-function endOf(source: string, thinking: Thinking, held = false): [string, ReasoningState] {
-  const whole = written(source, thinking, { held });
+function endOf(source: string, thinking: Thinking, hasGrammar = false): [string, ReasoningState] {
+  const whole = written(source, thinking, { hasGrammar });
   return [textOf(whole).split('Hi <|im_end|>')[1] ?? '', whole.place];
 }
 

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 
 import { type EngineTrial, planGpus } from '#agent/inference/gpu-plan.ts';
-import { DIFFERS } from '#agent/inference/llama-server/vocabulary-check.ts';
+import { VOCABULARY_MISMATCH } from '#agent/inference/llama-server/vocabulary-check.ts';
 import { type Load, LoadSteps } from '#agent/models/load-steps.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -62,7 +62,7 @@ async function scene(
   /** The builds that were started, if each fails with this message. */
   async function startsForImages(failure: string): Promise<{ starts: boolean[]; error: unknown }> {
     const starts: boolean[] = [];
-    const loading = steps.forImages(load, async (device, fitsBeside) => {
+    const loading = steps.loadImageServer(load, async (device, fitsBeside) => {
       const choices = typeof device === 'function' ? device(load.signal) : expect.unreachable();
       while ((await choices.next(failure)).done !== true) starts.push(fitsBeside);
       throw new Error(failure);
@@ -127,8 +127,8 @@ it('each llama-server is tried for images, beside the built-in engine only with 
   expect(await startsForImages('')).toMatchObject({ starts: [], error: { code: 'NOT_READY' } });
   machine.now = 600_000;
   machine.freeBytes = 16_000 * MIB;
-  expect(await startsForImages(DIFFERS)).toMatchObject({ starts: [true, true], error: { code: 'UNSUPPORTED' } });
-  expect(await startsForImages('')).toMatchObject({ starts: [], error: { message: expect.stringContaining(DIFFERS) } });
+  expect(await startsForImages(VOCABULARY_MISMATCH)).toMatchObject({ starts: [true, true], error: { code: 'UNSUPPORTED' } });
+  expect(await startsForImages('')).toMatchObject({ starts: [], error: { message: expect.stringContaining(VOCABULARY_MISMATCH) } });
 });
 
 it('the plan that ran is remembered after a restart, and a damaged file is replaced', async () => {

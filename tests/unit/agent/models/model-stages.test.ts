@@ -14,7 +14,7 @@ it('a head that another pipeline has claimed accepts no completion under the rou
     context: { onStop() {}, pipe() {} },
     gpus: { deviceFor() {} },
     files: { used: async () => {}, fetchSlice: async () => ({ path: '', layers, modelLayers: 2 }) },
-    stock: new StageStore([]),
+    stageStore: new StageStore([]),
     start: async (options: Parameters<StartStage>[0]) => new SimulatedStage(options, {}),
     transfer() {},
     send() {},
@@ -22,14 +22,14 @@ it('a head that another pipeline has claimed accepts no completion under the rou
   } as unknown as ModelStagesArgs);
   const spec = { model: 'm', ...layers, isHead: true };
   const load = { type: 'loadStage', stage: 0, spec, slice: { layers, table: { sha256: 'a'.repeat(64) } }, gpus: [], readBytes: 1 };
-  const route = (number: number): void => stages.obey({ type: 'routeStages', model: 'm', route: number, stages: [] });
+  const route = (number: number): void => stages.handleCommand({ type: 'routeStages', model: 'm', route: number, stages: [] });
 
-  stages.obey(load as unknown as StageCommand);
+  stages.handleCommand(load as unknown as StageCommand);
   await host.advance(200);
   route(1);
   expect(stages.headOf('m')).toBeDefined();
-  stages.obey({ type: 'releaseStage', model: 'm' });
-  stages.obey(load as unknown as StageCommand);
+  stages.handleCommand({ type: 'releaseStage', model: 'm' });
+  stages.handleCommand(load as unknown as StageCommand);
   expect(stages.headOf('m')).toBeUndefined();
   route(2);
   expect(stages.headOf('m')).toBeDefined();

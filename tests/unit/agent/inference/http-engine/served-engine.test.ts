@@ -9,7 +9,7 @@ import { logRecord } from '#tests/support/log-record.ts';
 const SILENCE_MS = 60_000;
 
 /** A model on a server that sends its first token and then nothing. */
-async function hangingModel(host: VirtualHost, credit: number, living?: () => Promise<void>) {
+async function hangingModel(host: VirtualHost, credit: number, checkHealth?: () => Promise<void>) {
   const states: string[] = [];
   const ends: string[] = [];
   const model = createInferenceHost({
@@ -32,7 +32,7 @@ async function hangingModel(host: VirtualHost, credit: number, living?: () => Pr
           return { outcome: 'cancelled', promptTokens: 1, completionTokens: 0 };
         },
         compute: async () => 0,
-        ...(living && { living }),
+        ...(checkHealth && { checkHealth }),
         close: () => onExit('it was told to'),
       })),
   });

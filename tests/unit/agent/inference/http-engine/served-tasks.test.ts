@@ -29,7 +29,7 @@ async function run(replies: Readonly<Record<string, Reply>>, task: ModelTask): P
       if (message.type === 'values' || message.type === 'ended') output.push(message);
       if (message.type === 'ended') over.resolve();
     },
-    onNonsense: over.reject,
+    onFault: over.reject,
     onLine() {},
     onExit: exited.resolve,
   });

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { distanceBetween } from '#agent/inference/llama-cpp/last-likelihoods.ts';
-import { FAR } from '#agent/inference/llama-cpp/audit/token-deviation.ts';
+import { MAX_DEVIATION } from '#agent/inference/llama-cpp/audit/token-deviation.ts';
 
 describe('the distance between log probabilities', () => {
   it('is the root mean square', () => {
@@ -11,8 +11,8 @@ describe('the distance between log probabilities', () => {
   });
 
   it('is large if they cover different tokens or are missing', () => {
-    expect(distanceBetween([-1], [-1, -2])).toBe(FAR);
-    expect(distanceBetween([], [])).toBe(FAR);
-    expect(distanceBetween([-1e9], [0])).toBe(FAR);
+    expect(distanceBetween([-1], [-1, -2])).toBe(MAX_DEVIATION);
+    expect(distanceBetween([], [])).toBe(MAX_DEVIATION);
+    expect(distanceBetween([-1e9], [0])).toBe(MAX_DEVIATION);
   });
 });

@@ -212,7 +212,7 @@ describe('background work', () => {
       await promise;
     };
     const retrying = async (): Promise<void> => {
-      for (;;) await rounds.later.take(1, work);
+      for (;;) await rounds.lowPriority.take(1, work);
     };
     for (let n = 0; n < 3; n++) void retrying();
     const stream = async (): Promise<void> => {
@@ -275,7 +275,7 @@ describe('the pieces of a prompt', () => {
     void take('a', 1);
     const lengthsNow = (): number[] => rounds.piecesBeforeAnswer(tokens(8)).map(({ length }) => length);
     expect(lengthsNow()).toEqual(lengths);
-    void rounds.later.take(8, () => Promise.resolve());
+    void rounds.lowPriority.take(8, () => Promise.resolve());
     expect(lengthsNow(), 'beside one that can wait').toEqual(lengths);
     void take('another prompt', 8);
     expect(lengthsNow(), 'when another one waits too').toEqual([7, 1]);

@@ -63,7 +63,7 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
       const exit = Promise.withResolvers<string>();
       const engine = llamaServer({ host: realHost(), program, file: await inspectModelFile(modelPath), mayBeUsed })({
         onMessage() {},
-        onNonsense() {},
+        onFault() {},
         onLine: (line) => void lines.push(line),
         onExit: exit.resolve,
       });
@@ -81,7 +81,7 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
     const line = Promise.withResolvers<string>();
     const exit = Promise.withResolvers<string>();
     const start = llamaServer({ host: realHost(), program, file: await inspectModelFile(modelPath), isDedicated: true });
-    const engine = start({ onMessage() {}, onNonsense() {}, onLine: line.resolve, onExit: exit.resolve });
+    const engine = start({ onMessage() {}, onFault() {}, onLine: line.resolve, onExit: exit.resolve });
     const offload = { gpuLayers: 31, cpuExpertLayers: 12, gpuBytes: 2 ** 30, cpuBytes: 2 ** 30 };
     engine.send({
       type: 'load',
@@ -95,7 +95,7 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
     const [program, modelPath] = await silentServer('sleep 1000');
     const exit = Promise.withResolvers<string>();
     const start = llamaServer({ host: realHost(), program, file: await inspectModelFile(modelPath), isDedicated: true });
-    const engine = start({ onMessage() {}, onNonsense() {}, onLine() {}, onExit: exit.resolve });
+    const engine = start({ onMessage() {}, onFault() {}, onLine() {}, onExit: exit.resolve });
     engine.send({ type: 'load', options: { modelPath, contextSize: 64, sequences: 1, threads: 1, gpu: false, overheadBytes: 0 } });
     await waitUntil('it runs', () => engine.pid !== undefined);
     const priority = getPriority(engine.pid);
@@ -110,7 +110,7 @@ describe.runIf(process.platform !== 'win32')('a llama-server', () => {
     const exit = Promise.withResolvers<string>();
     const engine = llamaServer({ host: realHost(), program, file: await inspectModelFile(modelPath) })({
       onMessage: (message) => void reported.push(message),
-      onNonsense() {},
+      onFault() {},
       onLine() {},
       onExit: exit.resolve,
     });
