@@ -1,6 +1,6 @@
 import type { DeviceRef } from '#actors/device/device.protocol.ts';
 import { DeviceProtocol } from '#actors/device/device.protocol.ts';
-import { type Debit, type MemoryPool, splitByLayers } from '#actors/device/models/memory-pools.ts';
+import { type BytesByPool, type MemoryPool, splitByLayers } from '#actors/device/models/memory-pools.ts';
 import { ModelMemory } from '#actors/device/models/model-memory.ts';
 import { GenerationProtocol, type GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
@@ -43,9 +43,9 @@ interface Machine {
   sampled: number[];
   /** As placement sees it. */
   readonly node: FleetNode;
-  readonly jobs: Set<Debit>;
+  readonly jobs: Set<BytesByPool>;
   /** The bytes that each model holds in each pool, from the start of its load to the end of its unload. */
-  readonly resident: Map<string, Debit>;
+  readonly resident: Map<string, BytesByPool>;
   /** The models that have not filled their memory yet. */
   readonly loading: Set<string>;
   readonly running: Map<GenerationRef, string>;
@@ -206,7 +206,7 @@ class World {
       pools,
       {
         load: (model, gpus) => this.#load(machine, model, gpus, tell),
-        askToGo: (model) => {
+        requestEviction: (model) => {
           this.counts.evictions += 1;
           poolOf(model)?.makeRoom({ device: name });
         },
@@ -223,9 +223,9 @@ class World {
       start: () =>
         handlersOf(DeviceProtocol, {
           loadModel: ({ model, needsBytes }) => memory.want(model, { bytes: needsBytes }),
-          keepModel: (model) => memory.keeps(model),
+          keepModel: (model) => memory.evictionRefused(model),
           unloadModel: ({ model }) => {
-            memory.leaves(model);
+            memory.markUnloading(model);
             if ([...machine.running.values()].includes(model)) this.counts.busyEvicted += 1;
             this.#after(machine, this.#random() * 1_000, () => {
               if (machine.resident.delete(model)) tell(model, 'unloaded', 0);
@@ -286,7 +286,7 @@ class World {
   #heartbeat(machine: Machine): void {
     if (machine.foreignMoves) this.#foreign(machine);
     const used = machine.pools.map(({ gpu, totalBytes }, at) => totalBytes - ((gpu === null ? freeIn(machine) : machine.sampled)[at] ?? 0));
-    machine.memory.reading(used.at(-1) ?? null, used.slice(0, -1));
+    machine.memory.recordMeasuredUse(used.at(-1) ?? null, used.slice(0, -1));
   }
 
   /** Starts an attempt if placement finds capacity. It uses all of its reserved memory, for up to 30 s. */

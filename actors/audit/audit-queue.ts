@@ -1,7 +1,7 @@
 import type { Context } from '#runtime/actor/actor.ts';
 
 import type { AnswersProtocol, FinishedAnswer } from './answers.protocol.ts';
-import { whyNotMore } from './judgement.ts';
+import { whyNoMoreAgree } from './judgement.ts';
 import { tellAsker } from './receipt-writer.ts';
 import { type AuditTools, runAudit } from './run-audit.ts';
 
@@ -68,7 +68,7 @@ export function createAuditQueue(context: Context<typeof AnswersProtocol>, tools
     enqueue: (answer) => enqueue({ answer, failedTries: 0 }),
     runForQuorum(answer) {
       context.pipe(runAudit(tools, answer), (result) => {
-        if (result.ok) return tellAsker(answer, result.value?.agree ?? 1, result.value?.why ?? whyNotMore([]));
+        if (result.ok) return tellAsker(answer, result.value?.agree ?? 1, result.value?.why ?? whyNoMoreAgree([]));
         logFailure(answer, result.error);
         tellAsker(answer, 1, 'the other auditors could not be asked');
       });

@@ -8,7 +8,7 @@ import type { ReputationUpdate } from '#store/changes.ts';
  */
 
 /** The largest allowed gap at one position, in logits. A larger one is not a rounding difference. */
-export const FARTHEST = 0.005;
+export const MAX_GAP = 0.005;
 /**
  * The limit for the sum of gaps. An honest machine's gaps are tiny, and rare unless the model's distribution is flat; in that case nine of
  * ten positions differed, by 0.0006 each.
@@ -17,24 +17,29 @@ const MAX_GAP_SUM = 0.05;
 const MAX_MEAN_GAP = 0.001;
 
 /** The limit for the likelihoods after the last token. They reveal another model even if it chose the same tokens. */
-export const LIKELIHOODS = 0.02;
+export const MAX_LIKELIHOOD_GAP = 0.02;
 
 /** The gaps allowed for an honest completion, in logits: at one position, and for their sum, as a constant plus a share per position. */
 export interface Tolerance {
-  readonly farthest: number;
+  readonly maxGap: number;
   readonly sum: number;
-  readonly sumOfEach: number;
+  readonly sumPerPosition: number;
   /** For the likelihoods after the last token. */
   readonly likelihoods: number;
 }
 
 /** For an author and an auditor with the same engine. */
-export const ALIKE: Tolerance = { farthest: FARTHEST, sum: MAX_GAP_SUM, sumOfEach: MAX_MEAN_GAP, likelihoods: LIKELIHOODS };
+export const SAME_ENGINE_TOLERANCE: Tolerance = {
+  maxGap: MAX_GAP,
+  sum: MAX_GAP_SUM,
+  sumPerPosition: MAX_MEAN_GAP,
+  likelihoods: MAX_LIKELIHOOD_GAP,
+};
 /**
  * For an author and an auditor with different engines, such as a GPU and a CPU, whose floats differ in width and order of summation. An
  * altered token or another model still exceeds it; another quantisation may not.
  */
-export const UNLIKE: Tolerance = { farthest: 1, sum: 1, sumOfEach: 0.05, likelihoods: 1 };
+export const CROSS_ENGINE_TOLERANCE: Tolerance = { maxGap: 1, sum: 1, sumPerPosition: 0.05, likelihoods: 1 };
 
 /**
  * The engine that computed a completion, or null for a CPU. A claimed GPU that the device never registered is ignored, because it would
@@ -52,18 +57,18 @@ export function engineOf(signed: string, gpus: Capabilities['gpus']): ModelEngin
  * @param isOffloaded one of the two has a part of the model on another engine, and so computes like no other replica
  */
 export function toleranceBetween(engine: ModelEngine | null, auditor: ModelEngine | null | undefined, isOffloaded = false): Tolerance {
-  return engine === auditor && !isOffloaded ? ALIKE : UNLIKE;
+  return engine === auditor && !isOffloaded ? SAME_ENGINE_TOLERANCE : CROSS_ENGINE_TOLERANCE;
 }
 
 /** What one auditor found. */
-export interface AuditorFinding extends Found {
+export interface AuditorFinding extends Opinion {
   readonly auditor: string;
   /** For a split replica: the devices of all its stages. The replica is trusted only if all of these devices are. */
   readonly team?: readonly string[];
   readonly trusted: boolean;
 }
 
-export interface Found {
+export interface Opinion {
   /** The device's signed output is what the model produces. */
   readonly right: boolean;
   readonly why: string;
@@ -75,42 +80,45 @@ export interface Found {
  * Forms an opinion from an auditor's results.
  *
  * @param gaps the gap at each position and at the end, followed by that of the likelihoods if they were signed
- * @param places the number of positions, including the end
+ * @param positions the number of positions, including the end
  * @param prompts digests of the prompt's tokens, as signed and as the auditor made them
  * @param from the first position that this device generated
  */
-export function opinionOn(
+export function opinionFromGaps(
   gaps: readonly number[],
-  places: number,
+  positions: number,
   prompts: { readonly signed: string | undefined; readonly computed: string | undefined },
-  tolerance = ALIKE,
+  tolerance = SAME_ENGINE_TOLERANCE,
   from = 0,
-): Found {
-  if (gaps.length < places || gaps.length > places + 1)
-    return { right: false, why: `the audit checked ${gaps.length} positions instead of ${places}` };
+): Opinion {
+  if (gaps.length < positions || gaps.length > positions + 1)
+    return { right: false, why: `the audit checked ${gaps.length} positions instead of ${positions}` };
   if (prompts.signed !== prompts.computed) return { right: false, why: 'it was computed for another prompt' };
-  const problem = problemOf(gaps, places, [from, places], tolerance);
+  const problem = problemOf(gaps, positions, [from, positions], tolerance);
   if (problem !== null) return { right: false, why: problem };
-  const apart = gaps[places] ?? 0;
-  if (apart > tolerance.likelihoods)
-    return { right: false, why: `the likelihoods after its last token are ${apart.toPrecision(3)} logits from the recomputed result` };
+  const likelihoodGap = gaps[positions] ?? 0;
+  if (likelihoodGap > tolerance.likelihoods)
+    return {
+      right: false,
+      why: `the likelihoods after its last token are ${likelihoodGap.toPrecision(3)} logits from the recomputed result`,
+    };
   // The engine of the earlier attempts is unknown.
-  const before = problemOf(gaps, places, [0, from], UNLIKE);
-  const why = `every position is within ${tolerance.farthest} logits of the recomputed result`;
+  const before = problemOf(gaps, positions, [0, from], CROSS_ENGINE_TOLERANCE);
+  const why = `every position is within ${tolerance.maxGap} logits of the recomputed result`;
   return before === null
     ? { right: true, why }
     : { right: true, why, doubt: `${before}, and the device that generated that part was lost` };
 }
 
 /** The problem with the positions from `from` up to `to`, or null. */
-function problemOf(gaps: readonly number[], places: number, [from, to]: readonly [number, number], tolerance: Tolerance): string | null {
+function problemOf(gaps: readonly number[], positions: number, [from, to]: readonly [number, number], tolerance: Tolerance): string | null {
   const judged = gaps.slice(from, to);
   const worst = judged.reduce((max, gap) => Math.max(max, gap), 0);
   const at = from + judged.indexOf(worst);
-  if (worst > tolerance.farthest)
-    return `${at === places - 1 ? 'its end' : `token ${at}`} is ${worst.toPrecision(3)} logits from the recomputed result`;
+  if (worst > tolerance.maxGap)
+    return `${at === positions - 1 ? 'its end' : `token ${at}`} is ${worst.toPrecision(3)} logits from the recomputed result`;
   const sum = judged.reduce((all, gap) => all + gap, 0);
-  return sum > tolerance.sum + judged.length * tolerance.sumOfEach
+  return sum > tolerance.sum + judged.length * tolerance.sumPerPosition
     ? `all positions together are ${sum.toPrecision(3)} logits from the recomputed result`
     : null;
 }
@@ -131,7 +139,7 @@ export function judge(device: string, opinions: readonly AuditorFinding[]): Judg
   const deciding = opinions.find(({ trusted }) => trusted) ?? (opinions.every(({ right }) => right) ? first : majority(opinions));
   if (deciding === undefined) return null;
   const reputationUpdates: ReputationUpdate[] = [{ device, kind: 'voted' }];
-  const word = deciding.trusted ? 'a trusted device' : 'another device';
+  const decider = deciding.trusted ? 'a trusted device' : 'another device';
   if (deciding.right) reputationUpdates.push({ device, kind: deciding.trusted ? 'audited' : 'agreed' });
   else reputationUpdates.push({ device, kind: 'strike', why: `one of its completions does not match the model: ${deciding.why}` });
   for (const { auditor, trusted, right } of opinions) {
@@ -141,7 +149,7 @@ export function judge(device: string, opinions: readonly AuditorFinding[]): Judg
         { device: auditor, kind: 'strike', why: 'other devices did not confirm its audit' },
       );
   }
-  const why = `${word} computed it again: ${deciding.doubt ?? deciding.why}`;
+  const why = `${decider} computed it again: ${deciding.doubt ?? deciding.why}`;
   // The last device's own part is correct.
   if (deciding.right && deciding.doubt !== undefined) return { verdict: 'disputed', why, reputationUpdates };
   return { verdict: deciding.right ? 'right' : 'wrong', why, reputationUpdates };
@@ -149,11 +157,11 @@ export function judge(device: string, opinions: readonly AuditorFinding[]): Judg
 
 /** The verdict when no other device can be asked. */
 export function disputed(opinions: readonly AuditorFinding[]): Judgement {
-  return { verdict: 'disputed', why: whyNotMore(opinions), reputationUpdates: [] };
+  return { verdict: 'disputed', why: whyNoMoreAgree(opinions), reputationUpdates: [] };
 }
 
 /** Why no more devices agree, when no other device can be asked. */
-export function whyNotMore(opinions: readonly AuditorFinding[]): string {
+export function whyNoMoreAgree(opinions: readonly AuditorFinding[]): string {
   const against = opinions.find(({ right }) => !right);
   const nobody = 'no other device could recompute it';
   return against === undefined ? nobody : `one device reports: ${against.why}; ${nobody}`;

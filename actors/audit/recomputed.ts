@@ -4,7 +4,7 @@ import { type AnswerStatement, textDigestOf } from '#contract/receipts/answer-re
 import { sha256 } from '#runtime/identity/digest.ts';
 
 import type { SeenAnswer } from './answer-check.ts';
-import { type Found, opinionOn, type Tolerance } from './judgement.ts';
+import { type Opinion, opinionFromGaps, type Tolerance } from './judgement.ts';
 
 /** An auditor's results for a completion. */
 export interface Recomputed {
@@ -37,9 +37,9 @@ export function auditTaskOf(seen: SeenAnswer, { likelihoods, engine }: AnswerSta
  * Compares a completion with an auditor's results: its tokens, then its text and its length. The text is checked separately, because a
  * device sends it beside the tokens and clients read only the text.
  */
-export function compareAnswer(seen: SeenAnswer, statement: AnswerStatement, recomputed: Recomputed, tolerance: Tolerance): Found {
+export function compareAnswer(seen: SeenAnswer, statement: AnswerStatement, recomputed: Recomputed, tolerance: Tolerance): Opinion {
   const { gaps, prompt, texts } = recomputed;
-  const found = opinionOn(gaps, seen.tokens.length + 1, { signed: statement.prompt, computed: prompt }, tolerance, seen.tokensFrom);
+  const found = opinionFromGaps(gaps, seen.tokens.length + 1, { signed: statement.prompt, computed: prompt }, tolerance, seen.tokensFrom);
   if (!found.right) return found;
   if (texts !== undefined) {
     const [before, own] = texts;

@@ -16,7 +16,7 @@ import {
   engineOf,
   judge,
   toleranceBetween,
-  whyNotMore,
+  whyNoMoreAgree,
   type Judgement,
   type AuditorFinding,
   type Tolerance,
@@ -45,7 +45,7 @@ interface Agreement {
 }
 
 /** The account for audits that no client requested. */
-const ACCOUNT = { tenant: 'grid', apiKey: 'audits' };
+const AUDIT_ACCOUNT = { tenant: 'grid', apiKey: 'audits' };
 
 /** Has other devices recompute a completion, and stores the finding. Null when no device could recompute it. */
 export async function runAudit(tools: AuditTools, answer: FinishedAnswer): Promise<Agreement | null> {
@@ -57,8 +57,8 @@ export async function runAudit(tools: AuditTools, answer: FinishedAnswer): Promi
   const authors = devicesOf(seen.device, answer.receipt.statement.stages, seen.routes?.flat());
   let judgement: Judgement | null = null;
   while (opinions.length < MAX_OPINIONS) {
-    const signedBy = [...authors, ...opinions.flatMap(({ auditor, team }) => team ?? auditor)];
-    const opinion = await ask(tools, answer, await withOwners(tools, answer, signedBy));
+    const involved = [...authors, ...opinions.flatMap(({ auditor, team }) => team ?? auditor)];
+    const opinion = await askAuditor(tools, answer, await excludedDevices(tools, answer, involved));
     if (opinion === null) break;
     opinions.push(opinion);
     judgement = judge(seen.device, opinions);
@@ -82,20 +82,24 @@ export async function runAudit(tools: AuditTools, answer: FinishedAnswer): Promi
   if (reputationUpdates.some((update) => update.kind === 'strike')) answer.pool.judged();
   if (verdict !== 'right') return { agree: 1, why };
   const agree = 1 + confirmations();
-  return { agree, why: agree > wanted ? why : whyNotMore(opinions) };
+  return { agree, why: agree > wanted ? why : whyNoMoreAgree(opinions) };
 }
 
 /** The devices to exclude: those that have given an opinion, and for a quorum the other devices of their owners, except trusted ones. */
-async function withOwners({ services }: AuditTools, { quorum }: FinishedAnswer, signedBy: readonly string[]): Promise<readonly string[]> {
-  if (quorum === undefined) return signedBy;
-  const [all, signers] = await Promise.all([services.store.listDevices(), services.store.listDevices(signedBy)]);
+async function excludedDevices(
+  { services }: AuditTools,
+  { quorum }: FinishedAnswer,
+  involved: readonly string[],
+): Promise<readonly string[]> {
+  if (quorum === undefined) return involved;
+  const [all, signers] = await Promise.all([services.store.listDevices(), services.store.listDevices(involved)]);
   const owners = new Set(signers.flatMap(({ principal }) => (isOwner(principal) || isTemporary(principal) ? principal : [])));
-  const ofSameOwners = all.filter(({ id, principal, trusted }) => owners.has(principal) && !trusted && !signedBy.includes(id));
-  return [...signedBy, ...ofSameOwners.map(({ id }) => id)];
+  const ofSameOwners = all.filter(({ id, principal, trusted }) => owners.has(principal) && !trusted && !involved.includes(id));
+  return [...involved, ...ofSameOwners.map(({ id }) => id)];
 }
 
 /** Asks another device, preferably one with the same engine, which allows a tighter tolerance. Null if no other device can. */
-async function ask(tools: AuditTools, answer: FinishedAnswer, notOn: readonly string[]): Promise<AuditorFinding | null> {
+async function askAuditor(tools: AuditTools, answer: FinishedAnswer, notOn: readonly string[]): Promise<AuditorFinding | null> {
   const { receipt, seen, pool } = answer;
   // Read the device again: it may have registered GPUs since it was first seen.
   const gpus = (await tools.devices.find(seen.device, true))?.capabilities?.gpus ?? [];
@@ -137,7 +141,7 @@ async function compute(
     modelFile: seen.model,
     pool,
     work: { task: auditTaskOf(seen, receipt.statement) },
-    usage: quorum === undefined ? ACCOUNT : { tenant, apiKey: quorum.apiKey },
+    usage: quorum === undefined ? AUDIT_ACCOUNT : { tenant, apiKey: quorum.apiKey },
     tenant,
     pools,
     deviceLimits,

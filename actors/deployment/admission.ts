@@ -42,7 +42,7 @@ export class CallAdmission {
   readonly #parts: DeploymentParts;
   readonly #pending = new Map<string, Pending>();
   #arrivals: IncomingCall[] = [];
-  #keyless = 0;
+  #callsWithoutKey = 0;
 
   constructor(parts: DeploymentParts) {
     this.#parts = parts;
@@ -78,7 +78,7 @@ export class CallAdmission {
       else if ('outcome' in known) arrival.answer(known.outcome);
       else {
         arrival.request.hasUnstored ||= !known.isStored;
-        known.answers.push(...this.#waiting(arrival));
+        known.answers.push(...this.#registerWaiter(arrival));
       }
     }
   }
@@ -88,7 +88,7 @@ export class CallAdmission {
   }
 
   /** The function that takes the outcome. There is none for an ask that would close a cycle, which is refused. */
-  #waiting(arrival: IncomingCall): IncomingCall['answer'][] {
+  #registerWaiter(arrival: IncomingCall): IncomingCall['answer'][] {
     const { from, to, message, answer } = arrival;
     const { asks } = this.#parts.mailboxes;
     if (from === null || from.entity.inFlight === 0 || this.#kindOf(arrival)?.asks.includes(message) !== true) return [answer];
@@ -110,12 +110,13 @@ export class CallAdmission {
       const names = [...(kind?.asks ?? []), ...(kind?.tells ?? [])].join(', ').slice(0, 1_000);
       return answer(rejected('NOT_FOUND', `${to.kind} has no message ${message}; it has: ${names || 'none'}`));
     }
-    const isRoomy = (mailboxes.find(to)?.queue.length ?? 0) < kind.mailbox;
-    if (!isRoomy || full.has(nameOf(to)) || !mailboxes.hasRoom(from === null ? 0.5 : 1, 1, payload.length)) {
+    const hasMailboxRoom = (mailboxes.find(to)?.queue.length ?? 0) < kind.mailbox;
+    // Clients may fill only half of the deployment's limits, which leaves room for the messages that entities send.
+    if (!hasMailboxRoom || full.has(nameOf(to)) || !mailboxes.hasRoom(from === null ? 0.5 : 1, 1, payload.length)) {
       full.add(nameOf(to));
-      return answer(rejected('BUSY', isRoomy ? 'the mailboxes of the deployment are full' : `the mailbox of ${nameOf(to)} is full`));
+      return answer(rejected('BUSY', hasMailboxRoom ? 'the mailboxes of the deployment are full' : `the mailbox of ${nameOf(to)} is full`));
     }
-    const answers = this.#waiting(arrival);
+    const answers = this.#registerWaiter(arrival);
     if (answers.length === 0) return;
     request.hasUnstored ||= isAsk;
     if (key !== null) this.#pending.set(key, { digest, isStored: !request.hasUnstored, answers });
@@ -129,7 +130,7 @@ export class CallAdmission {
       });
     };
     if (request.hasUnstored) {
-      const turnId = key ?? `${changes.owner.stamp} ${(this.#keyless += 1)}`;
+      const turnId = key ?? `${changes.owner.stamp} ${(this.#callsWithoutKey += 1)}`;
       return mailboxes.push(to, { name: message, payload, asJson: from === null, turnId, row: null, settle });
     }
     mailboxes.pushStored(changes.add({ ...UNTRIED, kind: to.kind, id: to.id, message, payload }));

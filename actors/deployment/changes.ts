@@ -20,6 +20,7 @@ type Timer = EntityName & { readonly timer: string };
 export class Changes {
   /** With the versions and limits of this round, and the size after the last commit. */
   row: DeploymentRow;
+  /** Proves to the store that this actor owns the deployment. Its `stamp` is a token that changes with each commit. */
   owner: Ownership;
   /** The earliest time at which a timer may be due. */
   nextDueAt = 0;

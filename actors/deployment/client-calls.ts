@@ -42,6 +42,7 @@ export function takeCalls(
 
   function finish(): void {
     timer.cancel();
+    // A call that ends after the timeout must not count down to 0 and answer again.
     left = -1;
     const first = [];
     let length = 0;

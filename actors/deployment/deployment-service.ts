@@ -20,7 +20,7 @@ import { nameOf } from './mailboxes.ts';
 import { limitsOf, withLimits } from './versions.ts';
 
 export const ASK = { timeoutMs: 10_000 };
-const REMOVAL = { timeoutMs: 120_000 };
+const REMOVAL_TIMEOUT = { timeoutMs: 120_000 };
 const MAX_WORKERS = 64;
 
 export interface DeploymentName {
@@ -30,6 +30,7 @@ export interface DeploymentName {
 
 /** A call needs no lookup, because the id follows from the name. */
 export function deploymentId({ tenant, name }: DeploymentName): string {
+  // Formats the hash as a UUID of version 8.
   return sha256Hex(Buffer.from(`${name}\0${tenant}`)).replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, '$1-$2-8$3-8$4-$5');
 }
 
@@ -92,6 +93,7 @@ export class DeploymentService {
   async deploy(of: DeploymentName, version: NewVersion, by: Submitter, copyOf?: number): Promise<DeploymentSummary> {
     const { id, anyPool, retryForSeconds, skipTrial } = version;
     const { byAdmin: wasByAdmin, ...unmarked }: JobSpec = version.spec;
+    // A rollback (`copyOf`) counts as an admin's version only if the original did too.
     const byAdmin = by.role === 'admin' && (copyOf === undefined || wasByAdmin);
     const given = { ...unmarked, ...(byAdmin && { byAdmin }) };
     const services = this.#services;
@@ -144,7 +146,7 @@ export class DeploymentService {
   async remove(of: DeploymentName): Promise<void> {
     const id = deploymentId(of);
     if ((await this.#services.store.findDeployment(id)) === null) throw missing(of);
-    await this.routes(id).remove(undefined, REMOVAL);
+    await this.routes(id).remove(undefined, REMOVAL_TIMEOUT);
   }
 
   /** Queues the messages that were set aside after repeated crashes again, in their order. */

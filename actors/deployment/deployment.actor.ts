@@ -49,13 +49,13 @@ export const deploymentActor = defineActor({
     const owner = { id, epoch, stamp: [context.random(), context.random()].map((n) => n.toString(36).slice(2)).join('') };
     const row = await services.retrying(() => services.store.claimDeployment(owner));
     const changes = new Changes(services.store, row ?? { ...MISSING_DEPLOYMENT, id, name: id }, owner);
-    let isAwake = false;
-    const wake = (): void => void (isAwake ||= context.self.work() === 'accepted');
+    let isRoundQueued = false;
+    const wake = (): void => void (isRoundQueued ||= context.self.work() === 'accepted');
     const parts: DeploymentParts = { context, args, changes, mailboxes: new Mailboxes(context.clock), streams: new Streams(context), wake };
     const deployment = new Deployment(parts);
     if (row === null) context.stop();
     else await deployment.begin();
-    return deployment.handlers(() => void (isAwake = false));
+    return deployment.handlers(() => void (isRoundQueued = false));
   },
 });
 
@@ -64,7 +64,7 @@ class Deployment {
   readonly #admission: CallAdmission;
   readonly #lanes: Lanes;
   /** The asks that were put off. They would otherwise end only at their deadlines if the actor stops. */
-  readonly #waiting = new Set<Reply<never>>();
+  readonly #deferredReplies = new Set<Reply<never>>();
   readonly #removals: (() => void)[] = [];
   #tick: { readonly at: number; readonly timer: Timer } | null = null;
 
@@ -74,7 +74,7 @@ class Deployment {
     this.#lanes = new Lanes(parts, new Turns(parts, this.#admission));
     parts.context.onStop(() => {
       const moving = new GridError('UNREACHABLE', 'the deployment is restarting, or moving to another coordinator', { fix: 'try again' });
-      for (const reply of this.#waiting) reply.reject(moving);
+      for (const reply of this.#deferredReplies) reply.reject(moving);
     });
   }
 
@@ -93,14 +93,14 @@ class Deployment {
       call: (order) => {
         this.#requireVersions();
         wake();
-        return this.#later((answer) => takeCalls(this.#parts, this.#admission, order, answer));
+        return this.#answerLater((answer) => takeCalls(this.#parts, this.#admission, order, answer));
       },
       parts: (order) => {
         const kind = kindOf(currentVersion(changes.row)?.kinds ?? [], order.kind)?.name ?? order.kind;
-        return this.#later((answer) => streams.read(turnIdOf(args.id, { kind, id: order.id }, order.key), order, answer));
+        return this.#answerLater((answer) => streams.read(turnIdOf(args.id, { kind, id: order.id }, order.key), order, answer));
       },
       deploy: (order) =>
-        this.#change(() => {
+        this.#commitChange(() => {
           const { versions, name } = changes.row;
           if (versions === null) throw new GridError('UNREACHABLE', `an earlier deployment ${name} is being deleted`, { fix: 'try again' });
           if (!versions.some(({ id }) => id === order.id)) changes.setVersions(withVersion(versions, order, context.clock.wall()));
@@ -108,16 +108,16 @@ class Deployment {
         }),
       remove: async () => {
         if (changes.row.versions !== null) {
-          await this.#change(() => changes.setVersions(null));
+          await this.#commitChange(() => changes.setVersions(null));
           this.#purge();
         }
-        return this.#later<void>((answer) => this.#removals.push(answer));
+        return this.#answerLater<void>((answer) => this.#removals.push(answer));
       },
-      removeEntity: (entity) => this.#change(() => this.#removeEntity(entity)),
-      resolve: ({ number, action }) => this.#change(() => resolveSetAside(this.#parts, number, action)),
-      retryPage: (position) => this.#change(() => retryPage(this.#parts, position)),
+      removeEntity: (entity) => this.#commitChange(() => this.#removeEntity(entity)),
+      resolve: ({ number, action }) => this.#commitChange(() => resolveSetAside(this.#parts, number, action)),
+      retryPage: (position) => this.#commitChange(() => retryPage(this.#parts, position)),
       setLimits: ({ entities = changes.row.limits.entities, bytes = changes.row.limits.bytes }) =>
-        this.#change(() => changes.setLimits({ entities, bytes })),
+        this.#commitChange(() => changes.setLimits({ entities, bytes })),
       status: () => ({ queued: mailboxes.queued, ...this.#lanes.status }),
       mailboxes: ({ entities, shown }) =>
         entities.map((entity) => {
@@ -155,7 +155,7 @@ class Deployment {
   }
 
   /** Commits a change between two rounds. `make` may refuse it before it has changed anything. */
-  async #change<T>(make: () => T | Promise<T>): Promise<T> {
+  async #commitChange<T>(make: () => T | Promise<T>): Promise<T> {
     const result = await make();
     await this.#parts.changes.commit().catch((cause: unknown) => {
       // A refusal would only answer the ask, and the actor would go on without knowing what is stored.
@@ -165,13 +165,13 @@ class Deployment {
     return result;
   }
 
-  #later<T>(begin: (answer: (value: T) => void) => void): T {
+  #answerLater<T>(begin: (answer: (value: T) => void) => void): T {
     return this.#parts.context.answerLater<T>((reply) => {
       begin((value) => {
-        this.#waiting.delete(reply);
+        this.#deferredReplies.delete(reply);
         reply.resolve(value);
       });
-      this.#waiting.add(reply);
+      this.#deferredReplies.add(reply);
     });
   }
 

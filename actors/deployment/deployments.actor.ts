@@ -49,6 +49,7 @@ export const deploymentsActor = defineActor({
 
     return {
       find(wanted) {
+        // Throws if another coordinator owns the deployment.
         epochOf(wanted.id);
         return wanted.start ? start(wanted.id) : (live.get(wanted.id) ?? null);
       },

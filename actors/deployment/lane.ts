@@ -23,8 +23,9 @@ import { type ShardResult, WorkerJob } from './worker-job.ts';
 
 const MAX_STEPS = 1_000;
 const MAX_STEP_MESSAGES = 1_000;
+const MESSAGE_OVERHEAD_LENGTH = 40;
 /** A batch takes no further message or answer once it has this many characters of them. */
-const BATCH_LENGTH = 1024 * 1024;
+const MAX_BATCH_LENGTH = 1024 * 1024;
 /** A worker is suspended after two idle seconds, and the timeouts of its asks with it. */
 const POLL_MS = 1_000;
 /** An honest worker ends a turn at its limit. The coordinator does so this much later. */
@@ -85,7 +86,7 @@ export class WorkerLane {
     const { args, changes, context, mailboxes } = this.#parts;
     const now = context.clock.now();
     const running = [...this.open.values()].filter(({ waits }) => !waits).length;
-    const room = { length: BATCH_LENGTH };
+    const budget = { length: MAX_BATCH_LENGTH };
     const chosen = this.#choose(candidates, running);
     const isAlone = chosen[0]?.isSuspect === true;
     const due = [...(isAlone ? [] : this.open)].filter(([{ queue }, { waits, reportedAt }]) => {
@@ -96,7 +97,7 @@ export class WorkerLane {
       id: entity.id,
       tag,
       messages: [],
-      answers: answersOf(entity, room),
+      answers: answersOf(entity, budget),
     }));
     const sent = due.map(([entity]) => entity);
     const cold = chosen.filter(({ name }) => !this.warm.has(name));
@@ -106,10 +107,10 @@ export class WorkerLane {
       const tag = this.warm.get(entity.name);
       const state = stateOf.get(entity);
       const from = tag === undefined ? state !== undefined && { state } : { tag };
-      if (from === false || room.length <= 0) continue;
-      const messages = messagesOf(entity, room);
+      if (from === false || budget.length <= 0) continue;
+      const messages = messagesOf(entity, budget);
       if (entity.queue[0]) entity.queue[0].sentAnswers = 0;
-      steps.push({ kind: entity.kind, id: entity.id, ...from, messages, answers: answersOf(entity, room) });
+      steps.push({ kind: entity.kind, id: entity.id, ...from, messages, answers: answersOf(entity, budget) });
       sent.push(entity);
       entity.inFlight = messages.length;
       mailboxes.ready.delete(entity);
@@ -124,6 +125,7 @@ export class WorkerLane {
     );
   }
 
+  /** The entities that begin a turn. One that may have crashed a worker (`isSuspect`) runs alone. */
   #choose(candidates: Iterable<ActiveEntity>, running: number): ActiveEntity[] {
     const chosen: ActiveEntity[] = [];
     for (const entity of candidates) {
@@ -152,7 +154,7 @@ export class WorkerLane {
       const progress = steps[n];
       return entity !== null && typeof progress === 'object' ? { entity, progress, turns: progress.turns } : [];
     });
-    const crowded = await withTooManyTimers(this.#parts, reported);
+    const overTimerLimit = await withTooManyTimers(this.#parts, reported);
     const tooLarge = await beyondSizeLimits(this.#parts, reported);
     this.wasReplaced = worker !== this.#worker;
     if (this.wasReplaced) this.warm.clear();
@@ -162,7 +164,7 @@ export class WorkerLane {
       const step = steps[n];
       if (entity === null) continue;
       if (typeof step === 'object') {
-        this.#progressed(entity, step, crowded.has(entity) ? TOO_MANY_TIMERS : tooLarge.get(entity));
+        this.#progressed(entity, step, overTimerLimit.has(entity) ? TOO_MANY_TIMERS : tooLarge.get(entity));
         continue;
       }
       const { readyAt } = entity;
@@ -184,10 +186,12 @@ export class WorkerLane {
     const { endsBy = now + timeoutSeconds * 1_000 + TURN_GRACE_MS } = this.open.get(entity) ?? {};
     this.warm.delete(entity.name);
     this.open.delete(entity);
-    if (open !== undefined && this.since > endsBy) return this.#blame([entity], `the turn exceeded its time limit of ${timeoutSeconds} s`);
-    if (exceeded !== undefined) return this.#blame([entity], exceeded);
+    if (open !== undefined && this.since > endsBy)
+      return this.#attributeCrash([entity], `the turn exceeded its time limit of ${timeoutSeconds} s`);
+    if (exceeded !== undefined) return this.#attributeCrash([entity], exceeded);
     const overflow = this.#turns.overflowOf(entity, progress);
-    if (overflow !== null) return overflow.isOwn ? this.#blame([entity], overflow.reason) : this.#turns.postpone(entity, overflow.reason);
+    if (overflow !== null)
+      return overflow.isOwn ? this.#attributeCrash([entity], overflow.reason) : this.#turns.postpone(entity, overflow.reason);
     this.#turns.apply(entity, progress, this.device);
     if (open !== undefined) return void this.open.set(entity, { tag, waits: open.waits, reportedAt: now, endsBy });
     if (turns.at(-1)?.outcome.type === 'crash') return;
@@ -204,7 +208,7 @@ export class WorkerLane {
   /** The lane's worker is gone, so its turns run again. `reason` is set if a turn of the batch ended the worker. */
   lost(reason: string | null): void {
     for (const entity of this.open.keys()) if (!this.#sent.includes(entity)) this.#parts.mailboxes.release(entity);
-    if (reason !== null) this.#blame(this.#sent, reason);
+    if (reason !== null) this.#attributeCrash(this.#sent, reason);
     else for (const entity of this.#sent) if (entity !== null) this.#parts.mailboxes.release(entity);
     this.#sent = [];
     this.open.clear();
@@ -212,7 +216,7 @@ export class WorkerLane {
   }
 
   /** A crash counts against a message only if no other one can have caused it. */
-  #blame(entities: readonly (ActiveEntity | null)[], reason: string): void {
+  #attributeCrash(entities: readonly (ActiveEntity | null)[], reason: string): void {
     const [first] = entities;
     if (entities.length === 1 && first?.inFlight === 1) {
       return this.#turns.apply(first, { turns: [{ outcome: crashOf(reason), tells: [], timers: [] }] }, this.device);
@@ -235,22 +239,22 @@ export class WorkerLane {
 }
 
 /** A fired timer is not sent behind another message, whose turn may cancel it. */
-function messagesOf({ queue, isSuspect, runsToEnd }: ActiveEntity, room: { length: number }): Step['messages'] {
+function messagesOf({ queue, isSuspect, runsToEnd }: ActiveEntity, budget: { length: number }): Step['messages'] {
   const messages = [];
   for (const { name, payload, asJson, row } of queue.slice(0, isSuspect || runsToEnd ? 1 : MAX_STEP_MESSAGES)) {
-    if (messages.length > 0 && (room.length <= 0 || typeof row?.timer === 'string')) break;
+    if (messages.length > 0 && (budget.length <= 0 || typeof row?.timer === 'string')) break;
     messages.push({ name, payload, asJson });
-    room.length -= payload.length + name.length + 40;
+    budget.length -= payload.length + name.length + MESSAGE_OVERHEAD_LENGTH;
   }
   return messages;
 }
 
-function answersOf({ queue: [message] }: ActiveEntity, room: { length: number }): Step['answers'] {
+function answersOf({ queue: [message] }: ActiveEntity, budget: { length: number }): Step['answers'] {
   const answers = [];
   for (const answer of message?.answers.slice(message.sentAnswers) ?? []) {
-    if (room.length <= 0) break;
+    if (budget.length <= 0) break;
     answers.push(answer);
-    room.length -= JSON.stringify(answer).length;
+    budget.length -= JSON.stringify(answer).length;
   }
   if (message !== undefined) message.sentAnswers += answers.length;
   return answers;

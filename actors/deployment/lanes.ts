@@ -14,7 +14,7 @@ import type { ShardResult } from './worker-job.ts';
 
 const DEFAULT_WORKERS = 4;
 /** An entity that has waited this long for its worker may move to another, or have one started. */
-const PATIENCE_MS = 500;
+const WORKER_WAIT_MS = 500;
 /** A machine reports its own start time, so it must not delay further workers for ever. */
 const MAX_START_MS = 30_000;
 /** The most closed jobs that are tracked, which is more than the store keeps. Jobs that were never submitted would otherwise pile up. */
@@ -37,11 +37,11 @@ export class Lanes {
   #failure: { readonly reason: string; readonly count: number; readonly until: number } | null = null;
   /** How long the last worker took to start. */
   #startMs = 0;
-  /** The sum of the waits beyond `PATIENCE_MS` since a worker was last idle or started, and when it was last updated. */
+  /** The sum of the waits beyond `WORKER_WAIT_MS` since a worker was last idle or started, and when it was last updated. */
   #delay = { ms: 0, at: 0 };
   /** The version that has passed its trial on stored states, and now needs a fresh worker. */
-  #tried: string | null = null;
-  #tidying: Promise<unknown> = Promise.resolve();
+  #passedTrialId: string | null = null;
+  #cleanup: Promise<unknown> = Promise.resolve();
 
   constructor(parts: DeploymentParts, turns: Turns) {
     this.#parts = parts;
@@ -49,13 +49,13 @@ export class Lanes {
     parts.context.onStop(() => {
       for (const { job } of this.#lanes) void job.close();
     });
-    this.#tidy(Promise.resolve());
+    this.#cleanUpJobs(Promise.resolve());
   }
 
   get status(): Omit<DeploymentStatus, 'queued'> {
     const now = this.#parts.context.clock.now();
     const workers = Array.from(this.#lanes, ({ job, version, device, phase, since }) => {
-      return { job: job.id, version: version.version, device, waits: phase !== 'free' && now - since > PATIENCE_MS };
+      return { job: job.id, version: version.version, device, waits: phase !== 'free' && now - since > WORKER_WAIT_MS };
     });
     return { workers, problem: this.#failure?.reason ?? this.#turns.obstacle };
   }
@@ -81,12 +81,12 @@ export class Lanes {
       const isUsedUp = lane.job.shards >= shardsPerJob || lane.job.bytes >= bytesPerJob;
       lane.isRetired ||= isUsedUp || ![current?.id, loading?.id].includes(lane.version.id);
       const batch = lane.phase === 'free' ? await lane.compose(this.#candidates(lane), (entity) => this.forget(entity.name, lane)) : null;
-      if (batch !== null) this.#await(lane, lane.job.run(batch));
-      else if (this.#isOver(lane)) this.#close(lane);
+      if (batch !== null) this.#collectResult(lane, lane.job.run(batch));
+      else if (this.#shouldClose(lane)) this.#close(lane);
     }
     if (context.clock.now() < (this.#failure?.until ?? 0)) return;
-    if (loading !== undefined && this.#of(loading).length === 0) this.#open(loading);
-    if (current !== undefined && this.#needsAnother(current)) this.#open(current);
+    if (loading !== undefined && this.#activeLanesOf(loading).length === 0) this.#open(loading);
+    if (current !== undefined && this.#needsAnotherLane(current)) this.#open(current);
   }
 
   /** Forgets that any worker but that of `kept` has the entity in its memory. */
@@ -108,28 +108,28 @@ export class Lanes {
   async removeAll(): Promise<void> {
     const lanes = [...this.#lanes];
     this.#lanes.clear();
-    await Promise.all([this.#tidying, ...lanes.map(({ job }) => job.close())]);
+    await Promise.all([this.#cleanup, ...lanes.map(({ job }) => job.close())]);
     while ((await deleteAllJobs(this.#parts)) > 0) await new Promise<void>((resolve) => this.#parts.context.after(100, resolve));
   }
 
-  #of(version: VersionRow): WorkerLane[] {
+  #activeLanesOf(version: VersionRow): WorkerLane[] {
     return [...this.#lanes].filter((lane) => lane.version.id === version.id && !lane.isRetired);
   }
 
   *#candidates(lane: WorkerLane): Generator<ActiveEntity> {
     if (lane.isRetired) return;
     const now = this.#parts.context.clock.now();
-    const others = this.#of(lane.version).filter((other) => other !== lane);
+    const others = this.#activeLanesOf(lane.version).filter((other) => other !== lane);
     for (const entity of this.#parts.mailboxes.ready) {
       const waitedMs = now - this.#turns.startsAt(entity);
-      const home = others.find(({ warm }) => warm.has(entity.name));
-      if (waitedMs >= 0 && (home === undefined || (home.phase !== 'free' && waitedMs >= PATIENCE_MS))) yield entity;
+      const warmLane = others.find(({ warm }) => warm.has(entity.name));
+      if (waitedMs >= 0 && (warmLane === undefined || (warmLane.phase !== 'free' && waitedMs >= WORKER_WAIT_MS))) yield entity;
     }
   }
 
-  #needsAnother(version: VersionRow): boolean {
+  #needsAnotherLane(version: VersionRow): boolean {
     const { context, mailboxes } = this.#parts;
-    const lanes = this.#of(version);
+    const lanes = this.#activeLanesOf(version);
     const now = context.clock.now();
     const before = this.#delay;
     this.#delay = { ms: 0, at: now };
@@ -137,12 +137,12 @@ export class Lanes {
     if (lanes.length >= (version.spec.maxParallel ?? DEFAULT_WORKERS) || lanes.some(({ phase }) => phase !== 'busy')) return false;
     this.#delay.ms = before.ms;
     for (const entity of mailboxes.ready)
-      this.#delay.ms += Math.max(0, now - Math.max(before.at, this.#turns.startsAt(entity) + PATIENCE_MS));
+      this.#delay.ms += Math.max(0, now - Math.max(before.at, this.#turns.startsAt(entity) + WORKER_WAIT_MS));
     // A start slows down a busy machine further, so it must cost less than the waits have.
-    return this.#delay.ms > Math.max(0, this.#startMs - PATIENCE_MS);
+    return this.#delay.ms > Math.max(0, this.#startMs - WORKER_WAIT_MS);
   }
 
-  #isOver({ phase, isRetired, open, since, version: { spec } }: WorkerLane): boolean {
+  #shouldClose({ phase, isRetired, open, since, version: { spec } }: WorkerLane): boolean {
     const ms = this.#parts.context.clock.now() - since;
     if (phase === 'free') return open.size === 0 && (isRetired || ms > Math.max(1, spec.worker?.idleSeconds ?? 0) * 1_000);
     return isRetired && (phase === 'starting' || ms > spec.limits.timeoutSeconds * 1_000 + RETIRED_GRACE_MS);
@@ -151,16 +151,16 @@ export class Lanes {
   #open(version: VersionRow): void {
     const lane = new WorkerLane(this.#parts, this.#turns, version);
     this.#lanes.add(lane);
-    this.#await(lane, lane.start(this.#isOnTrial(lane)));
+    this.#collectResult(lane, lane.start(this.#isOnTrial(lane)));
   }
 
   /** A rollback has no trial. */
   #isOnTrial(lane: WorkerLane): boolean {
     const { id, copyOf, skipTrial } = lane.version;
-    return this.#isLoading(lane) && copyOf === undefined && skipTrial !== true && id !== this.#tried;
+    return this.#isLoading(lane) && copyOf === undefined && skipTrial !== true && id !== this.#passedTrialId;
   }
 
-  #await(lane: WorkerLane, shard: Promise<ShardResult>): void {
+  #collectResult(lane: WorkerLane, shard: Promise<ShardResult>): void {
     this.#parts.context.pipe(shard, (result) => {
       if (!result.ok) throw result.error;
       this.#results.push([lane, result.value]);
@@ -182,7 +182,7 @@ export class Lanes {
     const { kinds, trial } = result.report;
     if (trial?.failure !== undefined) return this.#notStarted(lane, failedTrial(trial.failure), true);
     if (trial !== undefined && this.#isOnTrial(lane)) {
-      this.#tried = lane.version.id;
+      this.#passedTrialId = lane.version.id;
       return this.#close(lane);
     }
     if (kinds === undefined) return this.#notStarted(lane, 'its worker has reported no kinds of entities', true);
@@ -209,13 +209,14 @@ export class Lanes {
     if (result.type === 'report' && defect === null) {
       await lane.reported(result.report, result.device);
       // Lanes that take turns in one slot end each other's workers.
-      lane.isRetired ||= lane.wasReplaced && this.#of(lane.version).some((other) => other !== lane && other.phase !== 'starting');
+      lane.isRetired ||=
+        lane.wasReplaced && this.#activeLanesOf(lane.version).some((other) => other !== lane && other.phase !== 'starting');
       return;
     }
     const reason = result.type === 'failed' ? result.reason : `the report of its worker is invalid: ${defect}`;
     lane.device = result.device;
     lane.lost(result.type === 'failed' && result.failure?.worker === 'start' ? null : reason);
-    this.#await(lane, lane.start());
+    this.#collectResult(lane, lane.start());
   }
 
   #close(lane: WorkerLane): void {
@@ -223,15 +224,15 @@ export class Lanes {
     lane.lost(null);
     this.#closed.set(lane.job.id, { bytes: lane.job.bytes, objects: lane.job.objects, at: this.#parts.context.clock.wall() });
     evictOldest(this.#closed, REMEMBERED_JOBS);
-    this.#tidy(lane.job.close());
+    this.#cleanUpJobs(lane.job.close());
     this.#parts.wake();
   }
 
   /** Also ends the jobs that earlier coordinators left. If that fails, the next call or the jobs' idle timeout ends them. */
-  #tidy(after: Promise<void>): void {
+  #cleanUpJobs(after: Promise<void>): void {
     const { services, id } = this.#parts.args;
     const isUsed = (job: string): boolean => [...this.#lanes].some((lane) => lane.job.id === job);
-    this.#tidying = Promise.all([this.#tidying, after])
+    this.#cleanup = Promise.all([this.#cleanup, after])
       .then(() => tidyJobs(this.#parts, isUsed, this.#closed))
       .catch((error: unknown) => services.log.warn({ deployment: id, error }, 'the old jobs of a deployment could not be ended'));
   }

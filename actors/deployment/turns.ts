@@ -14,6 +14,7 @@ import { type ActiveEntity, type Message, nameOf } from './mailboxes.ts';
 import { afterCrash, BACKOFF } from './retries.ts';
 
 const MAX_CRASHING_ENTITIES = 10_000;
+const ANSWER_OVERHEAD_LENGTH = 1_000;
 /** Answers that a worker has received stay in memory up to this size, in case the turn runs again. The rest are read from the store. */
 const KEPT_ANSWER_LENGTH = 1024 * 1024;
 
@@ -126,7 +127,7 @@ export class Turns {
       mailboxes.asks.remove(entity.name);
     }
     if (deleted) {
-      this.#dropFired(entity, () => true);
+      this.#dropFiredTimers(entity, () => true);
       changes.endEntity(entity, ended);
     } else if (turns.length > 0) {
       changes.changeEntity({
@@ -160,7 +161,7 @@ export class Turns {
     const { changes, context } = this.#parts;
     const now = context.clock.wall();
     if (row !== null && row.timer !== null && row.everyMs !== null) changes.setTimer(entity, row.timer, now + row.everyMs, row.everyMs);
-    if (timers.length > 0) this.#dropFired(entity, (timer) => timers.some(({ name }) => name === timer));
+    if (timers.length > 0) this.#dropFiredTimers(entity, (timer) => timers.some(({ name }) => name === timer));
     for (const { name, inMs, repeat } of timers) {
       const everyMs = repeat && inMs !== null ? Math.max(MIN_PERIOD_MS, Math.ceil(inMs)) : null;
       changes.setTimer(entity, name, inMs === null ? null : Math.ceil(now + inMs), everyMs);
@@ -168,7 +169,7 @@ export class Turns {
   }
 
   /** A timer that has fired is never behind another message in a shard, so no worker has received the dropped timers. */
-  #dropFired(entity: ActiveEntity, isDropped: (timer: string) => boolean): void {
+  #dropFiredTimers(entity: ActiveEntity, isDropped: (timer: string) => boolean): void {
     const { changes, mailboxes } = this.#parts;
     for (let at = entity.queue.length - 1; at >= 0; at--) {
       const row = entity.queue[at]?.row;
@@ -179,8 +180,8 @@ export class Turns {
   }
 
   #backOff({ name }: ActiveEntity): void {
-    const inRow = (this.#crashing.get(name)?.crashes ?? 0) + 1;
-    this.#crashing.set(name, { crashes: inRow, until: this.#parts.context.clock.now() + backoffMs(inRow, BACKOFF) });
+    const consecutive = (this.#crashing.get(name)?.crashes ?? 0) + 1;
+    this.#crashing.set(name, { crashes: consecutive, until: this.#parts.context.clock.now() + backoffMs(consecutive, BACKOFF) });
     evictOldest(this.#crashing, MAX_CRASHING_ENTITIES);
   }
 
@@ -194,12 +195,16 @@ export class Turns {
       message.row = afterCrash(message.row, crash.message, context.clock.wall(), currentVersion(changes.row)?.retryForSeconds);
       changes.update(message.row);
     }
+    // The message leaves the mailbox if it is not stored, was set aside with an error, or is due again later.
     if (message.row?.error !== null || message.row.dueAt !== null) mailboxes.take(entity, 0);
   }
 
   #request(entity: ActiveEntity, message: Message, { kind, id, key, ...sent }: Request): void {
     const answer = (result: CallResult): void => {
-      const kept = message.answers.reduce((sum, [, outcome]) => sum + (outcome.type === 'reply' ? outcome.value.length : 0) + 1_000, 0);
+      const kept = message.answers.reduce(
+        (sum, [, outcome]) => sum + (outcome.type === 'reply' ? outcome.value.length : 0) + ANSWER_OVERHEAD_LENGTH,
+        0,
+      );
       if (kept > KEPT_ANSWER_LENGTH) {
         message.answers.splice(0, message.sentAnswers);
         message.sentAnswers = 0;

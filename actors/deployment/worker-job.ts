@@ -92,6 +92,7 @@ export class WorkerJob {
         return await this.#retrying(() => this.#read(result, stored));
       }
     } catch (error) {
+      // Only an error that names a field of the request (`path`) would recur with another job.
       if (!isListed(error) || error.code === 'CONFLICT' || error.path === undefined) return this.#ended();
       return { type: 'ended', reason: error.message, isFinal: true };
     }

@@ -212,7 +212,7 @@ export function commandFor(command: AttemptSpec, features: ReadonlySet<string>):
  * Whether an agent samples this request as auditors do. If not, it serves the request but neither signs nor audits the completion, because
  * honest devices would get strikes. Accumulated penalties can ban a token, which matters only under a grammar.
  */
-function samplesLikeAuditors({ sampling, grammar, toolUse }: GenerationRequest, features: ReadonlySet<string>): boolean {
+function hasAuditableSampling({ sampling, grammar, toolUse }: GenerationRequest, features: ReadonlySet<string>): boolean {
   // An extreme repetition penalty rounds probabilities to 0, and an audit cannot rank those tokens when a grammar allows no others.
   const { penalty = 1 } = sampling.repetition ?? {};
   if ((penalty < 0.8 || penalty > 2) && (grammar !== undefined || toolUse !== undefined)) return false;
@@ -225,12 +225,12 @@ type AuthorTraits = Pick<Extract<ModelTask, { kind: 'audit' }>, 'kvCache' | 'has
 /** Whether an agent can judge a completion of this request. */
 export function canAudit(request: GenerationRequest, features: ReadonlySet<string>, author: AuthorTraits = {}): boolean {
   if ((author.kvCache ?? author.hasNewAttention) !== undefined && !features.has(LOAD_PLANS)) return false;
-  return features.has(RECEIPTS) && samplesLikeAuditors(request, features) && requestFor(request, features) !== null;
+  return features.has(RECEIPTS) && hasAuditableSampling(request, features) && requestFor(request, features) !== null;
 }
 
 /** Requests the newest version of the signed statement that the agent supports. */
 export function receiptOrderFor(request: GenerationRequest, features: ReadonlySet<string>): { receipt?: true | 2 } {
-  if (!samplesLikeAuditors(request, features)) return {};
+  if (!hasAuditableSampling(request, features)) return {};
   if (features.has(RECEIPTS_2)) return { receipt: 2 };
   return features.has(RECEIPTS) ? { receipt: true } : {};
 }

@@ -87,9 +87,9 @@ export class Availability {
     const { context, args, id, status, inference, attempts } = this.#parts;
     args.placement().hold({ ...id, why: 'suspended', on: true });
     status.condition.isDisconnected = true;
-    for (const pool of inference.models.pools) pool.disconnected({ device: id.device, on: true });
+    for (const pool of inference.models.modelPools) pool.disconnected({ device: id.device, on: true });
     inference.stages.conditionChanged();
-    inference.generations.setStay(status.condition.stay);
+    inference.generations.setMoveAdvice(status.condition.moveAdvice);
     // Callers wait for a leased worker, and its agent ends the lease anyway.
     attempts.notifyJobs('suspect', 'the socket was lost', ({ isLease, voted }) => isLease === true && !voted);
     context.after(SUSPECT_MS, () => {
@@ -100,12 +100,12 @@ export class Availability {
   resumed(): void {
     const { args, id, status, inference, attempts, renewLease } = this.#parts;
     status.condition.isDisconnected = false;
-    for (const pool of inference.models.pools) pool.disconnected({ device: id.device, on: false });
+    for (const pool of inference.models.modelPools) pool.disconnected({ device: id.device, on: false });
     attempts.returned();
     inference.stages.conditionChanged();
     args.placement().hold({ ...id, why: 'suspended', on: false });
     renewLease();
-    inference.generations.setStay(status.condition.stay);
+    inference.generations.setMoveAdvice(status.condition.moveAdvice);
   }
 
   #drainChanged(graceSeconds: number | undefined): void {

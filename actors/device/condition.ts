@@ -4,7 +4,7 @@ import { type ModelBar, modelBarOf } from '#contract/agent/model-bars.ts';
 import { isDiskFull, isTooHot, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
 import type { Draining } from './draining.ts';
-import type { Stay } from './models/open-generations.ts';
+import type { MoveAdvice } from './models/open-generations.ts';
 
 /**
  * On a slow connection, a release may be queued behind results, and arrive after the heartbeat that reports the machine as available again.
@@ -44,7 +44,7 @@ export class Condition {
   }
 
   /** The machine is on battery, too hot, or in use by its user. */
-  get wantedBack(): boolean {
+  get isAvoided(): boolean {
     return this.#tooHot || isWantedBack(this.#vitals);
   }
 
@@ -53,11 +53,11 @@ export class Condition {
    * counted.
    */
   get mayRelease(): boolean {
-    return this.#draining.on || this.wantedBack || isDiskFull(this.#vitals) || this.#now() < this.#excusedUntil;
+    return this.#draining.on || this.isAvoided || isDiskFull(this.#vitals) || this.#now() < this.#excusedUntil;
   }
 
   /** Whether the device takes no new model work, even if no other device can serve it. */
-  get takesNothing(): boolean {
+  get refusesModelWork(): boolean {
     return this.#draining.on || this.paused || this.#tooHot || this.modelBar === 'models';
   }
 
@@ -80,10 +80,10 @@ export class Condition {
    * Whether running completions must move. On a machine that is in use or on battery, they stay if no other device has free capacity
    * (decision 0023).
    */
-  get stay(): Stay {
-    if (this.takesNothing) return 'leave';
+  get moveAdvice(): MoveAdvice {
+    if (this.refusesModelWork) return 'leave';
     if (this.isDisconnected) return 'unheard';
-    return this.wantedBack ? 'makeWay' : 'back';
+    return this.isAvoided ? 'makeWay' : 'back';
   }
 
   /** Called when a device that was drained, or reclaimed by its user, is available again, and when its limits change. */
@@ -93,12 +93,12 @@ export class Condition {
 
   /** Applies new telemetry. Returns whether the machine's availability or its limits have changed. */
   received(now: Vitals): boolean {
-    const { paused, wantedBack, takesNothing, modelBar } = this;
+    const { paused, isAvoided, refusesModelWork, modelBar } = this;
     const hasOtherLimits = !isDeepStrictEqual(now.limits, this.#vitals.limits);
     this.#tooHot = isTooHot(now, this.#tooHot);
     this.#vitals = now;
-    if (hasOtherLimits || (wantedBack && !this.wantedBack)) this.becameAvailable();
+    if (hasOtherLimits || (isAvoided && !this.isAvoided)) this.becameAvailable();
     if (modelBar !== this.modelBar) return true;
-    return hasOtherLimits || paused !== this.paused || wantedBack !== this.wantedBack || takesNothing !== this.takesNothing;
+    return hasOtherLimits || paused !== this.paused || isAvoided !== this.isAvoided || refusesModelWork !== this.refusesModelWork;
   }
 }

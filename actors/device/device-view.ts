@@ -39,7 +39,7 @@ const ABSENT: SessionView = {
 function gpuSummary(gpu: Gpu, at: number, session: SessionView): GpuSummary {
   const { name, backend, memoryBytes, unified = false, driver, engine, unused } = gpu;
   const notOffered = whyNotOffered(gpu);
-  const tried = session.vitals.gpuUnused?.[at];
+  const reportedUnused = session.vitals.gpuUnused?.[at];
   const watts = session.vitals.gpuWatts?.[at] ?? null;
   return {
     name,
@@ -50,7 +50,7 @@ function gpuSummary(gpu: Gpu, at: number, session: SessionView): GpuSummary {
     usedBytes: session.vitals.gpuUsedBytes[at] ?? null,
     modelBytes: session.modelsOnGpu(at),
     celsius: session.vitals.gpuCelsius?.[at] ?? null,
-    unused: tried !== undefined ? tried : engine === undefined ? (unused ?? 'its agent reports no reason') : null,
+    unused: reportedUnused !== undefined ? reportedUnused : engine === undefined ? (unused ?? 'its agent reports no reason') : null,
     ...(watts !== null && { watts }),
     ...(notOffered !== undefined && { notOffered }),
   };
@@ -65,20 +65,21 @@ function fingerprintOf(row: DeviceRow): string {
   return known;
 }
 
-function installationOf(c: Capabilities | null, session: SessionView): Pick<DeviceSummary, 'release' | 'releaseKey' | 'update'> {
+function installationOf(capabilities: Capabilities | null, session: SessionView): Pick<DeviceSummary, 'release' | 'releaseKey' | 'update'> {
   // A release that is only being checked may still be rolled back.
-  if (c?.installation === undefined || c.checkOnly === true) return {};
-  const { release, releaseKey, failedUpdate } = c.installation;
+  if (capabilities?.installation === undefined || capabilities.checkOnly === true) return {};
+  const { release, releaseKey, failedUpdate } = capabilities.installation;
   const update = session.update ?? (failedUpdate && ({ ...failedUpdate, state: 'failed' } as const));
   return { release, ...(releaseKey !== undefined && { releaseKey }), ...(update && { update }) };
 }
 
-const NO_ANSWER = 'wake packets had no effect; check the power and the cable, and enable wake-on-LAN in the firmware and the adapter';
+const WAKE_FAILED_ADVICE =
+  'wake packets had no effect; check the power and the cable, and enable wake-on-LAN in the firmware and the adapter';
 
 /** Undefined unless the device is taken to be asleep. */
 export function sleepOf({ state, sleep }: DeviceRow): Pick<DeviceSummary, 'sleep' | 'whyNotWoken'> | undefined {
   if (state !== 'absent' || sleep?.maySleep !== true) return undefined;
-  if (sleep.tries?.hasFailed) return { sleep: 'does not wake', whyNotWoken: NO_ANSWER };
+  if (sleep.tries?.hasFailed) return { sleep: 'does not wake', whyNotWoken: WAKE_FAILED_ADVICE };
   return { sleep: sleep.tries ? 'waking' : 'asleep', ...(sleep.bar && { whyNotWoken: sleep.bar }) };
 }
 
@@ -92,7 +93,7 @@ export function showsOtherVitals(row: DeviceRow, a: Vitals, b: Vitals): boolean 
 
 /** A device as the API shows it. Unknown values are null, never 0. */
 export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): DeviceSummary {
-  const c = row.capabilities;
+  const capabilities = row.capabilities;
   const { owner, power, celsius, paused, outsideHours } = session.vitals;
   const bar = modelBarOf(session.vitals);
   // Displaced attempts hold no slot, so they are not part of `running`.
@@ -103,17 +104,17 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     name: row.name,
     state: row.state,
     fingerprint: fingerprintOf(row),
-    kinds: c === null ? null : [...c.kinds],
-    os: c?.os ?? null,
-    arch: c?.arch ?? null,
-    cores: c?.cores ?? null,
-    memoryBytes: c?.memoryBytes ?? null,
-    slots: c?.slots ?? null,
+    kinds: capabilities === null ? null : [...capabilities.kinds],
+    os: capabilities?.os ?? null,
+    arch: capabilities?.arch ?? null,
+    cores: capabilities?.cores ?? null,
+    memoryBytes: capabilities?.memoryBytes ?? null,
+    slots: capabilities?.slots ?? null,
     running: session.running,
     load: session.load,
-    gpus: (c?.gpus ?? []).map((gpu, at) => gpuSummary(gpu, at, session)),
+    gpus: (capabilities?.gpus ?? []).map((gpu, at) => gpuSummary(gpu, at, session)),
     models: session.models,
-    agentVersion: c?.agentVersion ?? null,
+    agentVersion: capabilities?.agentVersion ?? null,
     lastSeenAt: row.lastSeenAt,
     enrolledAt: row.enrolledAt,
     trusted: row.trusted,
@@ -132,11 +133,11 @@ export function deviceSummary(row: DeviceRow, session: SessionView = ABSENT): De
     ...(power !== 'unknown' && { power }),
     ...(celsius !== null && { celsius: session.vitals.measuredCelsius ?? celsius }),
     ...(session.completions > 0 && { completions: session.completions }),
-    ...(c && pickFields(ShownCapabilities, c)),
+    ...(capabilities && pickFields(ShownCapabilities, capabilities)),
     ...(row.pools === undefined ? {} : { pools: [...row.pools] }),
-    ...(c?.ownSandbox && { sandboxGrade: 'own' }),
+    ...(capabilities?.ownSandbox && { sandboxGrade: 'own' }),
     ...(session.peerAddresses?.length ? { peerAddresses: [...session.peerAddresses] } : {}),
     ...sleepOf(row),
-    ...installationOf(c, session),
+    ...installationOf(capabilities, session),
   };
 }

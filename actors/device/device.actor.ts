@@ -118,7 +118,7 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   unloadModel: ({ inference }, { model, pool }) => inference.models.unload(model, pool),
   tryModel: ({ downlink }, order) => void downlink.send({ type: 'tryModel', ...order }),
   loadModel: ({ inference }, order) => inference.models.load(order),
-  keepModel: ({ inference }, model) => inference.models.memory.keeps(model),
+  keepModel: ({ inference }, model) => inference.models.memory.evictionRefused(model),
   modelStanding: ({ inference }, { model, standing, isStage }) => inference.models.setEvictionTerms(model, standing, isStage),
   reportHeld: ({ attempts }, job) => attempts.reportTo(job),
   recall: ({ attempts }, fences) => attempts.recall(fences),
@@ -197,7 +197,7 @@ function fromAgent(parts: Session, message: Exclude<FromAgent, StageMessage>): v
       return attempts.relay(message);
     case 'leaseOpened':
     case 'reply':
-      return attempts.relayOfLease(message, status.row.name);
+      return attempts.relayLeaseReport(message, status.row.name);
     case 'attemptFailed':
     case 'attemptReleased':
       return attempts.ended(message, status.condition.mayRelease);

@@ -165,6 +165,7 @@ export const DeviceProtocol = protocol('device', {
   cancelGeneration: tell<string>(),
   /** Sent to itself: the actor that requested this generation has stopped and has no messages left. */
   orphaned: tell<string>(),
+  /** From a restarted job, with its id: the device reports that job's attempts again. */
   reportHeld: tell<string>(),
   /** From a restarted job: leases of this device for which the store has no vote. */
   recall: tell<readonly Fence[]>(),

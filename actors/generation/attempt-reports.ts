@@ -6,7 +6,7 @@ import type { GenerationAttempt } from './attempt.ts';
 import type { Attempts } from './attempts.ts';
 import type { GenerationEnd } from './generation-end.ts';
 import type { GenerationResult } from './generation-sink.ts';
-import { chargeable, type WorkFailure, type Used, maxValuesOf } from './generation-work.ts';
+import { chargeable, type WorkFailure, type TokenUsage, maxValuesOf } from './generation-work.ts';
 import type { GenerationRef } from './generation.protocol.ts';
 import type { Generation } from './generation.ts';
 
@@ -14,7 +14,7 @@ import type { Generation } from './generation.ts';
 const MAX_TIMEOUT_EXTENSION = 10;
 
 type Report<K extends 'tokens' | 'values' | 'ending' | 'ended'> = Parameters<GenerationRef[K]>[0];
-type ReportedEnd = Pick<SeenAnswer, 'outcome' | 'routes'> & Used;
+type ReportedEnd = Pick<SeenAnswer, 'outcome' | 'routes'> & TokenUsage;
 
 /** Checks what a device reports about its attempt. Whatever reaches the sink is in the token log, in order and without a gap. */
 export class AttemptReports {

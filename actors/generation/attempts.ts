@@ -64,6 +64,7 @@ export class Attempts {
     replicaRequest.queuedIn(null);
     if (phase.name === 'generating') phase.attempt.leaving = false;
     if (phase.name !== 'waiting') return;
+    // The devices that were excluded as last resorts may serve the request now.
     if (history.lastResorts.length > 0 && this.#generation.log.tokens.length === 0) {
       history.lastResorts = [];
       return this.#requestReplica();
@@ -156,6 +157,7 @@ export class Attempts {
       case 'too many engines lost':
         return this.#end.fail(`${history.enginesLost} engines failed while they ran this request; the last: ${failure.reason}`);
       case 'unfit': {
+        // The device cannot run this request. If its agent is too old, a downgraded request is tried.
         const older = tooOld && generation.log.tokens.length === 0 ? asOlderAgentsDo(generation.work) : null;
         if (older === null) history.unfit.add(device);
         else {
@@ -181,8 +183,8 @@ export class Attempts {
   }
 
   /** The error is UNREACHABLE because no device has failed: a caller that can wait may find a replica later. */
-  #expectReplica(otherwise: string): void {
-    this.#generation.deadline.within(this.#generation.limits.loadMs, () => this.#end.fail(otherwise, 'UNREACHABLE'));
+  #expectReplica(timeoutReason: string): void {
+    this.#generation.deadline.within(this.#generation.limits.loadMs, () => this.#end.fail(timeoutReason, 'UNREACHABLE'));
   }
 
   #requestReplica(): void {
@@ -194,7 +196,7 @@ export class Attempts {
     else this.#end.fail('no device serves the model any more', 'UNREACHABLE');
   }
 
-  #enter(id: string, began: number, { device, ref, pool }: Replica): void {
+  #enterGenerating(id: string, began: number, { device, ref, pool }: Replica): void {
     const generation = this.#generation;
     generation.history.started += 1;
     const position = { tokensFrom: generation.log.tokens.length, textFrom: generation.log.textLength };
@@ -209,7 +211,7 @@ export class Attempts {
     const generation = this.#generation;
     const { log, args, context } = generation;
     if (log.tokens.length > 0 && !log.startsWithReasoning) generation.work = withoutReasoning(generation.work);
-    this.#enter(id, context.clock.wall(), replica);
+    this.#enterGenerating(id, context.clock.wall(), replica);
     // An audit is one device's opinion, so the results of an earlier device do not count.
     if (generation.isAudit) log.values = 0;
     args.sink.started(replica.device);
@@ -236,7 +238,7 @@ export class Attempts {
     history.lost = note.moves;
     for (const { tokens, text, logprobs = [] } of note.pieces) log.add(tokens, text, logprobs);
     log.earlierText = note.pieces.map(({ text }) => text).join('');
-    this.#enter(note.attempt, 0, replica);
+    this.#enterGenerating(note.attempt, 0, replica);
     const { device, ref } = replica;
     replica.pool.adopt({ device, ref, owner: context.self, key: args.usage.apiKey, priority: args.priority });
     args.sink.started(device);

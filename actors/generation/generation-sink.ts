@@ -5,9 +5,9 @@ import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { ValuesMessage } from '#contract/inference/model-task.ts';
 import type { GridError } from '#runtime/errors.ts';
 
-import type { WorkFailure, Used } from './generation-work.ts';
+import type { WorkFailure, TokenUsage } from './generation-work.ts';
 
-export interface GenerationResult extends Used {
+export interface GenerationResult extends TokenUsage {
   readonly finish: 'stop' | 'length' | 'cancelled';
   readonly device: string;
   /** For a split model: the stages of the last attempt. */

@@ -63,16 +63,16 @@ export function withoutReasoning(work: ModelWork): ModelWork {
 const CHARACTERS_PER_TOKEN = 4;
 
 /** Estimates the tokens of a request before a device has counted them: its token ids, plus a quarter of its characters. */
-export function aboutTokens(asked: unknown): number {
+export function estimateTokenCount(asked: unknown): number {
   if (typeof asked === 'string') return Math.floor(asked.length / CHARACTERS_PER_TOKEN);
   if (typeof asked !== 'object' || asked === null) return 0;
   if ('mediaType' in asked) return USUAL_IMAGE_TOKENS;
   if (Array.isArray(asked) && typeof asked[0] === 'number') return asked.length;
-  return Object.values(asked).reduce((sum: number, part) => sum + aboutTokens(part), 0);
+  return Object.values(asked).reduce((sum: number, part) => sum + estimateTokenCount(part), 0);
 }
 
 /** The tokens that the key is charged for a completion or task. */
-export interface Used {
+export interface TokenUsage {
   readonly promptTokens: number;
   readonly completionTokens: number;
   readonly cachedTokens: number;
@@ -138,11 +138,11 @@ const MAX_TEMPLATE_TOKENS = 4_096;
  * text plus an end token; hidden reasoning cannot be verified and is not charged.
  */
 export function chargeable(
-  reported: Used,
+  reported: TokenUsage,
   work: ModelWork,
   { tokens, output }: { readonly tokens: number; readonly output: { readonly text: string } },
-): Used {
-  const max = reported.promptTokens > MAX_TEMPLATE_TOKENS ? MAX_TEMPLATE_TOKENS + bytesRead(work) : MAX_TEMPLATE_TOKENS;
+): TokenUsage {
+  const max = reported.promptTokens > MAX_TEMPLATE_TOKENS ? MAX_TEMPLATE_TOKENS + maxPromptTokens(work) : MAX_TEMPLATE_TOKENS;
   const promptTokens = Math.min(reported.promptTokens, max);
   const answered = tokens > 0 ? tokens : Math.min(maxTokensOf(work), Buffer.byteLength(output.text) + 1);
   const { drafts } = reported;
@@ -155,7 +155,7 @@ export function chargeable(
 }
 
 /** An upper bound for the prompt's tokens. The JSON around the texts is longer than the tokens that a template adds per message. */
-function bytesRead(work: ModelWork): number {
+function maxPromptTokens(work: ModelWork): number {
   const bytes = Buffer.byteLength(JSON.stringify(work));
   if ('request' in work) return imagesOf(work.request).reduce((sum, { data }) => sum - data.length + MAX_IMAGE_TOKENS, bytes);
   // A query is read with each of its documents.

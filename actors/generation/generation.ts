@@ -4,7 +4,7 @@ import type { AnyRef } from '#runtime/actor/ref.ts';
 import type { GenerationAttempt } from './attempt.ts';
 import { Deadline } from './deadline.ts';
 import type { GenerationArgs } from './generation-args.ts';
-import { aboutTokens, type GenerationLimits, LIMITS, type ModelWork } from './generation-work.ts';
+import { estimateTokenCount, type GenerationLimits, LIMITS, type ModelWork } from './generation-work.ts';
 import type { GenerationProtocol } from './generation.protocol.ts';
 import { AttemptHistory, type Phase } from './generation.state.ts';
 import { ReplicaRequest } from './replica-request.ts';
@@ -44,7 +44,7 @@ export class Generation {
     this.history.lastResorts = args.lastResorts ?? [];
     this.replicaRequest = new ReplicaRequest(context.self, args, (ref) => this.watch(ref));
     this.deadline = new Deadline({ now: () => context.clock.now(), after: (ms, run) => context.after(ms, run) });
-    this.estimatedPromptTokens = aboutTokens(
+    this.estimatedPromptTokens = estimateTokenCount(
       'task' in work ? work.task : [work.request.messages, work.request.prompt, work.request.toolUse],
     );
     this.work = work;

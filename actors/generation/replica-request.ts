@@ -5,7 +5,7 @@ import type { AnyRef } from '#runtime/actor/ref.ts';
 import type { GenerationArgs } from './generation-args.ts';
 import type { GenerationRef } from './generation.protocol.ts';
 import { promptChain } from './prompt-chain.ts';
-import { aboutTokens } from './generation-work.ts';
+import { estimateTokenCount } from './generation-work.ts';
 
 type Acquire = Parameters<ModelPoolRef['acquire']>[0];
 
@@ -24,7 +24,7 @@ export class ReplicaRequest {
     const prompt = request && promptChain(request, tenant);
     this.#pool = args.pool;
     const images = request && hasImages(request) && { images: true };
-    const size = 'task' in work ? { taskTokens: aboutTokens(work.task) } : { maxTokens: work.request.sampling.maxTokens };
+    const size = 'task' in work ? { taskTokens: estimateTokenCount(work.task) } : { maxTokens: work.request.sampling.maxTokens };
     // A request that only checks the model's availability has a queue key of its own, so it does not wait behind its API key's requests.
     const key = isProbe === true ? `probe ${usage.apiKey}` : usage.apiKey;
     this.#request = { owner, key, scope: { tenant, pools, limits }, prompt, priority, readyOnly, isProbe, ...size, ...images };

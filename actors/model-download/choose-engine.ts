@@ -11,7 +11,7 @@ import { type ErrorCode, GridError } from '#runtime/errors.ts';
 import { hasWeightsOf } from './graph-weights.ts';
 import type { HttpSession } from './http-session.ts';
 import { remoteFile } from './remote-file.ts';
-import { type ConversionPlace, type Inspected, inspectSafetensors, type SafetensorsRepository } from './safetensors-pull.ts';
+import { type ConversionWorkspace, type InspectedModel, inspectSafetensors, type SafetensorsRepository } from './safetensors-pull.ts';
 import { noModel } from './quantizations.ts';
 
 /** Chooses between ONNX Runtime and llama.cpp for a repository (decision 0103). */
@@ -31,16 +31,16 @@ export interface ChoiceInputs extends Pick<PullModel, 'sha256' | 'contextSize'> 
 export async function withEngine<T>(
   session: HttpSession,
   wanted: SafetensorsRepository & ChoiceInputs,
-  place: ConversionPlace,
-  use: (model: Inspected, engineNote?: string) => Promise<T>,
+  workspace: ConversionWorkspace,
+  use: (model: InspectedModel, engineNote?: string) => Promise<T>,
 ): Promise<T> {
   const weights = wanted.files.get(weightFilesOf([...wanted.files.keys()], null).at(-1) ?? '');
   async function onLlamaCpp(why: string): Promise<T> {
-    const model = await inspectSafetensors(session, { ...wanted, engine: 'llama.cpp' }, place);
+    const model = await inspectSafetensors(session, { ...wanted, engine: 'llama.cpp' }, workspace);
     return use(model, llamaCppNote(model.header, why));
   }
-  async function onOnnx(check?: (model: Inspected) => void): Promise<T> {
-    const model = await inspectSafetensors(session, { ...wanted, engine: 'onnx' }, place);
+  async function onOnnx(check?: (model: InspectedModel) => void): Promise<T> {
+    const model = await inspectSafetensors(session, { ...wanted, engine: 'onnx' }, workspace);
     const isPoolingUnknown = model.header.purpose === 'vectors' && !wanted.files.has('modules.json');
     if (isPoolingUnknown && wanted.engine === undefined)
       throw refusal(
@@ -123,7 +123,7 @@ function whyPreferLlamaCpp({ sha256 }: ChoiceInputs, machines: readonly ServingM
 }
 
 /** With a long context, ONNX Runtime needs several times the memory of llama.cpp. */
-function checkMemory({ header }: Inspected, { contextSize }: ChoiceInputs, machines: readonly ServingMachine[]): void {
+function checkMemory({ header }: InspectedModel, { contextSize }: ChoiceInputs, machines: readonly ServingMachine[]): void {
   const use = defaultUseOf(header, machines);
   const bytes = estimateModelMemory(header, { ...use, contextSize: contextSize ?? use.contextSize });
   if (machines.some(({ memoryBytes }) => memoryBytes < bytes))

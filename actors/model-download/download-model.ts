@@ -6,7 +6,7 @@ import { diskFile } from '#runtime/files/disk-file.ts';
 import type { ObjectRef } from '#runtime/objects/objects.ts';
 
 import { checkFileStart, checkModel, joinFiles, type NamedFile } from './check-model.ts';
-import { download, forget, hashOf, probe, type Remote } from './download.ts';
+import { download, deletePartialFile, hashOf, probe, type Remote } from './download.ts';
 import type { HttpSession } from './http-session.ts';
 
 export interface ModelDownload {
@@ -39,7 +39,8 @@ export async function downloadModel(session: HttpSession, wanted: ModelDownload)
     if (wanted.kind === 'model') await checkModel(file);
     return await storeFile(session, wanted, file, files.length === 1 ? hashes[0] : undefined);
   } catch (error) {
-    if (error instanceof GridError && error.code === 'BAD_MODEL') for (const index of remotes.keys()) await forget(wanted.partOf(index));
+    if (error instanceof GridError && error.code === 'BAD_MODEL')
+      for (const index of remotes.keys()) await deletePartialFile(wanted.partOf(index));
     throw error;
   }
 }

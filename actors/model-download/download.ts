@@ -67,7 +67,7 @@ export async function download(wanted: Download, known?: Remote): Promise<{ sha2
     throw new GridError('HASH_MISMATCH', `the server's file has a different SHA-256: ${remote.sha256}`, { path: 'sha256' });
   }
   const resumes = await isSameFile(part, remote);
-  if (!resumes) await forget(part);
+  if (!resumes) await deletePartialFile(part);
   const received = await bytesIn(part);
   wanted.onProgress(received, remote.size);
   await checkSpace(wanted, received, remote.size);
@@ -84,7 +84,7 @@ export async function download(wanted: Download, known?: Remote): Promise<{ sha2
   const sha256 = await hashOf(createReadStream(part, { highWaterMark: 1024 * 1024 }), wanted.signal);
   const expected = wanted.sha256 ?? remote.sha256;
   if (expected !== undefined && sha256 !== expected) {
-    await forget(part);
+    await deletePartialFile(part);
     throw new GridError('HASH_MISMATCH', `the file's SHA-256 is ${sha256}, expected ${expected}`, {
       path: 'sha256',
       fix: 'pull it again; if the error repeats, the source has a different file',
@@ -94,7 +94,7 @@ export async function download(wanted: Download, known?: Remote): Promise<{ sha2
 }
 
 /** Deletes a partial file and its record. */
-export async function forget(part: string): Promise<void> {
+export async function deletePartialFile(part: string): Promise<void> {
   await rm(part, { force: true });
   await rm(recordOf(part), { force: true });
 }
@@ -140,7 +140,7 @@ async function checkSpace({ missingSpace }: Download, received: number, size: nu
   });
 }
 
-export function endsEarly(): GridError {
+export function truncatedDownloadError(): GridError {
   return new GridError('MODEL_FAILED', 'the server sends fewer bytes than it announced', { fix: 'pull it again later' });
 }
 
@@ -172,7 +172,7 @@ async function appendRemainder(wanted: Download, { url, size, etag }: Remote): P
       await wanted.inspect?.(received);
       checkAt = received + CHECK_EVERY_BYTES;
     }
-    if (received < size) throw endsEarly();
+    if (received < size) throw truncatedDownloadError();
     await file.sync();
   } catch (cause) {
     if (cause instanceof GridError || wanted.signal.aborted) throw cause;

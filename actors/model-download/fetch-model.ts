@@ -14,7 +14,7 @@ import { checkContext, type ModelRegistry, type Recommended } from './model-regi
 import type { ModelSource } from './model-source.ts';
 import { deletePartialFiles } from './partial-files.ts';
 import { cancelled } from './pulls.ts';
-import { type ConversionPlace, type Inspected, type SafetensorsRepository } from './safetensors-pull.ts';
+import { type ConversionWorkspace, type InspectedModel, type SafetensorsRepository } from './safetensors-pull.ts';
 
 /** What one pull works with, and how it reports its progress. */
 export interface RunningPull {
@@ -22,7 +22,7 @@ export interface RunningPull {
   readonly registry: ModelRegistry;
   /** The folder for partial downloads. */
   readonly folder: string;
-  readonly place: Omit<ConversionPlace, 'onStep'>;
+  readonly workspace: Omit<ConversionWorkspace, 'onStep'>;
   readonly update: (change: Partial<PullReport>) => void;
   readonly progress: Pick<ModelDownload, 'missingSpace' | 'onProgress'>;
 }
@@ -54,14 +54,14 @@ export async function fetchModel(pull: RunningPull, wanted: NamedPull, source: M
 }
 
 async function fetchFile(pull: RunningPull, wanted: NamedPull, { url, file: chosen }: RemoteFile): Promise<StoredModelRow> {
-  const { session, place, progress, registry, update } = pull;
+  const { session, workspace, progress, registry, update } = pull;
   const { sha256, base } = wanted;
   update({ state: 'downloading', received: 0, size: null, ...(chosen !== undefined && { file: chosen }) });
   const stored = downloadModel(session, {
     url,
     sha256,
     kind: wanted.asProjector === true ? 'projector' : base === undefined ? 'model' : 'adapter',
-    partOf: place.partOf,
+    partOf: workspace.partOf,
     ...progress,
     onChecking: () => update({ state: 'checking' }),
     store: registry.storeObject,
@@ -80,8 +80,8 @@ async function fetchConverted(
 ): Promise<StoredFiles> {
   const { session, progress, registry, update } = pull;
   if (base !== undefined) throw new GridError('BAD_REQUEST', `${repository.repository} holds a model, not an adapter`, { path: 'base' });
-  const place = { ...pull.place, onStep: (step: string) => update({ state: 'checking', step }) };
-  async function convert(model: Inspected, engineNote?: string): Promise<StoredFiles> {
+  const workspace = { ...pull.workspace, onStep: (step: string) => update({ state: 'checking', step }) };
+  async function convert(model: InspectedModel, engineNote?: string): Promise<StoredFiles> {
     checkContext(model.header, contextSize ?? null);
     if (asProjector && model.projector === undefined)
       throw new GridError('BAD_MODEL', `${repository.repository} is not a vision model`, { fix: 'give the projector’s file' });
@@ -101,12 +101,12 @@ async function fetchConverted(
     return await withEngine(
       session,
       { ...repository, sha256, contextSize, machines: registry.expectedMachines, onWarning },
-      place,
+      workspace,
       convert,
     );
   } finally {
     // A retry uses only the downloads.
-    await removeTree(place.workFolder);
+    await removeTree(workspace.workFolder);
   }
 }
 

@@ -10,12 +10,12 @@ import { resolveSource } from './hub-repository.ts';
 import type { RemoteModel } from './model-download.protocol.ts';
 import type { ModelSource } from './model-source.ts';
 import { remoteFile } from './remote-file.ts';
-import type { ConversionPlace } from './safetensors-pull.ts';
+import type { ConversionWorkspace } from './safetensors-pull.ts';
 
 const TIMEOUT_SECONDS = 45;
 
 /**
- * Reads and checks the header of a remote model with range requests. Only for safetensors does it write to `place`.
+ * Reads and checks the header of a remote model with range requests. Only for safetensors does it write to `workspace`.
  *
  * @throws GridError BAD_MODEL; BAD_REQUEST for a bad source; MODEL_FAILED if the server fails or is too slow
  */
@@ -23,7 +23,7 @@ export async function inspectRemoteModel(
   session: HttpSession,
   source: ModelSource,
   { withProjector = true, engine, contextSize, sha256, machines }: Pick<PullModel, 'withProjector' | 'engine'> & ChoiceInputs,
-  place: Omit<ConversionPlace, 'onStep'>,
+  workspace: Omit<ConversionWorkspace, 'onStep'>,
 ): Promise<Omit<RemoteModel, 'missingDiskBytes'>> {
   const late = new AbortController();
   let step: string | undefined;
@@ -36,7 +36,7 @@ export async function inspectRemoteModel(
       const chosen = await withEngine(
         timed,
         { ...found, contextSize, sha256, machines },
-        { ...place, onStep },
+        { ...workspace, onStep },
         async (model, engineNote) => ({ ...model, engineNote }),
       );
       const { header, projector, size, workBytes, engineNote } = chosen;

@@ -19,7 +19,7 @@ import { hubOf, parseModelSource, withQuantization } from './model-source.ts';
 import { deletePartialFiles, partialFile, sweepPartialFiles, workFolder } from './partial-files.ts';
 import { cancelled, Pulls } from './pulls.ts';
 import { refreshHeaders } from './refresh-headers.ts';
-import type { ConversionPlace } from './safetensors-pull.ts';
+import type { ConversionWorkspace } from './safetensors-pull.ts';
 
 export interface ModelDownloadArgs {
   readonly services: RegistryServices;
@@ -69,7 +69,7 @@ export const modelDownloadActor = defineActor({
       return { hub, signal, after: (ms, run) => host.scheduler.after(ms, run), random: () => host.random() };
     }
 
-    function placeOf(name: string): Omit<ConversionPlace, 'onStep'> {
+    function workspaceOf(name: string): Omit<ConversionWorkspace, 'onStep'> {
       return { converter, partOf: (index) => partialFile(folder, name, index), workFolder: workFolder(folder, name) };
     }
 
@@ -85,7 +85,7 @@ export const modelDownloadActor = defineActor({
           sessionOf(stopping.signal),
           source,
           { ...wanted, machines: registry.expectedMachines },
-          placeOf(name),
+          workspaceOf(name),
         );
         const downloads = [...pulls.running, { ...model, received: 0 }];
         return { ...model, missingDiskBytes: missingSpace(await freeBytes(), downloads) };
@@ -102,7 +102,7 @@ export const modelDownloadActor = defineActor({
         missingSpace: (received, size) => pulls.missingSpace(id, { received, size }, freeBytes),
         onProgress: (received, size) => update({ received, size }),
       };
-      return { session: { ...sessionOf(signal), onRateLimit }, registry, folder, place: placeOf(name), update, progress };
+      return { session: { ...sessionOf(signal), onRateLimit }, registry, folder, workspace: workspaceOf(name), update, progress };
     }
 
     /** Starts `fetchRow`, which fetches and registers the model's file, unless the model is already stored or being pulled. */

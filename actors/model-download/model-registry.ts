@@ -76,7 +76,7 @@ export class ModelRegistry {
     if (wanted.asProjector === true) return this.#addProjector(wanted);
     const { name, file, base: of, scale, contextSize } = wanted;
     const base = await this.baseOf({ base: of, scale });
-    const files = base === null ? await this.#modelOf(file) : await this.#adapted(base, file, scale ?? 1);
+    const files = base === null ? await this.#partsOfModel(file) : await this.#partsWithAdapter(base, file, scale ?? 1);
     const known = await this.find(name);
     const projector = known?.projector ?? base?.projector;
     const row = {
@@ -89,13 +89,13 @@ export class ModelRegistry {
     };
     signal?.throwIfAborted();
     await this.register(row);
-    if (known === undefined) await this.#firstSettings(name, of, wanted.sampling ?? files.header.sampling);
+    if (known === undefined) await this.#initializeSettings(name, of, wanted.sampling ?? files.header.sampling);
     this.#services.log.info({ model: name, bytes: file.size, source, base: of }, 'model stored');
     return row;
   }
 
   /** A model starts with its publisher's sampling values, and an adapter with its base's. Values that an admin has already set stay. */
-  async #firstSettings(name: string, base: string | undefined, recommended: SamplingDefaults | undefined): Promise<void> {
+  async #initializeSettings(name: string, base: string | undefined, recommended: SamplingDefaults | undefined): Promise<void> {
     if (base === undefined && recommended === undefined) return;
     await this.#configure(name, (all) => {
       const [own = DEFAULT_SETTINGS, ofBase] = [name, base].map((model) => all.find((row) => row.name === model)?.settings);
@@ -146,14 +146,14 @@ export class ModelRegistry {
     }
   }
 
-  async #modelOf(file: ObjectRef): Promise<ModelParts> {
+  async #partsOfModel(file: ObjectRef): Promise<ModelParts> {
     const { header, chunks } = await inspectStoredModel(this.#services.objects, file);
     const hashes = await keepBytes(this.#services, chunks, this.#clock.wall());
     return { ...file, chunks: hashes.sha256, header, adapter: null };
   }
 
   /** Refers to the base's files permanently: removing the base removes only its name. */
-  async #adapted(base: StoredModelRow, file: ObjectRef, scale: number): Promise<ModelParts> {
+  async #partsWithAdapter(base: StoredModelRow, file: ObjectRef, scale: number): Promise<ModelParts> {
     const { sha256, size, chunks, header } = base;
     for (const ref of [base, { sha256: chunks, size: chunkCount(size) * HASH_BYTES }])
       if ((await wantObject(this.#services, { sha256: ref.sha256, size: ref.size }, this.#clock.wall())) === null) throw noBase(base.name);

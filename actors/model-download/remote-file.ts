@@ -3,7 +3,7 @@ import { buffer } from 'node:stream/consumers';
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
 import { download, type RangeRequest } from '#runtime/net/resumable.ts';
 
-import { endsEarly, type Remote } from './download.ts';
+import { truncatedDownloadError, type Remote } from './download.ts';
 import { get, type HttpSession, retryPolicy } from './http-session.ts';
 
 /** A file that is read with range requests. Parsers of headers read ever longer prefixes, so the longest one is cached. */
@@ -12,7 +12,7 @@ export function remoteFile(session: HttpSession, { url, size }: Remote): ByteFil
   const request: RangeRequest = async (range, signal) => (await get(session, url, { range }, signal)).response;
   async function fetchRange(start: number, end: number): Promise<Uint8Array> {
     const bytes = await buffer(download(retryPolicy(session), request, { start, end }));
-    if (bytes.length < end - start) throw endsEarly();
+    if (bytes.length < end - start) throw truncatedDownloadError();
     return bytes;
   }
   return {

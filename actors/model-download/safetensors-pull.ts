@@ -29,7 +29,7 @@ export interface SafetensorsRepository extends Pick<Conversion, 'engine'> {
   readonly quantize: Quantization | undefined;
 }
 
-export interface ConversionPlace {
+export interface ConversionWorkspace {
   readonly converter: ModelConverter;
   /** Where the file with this index is downloaded to. */
   readonly partOf: (index: number) => string;
@@ -38,7 +38,7 @@ export interface ConversionPlace {
   readonly onStep: (step: string) => void;
 }
 
-export interface Inspected extends ConversionPlan {
+export interface InspectedModel extends ConversionPlan {
   /** The bytes of the weights in the repository. */
   readonly size: number;
   /** @throws GridError as `download` */
@@ -62,8 +62,12 @@ const FIRST_READ_BYTES = 64 * 1024;
 const PARALLEL_READS = 8;
 
 /** @throws GridError BAD_MODEL; otherwise as `download` and `ModelConverter` */
-export async function inspectSafetensors(session: HttpSession, wanted: SafetensorsRepository, place: ConversionPlace): Promise<Inspected> {
-  const { converter, workFolder, onStep } = place;
+export async function inspectSafetensors(
+  session: HttpSession,
+  wanted: SafetensorsRepository,
+  workspace: ConversionWorkspace,
+): Promise<InspectedModel> {
+  const { converter, workFolder, onStep } = workspace;
   const paths = [...wanted.files.keys()];
   const filesAt = (names: readonly string[]): [string, Remote][] => [...wanted.files].filter(([name]) => names.includes(name));
   const descriptions = filesAt(descriptionFilesOf(paths));
@@ -76,7 +80,7 @@ export async function inspectSafetensors(session: HttpSession, wanted: Safetenso
     const size = totalSize(files.map(([, remote]) => remote));
     let before = 0;
     for (const [index, [name, remote]] of files.entries()) {
-      const part = place.partOf(first + index);
+      const part = workspace.partOf(first + index);
       const missingSpace = async (received: number): Promise<number> => (await progress?.missingSpace(before + received, size)) ?? 0;
       const onProgress = (received: number): void => progress?.onProgress(before + received, size);
       await download({ ...session, url: remote.url, part, sha256: undefined, missingSpace, onProgress }, remote);

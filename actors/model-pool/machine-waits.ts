@@ -1,6 +1,6 @@
 import type { Acquirer, RequestScope, ServingDevice, Unserved } from './model-pool.protocol.ts';
 import type { PoolParts } from './pool-parts.ts';
-import { type ReplicaEntry, isComing } from './replica-entry.ts';
+import { type ReplicaEntry, isLoadPending } from './replica-entry.ts';
 import { canWait, claimantOf, type QueuedRequest } from './request-queues.ts';
 
 /**
@@ -8,7 +8,7 @@ import { canWait, claimantOf, type QueuedRequest } from './request-queues.ts';
  * Node's `fetch`, so that the client gets the reason. The wait for a machine's user to leave is short, because that rarely happens soon.
  */
 const WAITS_MS = { memory: 290_000, heat: 290_000, user: 30_000 };
-type Lack = keyof typeof WAITS_MS;
+type WaitReason = keyof typeof WAITS_MS;
 
 /** A load that waits for memory interrupts other work, so it is started on one more machine only after this time. */
 const NEXT_MACHINE_MS = 5_000;
@@ -27,33 +27,34 @@ export class MachineWaits {
   }
 
   /** What the request can wait for. Null if there is nothing, or if its time is up. */
-  lackOf(request: QueuedRequest, exclude: readonly string[], isSplitHeld: boolean): Lack | null {
+  waitReasonOf(request: QueuedRequest, exclude: readonly string[], splitLacksMemory: boolean): WaitReason | null {
     const { context, hosts, replicas } = this.#parts;
     const { scope, since, notAvoided = false } = request;
-    const isWithheld = (one: ServingDevice): boolean =>
+    const isPausedOrLimited = (one: ServingDevice): boolean =>
       (one.isPaused === true || one.bar !== undefined) &&
       !exclude.includes(one.device) &&
       hosts.permits(one.device) &&
       hosts.mayHave(one.device, scope) &&
       (replicas.wholeAt(one.device)?.hasFile === true || hosts.canHold({ ...one, draining: false }));
     // A completion that only prefers another machine displaces nothing.
-    const held = notAvoided ? [] : replicas.lackingMemory(exclude);
-    const lack = held.length > 0 || isSplitHeld ? 'memory' : replicas.coolsDown(exclude, scope) ? 'heat' : 'user';
-    if (lack === 'user' && ![...hosts.serving.values()].some(isWithheld)) return null;
+    const lackingMemory = notAvoided ? [] : replicas.lackingMemory(exclude);
+    const waitReason = lackingMemory.length > 0 || splitLacksMemory ? 'memory' : replicas.coolsDown(exclude, scope) ? 'heat' : 'user';
+    if (waitReason === 'user' && ![...hosts.serving.values()].some(isPausedOrLimited)) return null;
     // Until its model's residency ended, the request was waiting for a slot.
-    return context.clock.now() - Math.max(since, ...held.map(({ usedAt }) => usedAt)) < WAITS_MS[lack] ? lack : null;
+    return context.clock.now() - Math.max(since, ...lackingMemory.map(({ usedAt }) => usedAt)) < WAITS_MS[waitReason] ? waitReason : null;
   }
 
   /** Repeats the load on a machine that has refused it for lack of memory. This time the load waits there until the memory is free. */
   claimMemory(request: Acquirer, exclude: readonly string[]): void {
     const { context, replicas } = this.#parts;
-    const held = replicas.lackingMemory(exclude);
-    const waiting = held.filter(isComing);
+    const lackingMemory = replicas.lackingMemory(exclude);
+    const waiting = lackingMemory.filter(isLoadPending);
     const urgency = { claimant: claimantOf(request), waits: true };
     for (const entry of waiting) if (entry.claimant === 'batch' && !canWait(request)) replicas.load(entry, urgency);
     if (waiting.some(({ loadingAt }) => context.clock.now() - loadingAt < NEXT_MACHINE_MS)) return;
+    // `hold` is what occupies the memory. Another model's residency (`turn`) ends soon, so such a machine comes first.
     const rank = ({ hold, avoided }: ReplicaEntry): number => (hold === 'turn' ? 0 : 2) + Number(avoided);
-    const [next] = held.filter(({ state }) => state === 'failed').sort((a, b) => rank(a) - rank(b));
+    const [next] = lackingMemory.filter(({ state }) => state === 'failed').sort((a, b) => rank(a) - rank(b));
     if (next !== undefined) replicas.load(next, urgency);
   }
 
@@ -65,8 +66,8 @@ export class MachineWaits {
   /** Cancels the waiting loads whose requests have left, or have found another machine. */
   dropClaims(): void {
     const { replicas } = this.#parts;
-    const waiting = replicas.all.filter((entry) => entry.hold !== undefined && isComing(entry));
-    const lacking = waiting.length === 0 ? [] : this.#lacking();
+    const waiting = replicas.all.filter((entry) => entry.hold !== undefined && isLoadPending(entry));
+    const lacking = waiting.length === 0 ? [] : this.#unservedGroups();
     for (const entry of waiting)
       if (!lacking.some(({ first, exclude }) => claimantOf(first) === entry.claimant && !exclude.includes(entry.device)))
         replicas.release(entry);
@@ -79,7 +80,7 @@ export class MachineWaits {
   get report(): Unserved[] {
     const { context, replicas, splits } = this.#parts;
     const counts = [
-      ...this.#lacking().map(({ first: { scope }, count }) => ({ scope, waiting: count })),
+      ...this.#unservedGroups().map(({ first: { scope }, count }) => ({ scope, waiting: count })),
       ...this.#refused.flatMap(({ scope, at }) => (context.clock.now() - at < REFUSAL_REPORT_WINDOW_MS ? { scope, waiting: 0 } : [])),
     ];
     const byScope = new Map<string, Unserved>();
@@ -95,19 +96,19 @@ export class MachineWaits {
     const { context, replicas, queues } = this.#parts;
     const late = queues.items.filter(({ since, readyOnly }) => readyOnly !== true && context.clock.now() - since >= OVERFLOW_MS);
     return [...Map.groupBy(late, ({ kind }) => kind).values()].flatMap(({ 0: first, length: waiting }) =>
-      first && replicas.awaited.length === 0 && replicas.hasOpen(replicas.excludedFor(first)) ? { scope: first.scope, waiting } : [],
+      first && replicas.awaited.length === 0 && replicas.hasAssignable(replicas.excludedFor(first)) ? { scope: first.scope, waiting } : [],
     );
   }
 
   /** The queued requests that no replica serves or will serve soon, in groups of equal ones. */
-  #lacking(): { readonly first: QueuedRequest; readonly exclude: readonly string[]; readonly count: number }[] {
+  #unservedGroups(): { readonly first: QueuedRequest; readonly exclude: readonly string[]; readonly count: number }[] {
     const { replicas, queues } = this.#parts;
     return [...Map.groupBy(queues.items, ({ kind }) => kind).values()].flatMap(({ 0: first, length: count }) => {
       if (first === undefined) return [];
       const exclude = replicas.excludedFor(first);
       // A load that the device has not confirmed may still be refused.
-      const isLoading = replicas.all.some((r) => r.isStarted === true && isComing(r) && !exclude.includes(r.device));
-      return isLoading || replicas.hasOpen(exclude) ? [] : { first, exclude, count };
+      const isLoading = replicas.all.some((r) => r.isStarted === true && isLoadPending(r) && !exclude.includes(r.device));
+      return isLoading || replicas.hasAssignable(exclude) ? [] : { first, exclude, count };
     });
   }
 }

@@ -49,7 +49,7 @@ interface Entry {
   /** The results of the last trial: the test requests that the pool runs after a load. */
   trial?: ModelTrial;
   /** No device had the model at the last check. */
-  missed: boolean;
+  wasMissing: boolean;
 }
 
 /**
@@ -67,7 +67,7 @@ export class ModelCatalog {
   readonly #offers = new Map<string, Offer>();
   /** By model name, also of models that nobody offers now. */
   readonly #settings = new Map<string, ModelSettings>();
-  #opened = 0;
+  #poolsStarted = 0;
 
   constructor(context: Context<typeof ModelsProtocol>, args: ModelsArgs, serving: ReadonlyMap<string, ServingDevice>) {
     this.#context = context;
@@ -108,7 +108,7 @@ export class ModelCatalog {
 
   /** Sets the creation time of an offered model. A stored model keeps that of its row. */
   firstSeen(model: ModelRow, at: number): void {
-    for (const entry of this.#pools.values()) if (entry.stored === null && isSame(model, entry.model)) entry.createdAt = at;
+    for (const entry of this.#pools.values()) if (entry.stored === null && isServedBy(model, entry.model)) entry.createdAt = at;
   }
 
   stored(row: StoredModelRow): void {
@@ -169,18 +169,18 @@ export class ModelCatalog {
   }
 
   #removeIfGone(entry: Entry): void {
-    if (this.#isStoredOrOffered(entry)) return void (entry.missed = false);
+    if (this.#isStoredOrOffered(entry)) return void (entry.wasMissing = false);
     this.#context.pipe(entry.ref.report(undefined, ASK), (result) => {
       const { name } = entry.model;
       if (!result.ok || this.#isStoredOrOffered(entry) || this.#pools.get(name) !== entry) return;
-      const isMissed = result.value.replicas.length === 0;
-      if (isMissed && entry.missed) this.#close(name);
-      entry.missed = isMissed;
+      const isMissing = result.value.replicas.length === 0;
+      if (isMissing && entry.wasMissing) this.#close(name);
+      entry.wasMissing = isMissing;
     });
   }
 
   #isStoredOrOffered({ stored, model }: Entry): boolean {
-    return stored !== null || [...this.#offers.values()].some(({ models }) => models.some((offered) => isSame(offered, model)));
+    return stored !== null || [...this.#offers.values()].some(({ models }) => models.some((offered) => isServedBy(offered, model)));
   }
 
   #entryOf(wanted: ModelRow, stored: StoredModelRow | null = null, needsReload = false): Entry {
@@ -190,7 +190,7 @@ export class ModelCatalog {
     const isChanged = needsReload || ((stored?.contextSize ?? null) !== null && first?.model.contextSize !== wanted.contextSize);
     const hasOtherProjector = stored !== null && first?.stored?.projector?.sha256 !== stored.projector?.sha256;
     if (first?.model.sha256 === sha256 && !isChanged && !hasOtherProjector) return first;
-    const second = secondName(name, sha256);
+    const second = hashedName(name, sha256);
     if (first !== undefined && stored === null && this.#isStoredOrOffered(first))
       return this.#pools.get(second) ?? this.#open({ ...wanted, name: second }, null);
     const former = [this.#pools.get(name), this.#pools.get(second)];
@@ -205,13 +205,13 @@ export class ModelCatalog {
 
   #open(model: ModelRow, stored: StoredModelRow | null): Entry {
     // The id must be new, because an earlier pool of this name may still be finishing completions.
-    const id = childId(++this.#opened, model.name);
+    const id = childId(++this.#poolsStarted, model.name);
     const known = (): KnownModel => ({ stored: entry.stored, offers: this.#offersOf(model), settings: this.settingsOf(model.name) });
     const { services, pool, allModels = () => this.#context.self } = this.#args;
     const onTried = (trial: ModelTrial): void => void (entry.trial = trial);
     const args = { services, model, known, onTried, serving: this.#serving, allModels };
     const ref = this.#context.spawn({ id, actor: pool, restart: 'transient', args });
-    const entry: Entry = { model, ref, createdAt: this.#context.clock.wall(), stored, offering: new Set(), missed: false };
+    const entry: Entry = { model, ref, createdAt: this.#context.clock.wall(), stored, offering: new Set(), wasMissing: false };
     this.#pools.set(model.name, entry);
     return entry;
   }
@@ -235,12 +235,12 @@ export class ModelCatalog {
   /** The offers of all devices that have the model's file. */
   #offersOf(model: ModelRow): KnownModel['offers'] {
     return [...this.#offers.values()].flatMap((offer) => {
-      const offered = offer.models.find((one) => isSame(one, model));
+      const offered = offer.models.find((one) => isServedBy(one, model));
       return offered === undefined ? [] : [offerOf(offer, offered)];
     });
   }
 
-  #agentsOf(model: ModelRow, row: Entry['stored']): FoundModel['agents'] {
+  #agentVersionsOf(model: ModelRow, row: Entry['stored']): FoundModel['agents'] {
     const serving = [...this.#serving.values()];
     if (!serving.some(({ lacksChatRevision }) => lacksChatRevision)) return undefined;
     const settings = this.settingsOf(model.name);
@@ -257,7 +257,7 @@ export class ModelCatalog {
     const settings = this.settingsOf(model.name);
     const own = row === null ? kind : kindOf(row.header);
     const traits = {
-      agents: this.#agentsOf(model, row),
+      agents: this.#agentVersionsOf(model, row),
       kind: own === 'text' && settings?.template !== undefined ? 'chat' : own,
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
@@ -278,12 +278,12 @@ function offerOf({ device, ref }: Offer, offered: OfferedModel): KnownModel['off
   };
 }
 
-/** Whether a pool serves the offered file, under its first or its second name. */
-function isSame({ name, sha256 }: ModelRow, pool: ModelRow): boolean {
-  return pool.sha256 === sha256 && (pool.name === name || pool.name === secondName(name, sha256));
+/** Whether a pool serves the offered file, under its own name or its `hashedName`. */
+function isServedBy({ name, sha256 }: ModelRow, pool: ModelRow): boolean {
+  return pool.sha256 === sha256 && (pool.name === name || pool.name === hashedName(name, sha256));
 }
 
 /** The name of a file whose own name already refers to another file. */
-function secondName(name: string, sha256: string): string {
+function hashedName(name: string, sha256: string): string {
   return `${name}@${sha256.slice(0, 8)}`;
 }

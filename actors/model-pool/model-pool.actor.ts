@@ -79,15 +79,15 @@ export const modelPoolActor = defineActor({
       size.scale();
     });
     context.every(SCALE_MS, () => peers.offload());
-    context.every(QUARANTINE_POLL_MS, review);
-    review();
+    context.every(QUARANTINE_POLL_MS, refreshQuarantines);
+    refreshQuarantines();
     // Waiting generations must ask again, here or elsewhere.
     context.onStop(() => {
       for (const { owner } of queues.items) owner.gone(context.self);
     });
 
     /** Polls the store, because other coordinators quarantine devices too, and administrators end quarantines. */
-    function review(): void {
+    function refreshQuarantines(): void {
       context.pipe(services.store.reputations({ app: model.sha256 }), (result) => {
         if (!result.ok) return;
         replicas.quarantined = result.value.filter((row) => row.quarantine !== null).map((row) => row.device);
@@ -160,7 +160,7 @@ export const modelPoolActor = defineActor({
       stays(owner) {
         if (slots.pin(owner)) serve();
       },
-      judged: review,
+      judged: refreshQuarantines,
       stored(row) {
         hosts.stored = row;
         serve();

@@ -92,9 +92,9 @@ export function loadable<R extends Replica>(
   gpusHold: (device: string) => boolean = () => false,
   usualMs: UsualMs = () => undefined,
 ): R | undefined {
-  const may = [...replicas].filter((r) => mayLoad(r, now));
-  const last = (r: R): number => (r.avoided ? 2 : 0) + (gpusHold(r.device) ? 0 : 1);
-  return may.sort((a, b) => last(a) - last(b) || (usualMs(a) ?? 0) - (usualMs(b) ?? 0) || (a.device < b.device ? -1 : 1))[0];
+  const candidates = [...replicas].filter((r) => mayLoad(r, now));
+  const rank = (r: R): number => (r.avoided ? 2 : 0) + (gpusHold(r.device) ? 0 : 1);
+  return candidates.sort((a, b) => rank(a) - rank(b) || (usualMs(a) ?? 0) - (usualMs(b) ?? 0) || (a.device < b.device ? -1 : 1))[0];
 }
 
 /** The assignable replica to unload first when there are too many: a last-resort replica, then the slowest, then the least busy. */
@@ -155,7 +155,7 @@ export function runningByKey(active: Iterable<SlotHolder>, canWait: boolean): Ma
  * equal priority it takes the newest generation of the key that runs most, if that key would still run as many as the waiting key
  * afterwards; or if the waiting key runs nothing, and the other key has used more tokens and has requests queued.
  */
-export function victimOf({
+export function slotToPreempt({
   key,
   canWait,
   exclude,
@@ -169,16 +169,16 @@ export function victimOf({
   readonly active: readonly SlotHolder[];
 }): SlotHolder | undefined {
   if (active.some((a) => a.leaving)) return undefined;
-  const mayGo = (a: SlotHolder): boolean => !a.stays && !exclude.includes(a.device);
-  const yielding = canWait ? undefined : active.findLast((a) => a.canWait && mayGo(a));
+  const isPreemptible = (a: SlotHolder): boolean => !a.stays && !exclude.includes(a.device);
+  const yielding = canWait ? undefined : active.findLast((a) => a.canWait && isPreemptible(a));
   if (yielding !== undefined) return yielding;
   const counts = runningByKey(active, canWait);
-  const mine = counts.get(key) ?? 0;
+  const ownRunning = counts.get(key) ?? 0;
   const [heaviest] = [...counts].sort((a, b) => b[1] - a[1]);
   if (heaviest === undefined || heaviest[0] === key) return undefined;
   const [heaviestKey, runs] = heaviest;
-  const shares = mine + 1 < runs;
-  const isOwed = mine === 0 && queue.waiting(heaviestKey) > 0 && queue.served(key) < queue.served(heaviestKey);
-  if (!shares && !isOwed) return undefined;
-  return active.findLast((a) => a.canWait === canWait && a.key === heaviestKey && mayGo(a));
+  const evensOut = ownRunning + 1 < runs;
+  const isOwed = ownRunning === 0 && queue.waiting(heaviestKey) > 0 && queue.served(key) < queue.served(heaviestKey);
+  if (!evensOut && !isOwed) return undefined;
+  return active.findLast((a) => a.canWait === canWait && a.key === heaviestKey && isPreemptible(a));
 }

@@ -22,10 +22,10 @@ const ROUTER_CHECK_MS = 300_000;
 /** How often the set of other coordinators is checked for changes. */
 const PEERS_MS = 5_000;
 
-interface Address {
+interface RouterEntry {
   readonly router: ModelPoolRef;
   /** No device had the file at the last check. */
-  missed: boolean;
+  wasMissing: boolean;
 }
 
 /**
@@ -37,7 +37,7 @@ export const modelsRouterActor = defineActor({
   mailbox: { capacity: 65_536 },
   start(context, { cluster, local, foundModels }: ModelsRouterArgs) {
     /** By name and file: a device may offer another file under the same name at any time. */
-    const addresses = new Map<string, Address>();
+    const routers = new Map<string, RouterEntry>();
     /** Lookups in flight, by name, so that concurrent requests share one. */
     const lookups = new Map<string, Promise<readonly (FoundModel | null)[]>>();
     let opened = 0;
@@ -60,27 +60,27 @@ export const modelsRouterActor = defineActor({
     }
 
     /** Merges the lookups that found the same file as the first one; other files under the same name are ignored. */
-    function joined(found: readonly FoundModel[]): FoundModel | null {
+    function mergeLookups(found: readonly FoundModel[]): FoundModel | null {
       const [first] = found;
       if (first === undefined) return null;
       const { sha256 } = first.model;
       const same = found.filter((one) => one.model.sha256 === sha256);
-      const address = addresses.get(keyOf(first)) ?? open(first);
+      const entry = routers.get(keyOf(first)) ?? open(first);
       // The best image support of any coordinator counts. It is unknown if a coordinator up to data format 2 does not report it.
       const images = same.some((one) => one.images === undefined)
         ? undefined
         : IMAGE_INPUTS.find((input) => same.some((one) => one.images === input));
       const hasReadImages = [true, false].find((value) => same.some((one) => one.hasReadImages === value));
-      return { ...first, pool: address.router, images, hasReadImages, createdAt: Math.min(...same.map((one) => one.createdAt)) };
+      return { ...first, pool: entry.router, images, hasReadImages, createdAt: Math.min(...same.map((one) => one.createdAt)) };
     }
 
-    function open(found: FoundModel): Address {
+    function open(found: FoundModel): RouterEntry {
       const { name, sha256 } = found.model;
       const args = { model: found.model, pools: () => poolsOf(name, sha256) };
       const router = context.spawn({ id: childId(++opened, name), actor: poolRouterActor, restart: 'transient', args });
-      const address = { router, missed: false };
-      addresses.set(keyOf(found), address);
-      return address;
+      const entry = { router, wasMissing: false };
+      routers.set(keyOf(found), entry);
+      return entry;
     }
 
     function lookUp(name: string): Promise<readonly (FoundModel | null)[]> {
@@ -98,7 +98,7 @@ export const modelsRouterActor = defineActor({
       const cached = foundModels.find(name, at);
       if (cached !== undefined) return cached;
       return answerWhenDone(context, lookUp(name), (everywhere) => {
-        const found = joined(everywhere.filter((one) => one !== null));
+        const found = mergeLookups(everywhere.filter((one) => one !== null));
         foundModels.remember(name, found, at);
         return found;
       });
@@ -109,7 +109,7 @@ export const modelsRouterActor = defineActor({
 
     function joinedByName(everywhere: readonly (readonly FoundModel[])[]): FoundModel[] {
       const byName = Map.groupBy(everywhere.flat(), ({ model }) => model.name);
-      return [...byName.values()].flatMap((found) => joined(found) ?? []);
+      return [...byName.values()].flatMap((found) => mergeLookups(found) ?? []);
     }
 
     /** While a coordinator was unreachable, its notifications about stored models, or those sent to it, may have been lost. */
@@ -121,12 +121,12 @@ export const modelsRouterActor = defineActor({
 
     function stopUnusedRouters(found: readonly FoundModel[]): void {
       const held = new Set(found.map(keyOf));
-      for (const [key, address] of addresses) {
-        const isGone = !held.has(key) && address.missed;
-        address.missed = !held.has(key);
+      for (const [key, entry] of routers) {
+        const isGone = !held.has(key) && entry.wasMissing;
+        entry.wasMissing = !held.has(key);
         if (!isGone) continue;
-        addresses.delete(key);
-        address.router.close({ successor: null });
+        routers.delete(key);
+        entry.router.close({ successor: null });
       }
     }
 

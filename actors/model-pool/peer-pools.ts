@@ -77,6 +77,6 @@ export class PeerPools {
   #isStuck(request: Acquirer): boolean {
     const { replicas } = this.#parts;
     const exclude = replicas.excludedFor(request);
-    return request.readyOnly !== true && !replicas.hasOpen(exclude) && !replicas.comesSoon(exclude);
+    return request.readyOnly !== true && !replicas.hasAssignable(exclude) && !replicas.comesSoon(exclude);
   }
 }

@@ -3,7 +3,7 @@ import type { ModelTrial } from '#contract/inference/model-trial.ts';
 import { mayHave } from '#contract/pools/pool-rules.ts';
 
 import type { Acquirer, ModelPoolRef, PoolReport, ReplicaReport } from './model-pool.protocol.ts';
-import { crowding } from './replica-speeds.ts';
+import { concurrencySlowdown } from './replica-speeds.ts';
 
 /** A model's pool on one coordinator, with its latest report. */
 export interface ReportedPool {
@@ -78,7 +78,8 @@ function rankOf({ report, sent }: ReportedPool, exclude: readonly string[]): num
     const sum = (of: (replica: ReplicaReport) => number): number => ready.reduce((total, replica) => total + of(replica), 0);
     const queue = (room?.waiting ?? 0) + sent;
     const free = sum((replica) => Math.max(0, slotsOf(replica) - replica.active)) - queue;
-    const msOn = (one: ReplicaReport): number => (room?.usualMs?.get(one.device) ?? 0) * crowding(one, one.active + queue / ready.length);
+    const msOn = (one: ReplicaReport): number =>
+      (room?.usualMs?.get(one.device) ?? 0) * concurrencySlowdown(one, one.active + queue / ready.length);
     const soonestMs = Math.min(FULL / 2, ...ready.filter((replica) => replica.active < slotsOf(replica)).map(msOn));
     return (
       (free > 0 ? soonestMs : FULL) + (sum(({ active }) => active) + queue) / sum((replica) => Math.min(slotsOf(replica), ASSUMED_SLOTS))

@@ -19,7 +19,7 @@ export class PoolSize {
   /** Loads a model that is set to be kept loaded. */
   restoreKept(): void {
     const { hosts, replicas, splits } = this.#parts;
-    if (replicas.lacksKept && !replicas.grow(1) && !hosts.fitsWhole) splits.grow(replicas.open.length === 0);
+    if (replicas.isBelowMinReplicas && !replicas.grow(1) && !hosts.fitsWhole) splits.grow(replicas.assignable.length === 0);
   }
 
   /** Adds replicas while the queue is long, and removes one after a long time of low use. The devices' ledgers decide whether the memory is free. */
@@ -68,7 +68,7 @@ export class PoolSize {
   #measureLoad(): PoolLoad {
     const { context, replicas, queues } = this.#parts;
     const now = context.clock.now();
-    const ready = replicas.open;
+    const ready = replicas.assignable;
     const sum = (of: (entry: ReplicaEntry) => number): number => ready.reduce((total, entry) => total + of(entry), 0);
     // Requests with `readyOnly` do not justify another replica.
     const counted = queues.items.filter(({ readyOnly }) => readyOnly !== true);

@@ -55,7 +55,7 @@ export class PoolTrial {
   /** Another chat template needs another trial. */
   configured(): void {
     const { hosts, replicas } = this.#parts;
-    const entry = replicas.open.find(({ device, split }) => split === undefined && hosts.serving.get(device)?.runsTrials === true);
+    const entry = replicas.assignable.find(({ device, split }) => split === undefined && hosts.serving.get(device)?.runsTrials === true);
     if (this.#isOutdated && this.report !== undefined && entry !== undefined) this.#ask(entry);
   }
 

@@ -100,18 +100,18 @@ export function markFailed(entry: ReplicaEntry, reason: string, now: number): bo
   return again;
 }
 
-export function isComing({ state }: Pick<ReplicaEntry, 'state'>): boolean {
+export function isLoadPending({ state }: Pick<ReplicaEntry, 'state'>): boolean {
   return state === 'loading' || state === 'downloading';
 }
 
 /** Whether the replica is downloading or loading, and does not wait for memory. */
-export function isArriving(entry: ReplicaEntry): boolean {
-  return isComing(entry) && entry.hold === undefined;
+export function isLoadRunning(entry: ReplicaEntry): boolean {
+  return isLoadPending(entry) && entry.hold === undefined;
 }
 
 /** A late replica is not worth waiting for, unless a second one is on its way too: then the machine is not the cause. */
 export function awaitedOf(replicas: readonly ReplicaEntry[], now: number): ReplicaEntry[] {
-  const coming = replicas.filter(isArriving);
+  const coming = replicas.filter(isLoadRunning);
   return coming.length > 1 ? coming : coming.filter(({ arrival }) => !arrival.isLate(now));
 }
 

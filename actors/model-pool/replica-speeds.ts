@@ -3,7 +3,7 @@ import type { Replica } from './model-pool.state.ts';
 import type { WarmPrompts } from './warm-prompts.ts';
 
 /** The decaying sums of one replica's measurements. `blocks` counts the prompt blocks that it has computed. */
-interface Sums extends AttemptTiming {
+interface TimingSums extends AttemptTiming {
   readonly blocks: number;
   /** The pool's total number of measurements, and the time, at this replica's last measurement. */
   readonly count: number;
@@ -24,7 +24,7 @@ const MAX_REQUESTS_UNTIL_RETRY = 100;
 const RECENT_MS = 15 * 60_000;
 
 /** How much longer a completion takes beside others. A GPU computes a batch almost as quickly as one token. */
-export function crowding({ engine }: Pick<Replica, 'engine'>, others: number): number {
+export function concurrencySlowdown({ engine }: Pick<Replica, 'engine'>, others: number): number {
   return 1 + others * (engine === null ? 0.5 : 0.1);
 }
 
@@ -35,17 +35,18 @@ export function blocksOf({ taskTokens = 0 }: RequestSize, uncached: number): num
 
 /** Predicts the time of a request on each replica from the coordinator's own measurements. */
 export class ReplicaSpeeds {
-  readonly #sums = new WeakMap<Replica, Sums>();
+  readonly #sums = new WeakMap<Replica, TimingSums>();
   #usual = { blocks: 1, tokens: 0 };
   #count = 0;
 
   /** @param others the number of other completions on the replica meanwhile */
   add(replica: Replica, { readMs, writeMs, tokens }: AttemptTiming, blocks: number, others: number, at: number): void {
     const known = this.#sums.get(replica);
-    const kept = (key: keyof Sums): number => (known === undefined || this.#count - known.count >= REQUESTS_PER_RETRY ? 0 : known[key] / 2);
-    const slowdown = crowding(replica, others);
-    const times = { readMs: kept('readMs') + readMs / slowdown, writeMs: kept('writeMs') + writeMs / slowdown };
-    this.#sums.set(replica, { ...times, blocks: kept('blocks') + blocks, tokens: kept('tokens') + tokens, count: ++this.#count, at });
+    const decayed = (key: keyof TimingSums): number =>
+      known === undefined || this.#count - known.count >= REQUESTS_PER_RETRY ? 0 : known[key] / 2;
+    const slowdown = concurrencySlowdown(replica, others);
+    const times = { readMs: decayed('readMs') + readMs / slowdown, writeMs: decayed('writeMs') + writeMs / slowdown };
+    this.#sums.set(replica, { ...times, blocks: decayed('blocks') + blocks, tokens: decayed('tokens') + tokens, count: ++this.#count, at });
     const mean = (before: number, next: number): number => before + (next - before) / Math.min(this.#count, 10);
     this.#usual = { blocks: mean(this.#usual.blocks, blocks), tokens: mean(this.#usual.tokens, tokens) };
   }
@@ -86,17 +87,19 @@ export class ReplicaSpeeds {
       const ratio = (this.usualMs(replica) ?? assumed * leastMs) / leastMs;
       const blocks = blocksOf(request, replica.warm.cost(request.prompt ?? []));
       const onFastest = timeOf(best, blocks, tokens);
-      const isDue =
+      const needsMeasuring =
         ratio > NOISE_FACTOR
           ? this.#count - (own?.count ?? 0) >= Math.min(REQUESTS_PER_RETRY * ratio, MAX_REQUESTS_UNTIL_RETRY)
           : own === undefined;
       // Only a request can show that a replica has become faster, so a low forecast sends it one.
-      if (isDue && others === 0) return onFastest / 2;
-      return crowding(replica, others) * (ratio <= NOISE_FACTOR ? onFastest : own ? timeOf(own, blocks, tokens) : ratio * onFastest);
+      if (needsMeasuring && others === 0) return onFastest / 2;
+      return (
+        concurrencySlowdown(replica, others) * (ratio <= NOISE_FACTOR ? onFastest : own ? timeOf(own, blocks, tokens) : ratio * onFastest)
+      );
     };
   }
 }
 
-function timeOf(sums: Sums, blocks: number, tokens: number): number {
+function timeOf(sums: TimingSums, blocks: number, tokens: number): number {
   return (blocks * sums.readMs) / sums.blocks + (sums.tokens === 0 ? 0 : (tokens * sums.writeMs) / sums.tokens);
 }

@@ -13,7 +13,7 @@ import type { ModelNeed } from './model-need.ts';
 import type { Acquirer, ModelPoolProtocol, ModelPoolRef, PoolReport, ReplicaReport, ServingDevice } from './model-pool.protocol.ts';
 import { loadable, mayLoad, retired, retryAt } from './model-pool.state.ts';
 import { cannotLoadError, noReplicaError, type PoolSituation, UNAVAILABLE, whyNotOn, within } from './no-replica.ts';
-import { awaitedOf, type ReplicaEntry, isArriving, isComing, isWanted, markFailed, newEntry } from './replica-entry.ts';
+import { awaitedOf, type ReplicaEntry, isLoadRunning, isLoadPending, isWanted, markFailed, newEntry } from './replica-entry.ts';
 import { replicaReport } from './replica-report.ts';
 import { WarmPrompts } from './warm-prompts.ts';
 import { ReplicaSpeeds } from './replica-speeds.ts';
@@ -42,7 +42,7 @@ export class Replicas {
   readonly #args: ReplicasArgs;
   readonly #hosts: ModelHosts;
   /** The whole replicas, and the heads (last stages) of the split ones, by device. A head hides the whole replica of its device. */
-  readonly #all = new Map<string, ReplicaEntry>();
+  readonly #whole = new Map<string, ReplicaEntry>();
   readonly #heads = new Map<string, ReplicaEntry>();
   /** Devices that disconnected with the model ready. They load it again as soon as they reconnect. */
   readonly #disconnected = new Set<string>();
@@ -60,20 +60,20 @@ export class Replicas {
   }
 
   get all(): ReplicaEntry[] {
-    const whole = [...this.#all.values()];
+    const whole = [...this.#whole.values()];
     return this.#heads.size === 0 ? whole : [...whole.filter(({ device }) => !this.#heads.has(device)), ...this.#heads.values()];
   }
 
   at(device: string): ReplicaEntry | undefined {
-    return this.#heads.get(device) ?? this.#all.get(device);
+    return this.#heads.get(device) ?? this.#whole.get(device);
   }
 
   wholeAt(device: string): ReplicaEntry | undefined {
-    return this.#all.get(device);
+    return this.#whole.get(device);
   }
 
   /** Devices that get no requests: those in quarantine, and those outside the model's limits. */
-  get barred(): readonly string[] {
+  get excluded(): readonly string[] {
     if (permits(this.#hosts.settings, {})) return this.quarantined;
     return [...this.quarantined, ...this.all.flatMap(({ device }) => (this.#permits(device) ? [] : [device]))];
   }
@@ -81,11 +81,11 @@ export class Replicas {
   /** The replicas that must not serve the request. The stages of a split one are in the device pools of its head. */
   excludedFor({ exclude: given, scope, notAvoided, images }: Acquirer): readonly string[] {
     const exclude = images === true ? [...given, ...this.textOnly] : given;
-    const barred = [...this.barred, ...this.all.flatMap(({ device }) => (this.#hosts.mayHave(device, scope) ? [] : device))];
+    const excluded = [...this.excluded, ...this.all.flatMap(({ device }) => (this.#hosts.mayHave(device, scope) ? [] : device))];
     // The limits of another model cannot be checked for stages on other coordinators.
-    if (scope.limits !== undefined) barred.push(...this.#heads.keys());
+    if (scope.limits !== undefined) excluded.push(...this.#heads.keys());
     const avoided = notAvoided === true ? this.avoided : [];
-    return this.withHeads(barred.length + avoided.length === 0 ? exclude : [...exclude, ...barred, ...avoided]);
+    return this.withHeads(excluded.length + avoided.length === 0 ? exclude : [...exclude, ...excluded, ...avoided]);
   }
 
   /** Adds the heads of the split replicas that have a stage on one of the devices. */
@@ -96,21 +96,21 @@ export class Replicas {
   }
 
   /** The replicas that may be assigned requests. */
-  get open(): ReplicaEntry[] {
+  get assignable(): ReplicaEntry[] {
     return this.all.filter(
       (r) => r.state === 'ready' && !r.draining && !r.isYielding && !this.quarantined.includes(r.device) && this.#permits(r.device),
     );
   }
 
-  hasOpen(exclude: readonly string[]): boolean {
-    return this.open.some(({ device }) => !exclude.includes(device));
+  hasAssignable(exclude: readonly string[]): boolean {
+    return this.assignable.some(({ device }) => !exclude.includes(device));
   }
 
   /** Starts or ends the draining of a replica. It is unloaded once its last completion has left. */
   drain(entry: ReplicaEntry, on: boolean, coolsDown: boolean): void {
     entry.draining = on;
     entry.coolsDown = coolsDown;
-    this.releaseDrained(entry);
+    this.releaseIfUnneeded(entry);
   }
 
   /** The replicas that are downloading or loading, and are worth waiting for. */
@@ -133,18 +133,18 @@ export class Replicas {
 
   /** Devices on which the model does not accept images, whether or not they have it. */
   get textOnly(): string[] {
-    return [...new Set([...this.#hosts.serving.keys(), ...this.#all.keys()])].filter(
+    return [...new Set([...this.#hosts.serving.keys(), ...this.#whole.keys()])].filter(
       (device) => this.#heads.has(device) || !this.#hosts.acceptsImages(device),
     );
   }
 
   offered({ need, images, ...session }: Session & { readonly need?: ModelNeed; readonly images?: boolean }): void {
     this.#hosts.offered(session.device, need, images === true);
-    const known = this.#all.get(session.device);
+    const known = this.#whole.get(session.device);
     // `resume` has already added this session.
     if (known?.ref === session.ref) known.capacity = known.sequences ?? session.capacity;
     else if (!this.resume(session)) this.enter(session);
-    const entry = this.#all.get(session.device);
+    const entry = this.#whole.get(session.device);
     if (entry !== undefined) entry.hasFile = true;
   }
 
@@ -152,7 +152,7 @@ export class Replicas {
   resume(session: Session): boolean {
     const { device, ref } = session;
     // The new session may arrive before the old one has ended.
-    const before = this.#all.get(device);
+    const before = this.#whole.get(device);
     const reloads = this.#disconnected.delete(device) || (before !== undefined && before.ref !== ref && isWanted(before));
     if (reloads) this.load(this.enter(session));
     return reloads;
@@ -160,14 +160,14 @@ export class Replicas {
 
   enter(session: Parameters<typeof newEntry>[0]): ReplicaEntry {
     const { device, ref } = session;
-    const entry = newEntry(session, this.#hosts.serving.get(device), this.#arrival());
-    this.#all.set(device, entry);
+    const entry = newEntry(session, this.#hosts.serving.get(device), this.#newArrival());
+    this.#whole.set(device, entry);
     this.#args.context.watch(ref, () => {
       // A newer session of the device may have replaced the entry already.
-      if (this.#all.get(device)?.ref === ref) {
+      if (this.#whole.get(device)?.ref === ref) {
         if (isWanted(entry)) this.#disconnected.add(device);
         this.#suspended.delete(device);
-        this.#all.delete(device);
+        this.#whole.delete(device);
       }
       this.#args.changed();
     });
@@ -175,7 +175,7 @@ export class Replicas {
   }
 
   enterSplit(session: Pick<ReplicaEntry, 'device' | 'ref'>, split: NonNullable<ReplicaEntry['split']>): ReplicaEntry {
-    const entry: ReplicaEntry = { ...newEntry(session, undefined, this.#arrival()), state: 'loading', split };
+    const entry: ReplicaEntry = { ...newEntry(session, undefined, this.#newArrival()), state: 'loading', split };
     this.#heads.set(session.device, entry);
     return entry;
   }
@@ -188,15 +188,15 @@ export class Replicas {
   /** Applies settings that need no reload. Completions on devices outside new limits move at once. */
   configure(settings: ModelSettings): void {
     this.#hosts.settings = settings;
-    for (const entry of this.#all.values())
-      if (!this.#hosts.permits(entry.device) && (entry.state === 'ready' || isComing(entry))) this.release(entry);
+    for (const entry of this.#whole.values())
+      if (!this.#hosts.permits(entry.device) && (entry.state === 'ready' || isLoadPending(entry))) this.release(entry);
   }
 
   /** An administrator's request for one more replica, on this device or on the best one. @throws GridError CONFLICT */
   loadOn(device: string | undefined, eligible: (device: string) => boolean = () => true): void {
     if (device !== undefined && !this.#mayLoadOn(device)) throw cannotLoadError(this.#hosts.model.name, device, this.#whyNoLoad(device));
     const given = device === undefined || this.#hosts.stored === null ? undefined : this.#hosts.serving.get(device);
-    const entry = device === undefined ? this.#next(eligible) : (this.#all.get(device) ?? (given && this.enter(given)));
+    const entry = device === undefined ? this.#nextToLoad(eligible) : (this.#whole.get(device) ?? (given && this.enter(given)));
     if (entry === undefined) throw cannotLoadError(this.#hosts.model.name, device, whyNotOn(this.#situation, device));
     if (entry.draining) throw cannotLoadError(this.#hosts.model.name, device, UNAVAILABLE);
     if (entry.state === 'offered' || entry.state === 'failed') this.load(entry);
@@ -209,9 +209,12 @@ export class Replicas {
     const { context, changed } = this.#args;
     const others = this.all.filter((r) => !exclude.includes(r.device));
     const now = context.clock.now();
-    const next = this.#additional(others.filter(isArriving), (device) => this.#hosts.mayHave(device, scope) && !exclude.includes(device));
+    const next = this.#loadForQueue(
+      others.filter(isLoadRunning),
+      (device) => this.#hosts.mayHave(device, scope) && !exclude.includes(device),
+    );
     if (next !== undefined) this.load(next, { claimant });
-    if (next !== undefined || others.some(isArriving)) return 'loading';
+    if (next !== undefined || others.some(isLoadRunning)) return 'loading';
     const failed = others.filter((r) => r.state === 'failed' && r.hold === undefined && !r.draining && this.#mayLoadOn(r.device));
     const soonest = Math.min(...failed.map(retryAt));
     if (!(soonest - now <= WORTH_WAITING_MS)) return 'nowhere';
@@ -219,7 +222,7 @@ export class Replicas {
     return 'later';
   }
 
-  /** The replicas outside `exclude` that lack only their memory. */
+  /** The replicas outside `exclude` that lack only their memory: other work occupies it (`hold`), or is about to get it. */
   lackingMemory(exclude: readonly string[]): ReplicaEntry[] {
     return this.all.filter((r) => (r.hold ?? r.isYielding) && !r.draining && !exclude.includes(r.device) && this.#mayLoadOn(r.device));
   }
@@ -227,7 +230,7 @@ export class Replicas {
   /** Whether a machine outside `exclude` could serve the model once it has cooled down. */
   coolsDown(exclude: readonly string[], scope?: WorkScope): boolean {
     return [...this.#hosts.serving.values()].some((one) => {
-      const known = this.#all.get(one.device);
+      const known = this.#whole.get(one.device);
       // A device notifies the pools of its replicas before it updates `serving`, so the entry is more recent.
       const { coolsDown } = known ?? one;
       if (coolsDown !== true || exclude.includes(one.device) || !this.#mayLoadOn(one.device)) return false;
@@ -240,9 +243,9 @@ export class Replicas {
   /** Loads up to `count` more whole replicas, on devices that are not avoided. Returns whether there was a device for one. */
   grow(count: number, exclude: ReadonlySet<string> = new Set()): boolean {
     for (const entry of this.all) entry.retiring = false;
-    const isAvoided = (device: string): boolean => (this.#all.get(device) ?? this.#hosts.serving.get(device))?.avoided === true;
+    const isAvoided = (device: string): boolean => (this.#whole.get(device) ?? this.#hosts.serving.get(device))?.avoided === true;
     for (let n = 0; n < count; n++) {
-      const next = this.#next((device) => !isAvoided(device) && !this.quarantined.includes(device) && !exclude.has(device));
+      const next = this.#nextToLoad((device) => !isAvoided(device) && !this.quarantined.includes(device) && !exclude.has(device));
       if (next === undefined) return n > 0;
       this.load(next);
     }
@@ -250,23 +253,23 @@ export class Replicas {
   }
 
   /** Whether the model has fewer replicas than are to be kept loaded. */
-  get lacksKept(): boolean {
-    return this.open.length + this.all.filter(isComing).length < minReplicasOf(this.#hosts.settings);
+  get isBelowMinReplicas(): boolean {
+    return this.assignable.length + this.all.filter(isLoadPending).length < minReplicasOf(this.#hosts.settings);
   }
 
   /** Whether the model would have too few replicas without this one. The machine's user still has priority. */
-  isKept(entry: ReplicaEntry): boolean {
-    const others = this.open.filter((other) => other !== entry && !other.avoided && !other.retiring);
+  isRequired(entry: ReplicaEntry): boolean {
+    const others = this.assignable.filter((other) => other !== entry && !other.avoided && !other.retiring);
     return !entry.avoided && !entry.draining && others.length < minReplicasOf(this.#hosts.settings);
   }
 
   shrink(): void {
     this.#suspended.clear();
-    const entry = retired(this.open, (r) => this.speeds.usualMs(r));
-    if (entry === undefined || this.isKept(entry)) return;
+    const entry = retired(this.assignable, (r) => this.speeds.usualMs(r));
+    if (entry === undefined || this.isRequired(entry)) return;
     this.#args.services.log.info({ model: this.#hosts.model.name, device: entry.device }, 'unloaded a replica that is no longer needed');
     entry.retiring = true;
-    this.releaseDrained(entry);
+    this.releaseIfUnneeded(entry);
   }
 
   load(entry: ReplicaEntry, urgency: Urgency = {}): void {
@@ -274,7 +277,7 @@ export class Replicas {
     const { model } = this.#hosts;
     if (!this.#mayLoadOn(entry.device)) return;
     entry.state = 'loading';
-    entry.arrival = this.#arrival();
+    entry.arrival = this.#newArrival();
     entry.doneBytes = undefined;
     Object.assign(entry, { loadingAt: context.clock.now(), claimant: urgency.claimant, isStarted: false });
     if (urgency.waits !== true) entry.hold = undefined;
@@ -285,7 +288,7 @@ export class Replicas {
     // The download URLs are always sent, because only the device knows whether it still has the file.
     context.pipe(deliveryOf(services.objects, stored, model.contextSize), (result) => {
       // Meanwhile the device may have been drained, or its memory given to other work.
-      if (this.#all.get(entry.device) !== entry || entry.state !== 'loading') return;
+      if (this.#whole.get(entry.device) !== entry || entry.state !== 'loading') return;
       if (result.ok) return void entry.ref.loadModel({ ...order, file: result.value });
       services.log.warn({ model: model.name, error: result.error }, 'the model’s file could not be handed out');
       entry.hold = undefined;
@@ -318,7 +321,7 @@ export class Replicas {
     entry.reason = '';
     entry.usedAt = this.#args.context.clock.now();
     // Release the replicas that served only because no other could.
-    for (const other of this.all) if (other !== entry) this.releaseDrained(other);
+    for (const other of this.all) if (other !== entry) this.releaseIfUnneeded(other);
   }
 
   /** Frees the replica's memory. It gets no further requests, and is loaded again on demand. */
@@ -338,19 +341,19 @@ export class Replicas {
     }
     for (const entry of this.all) {
       if (device !== undefined && entry.device !== device) continue;
-      if (entry.state === 'ready' || isComing(entry)) this.release(entry);
+      if (entry.state === 'ready' || isLoadPending(entry)) this.release(entry);
       else Object.assign(entry, { state: 'offered', hold: undefined });
     }
   }
 
   /** Unloads a draining replica, or an avoided or surplus one while others can serve; with `endsLoad`, even before it is ready. */
-  releaseDrained(entry: ReplicaEntry, endsLoad = false): void {
-    const isLoadingWhole = isComing(entry) && entry.split === undefined;
-    if ((entry.draining && isComing(entry)) || (isLoadingWhole && this.#barOf(entry.device))) return this.release(entry);
+  releaseIfUnneeded(entry: ReplicaEntry, endsLoad = false): void {
+    const isLoadingWhole = isLoadPending(entry) && entry.split === undefined;
+    if ((entry.draining && isLoadPending(entry)) || (isLoadingWhole && this.#loadBanOf(entry.device))) return this.release(entry);
     if (entry.active > 0 || (entry.state !== 'ready' && !(isLoadingWhole && endsLoad))) return;
     // A replica in other device pools may serve other tenants.
     const isPeer = ({ device }: ReplicaEntry): boolean => haveSamePools(this.#hosts.poolsOf(device), this.#hosts.poolsOf(entry.device));
-    const others = this.open.some((r) => r !== entry && !r.avoided && !r.retiring && isPeer(r));
+    const others = this.assignable.some((r) => r !== entry && !r.avoided && !r.retiring && isPeer(r));
     if (entry.draining || entry.isYielding === true || ((entry.avoided || entry.retiring) && others)) this.release(entry);
   }
 
@@ -360,9 +363,9 @@ export class Replicas {
     entry.avoided = on;
     if (on) {
       if (isWanted(entry)) this.#suspended.add(entry.device);
-      this.releaseDrained(entry, !wasAvoided);
+      this.releaseIfUnneeded(entry, !wasAvoided);
       this.releaseIdle();
-    } else if (!entry.draining && !this.#barOf(entry.device) && this.#suspended.delete(entry.device) && entry.state === 'offered')
+    } else if (!entry.draining && !this.#loadBanOf(entry.device) && this.#suspended.delete(entry.device) && entry.state === 'offered')
       this.load(entry);
   }
 
@@ -371,7 +374,7 @@ export class Replicas {
     const now = this.#args.context.clock.now();
     for (const entry of this.all) {
       const idleMs = entry.avoided ? AVOIDED_IDLE_MS : IDLE_MS;
-      if (entry.state !== 'ready' || entry.active > 0 || now - entry.usedAt < idleMs || this.isKept(entry)) continue;
+      if (entry.state !== 'ready' || entry.active > 0 || now - entry.usedAt < idleMs || this.isRequired(entry)) continue;
       // An idle replica is not reloaded when its machine accepts load again.
       this.#suspended.delete(entry.device);
       this.release(entry);
@@ -399,8 +402,8 @@ export class Replicas {
   /** @param waiting acquirers in the pool's queues */
   report(waiting: number, split: readonly ReplicaReport[]): PoolReport {
     const { model, stored, report } = this.#hosts;
-    const whole = [...this.#all.values()].filter(({ device }) => !split.some((replica) => replica.device === device));
-    const slots = new Map(this.open.map(({ device, capacity }) => [device, capacity]));
+    const whole = [...this.#whole.values()].filter(({ device }) => !split.some((replica) => replica.device === device));
+    const slots = new Map(this.assignable.map(({ device, capacity }) => [device, capacity]));
     const soon = this.#devicesReadySoon;
     return {
       ...report,
@@ -409,7 +412,7 @@ export class Replicas {
         waiting,
         slots,
         soon,
-        usualMs: this.speeds.recent(this.open, this.#args.context.clock.now()),
+        usualMs: this.speeds.recent(this.assignable, this.#args.context.clock.now()),
         members: this.#hosts.membersOf([...slots.keys(), ...soon]),
         avoided: this.avoided,
         textOnly: this.textOnly,
@@ -423,15 +426,15 @@ export class Replicas {
   }
 
   #mayLoadOn(device: string): boolean {
-    return this.#hosts.settings.split === undefined && !this.#heads.has(device) && this.#permits(device) && !this.#barOf(device);
+    return this.#hosts.settings.split === undefined && !this.#heads.has(device) && this.#permits(device) && !this.#loadBanOf(device);
   }
 
-  #barOf(device: string): ModelBar | undefined {
+  #loadBanOf(device: string): ModelBar | undefined {
     return this.#hosts.serving.get(device)?.bar;
   }
 
   #whyNoLoad(device: string): string {
-    const bar = this.#barOf(device);
+    const bar = this.#loadBanOf(device);
     if (bar !== undefined) return MODEL_BARS[bar];
     if (this.#hosts.lacksEngine(device)) return 'its agent is too old for ONNX Runtime, or its platform lacks it';
     const isSplit = this.#hosts.settings.split !== undefined || this.#heads.has(device);
@@ -439,42 +442,42 @@ export class Replicas {
   }
 
   /** Serving devices that could download the file and have no replica entry yet. */
-  get #fresh(): ServingDevice[] {
+  get #devicesWithoutEntry(): ServingDevice[] {
     return this.#hosts.stored === null
       ? []
-      : [...this.#hosts.serving.values()].filter(({ device }) => !this.#all.has(device) && this.#mayLoadOn(device));
+      : [...this.#hosts.serving.values()].filter(({ device }) => !this.#whole.has(device) && this.#mayLoadOn(device));
   }
 
   get #devicesReadySoon(): string[] {
     const now = this.#args.context.clock.now();
-    const known = this.all.filter((r) => (isArriving(r) ? !r.draining && !r.arrival.isLate(now) : mayLoad(r, now + WORTH_WAITING_MS)));
-    const fresh = this.#fresh.filter((one) => this.#hosts.canHold(one));
+    const known = this.all.filter((r) => (isLoadRunning(r) ? !r.draining && !r.arrival.isLate(now) : mayLoad(r, now + WORTH_WAITING_MS)));
+    const fresh = this.#devicesWithoutEntry.filter((one) => this.#hosts.canHold(one));
     return [...known, ...fresh].flatMap(({ device }) =>
-      this.quarantined.includes(device) || !this.#permits(device) || this.#barOf(device) ? [] : [device],
+      this.quarantined.includes(device) || !this.#permits(device) || this.#loadBanOf(device) ? [] : [device],
     );
   }
 
   /** The replica to load next, among the devices that are `eligible`. */
-  #next(eligible: (device: string) => boolean): ReplicaEntry | undefined {
+  #nextToLoad(eligible: (device: string) => boolean): ReplicaEntry | undefined {
     const known = this.all.filter(({ device }) => eligible(device) && this.#mayLoadOn(device));
-    const fresh = this.#fresh.filter(({ device }) => eligible(device));
+    const fresh = this.#devicesWithoutEntry.filter(({ device }) => eligible(device));
     const best = this.#hosts.best(known, fresh, this.#args.context.clock.now(), (r) => this.speeds.usualMs(r));
     return best === undefined || 'state' in best ? best : this.enter(best);
   }
 
   /** One load serves all queued requests. A second one starts only where it would finish sooner. */
-  #additional(coming: readonly ReplicaEntry[], eligible: (device: string) => boolean): ReplicaEntry | undefined {
+  #loadForQueue(loading: readonly ReplicaEntry[], eligible: (device: string) => boolean): ReplicaEntry | undefined {
     const now = this.#args.context.clock.now();
-    if (coming.length === 0) return this.#next(eligible);
-    if (!coming.every(({ arrival }) => arrival.isLong(now))) return undefined;
-    const having = loadable(
+    if (loading.length === 0) return this.#nextToLoad(eligible);
+    if (!loading.every(({ arrival }) => arrival.isLong(now))) return undefined;
+    const withFile = loadable(
       this.all.filter(({ device, hasFile, avoided }) => hasFile && !avoided && eligible(device) && this.#mayLoadOn(device)),
       now,
     );
-    return having ?? (awaitedOf(coming, now).length === 0 ? this.#next(eligible) : undefined);
+    return withFile ?? (awaitedOf(loading, now).length === 0 ? this.#nextToLoad(eligible) : undefined);
   }
 
-  #arrival(): ReplicaArrival {
+  #newArrival(): ReplicaArrival {
     return new ReplicaArrival(this.#hosts.model.size, this.#args.context.clock.now());
   }
 
@@ -486,7 +489,7 @@ export class Replicas {
     const { context } = this.#args;
     if (!markFailed(entry, reason, context.clock.now())) return;
     context.after(entry.retryMs, () => {
-      if (this.#all.get(entry.device) === entry && entry.state === 'failed' && !entry.draining) this.load(entry);
+      if (this.#whole.get(entry.device) === entry && entry.state === 'failed' && !entry.draining) this.load(entry);
     });
   }
 }

@@ -15,7 +15,7 @@ const MAX_REDIRECTS = 3;
 
 /**
  * Decides what happens to each request: it gets a slot, waits for a slot or a load, or goes to another pool. Simultaneous requests cause one
- * load, for which all of them wait. When all slots are taken, a waiting request may preempt a running one (`victimOf`).
+ * load, for which all of them wait. When all slots are taken, a waiting request may preempt a running one (`slotToPreempt`).
  */
 export class RequestScheduler {
   readonly #parts: PoolParts;
@@ -64,9 +64,9 @@ export class RequestScheduler {
   #serveOne(): boolean {
     const { replicas, queues } = this.#parts;
     let wantsSlot: Acquirer | undefined;
-    const hasFree = bestFor([], replicas.all, replicas.barred) !== undefined;
+    const hasFree = bestFor([], replicas.all, replicas.excluded) !== undefined;
     // A request that waits for a machine must not block the requests behind it, which may have others.
-    for (const next of queues.inOrder(this.#slots.active, hasFree || replicas.open.length === 0 || replicas.coolsDown([]))) {
+    for (const next of queues.inOrder(this.#slots.active, hasFree || replicas.assignable.length === 0 || replicas.coolsDown([]))) {
       const exclude = replicas.excludedFor(next);
       const entry = this.#choose(next, exclude);
       if (entry === 'a faster one') continue;
@@ -76,7 +76,7 @@ export class RequestScheduler {
         return true;
       }
       // An audit never preempts a slot, not even a batch's.
-      if (replicas.hasOpen(exclude)) wantsSlot ??= canWait(next) && next.readyOnly === true ? undefined : next;
+      if (replicas.hasAssignable(exclude)) wantsSlot ??= canWait(next) && next.readyOnly === true ? undefined : next;
       else if (this.#loadOrForward(next, exclude) === 'forwarded') return true;
     }
     if (wantsSlot !== undefined) this.#slots.preemptFor(wantsSlot);
@@ -86,15 +86,15 @@ export class RequestScheduler {
   /** The replica on which the request will finish first. That may be one without a free slot, for which it then waits. */
   #choose(request: QueuedRequest, exclude: readonly string[]): ReplicaEntry | 'a faster one' | undefined {
     const { context, replicas, queues } = this.#parts;
-    const open = replicas.open.filter(({ device }) => !exclude.includes(device));
-    if (request.isProbe === true) return open[0] ?? replicas.lackingMemory(exclude).find(({ hold }) => hold !== 'other');
-    const expectedMs = open.length > 1 ? replicas.speeds.forecast(request, open) : undefined;
-    const free = bestFor(request.prompt ?? [], open, [], expectedMs);
+    const assignable = replicas.assignable.filter(({ device }) => !exclude.includes(device));
+    if (request.isProbe === true) return assignable[0] ?? replicas.lackingMemory(exclude).find(({ hold }) => hold !== 'other');
+    const expectedMs = assignable.length > 1 ? replicas.speeds.forecast(request, assignable) : undefined;
+    const free = bestFor(request.prompt ?? [], assignable, [], expectedMs);
     // A batch uses every slot, and a completion that moves must not pause.
     if (free === undefined || expectedMs === undefined || canWait(request) || request.exclude.length > 0) return free;
     const queued = Math.max(1, queues.of(false).size);
     const waitedMs = context.clock.now() - request.since;
-    for (const full of open) {
+    for (const full of assignable) {
       if (full.active < full.capacity || isLastResort(full) || !replicas.speeds.isFaster(full, free)) continue;
       // A longer queue needs the throughput of all replicas.
       if (queued > Math.ceil(full.capacity / 2)) continue;
@@ -112,20 +112,21 @@ export class RequestScheduler {
     const load = readyOnly ? 'nowhere' : this.#loadFor(request, exclude);
     if (load === 'loading' || load === 'later') return 'waits';
     const isLocal = typeof load === 'string';
-    const lack = isLocal && !readyOnly && request.isProbe !== true ? this.#waits.lackOf(request, exclude, load === 'held') : null;
+    const waitReason =
+      isLocal && !readyOnly && request.isProbe !== true ? this.#waits.waitReasonOf(request, exclude, load === 'held') : null;
     // No other pool is left to ask.
-    if (lack !== null && elsewhere.length === 0) {
-      if (lack === 'memory') this.#waits.claimMemory(request, exclude);
+    if (waitReason !== null && elsewhere.length === 0) {
+      if (waitReason === 'memory') this.#waits.claimMemory(request, exclude);
       return 'waits';
     }
     queues.take(request);
     if (!isLocal) this.#peers.forward({ ...request, redirects: redirects + 1 }, [load, ...elsewhere.filter((pool) => pool !== load)]);
-    else if (lack !== null && !lastWaits) this.#peers.forward({ ...request, lastWaits: true }, [...elsewhere, context.self]);
+    else if (waitReason !== null && !lastWaits) this.#peers.forward({ ...request, lastWaits: true }, [...elsewhere, context.self]);
     else this.#peers.forward(request, elsewhere);
     return 'forwarded';
   }
 
-  /** Starts a load for a waiting request. A pool is returned if a split replica is starting on its coordinator. */
+  /** Starts a load. Returns `held` if other work has the memory, and a pool if a split replica is starting on its coordinator. */
   #loadFor(request: Acquirer, exclude: readonly string[]): 'loading' | 'later' | 'held' | 'nowhere' | ModelPoolRef {
     const { replicas, splits } = this.#parts;
     const { images, scope, redirects = 0 } = request;

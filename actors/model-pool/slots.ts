@@ -1,7 +1,7 @@
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 
 import type { Acquirer, AttemptTiming } from './model-pool.protocol.ts';
-import { type SlotHolder, victimOf } from './model-pool.state.ts';
+import { type SlotHolder, slotToPreempt } from './model-pool.state.ts';
 import type { PoolParts } from './pool-parts.ts';
 import type { ReplicaEntry } from './replica-entry.ts';
 import { canWait } from './request-queues.ts';
@@ -61,7 +61,7 @@ export class Slots {
     entry.active -= 1;
     entry.usedAt = context.clock.now();
     // A newer session of the device has slots of its own.
-    if (replicas.at(device) === entry) replicas.releaseDrained(entry);
+    if (replicas.at(device) === entry) replicas.releaseIfUnneeded(entry);
     const known = this.active.get(owner);
     if (known?.canWait === false) entry.requestedAt = entry.usedAt;
     if (known !== undefined && tokens !== null) queues.of(known.canWait).charge(known.key, tokens);
@@ -87,7 +87,13 @@ export class Slots {
     const { replicas, queues } = this.#args;
     const waits = canWait(request);
     const active = [...this.active.values()];
-    const victim = victimOf({ key: request.key, exclude: replicas.excludedFor(request), canWait: waits, queue: queues.of(waits), active });
+    const victim = slotToPreempt({
+      key: request.key,
+      exclude: replicas.excludedFor(request),
+      canWait: waits,
+      queue: queues.of(waits),
+      active,
+    });
     this.#preempt(victim);
   }
 

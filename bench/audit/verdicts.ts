@@ -1,4 +1,4 @@
-import { ALIKE } from '#actors/audit/judgement.ts';
+import { SAME_ENGINE_TOLERANCE } from '#actors/audit/judgement.ts';
 import { compareAnswer } from '#actors/audit/recomputed.ts';
 
 import { rounded } from '../benchmark.ts';
@@ -7,7 +7,7 @@ import { type Answered, type AuditedModel, together } from './audited-model.ts';
 /** Audits completions by the grid's own rules, and returns the reason for each one that is flagged. */
 export async function flagsOn(answers: readonly Answered[], auditor: AuditedModel): Promise<string[]> {
   const found = await together(auditor.sequences, answers, async (answer) =>
-    compareAnswer(answer.seen, answer.receipt.statement, await auditor.recompute(answer), ALIKE),
+    compareAnswer(answer.seen, answer.receipt.statement, await auditor.recompute(answer), SAME_ENGINE_TOLERANCE),
   );
   return found.flatMap(({ right, why, doubt }) => (right ? (doubt ?? []) : why));
 }

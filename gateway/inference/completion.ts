@@ -109,11 +109,11 @@ async function accept<Parsed extends WholeCompletion>(
   const { completion, known, defaults, call, isFallback } = await admitAndParse(context, asked, () =>
     parseForModel(context, dialect, asked),
   );
-  const instructed = completion.requests.map((request) => withChatSettings(request, known));
+  const withSettings = completion.requests.map((request) => withChatSettings(request, known));
   const fitting =
     completion.dropsOldMessages === true && known !== null
-      ? await Promise.all(instructed.map((request) => fitConversation(context, call, known, request)))
-      : instructed;
+      ? await Promise.all(withSettings.map((request) => fitConversation(context, call, known, request)))
+      : withSettings;
   const ignored = [...(completion.ignored ?? [])];
   const plain =
     known !== null && fitting.some(hasImages)
@@ -163,6 +163,7 @@ async function accept<Parsed extends WholeCompletion>(
   };
 }
 
+/** Starts a completion whose response is one body, not a stream. */
 function startWhole({ completion, headers, formatError, start }: Accepted<WholeCompletion>): Whole {
   const renderer = completion.renderBody();
   let device: string | undefined;
@@ -189,15 +190,15 @@ function startStream({ args, streams }: StreamingContext, accepted: Accepted, ca
   const { id, resumeState, framing = 'server-sent-events' } = completion;
   const first = completion.renderEvents(0);
   const renderers = Array.from({ length: choices }, (_, index) => (index === 0 ? first : completion.renderEvents(index)));
-  const kept = resumeState && streams.asked(reply.request, id, call.by.keyId, choices);
+  const resumable = resumeState && streams.asked(reply.request, id, call.by.keyId, choices);
   const stream = new EventStream({
     host: args.host,
     reply,
     framing,
-    headers: kept === undefined ? headers : Object.assign(headers, { 'x-corpgrid-stream': id }),
+    headers: resumable === undefined ? headers : Object.assign(headers, { 'x-corpgrid-stream': id }),
     prologue: renderers.map((renderer) => renderer.begin()),
-    onLeft: () => (kept === undefined ? started.cancel() : streams.detached(id)),
-    kept,
+    onLeft: () => (resumable === undefined ? started.cancel() : streams.detached(id)),
+    kept: resumable,
     errorReply: formatError,
     errorEvent: (error) => first.failed(error),
     keepAliveEvent: () => first.keepAlive?.(),
@@ -213,10 +214,10 @@ function startStream({ args, streams }: StreamingContext, accepted: Accepted, ca
   };
   // The events of a resumable stream are not coalesced: another coordinator could not repeat what a slow reader received.
   const started =
-    kept === undefined || resumeState === undefined
+    resumable === undefined || resumeState === undefined
       ? start(coalescing(stream, sink))
-      : start(sink, choices > MAX_CHOICES ? undefined : (index) => resumeState(index, kept.keepMs));
-  if (kept !== undefined) kept.giveUp = () => started.cancel();
+      : start(sink, choices > MAX_CHOICES ? undefined : (index) => resumeState(index, resumable.keepMs));
+  if (resumable !== undefined) resumable.cancelGenerations = () => started.cancel();
   void started.over.then((end) => (end.ok ? stream.end(first.end(end.usage)) : stream.fail(end.error)));
   return stream;
 }

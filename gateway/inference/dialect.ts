@@ -62,7 +62,7 @@ export interface Completion {
   readonly prompt?: unknown;
   /** The request fields that have no effect, as paths such as `messages[].id`. The core lists them in `x-corpgrid-ignored`. */
   readonly ignored?: readonly string[];
-  /** The keywords for which the grammar differs from the request's schemas, as in `Gbnf.notes`. */
+  /** The schema keywords that the grammar does not enforce exactly, as `narrowed=KEYWORD` or `unenforced=KEYWORD`. */
   readonly schemaNotes?: readonly string[] | undefined;
   /** If set, the first text of each choice is its prompt, with the log-probabilities of its tokens (see scored-reply.ts). */
   readonly scoring?: PromptScoring | undefined;

@@ -33,7 +33,7 @@ export interface EndpointCall {
 }
 
 /** A request that was admitted to an existing model. */
-export interface Entered {
+export interface AdmittedRequest {
   readonly found: FoundModel;
   readonly admitted: Admitted;
 }
@@ -80,7 +80,7 @@ export async function admitToModel(
   { by, body, images = [] }: EndpointCall & { readonly images?: readonly ChatImage[] },
   model: string | FoundModel,
   outputTokens: number,
-): Promise<Entered> {
+): Promise<AdmittedRequest> {
   const found = typeof model === 'string' ? await requireModel(context, by, model) : model;
   if (found.kind === 'transcription') {
     const fix = 'Send a recording to /v1/audio/transcriptions, or choose another model.';

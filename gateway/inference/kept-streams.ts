@@ -60,24 +60,24 @@ export class KeptStream {
   /** Each listener with its position, which may be ahead of the events that were replayed so far. */
   readonly #listeners = new Map<Listener, number[]>();
   /** The total size of all streams. */
-  readonly #all: { bytes: number };
+  readonly #totalMemory: { bytes: number };
   #bytes = 0;
-  #over = false;
+  #hasEnded = false;
   #dropped = false;
   /** Cancels the stream's generations. */
-  giveUp: () => void = () => {};
+  cancelGenerations: () => void = () => {};
   onChange: () => void = () => {};
 
   constructor(id: string, keyId: string, { keepMs, choices }: KeepOptions, all = { bytes: 0 }) {
     this.id = id;
     this.keyId = keyId;
     this.keepMs = keepMs;
-    this.#all = all;
+    this.#totalMemory = all;
     this.#counts = Array.from({ length: choices === 1 || choices > MAX_CHOICES ? 1 : choices + 1 }, () => 0);
   }
 
   get over(): boolean {
-    return this.#over;
+    return this.#hasEnded;
   }
 
   get dropped(): boolean {
@@ -104,7 +104,7 @@ export class KeptStream {
       const number = (counts[at] ?? 0) + 1;
       counts[at] = number;
       added.push({ text, choice: at, number });
-      numbered += this.#numbered(text, counts);
+      numbered += this.#withEventId(text, counts);
     }
     for (const [listener, seen] of this.#listeners) {
       const unseen = this.#eventsAfter(seen, added);
@@ -113,8 +113,8 @@ export class KeptStream {
     if (this.#dropped) return numbered;
     for (const event of added) this.#events.push(event);
     this.#bytes += numbered.length;
-    this.#all.bytes += numbered.length;
-    if (this.#bytes > MAX_BYTES_PER_STREAM || this.#all.bytes > MAX_BYTES_OF_ALL) this.drop();
+    this.#totalMemory.bytes += numbered.length;
+    if (this.#bytes > MAX_BYTES_PER_STREAM || this.#totalMemory.bytes > MAX_BYTES_OF_ALL) this.drop();
     return numbered;
   }
 
@@ -122,14 +122,14 @@ export class KeptStream {
   drop(): void {
     this.#dropped = true;
     this.#events.length = 0;
-    this.#all.bytes -= this.#bytes;
+    this.#totalMemory.bytes -= this.#bytes;
     this.#bytes = 0;
     this.onChange();
   }
 
   end(): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
     for (const listener of this.#listeners.keys()) listener.ended();
     this.#listeners.clear();
     this.onChange();
@@ -140,7 +140,7 @@ export class KeptStream {
     const seen = this.#counts.map((_, choice) => after[choice] ?? 0);
     const missed = this.#eventsAfter(seen, this.#events);
     if (missed !== '') listener.event(missed);
-    if (this.#over) {
+    if (this.#hasEnded) {
       listener.ended();
       return () => {};
     }
@@ -157,12 +157,12 @@ export class KeptStream {
     for (const { text, choice, number } of events) {
       if (number <= (seen[choice] ?? 0)) continue;
       seen[choice] = number;
-      unseen += this.#numbered(text, seen);
+      unseen += this.#withEventId(text, seen);
     }
     return unseen;
   }
 
-  #numbered(event: string, seen: Position): string {
+  #withEventId(event: string, seen: Position): string {
     return `id: ${this.id}:${seen.join('.')}\n${event}\n\n`;
   }
 }
@@ -249,6 +249,6 @@ export class KeptStreams {
     this.#streams.delete(id);
     stream.onChange = () => {};
     stream.drop();
-    if (!stream.over) stream.giveUp();
+    if (!stream.over) stream.cancelGenerations();
   }
 }

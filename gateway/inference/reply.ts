@@ -83,7 +83,7 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
   const { promise, resolve } = Promise.withResolvers<ReplyEnd>();
   const refs: GenerationRef[] = [];
   const prompts: ReplyUsage[] = [];
-  let open = choices;
+  let unfinished = choices;
   let completionTokens = 0;
   let reasoningTokens = 0;
   const drafts = { proposed: 0, accepted: 0 };
@@ -97,9 +97,9 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
   }
 
   /** Called when one choice has ended. The reply waits for all of them, so that its usage is complete. */
-  function closed(): void {
-    open -= 1;
-    if (open === 0) resolve(failure === null ? { ok: true, usage: usage() } : { ok: false, error: failure.error, usage: usage() });
+  function onChoiceEnded(): void {
+    unfinished -= 1;
+    if (unfinished === 0) resolve(failure === null ? { ok: true, usage: usage() } : { ok: false, error: failure.error, usage: usage() });
   }
 
   function fail(error: unknown, refusal = false): void {
@@ -108,7 +108,7 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
       isRefused = refusal;
       refs.forEach(stop);
     }
-    closed();
+    onChoiceEnded();
   }
 
   /** Stops a generation that is no longer needed because another choice has failed. */
@@ -117,9 +117,9 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
     else ref.cancel();
   }
 
-  function ended(index: number, result: GenerationResult, thoughts: ReasoningTokens): void {
+  function ended(index: number, result: GenerationResult, reasoning: ReasoningTokens): void {
     completionTokens += result.completionTokens;
-    reasoningTokens += thoughts.of(result.completionTokens);
+    reasoningTokens += reasoning.of(result.completionTokens);
     drafts.proposed += result.drafts?.proposed ?? 0;
     drafts.accepted += result.drafts?.accepted ?? 0;
     const { promptTokens, cachedTokens } = result;
@@ -128,7 +128,7 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
     if ((prompts[prompt]?.promptTokens ?? 0) === 0) prompts[prompt] = { promptTokens, cachedTokens, completionTokens: 0 };
     if (result.finish === 'cancelled') return fail(requestCancelled());
     if (failure === null) sink.finished(index, result.finish);
-    closed();
+    onChoiceEnded();
   }
 
   return {
@@ -141,15 +141,15 @@ export function openReply({ choices, n, sink, refused }: OpenReplyOptions): Open
       if (failure !== null) stop(ref);
     },
     sinkOf(index) {
-      const thoughts = new ReasoningTokens();
+      const reasoning = new ReasoningTokens();
       return {
         started: (device) => sink.started(device),
         prompt: (tokens) => sink.prompt?.(index, tokens),
         text(text, tokens, logprobs) {
-          thoughts.add(text, tokens);
+          reasoning.add(text, tokens);
           if (failure === null) sink.text(index, text, logprobs);
         },
-        ended: (result) => ended(index, result, thoughts),
+        ended: (result) => ended(index, result, reasoning),
         failed: (error) => fail(error),
         refused: (why) => fail(refused(why), true),
       };

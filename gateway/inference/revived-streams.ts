@@ -48,7 +48,7 @@ export function reviver({ revive, lives, models, services, host }: Generations, 
       },
       refused: ({ reason }) => new GridError('BAD_REQUEST', reason),
     });
-    kept.giveUp = () => reply.cancel();
+    kept.cancelGenerations = () => reply.cancel();
     const late = host.scheduler.after(AGENTS_BACK_MS, () => {
       complete();
       const lost = new GridError('UNREACHABLE', 'The device that was generating a choice was lost.', { fix: 'Send the request again.' });

@@ -3,7 +3,7 @@ import { existsSync, globSync, readFileSync } from 'node:fs';
 import { chmod, mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 
-import { download, forget } from '#actors/model-download/download.ts';
+import { download, deletePartialFile } from '#actors/model-download/download.ts';
 import type { HttpSession } from '#actors/model-download/http-session.ts';
 import { resolveSource } from '#actors/model-download/hub-repository.ts';
 import { hubOf, parseModelSource } from '#actors/model-download/model-source.ts';
@@ -36,7 +36,7 @@ export function hubFolder(repository: string, more: readonly string[] = []): Pro
       await mkdir(path.dirname(path.join(draft, 'model', name)), { recursive: true });
       await rename(part, path.join(draft, 'model', name));
       await chmod(path.join(draft, 'model', name), 0o644);
-      await forget(part);
+      await deletePartialFile(part);
     }
     return path.join(draft, 'model');
   });

@@ -139,7 +139,7 @@ export class DeviceAttempts {
 
   /** Asks the agent for the votes of leases that this session does not know: a database failover may have lost them. */
   recall(leased: readonly Fence[]): void {
-    const unknown = leased.filter((fence) => !this.#holds(fence));
+    const unknown = leased.filter((fence) => !this.#holdsOrAwaits(fence));
     if (unknown.length === 0 || !this.#options.features.has(RECALL)) return;
     this.#held.recalled(unknown);
     // An acknowledgement that arrived after the recall would make the agent archive the vote again.
@@ -150,7 +150,7 @@ export class DeviceAttempts {
 
   /** Returns the stored leases that this session neither holds nor awaits, and recalls their votes. */
   strays(leased: readonly LeasedAttempt[]): LeasedAttempt[] {
-    const strays = leased.filter(({ fence }) => !this.#holds(fence));
+    const strays = leased.filter(({ fence }) => !this.#holdsOrAwaits(fence));
     this.recall(strays.map(({ fence }) => fence));
     return strays;
   }
@@ -207,10 +207,10 @@ export class DeviceAttempts {
         continue;
       }
       const { scope, isLease, isRecalled, memory, ...granted } = grant;
-      const refusal = this.#refuse(command, scope);
+      const refusal = this.#refusalFor(command, scope);
       if (refusal !== null) {
         const [outcome, reason] = refusal;
-        this.#free([fence], outcome);
+        this.#freeSlots([fence], outcome);
         jobs().attempt({ job, index, fence, event: outcome === 'failed' ? 'failed' : 'released', reason });
         continue;
       }
@@ -223,22 +223,23 @@ export class DeviceAttempts {
     if (this.#held.size !== heldBefore) onChange(heldBefore);
   }
 
-  #refuse(command: AttemptSpec, scope: JobScope): [AttemptOutcome, reason: string] | null {
+  #refusalFor(command: AttemptSpec, scope: JobScope): [AttemptOutcome, reason: string] | null {
     const { features, gate, vitals, placement, hello } = this.#options;
-    function lacks(need: InputNeed, reason: string): [AttemptOutcome, string] {
+    function refuseForNeed(need: InputNeed, reason: string): [AttemptOutcome, string] {
       placement().refused({ job: command.job, index: command.shard, need });
       return ['none', reason];
     }
     if (!gate().allows(scope)) return ['none', NOT_ALLOWED];
-    if (lacksChunks(command, features)) return lacks({ chunks: true }, 'the agent of the device is too old for an input above 4 GiB');
+    if (lacksChunks(command, features))
+      return refuseForNeed({ chunks: true }, 'the agent of the device is too old for an input above 4 GiB');
     if (!features.has(REGULAR_INPUTS) && command.needsRegularInputs?.includes(hello.capabilities.os) === true)
-      return lacks(
+      return refuseForNeed(
         { regularInputsOn: hello.capabilities.os },
         'the agent of the device is too old to give these inputs as regular, writable files',
       );
     // Placement does not know the inputs of an open job's shards.
     const space = inputSpaceOf(command);
-    if (inputsBlock(vitals(), space, 0) !== null) return lacks({ space }, 'the device has too little disk space for the inputs');
+    if (inputsBlock(vitals(), space, 0) !== null) return refuseForNeed({ space }, 'the device has too little disk space for the inputs');
     // A command that the agent cannot parse would end the session, and with it every attempt on the device.
     const refusal = refusalOf(command, features);
     return refusal === null ? null : ['failed', refusal];
@@ -265,7 +266,7 @@ export class DeviceAttempts {
     }
   }
 
-  relayOfLease(message: LeaseReport, deviceName: string): void {
+  relayLeaseReport(message: LeaseReport, deviceName: string): void {
     const { voter, jobs } = this.#options;
     const attempt = this.#leaseOf(message.fence);
     if (attempt !== undefined) jobs().leaseEvent({ job: attempt.job, index: attempt.index, device: voter.device, deviceName, message });
@@ -337,14 +338,14 @@ export class DeviceAttempts {
     else jobs().checkpoint({ job: attempt.job, index: attempt.index, device: voter.device, from: self, message });
   }
 
-  /** The agent ended an attempt without a result. `mayReleaseAny` is `mayRelease` of `attemptEndOf`, for the whole device. */
+  /** The agent ended an attempt without a result. `mayReleaseAny`: the machine's condition, such as a drain, excuses a release. */
   ended(message: EndMessage, mayReleaseAny: boolean): void {
     const held = this.#held.get(message.fence);
     const mayRelease = mayReleaseAny || held?.wasDisplaced === true;
-    const isCrowded = isCrowdedOut(message, held?.memory, mayRelease);
-    if (held !== undefined && isCrowded) this.#options.placement().measured({ job: held.job, peaksMiB: [DEFAULT_RUN_MIB] });
-    const memory = held?.memory && { limitMiB: held.memory.limitMiB, ...(isCrowded && { nextLimitMiB: DEFAULT_RUN_MIB }) };
-    const { outcome, ...end } = attemptEndOf(message, mayRelease || isCrowded);
+    const wasShortOfMemory = isCrowdedOut(message, held?.memory, mayRelease);
+    if (held !== undefined && wasShortOfMemory) this.#options.placement().measured({ job: held.job, peaksMiB: [DEFAULT_RUN_MIB] });
+    const memory = held?.memory && { limitMiB: held.memory.limitMiB, ...(wasShortOfMemory && { nextLimitMiB: DEFAULT_RUN_MIB }) };
+    const { outcome, ...end } = attemptEndOf(message, mayRelease || wasShortOfMemory);
     const failure = message.type === 'attemptFailed' ? message.cause?.failure : undefined;
     const event = { ...end, ...memory, reason: message.reason, device: this.#options.voter.device, ...(failure && { failure }) };
     for (const { job, index, fence, seconds } of this.#release([message.fence], outcome))
@@ -393,7 +394,7 @@ export class DeviceAttempts {
     return attempt?.isLease === true && attempt.voted === undefined ? attempt : undefined;
   }
 
-  #holds(fence: Fence): boolean {
+  #holdsOrAwaits(fence: Fence): boolean {
     return this.#held.has(fence) || this.#awaited.has(fence);
   }
 
@@ -406,7 +407,7 @@ export class DeviceAttempts {
     const released = this.#held.remove(fences);
     if (released.length === 0) return released;
     for (const attempt of released) this.#reports?.released(attempt, outcome !== 'accepted');
-    this.#free(
+    this.#freeSlots(
       released.map(({ fence }) => fence),
       outcome,
     );
@@ -417,10 +418,10 @@ export class DeviceAttempts {
   /** Frees the slots of those leases whose commands have not arrived. */
   #abandon(fences: readonly Fence[]): void {
     const awaited = fences.filter((fence) => this.#awaited.take(fence) !== undefined);
-    this.#free(awaited, 'none');
+    this.#freeSlots(awaited, 'none');
   }
 
-  #free(fences: readonly Fence[], outcome: AttemptOutcome): void {
+  #freeSlots(fences: readonly Fence[], outcome: AttemptOutcome): void {
     const { placement, voter, sessionEpoch } = this.#options;
     if (fences.length > 0) placement().freed({ device: voter.device, sessionEpoch, fences, outcome });
   }

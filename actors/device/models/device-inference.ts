@@ -46,11 +46,11 @@ export class DeviceInference {
         if (isAllowed) erasures.holds(scope);
         return isAllowed;
       },
-      onUse: (model, by) => {
-        this.models.use(model, by);
+      onUse: (model, delta) => {
+        this.models.use(model, delta);
         // A gap between two completions does not mean that the device is idle: the next heartbeat decides.
-        if (by > 0) link.rest(false);
-        if (by < 0 && status.draining.on) status.changed();
+        if (delta > 0) link.rest(false);
+        if (delta < 0 && status.draining.on) status.changed();
         publishAfter(PUBLISH_INTERVAL_MS);
       },
       // A termination signal overtakes queued messages, so the actor sends itself a message, which arrives after them.
@@ -74,7 +74,7 @@ export class DeviceInference {
       models: this.models,
       command: downlink.send,
       withdraw: (wanted) => downlink.remove(wanted),
-      condition: () => ({ avoided: condition.wantedBack, draining: condition.takesNothing, isDisconnected: condition.isDisconnected }),
+      condition: () => ({ avoided: condition.isAvoided, draining: condition.refusesModelWork, isDisconnected: condition.isDisconnected }),
       devicePools: () => status.gate.membership.pools,
       rerouted: (model, route) => this.generations.rerouted(model, route, downlink.send),
       headLost: (model) => this.generations.headLost(model, downlink.send),
@@ -92,7 +92,7 @@ export class DeviceInference {
     const { models } = args.hello.capabilities;
     const sender = { device: status.row.id, ref: context.self };
     this.announce();
-    this.generations.setStay(status.condition.stay);
+    this.generations.setMoveAdvice(status.condition.moveAdvice);
     if (models.length > 0) args.models().offered({ ...sender, models });
     for (const { model, isHead } of this.stages.held) if (isHead) args.models().foundHead({ ...sender, model });
   }
@@ -114,8 +114,8 @@ export class DeviceInference {
       lacksChatRevision: !status.features.has(CHAT_REVISION_2),
       runsTrials: status.features.has(MODEL_TRIALS),
       ...engineSupportOf(args.hello.capabilities),
-      draining: condition.takesNothing,
-      avoided: condition.wantedBack,
+      draining: condition.refusesModelWork,
+      avoided: condition.isAvoided,
       coolsDown: condition.coolsDown,
       bar: condition.modelBar,
       isPaused: condition.isPausedByUser,
@@ -131,13 +131,13 @@ export class DeviceInference {
   /** Pools with a replica here are notified before the generations running here ask them for another replica. */
   availabilityChanged(): void {
     const { row, condition } = this.#parts.status;
-    for (const pool of this.models.pools) {
-      pool.avoid({ device: row.id, on: condition.wantedBack });
-      pool.draining({ device: row.id, on: condition.takesNothing, coolsDown: condition.coolsDown });
+    for (const pool of this.models.modelPools) {
+      pool.avoid({ device: row.id, on: condition.isAvoided });
+      pool.draining({ device: row.id, on: condition.refusesModelWork, coolsDown: condition.coolsDown });
     }
     this.stages.conditionChanged();
     this.announce();
-    this.generations.setStay(condition.stay);
+    this.generations.setMoveAdvice(condition.moveAdvice);
   }
 
   /** Resumes a completion that an earlier coordinator started on this device. */

@@ -18,7 +18,7 @@ import { modelOfStageKey, stageKeyOf } from './stage-claim.ts';
 
 type LoadCommand = Extract<ToAgent, { type: 'loadModel' }>;
 
-interface Served {
+interface ServedModel {
   readonly pool: ModelPoolRef;
   readonly order: LoadCommand;
   readonly planFor: PlannedLoad['planFor'];
@@ -51,12 +51,13 @@ export class DeviceModels {
   readonly #gpus: Capabilities['gpus'];
   readonly #takesAdapters: boolean;
   readonly #command: DeviceModelsArgs['command'];
-  readonly #found: DeviceModelsArgs['found'];
-  readonly #served = new Map<string, Served>();
-  readonly #memories: readonly MemoryPool[];
+  readonly #onUnrequestedModel: DeviceModelsArgs['found'];
+  readonly #served = new Map<string, ServedModel>();
+  /** The main memory and the memory of each GPU. A plain `pool` in this file is a model pool. */
+  readonly #memoryPools: readonly MemoryPool[];
   readonly ledger: MachineLedger;
   readonly memory: ModelMemory;
-  #stages: ModelMemoryEvents | undefined;
+  #stageEvents: ModelMemoryEvents | undefined;
   #limitBytes = Infinity;
 
   constructor({ device, capabilities, vitals, command, found, now }: DeviceModelsArgs) {
@@ -66,31 +67,31 @@ export class DeviceModels {
     this.#gpus = capabilities.gpus;
     this.#takesAdapters = capabilities.features?.includes(ADAPTERS) === true;
     this.#command = command;
-    this.#found = found;
-    this.#memories = poolsOf(capabilities);
+    this.#onUnrequestedModel = found;
+    this.#memoryPools = poolsOf(capabilities);
     this.ledger = newLedger(capabilities, vitals);
     this.memory = new ModelMemory(
       this.ledger,
-      this.#memories,
+      this.#memoryPools,
       {
         load: (key, gpus, grant) => {
           const stage = modelOfStageKey(key);
-          if (stage === undefined) this.#order(key, gpus, grant);
-          else this.#stages?.load(stage, gpus, grant);
+          if (stage === undefined) this.#sendLoad(key, gpus, grant);
+          else this.#stageEvents?.load(stage, gpus, grant);
         },
-        askToGo: (key, to) => {
+        requestEviction: (key, claimant) => {
           const stage = modelOfStageKey(key);
-          if (stage !== undefined) return this.#stages?.askToGo(stage, to);
+          if (stage !== undefined) return this.#stageEvents?.requestEviction(stage, claimant);
           const pool = this.#served.get(key)?.pool;
           // Loaded for an earlier session and not requested since, or no requester is left.
-          if (pool === undefined || pool.makeRoom({ device, to }) === 'closed') this.unload(key);
+          if (pool === undefined || pool.makeRoom({ device, to: claimant }) === 'closed') this.unload(key);
         },
         mayStay: (key) => this.#served.get(key)?.pool.mayStay(device),
-        waits: (key, reason, hold) => this.#served.get(key)?.pool.lacksMemory({ device, reason, hold }),
-        refuse: (key, reason, hold) => {
+        waits: (key, reason, obstacle) => this.#served.get(key)?.pool.lacksMemory({ device, reason, hold: obstacle }),
+        refuse: (key, reason, obstacle) => {
           const stage = modelOfStageKey(key);
-          if (stage === undefined) this.notLoaded(key, reason, hold);
-          else this.#stages?.refuse(stage, reason);
+          if (stage === undefined) this.notLoaded(key, reason, obstacle);
+          else this.#stageEvents?.refuse(stage, reason);
         },
       },
       now,
@@ -100,7 +101,8 @@ export class DeviceModels {
 
   /** Makes further loads obey the machine's memory limit, and avoid the GPUs whose engine does not work. */
   limit({ limits, gpuUnused }: Vitals): void {
-    for (const pool of this.#memories) pool.hasNoEngine = typeof gpuUnused?.[pool.gpu ?? -1] === 'string';
+    // `gpuUnused` has the reason for each GPU that runs no models. The main memory has no index in it.
+    for (const pool of this.#memoryPools) pool.hasNoEngine = typeof gpuUnused?.[pool.gpu ?? -1] === 'string';
     this.#limitBytes = ceilingsOf(limits).memoryMiB * MIB;
     this.memory.limit(this.#limitBytes);
   }
@@ -111,22 +113,22 @@ export class DeviceModels {
   }
 
   /** Stages are accounted in the same ledger, under `stageKeyOf`. */
-  shareLedger(events: ModelMemoryEvents): { readonly memory: ModelMemory; readonly pools: readonly MemoryPool[] } {
-    this.#stages = events;
-    return { memory: this.memory, pools: this.#memories };
+  shareLedger(events: ModelMemoryEvents): { readonly memory: ModelMemory; readonly memoryPools: readonly MemoryPool[] } {
+    this.#stageEvents = events;
+    return { memory: this.memory, memoryPools: this.#memoryPools };
   }
 
   get summaries(): DeviceSummary['models'] {
     return Array.from(this.#served.values(), ({ state }) => state);
   }
 
-  get pools(): ModelPoolRef[] {
+  get modelPools(): ModelPoolRef[] {
     return Array.from(this.#served.values(), ({ pool }) => pool);
   }
 
   /** The memory of the GPUs that one model can be split over; 0 without a GPU. */
   get gpuBytes(): number {
-    return gpuBytesOf(this.#memories);
+    return gpuBytesOf(this.#memoryPools);
   }
 
   /** The largest model that can run partly on the GPUs; 0 if the agent cannot divide one. */
@@ -156,25 +158,26 @@ export class DeviceModels {
     this.memory.want(model, { ...need, ...given.urgency });
   }
 
-  /** Does nothing if `by` is given and the name belongs to another pool. */
-  unload(model: string, by?: ModelPoolRef): void {
-    if (by !== undefined && this.#reloads.get(model)?.order.pool === by) {
+  /** Does nothing if `requester` is given and the name belongs to another pool. */
+  unload(model: string, requester?: ModelPoolRef): void {
+    if (requester !== undefined && this.#reloads.get(model)?.order.pool === requester) {
       this.#reloads.delete(model);
-      return void by.state({ device: this.#device, state: 'unloaded', memoryBytes: 0 });
+      return void requester.state({ device: this.#device, state: 'unloaded', memoryBytes: 0 });
     }
-    if (by !== undefined && (this.#served.get(model)?.pool ?? by) !== by) return;
-    if (this.memory.leaves(model)) this.#command({ type: 'unloadModel', model });
-    else this.#neverStarted(model, { state: 'unloaded' });
+    if (requester !== undefined && (this.#served.get(model)?.pool ?? requester) !== requester) return;
+    const mayBeOnAgent = this.memory.markUnloading(model);
+    if (mayBeOnAgent) this.#command({ type: 'unloadModel', model });
+    else this.#reportNotStarted(model, { state: 'unloaded' });
   }
 
-  /** Reports a load as failed before the agent has allocated anything. */
-  notLoaded(model: string, reason: string, hold?: MemoryObstacle): void {
-    this.memory.leaves(model);
+  /** Reports a load as failed before the agent has allocated anything. `obstacle` (`hold` in messages) is what occupies the memory. */
+  notLoaded(model: string, reason: string, obstacle?: MemoryObstacle): void {
+    this.memory.markUnloading(model);
     this.memory.state(model, 'failed', 0);
-    this.#neverStarted(model, { state: 'failed', reason, hold });
+    this.#reportNotStarted(model, { state: 'failed', reason, hold: obstacle });
   }
 
-  #neverStarted(model: string, end: { state: 'unloaded' | 'failed'; reason?: string; hold?: MemoryObstacle | undefined }): void {
+  #reportNotStarted(model: string, end: { state: 'unloaded' | 'failed'; reason?: string; hold?: MemoryObstacle | undefined }): void {
     const served = this.#served.get(model);
     if (served === undefined) return;
     served.state = { name: model, state: 'unloaded', memoryBytes: 0 };
@@ -186,8 +189,8 @@ export class DeviceModels {
   }
 
   /** Counts a generation of the model that starts (1) or ends (-1). */
-  use(model: string, by: 1 | -1): void {
-    this.memory.use(model, by);
+  use(model: string, delta: 1 | -1): void {
+    this.memory.use(model, delta);
     this.#startReloads();
   }
 
@@ -199,18 +202,18 @@ export class DeviceModels {
   beat(memoryFreeBytes: number, { gpuUsedBytes }: Vitals): void {
     this.#startReloads();
     // An agent reports 0 if it could not read the value.
-    this.memory.reading(memoryFreeBytes === 0 ? null : this.#capabilities.memoryBytes - memoryFreeBytes, gpuUsedBytes);
+    this.memory.recordMeasuredUse(memoryFreeBytes === 0 ? null : this.#capabilities.memoryBytes - memoryFreeBytes, gpuUsedBytes);
   }
 
   state(report: Extract<FromAgent, { type: 'modelState' }>): void {
     const { model, state, memoryBytes, reason, gpus, receivedBytes, sequences, cpuBytes, placement } = report;
     // A GPU that shares main memory has no memory pool, so the model's GPU bytes and CPU bytes both count as main memory.
-    const sharedBytes = gpus?.every((at) => this.#memories.every(({ gpu }) => gpu !== at)) === true ? (cpuBytes ?? 0) : 0;
+    const sharedBytes = gpus?.every((at) => this.#memoryPools.every(({ gpu }) => gpu !== at)) === true ? (cpuBytes ?? 0) : 0;
     const served = this.#served.get(model);
-    const isNews = this.memory.state(model, state, memoryBytes + sharedBytes, gpus, cpuBytes);
-    if (served === undefined) return state === 'ready' ? this.#found(model) : undefined;
+    const shouldTellPool = this.memory.state(model, state, memoryBytes + sharedBytes, gpus, cpuBytes);
+    if (served === undefined) return state === 'ready' ? this.#onUnrequestedModel(model) : undefined;
     served.state = { name: model, state, memoryBytes, ...(gpus === undefined ? {} : { gpus }) };
-    if (!isNews) return;
+    if (!shouldTellPool) return;
     const engine = placement?.engine ?? this.#gpus[gpus?.[0] ?? -1]?.engine ?? null;
     served.pool.state({
       device: this.#device,
@@ -229,12 +232,12 @@ export class DeviceModels {
     this.#served.get(model)?.pool.tried({ device: this.#device, results, isComplete });
   }
 
-  #order(model: string, gpus: readonly number[], grant: Omit<MemoryGrant, 'debit'>): void {
+  #sendLoad(model: string, gpus: readonly number[], grant: Omit<MemoryGrant, 'bytesByPool'>): void {
     const served = this.#served.get(model);
     if (served === undefined) return;
     const plan = served.planFor(grant);
     const order = { ...served.order, ...(plan && { plan }) };
-    const sent = this.#command(this.#memories.length > 1 ? { ...order, gpus: [...gpus] } : order);
+    const sent = this.#command(this.#memoryPools.length > 1 ? { ...order, gpus: [...gpus] } : order);
     if (!sent) this.notLoaded(model, 'the device is not reachable');
   }
 }

@@ -113,15 +113,15 @@ const SMALL_FRAME_BYTES = 64 * 1024;
 export class DeviceStages {
   readonly #args: DeviceStagesArgs;
   readonly #memory: ModelMemory;
-  readonly #pools: readonly MemoryPool[];
+  readonly #memoryPools: readonly MemoryPool[];
   readonly #stages = new Map<string, Stage>();
   /** The models of the stages that the agent is unloading, by stage id. */
-  readonly #leaving = new Map<number, string>();
+  readonly #unloading = new Map<number, string>();
   #handlers: StageHandlers | undefined;
   readonly #speeds: StageInventory['speeds'];
   #cached: readonly CachedSlice[];
   #checksExpiries = false;
-  #ids = 0;
+  #nextId = 0;
   readonly #isSupported: boolean;
 
   constructor(args: DeviceStagesArgs) {
@@ -130,9 +130,9 @@ export class DeviceStages {
     this.#isSupported = capabilities.features?.includes(STAGES) === true;
     this.#speeds = { ...stages?.speeds };
     this.#cached = stages?.cached ?? [];
-    ({ memory: this.#memory, pools: this.#pools } = args.models.shareLedger({
+    ({ memory: this.#memory, memoryPools: this.#memoryPools } = args.models.shareLedger({
       load: (model, gpus) => this.#granted(model, gpus),
-      askToGo: (model, to) => this.#evict(model, to),
+      requestEviction: (model, claimant) => this.#evict(model, claimant),
       refuse: (model, reason) => this.#refused(model, reason),
     }));
     for (const { spec, memoryBytes, gpus, route } of this.#isSupported ? (stages?.loaded ?? []) : []) {
@@ -168,7 +168,7 @@ export class DeviceStages {
   /** The backends on which the device could run a stage if all of its memory were free. Undefined if its agent runs no stages. */
   get backends(): StageBackend[] | undefined {
     if (!this.#isSupported) return undefined;
-    return this.#backends(this.#pools.map(({ totalBytes, overheadBytes }) => Math.max(0, totalBytes - overheadBytes)));
+    return this.#backends(this.#memoryPools.map(({ totalBytes, overheadBytes }) => Math.max(0, totalBytes - overheadBytes)));
   }
 
   /** The stages that compute a generation of this model here. Empty if they are unknown, undefined if the device has no head of it. */
@@ -189,7 +189,7 @@ export class DeviceStages {
   /** Unloads all stages. Their pipelines replace them. */
   evict(reason: string): void {
     for (const stage of this.#stages.values()) {
-      this.#tell(stage, { type: 'failed', reason });
+      this.#tellOwner(stage, { type: 'failed', reason });
       this.#unload(stage);
     }
   }
@@ -199,11 +199,11 @@ export class DeviceStages {
     const stage = [...this.#stages.values()].find(({ id }) => id === message.stage);
     if (message.type === 'frame' && stage !== undefined) return this.#forward(stage, message.frame, consumed);
     consumed();
-    if (message.type === 'stageState') return stage === undefined ? this.#confirmUnload(message) : this.#state(stage, message);
+    if (message.type === 'stageState') return stage === undefined ? this.#confirmUnload(message) : this.#applyState(stage, message);
     if (stage === undefined) return;
     if (message.type === 'routeFailed') {
       const { type, route, code, reason } = message;
-      if (stage.route?.admitsFailure(message) === true) this.#tell(stage, { type, route, code, reason });
+      if (stage.route?.admitsFailure(message) === true) this.#tellOwner(stage, { type, route, code, reason });
     } else if (message.type === 'stageSpeed') {
       this.#speeds[stage.gpus.length > 0 ? 'gpu' : 'cpu'] = message.bytesPerSecond;
       this.#args.announce();
@@ -216,14 +216,14 @@ export class DeviceStages {
       stageCapacity: ({ model, table, claimant }) => this.#capacity(model, table, claimant),
       reserveStage: (order) => context.answerLater<StageStatus>((reply) => this.#reserve(order, reply)),
       loadStage: ({ slice, readBytes, ...claim }) => {
-        const stage = this.#claimed(claim);
+        const stage = this.#stageOfClaim(claim);
         if (stage === undefined || stage.state === 'wanted') return;
         if (stage.state === 'reserved') stage.state = 'loading';
         stage.slice = { table: slice.table.sha256, ...slice.layers };
         command({ type: 'loadStage', stage: stage.id, spec: stage.spec, slice, gpus: [...stage.gpus], readBytes });
       },
       routeStage: ({ route, next, stages, ...claim }) => {
-        const stage = this.#claimed(claim);
+        const stage = this.#stageOfClaim(claim);
         if (stage?.owner?.isConfirmed !== true || route <= stage.lastRoute) return false;
         this.#endRoute(stage);
         stage.route = new StageRoute(route, next, stage.spec.isHead);
@@ -239,7 +239,7 @@ export class DeviceStages {
         });
       },
       holdStage: (claim) => {
-        const stage = this.#claimed(claim);
+        const stage = this.#stageOfClaim(claim);
         if (stage === undefined) return;
         this.#endRoute(stage);
         command({ type: 'holdStages', model: claim.model });
@@ -247,21 +247,21 @@ export class DeviceStages {
       releaseStage: ({ model, pipeline, keepsWeights }) => {
         const stage = this.#stages.get(model);
         if (stage === undefined || (stage.owner !== null && stage.owner.pipeline !== pipeline)) return;
-        if (keepsWeights) this.#orphan(stage);
+        if (keepsWeights) this.#makeOrphan(stage);
         else this.#unload(stage);
       },
-      keepStage: (model) => this.#memory.keeps(stageKeyOf(model)),
+      keepStage: (model) => this.#memory.evictionRefused(stageKeyOf(model)),
       stageStatus: (claim) => {
-        const stage = this.#claimed(claim);
+        const stage = this.#stageOfClaim(claim);
         if (stage === undefined) return null;
         stage.since = context.clock.now();
         return this.#statusOf(stage);
       },
       stageFrame: ({ route, frame, ...claim }) => {
-        const stage = this.#claimed(claim);
+        const stage = this.#stageOfClaim(claim);
         if (stage?.route?.number !== route) return;
         stage.route.sentToStage(frame);
-        this.#use(stage);
+        this.#markBusy(stage);
         command({ type: 'frame', stage: stage.id, frame });
       },
     });
@@ -281,11 +281,12 @@ export class DeviceStages {
     const offloadBytes = features?.includes(LOAD_PLANS) === true ? Math.min(gpuBytes / MIN_GPU_SHARE, gpuBytes + mainBytes) : 0;
     return {
       backends: this.#isSupported && !this.#args.condition().isDisconnected ? backends : [],
+      // The capacity once the residencies of other models end (`turn`), and without any model or job (`other`).
       later: {
-        turn: this.#backends(this.#memory.roomLater(claimant)),
-        other: this.#backends(this.#memory.roomLater(claimant, 'anything')),
+        turn: this.#backends(this.#memory.freeAfterResidencies(claimant)),
+        other: this.#backends(this.#memory.freeAfterResidencies(claimant, 'anything')),
       },
-      withoutShards: this.#backends(this.#memory.roomLater(claimant, 'jobs')),
+      withoutShards: this.#backends(this.#memory.freeAfterResidencies(claimant, 'jobs')),
       holders: this.#memory.holders(claimant),
       wholeBytes: Math.max(gpuBytes, mainBytes, offloadBytes),
       isTaken: stage !== undefined && stage.owner !== null,
@@ -295,7 +296,7 @@ export class DeviceStages {
   }
 
   #backends(free: readonly number[]): StageBackend[] {
-    return backendsOf(this.#args.hello.capabilities.gpus, this.#pools, free, this.#speeds);
+    return backendsOf(this.#args.hello.capabilities.gpus, this.#memoryPools, free, this.#speeds);
   }
 
   #reserve(order: Parameters<DeviceRef['reserveStage']>[0], reply: Reply<StageStatus>): void {
@@ -311,7 +312,7 @@ export class DeviceStages {
     if (known !== undefined && !isLoaded) this.#unload(known);
     const stage = isLoaded ? known : this.#add(spec);
     const unwatch = context.watch(pool, () => {
-      if (this.#claimed({ model: spec.model, pipeline }) === stage) this.#orphan(stage);
+      if (this.#stageOfClaim({ model: spec.model, pipeline }) === stage) this.#makeOrphan(stage);
     });
     stage.owner = { pool, pipeline, unwatch, reply };
     stage.since = context.clock.now();
@@ -334,16 +335,16 @@ export class DeviceStages {
     if (stage !== undefined) this.#remove(stage, reason);
   }
 
-  #evict(model: string, to: MemoryClaimant | undefined): void {
+  #evict(model: string, claimant: MemoryClaimant | undefined): void {
     const stage = this.#stages.get(model);
     if (stage?.owner === null) this.#unload(stage);
-    else if (stage !== undefined) this.#tell(stage, { type: 'evict', to });
+    else if (stage !== undefined) this.#tellOwner(stage, { type: 'evict', to: claimant });
   }
 
   #add(spec: StageSpec): Stage {
     const { context } = this.#args;
     const stage: Stage = {
-      id: this.#ids++,
+      id: this.#nextId++,
       spec,
       state: 'wanted',
       owner: null,
@@ -360,7 +361,7 @@ export class DeviceStages {
     return stage;
   }
 
-  #claimed({ model, pipeline }: StageClaim): Stage | undefined {
+  #stageOfClaim({ model, pipeline }: StageClaim): Stage | undefined {
     const stage = this.#stages.get(model);
     return stage?.owner?.pipeline === pipeline ? stage : undefined;
   }
@@ -371,11 +372,11 @@ export class DeviceStages {
     for (const stage of this.#stages.values()) {
       if (stage.busyAt !== null && now - stage.busyAt >= EXPIRY_CHECK_MS) this.#markIdle(stage);
       if (stage.owner === null && now - stage.since >= orphanMs) this.#unload(stage);
-      else if (stage.owner !== null && now - stage.since >= CLAIM_MS) this.#orphan(stage);
+      else if (stage.owner !== null && now - stage.since >= CLAIM_MS) this.#makeOrphan(stage);
     }
   }
 
-  #use(stage: Stage): void {
+  #markBusy(stage: Stage): void {
     const wasIdle = stage.busyAt === null;
     stage.busyAt = this.#args.context.clock.now();
     if (!wasIdle) return;
@@ -396,7 +397,7 @@ export class DeviceStages {
     } catch (error) {
       if (!(error instanceof BadFrame)) throw error;
       consumed();
-      this.#tell(stage, { type: 'failed', reason: `it sent an invalid frame: ${error.message}` });
+      this.#tellOwner(stage, { type: 'failed', reason: `it sent an invalid frame: ${error.message}` });
       return this.#unload(stage);
     }
     const claim = { model: spec.model, pipeline: owner.pipeline };
@@ -406,11 +407,11 @@ export class DeviceStages {
     this.#args.context.pipe(route.next.stageStatus(claim, ASK), consumed);
   }
 
-  #state(stage: Stage, { state, memoryBytes, gpus, progress, reason }: Extract<StageMessage, { type: 'stageState' }>): void {
+  #applyState(stage: Stage, { state, memoryBytes, gpus, progress, reason }: Extract<StageMessage, { type: 'stageState' }>): void {
     const key = stageKeyOf(stage.spec.model);
     if (stage.state === 'wanted' || stage.state === 'reserved') return;
     if (state === 'failed' || state === 'unloaded') {
-      this.#tell(stage, { type: 'failed', reason: reason ?? 'its agent unloaded it' });
+      this.#tellOwner(stage, { type: 'failed', reason: reason ?? 'its agent unloaded it' });
       this.#remove(stage);
       return void this.#memory.state(key, state, 0);
     }
@@ -428,19 +429,19 @@ export class DeviceStages {
   }
 
   #confirmUnload({ stage: id, state }: Extract<StageMessage, { type: 'stageState' }>): void {
-    const model = this.#leaving.get(id);
+    const model = this.#unloading.get(id);
     if (model === undefined || state !== 'unloaded') return;
-    this.#leaving.delete(id);
+    this.#unloading.delete(id);
     this.#memory.state(stageKeyOf(model), 'unloaded', 0);
   }
 
-  #orphan(stage: Stage): void {
+  #makeOrphan(stage: Stage): void {
     if (stage.state !== 'ready' || this.#args.condition().draining) return this.#unload(stage);
-    this.#withdraw(stage);
+    this.#detachOwner(stage);
     stage.since = this.#args.context.clock.now();
     this.#args.command({ type: 'releaseStage', model: stage.spec.model });
     // A pipeline that was asked to free the memory cannot reply any more.
-    this.#memory.keeps(stageKeyOf(stage.spec.model));
+    this.#memory.evictionRefused(stageKeyOf(stage.spec.model));
     this.#markIdle(stage);
     this.#args.changed();
   }
@@ -449,20 +450,20 @@ export class DeviceStages {
     const { id, spec, state } = stage;
     const key = stageKeyOf(spec.model);
     this.#remove(stage);
-    this.#memory.leaves(key);
+    this.#memory.markUnloading(key);
     if (state === 'wanted') return;
     if (state === 'reserved') return void this.#memory.state(key, 'unloaded', 0);
-    this.#leaving.set(id, spec.model);
+    this.#unloading.set(id, spec.model);
     this.#args.command({ type: 'unloadStage', stage: id, model: spec.model });
   }
 
   #remove(stage: Stage, reason?: string): void {
-    this.#withdraw(stage, reason);
+    this.#detachOwner(stage, reason);
     this.#stages.delete(stage.spec.model);
     this.#args.changed();
   }
 
-  #withdraw(stage: Stage, reason = 'the reservation was withdrawn'): void {
+  #detachOwner(stage: Stage, reason = 'the reservation was withdrawn'): void {
     stage.owner?.reply?.reject(new GridError('CONFLICT', reason));
     stage.owner?.unwatch();
     stage.owner = null;
@@ -489,10 +490,10 @@ export class DeviceStages {
   }
 
   #tellStatus(stage: Stage): void {
-    this.#tell(stage, { type: 'status', status: this.#statusOf(stage) });
+    this.#tellOwner(stage, { type: 'status', status: this.#statusOf(stage) });
   }
 
-  #tell({ owner }: Stage, event: StageEvent): void {
+  #tellOwner({ owner }: Stage, event: StageEvent): void {
     owner?.pool.stage({ pipeline: owner.pipeline, device: this.#args.device, event });
   }
 }

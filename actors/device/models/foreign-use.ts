@@ -10,10 +10,10 @@ const READING_AGE_MS = 6_000;
  */
 export class ForeignUse {
   readonly #use: MemoryUse;
-  #ours = 0;
+  #gridMiB = 0;
   #reading: number | null | undefined;
   /** The grid's recent shares, the smallest and oldest first. */
-  #before: { readonly mib: number; readonly until: number }[] = [];
+  #recentShares: { readonly mib: number; readonly until: number }[] = [];
   /** The grid's share changed shortly before the last reading, so the figure may be too high. */
   isInDoubt = false;
 
@@ -27,20 +27,20 @@ export class ForeignUse {
   }
 
   /** Sets the grid's share. */
-  ours(mib: number, now: number): void {
-    if (mib === this.#ours) return;
-    this.#before = this.#before.filter((then) => then.mib < this.#ours && now - then.until < READING_AGE_MS);
-    this.#before.push({ mib: this.#ours, until: now });
-    this.#ours = mib;
+  setGridShare(mib: number, now: number): void {
+    if (mib === this.#gridMiB) return;
+    this.#recentShares = this.#recentShares.filter((then) => then.mib < this.#gridMiB && now - then.until < READING_AGE_MS);
+    this.#recentShares.push({ mib: this.#gridMiB, until: now });
+    this.#gridMiB = mib;
   }
 
   /** `usedMiB` is null if the machine cannot measure it. */
   read(usedMiB: number | null, now: number): void {
-    const lately = this.#before.find(({ until }) => now - until < READING_AGE_MS);
-    const shown = Math.min(this.#ours, lately?.mib ?? this.#ours);
+    const lately = this.#recentShares.find(({ until }) => now - until < READING_AGE_MS);
+    const shown = Math.min(this.#gridMiB, lately?.mib ?? this.#gridMiB);
     // A repeated reading would count the memory that the grid has just freed as foreign.
     if (usedMiB !== this.#reading || lately === undefined)
-      this.#use.foreignMiB = usedMiB === null ? 0 : Math.max(0, usedMiB - this.#ours, Math.min(this.mib, usedMiB - shown));
+      this.#use.foreignMiB = usedMiB === null ? 0 : Math.max(0, usedMiB - this.#gridMiB, Math.min(this.mib, usedMiB - shown));
     this.#reading = usedMiB;
     this.isInDoubt = lately !== undefined && this.mib > 0;
   }

@@ -1,6 +1,6 @@
 import { ENGINE_BYTES } from '#contract/gguf/memory-estimate.ts';
 
-import { type Debit, groupsOf, type MemoryPool, type MemoryNeed, placeModel, USUAL_LAYERS } from './memory-pools.ts';
+import { type BytesByPool, groupsOf, type MemoryPool, type MemoryNeed, placeModel, USUAL_LAYERS } from './memory-pools.ts';
 
 /**
  * The ways to load a model on one device, the best first: wholly on GPUs, partly on GPUs, in main memory. Within the first and the last,
@@ -19,7 +19,7 @@ export interface LoadNeed extends MemoryNeed {
 
 /** The memory that a load gets. */
 export interface MemoryGrant {
-  readonly debit: Debit;
+  readonly bytesByPool: BytesByPool;
   /** The number of parallel sequences, if it is below the requested one. */
   readonly sequences?: number;
   /** What the GPUs give to a model that is partly in main memory. */
@@ -42,8 +42,8 @@ export function loadChoicesOf(need: LoadNeed, pools: readonly MemoryPool[], mayH
   const least = variants.at(-1) ?? first;
   const main = pools.findIndex(({ gpu }) => gpu === null);
   const gpuGroups = need.isCpuOnly ? [] : groupsOf(pools).filter((group) => !group.includes(main));
-  const granted = ({ bytes: _bytes, ...sequences }: typeof least, debit: Debit | null): MemoryGrant | null =>
-    debit && { debit, ...sequences };
+  const granted = ({ bytes: _bytes, ...sequences }: typeof least, bytesByPool: BytesByPool | null): MemoryGrant | null =>
+    bytesByPool && { bytesByPool, ...sequences };
 
   /** Charges main memory with the part that stays there, and lets `place` choose for the rest. */
   function besideMain(
@@ -53,9 +53,9 @@ export function loadChoicesOf(need: LoadNeed, pools: readonly MemoryPool[], mayH
     const mainBytes = need.mainBytesWith?.(variant.sequences) ?? 0;
     return (free) => {
       const grant = place({ bytes: variant.bytes - mainBytes, layers }, free);
-      const total = (grant?.debit[main] ?? 0) + mainBytes;
+      const total = (grant?.bytesByPool[main] ?? 0) + mainBytes;
       return grant && total <= (free[main] ?? 0)
-        ? { ...grant, debit: grant.debit.map((bytes, at) => (at === main ? total : bytes)) }
+        ? { ...grant, bytesByPool: grant.bytesByPool.map((bytes, at) => (at === main ? total : bytes)) }
         : null;
     };
   }
@@ -67,7 +67,7 @@ export function loadChoicesOf(need: LoadNeed, pools: readonly MemoryPool[], mayH
     gpuGroups.map((group) =>
       besideMain(least, (rest, free) => {
         const part = offload(rest, free, { group, main, share });
-        return part && { ...granted(least, part.debit), ...part };
+        return part && { ...granted(least, part.bytesByPool), ...part };
       }),
     ),
   );
@@ -84,12 +84,12 @@ function offload(
   { bytes, layers = USUAL_LAYERS }: MemoryNeed,
   free: readonly number[],
   { group, main, share }: { readonly group: readonly number[]; readonly main: number; readonly share: number },
-): Required<Pick<MemoryGrant, 'debit' | 'gpuBytes'>> | null {
+): Required<Pick<MemoryGrant, 'bytesByPool' | 'gpuBytes'>> | null {
   const layerBytes = Math.ceil(bytes / (layers + 1));
   const gpus = group.filter((at) => (free[at] ?? 0) >= 2 * layerBytes);
   const gpuBytes = Math.floor(gpus.reduce((sum, at) => sum + (free[at] ?? 0), 0));
   // The agent moves whole layers, so each GPU may stay short of its share by one layer. The CPU needs a compute buffer of its own.
   const mainBytes = Math.max(0, bytes - gpuBytes) + (gpus.length + 1) * layerBytes + ENGINE_BYTES;
   if (gpuBytes < share * bytes || mainBytes > (free[main] ?? 0)) return null;
-  return { debit: free.map((room, at) => (at === main ? mainBytes : gpus.includes(at) ? room : 0)), gpuBytes };
+  return { bytesByPool: free.map((room, at) => (at === main ? mainBytes : gpus.includes(at) ? room : 0)), gpuBytes };
 }

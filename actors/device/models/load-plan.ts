@@ -9,7 +9,7 @@ import type { MemoryGrant, LoadNeed } from './load-choices.ts';
 export interface PlannedLoad {
   readonly need: LoadNeed;
   /** What the agent is told once the ledger has granted memory. Undefined for an agent that takes no plan. */
-  readonly planFor: (grant: Omit<MemoryGrant, 'debit'>) => LoadPlan | undefined;
+  readonly planFor: (grant: Omit<MemoryGrant, 'bytesByPool'>) => LoadPlan | undefined;
 }
 
 /**

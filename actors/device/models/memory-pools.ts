@@ -27,7 +27,7 @@ export interface MemoryNeed {
 }
 
 /** The bytes that are taken from each pool, in the order of the pools. */
-export type Debit = readonly number[];
+export type BytesByPool = readonly number[];
 
 /** Low enough that a model with an unknown layer count is not assumed to be easier to split than it is. */
 export const USUAL_LAYERS = 24;
@@ -69,22 +69,22 @@ export function placeModel(
   free: readonly number[],
   group: readonly number[],
   mayHaveMore: (at: number) => boolean = () => false,
-): Debit | null {
+): BytesByPool | null {
   const room = (at: number): number => free[at] ?? 0;
-  const debit = (of: ReadonlyMap<number, number>): Debit => free.map((_, at) => of.get(at) ?? 0);
+  const bytesByPool = (of: ReadonlyMap<number, number>): BytesByPool => free.map((_, at) => of.get(at) ?? 0);
   const [tightest] = group.filter((at) => room(at) >= need.bytes).sort((a, b) => room(a) - room(b));
-  if (tightest !== undefined) return debit(new Map([[tightest, need.bytes]]));
+  if (tightest !== undefined) return bytesByPool(new Map([[tightest, need.bytes]]));
   const byRoom = group.toSorted((a, b) => room(b) - room(a));
   for (let count = 2; count <= byRoom.length; count++) {
     const chosen = byRoom.slice(0, count).sort((a, b) => a - b);
-    if (chosen.some(mayHaveMore) && !sparesLayer(need, chosen.map(room))) continue;
+    if (chosen.some(mayHaveMore) && !hasRoomForExtraLayer(need, chosen.map(room))) continue;
     const parts = splitByLayers(need, chosen.map(room));
-    if (parts.every((bytes, i) => bytes <= room(chosen[i] ?? -1))) return debit(new Map(chosen.map((at, i) => [at, parts[i] ?? 0])));
+    if (parts.every((bytes, i) => bytes <= room(chosen[i] ?? -1))) return bytesByPool(new Map(chosen.map((at, i) => [at, parts[i] ?? 0])));
   }
   return null;
 }
 
-function sparesLayer({ bytes, layers = USUAL_LAYERS }: MemoryNeed, free: readonly number[]): boolean {
+function hasRoomForExtraLayer({ bytes, layers = USUAL_LAYERS }: MemoryNeed, free: readonly number[]): boolean {
   const all = free.reduce((sum, part) => sum + part, 0);
   return free.every((part) => part - (bytes * part) / all >= bytes / (layers + 1));
 }

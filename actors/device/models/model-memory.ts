@@ -13,7 +13,8 @@ import { MIB } from '#contract/primitives.ts';
 
 import { ForeignUse } from './foreign-use.ts';
 import { type MemoryGrant, type LoadChoice, loadChoicesOf, type LoadNeed } from './load-choices.ts';
-import type { Debit, MemoryPool } from './memory-pools.ts';
+import type { BytesByPool, MemoryPool } from './memory-pools.ts';
+import { claimsOf, mayEvict, type Resident } from './resident-model.ts';
 import { holderName, shortageText } from './shortage-text.ts';
 
 /**
@@ -24,7 +25,7 @@ import { holderName, shortageText } from './shortage-text.ts';
  *      │ waits for evictions       └──────── it is busy ──────────┘
  *      └── no eviction can make it fit ──▶ refused, unless it `waits` for memory that the grid holds
  *
- * A model is debited with an estimate when its load starts, and with the engine's figure once it is ready. If it does not fit, idle models
+ * A model is charged an estimate when its load starts, and the engine's figure once it is ready. If it does not fit, idle models
  * are evicted, the least recently used first; only a model's pool knows whether it is idle. A load that waits also evicts the busy
  * models that give way to it (memory-rule.ts). Nothing is evicted unless that frees enough
  * memory. A model gets the first of its choices (load-choices.ts) that fits now or after the evictions. The engine splits a model over
@@ -33,36 +34,18 @@ import { holderName, shortageText } from './shortage-text.ts';
 
 export interface ModelMemoryEvents {
   /** There is enough memory: the load may start on these GPUs, or on the CPU if the list is empty. */
-  load(model: string, gpus: readonly number[], grant: Omit<MemoryGrant, 'debit'>): void;
-  /** Asks the model's pool to unload it. The pool replies with `keeps` if the model is busy, or else the state `unloaded` follows. */
-  askToGo(model: string, to?: MemoryClaimant): void;
-  /** The load for which the model was asked to go is no longer wanted. */
+  load(model: string, gpus: readonly number[], grant: Omit<MemoryGrant, 'bytesByPool'>): void;
+  /** Asks the model's pool to unload it for the claimant. Either `evictionRefused` or the state `unloaded` follows. */
+  requestEviction(model: string, claimant?: MemoryClaimant): void;
+  /** The load for which the model's eviction was requested is no longer wanted. */
   mayStay?(model: string): void;
-  /** With a `hold`, which says what occupies the memory, the load may fit later. */
-  refuse(model: string, reason: string, hold?: MemoryObstacle): void;
-  waits?(model: string, reason: string, hold: MemoryObstacle): void;
+  /** With an `obstacle`, which says what occupies the memory, the load may fit later. */
+  refuse(model: string, reason: string, obstacle?: MemoryObstacle): void;
+  waits?(model: string, reason: string, obstacle: MemoryObstacle): void;
 }
 
-interface Wanted extends LoadNeed, Urgency {
+interface PendingLoad extends LoadNeed, Urgency {
   reported?: string;
-}
-
-interface Resident {
-  debit: Debit;
-  /** The debit with the overhead of the model's process, as it is in the ledger. */
-  claim?: ResourceClaim;
-  readonly grant: Omit<MemoryGrant, 'debit'>;
-  state: 'loading' | 'ready' | 'yielding' | 'leaving';
-  /** The number of running generations. */
-  busy: number;
-  /** The order of last use: greater is more recent. */
-  used: number;
-  /** The pool refused to unload the model, and its use has not changed since. */
-  stays: boolean;
-  /** The load has finished. Earlier readings are assumed not to include the model, whose download may take minutes. */
-  isLoaded: boolean;
-  terms?: EvictionTerms;
-  askedFor?: MemoryClaimant | undefined;
 }
 
 /** A request that waits for the memory of shards. */
@@ -83,16 +66,16 @@ export class ModelMemory {
   readonly #ledger: MachineLedger;
   readonly #pools: readonly MemoryPool[];
   readonly #events: ModelMemoryEvents;
-  readonly #held = new Map<string, Resident>();
+  readonly #residents = new Map<string, Resident>();
   /** The pending loads, in order of arrival. */
-  readonly #wanted = new Map<string, Wanted>();
+  readonly #wanted = new Map<string, PendingLoad>();
   readonly #shardWaits = new Map<string, ShardWait>();
   /** By GPU; null for the main memory. */
-  readonly #foreign: ReadonlyMap<number | null, ForeignUse>;
+  readonly #otherPrograms: ReadonlyMap<number | null, ForeignUse>;
   readonly #now: () => number;
   /** The memory of shards at the last call of `shardsChanged`, and at its last peak. */
-  #lastJobs: Debit = [];
-  #recentJobs = { debit: this.#lastJobs, at: -Infinity };
+  #lastJobBytes: BytesByPool = [];
+  #recentJobs = { bytesByPool: this.#lastJobBytes, at: -Infinity };
   #loadedAt = -Infinity;
   #uses = 0;
   #limitBytes = Infinity;
@@ -101,7 +84,7 @@ export class ModelMemory {
   constructor(ledger: MachineLedger, pools: readonly MemoryPool[], events: ModelMemoryEvents, now: () => number) {
     this.#now = now;
     this.#ledger = ledger;
-    this.#foreign = new Map([null, ...ledger.gpus.keys()].map((gpu) => [gpu, new ForeignUse(useOf(ledger, gpu))]));
+    this.#otherPrograms = new Map([null, ...ledger.gpus.keys()].map((gpu) => [gpu, new ForeignUse(useOf(ledger, gpu))]));
     this.#pools = pools;
     this.#events = events;
   }
@@ -113,56 +96,56 @@ export class ModelMemory {
 
   /** The bytes of each pool that models, jobs and other programs leave for another model. */
   get free(): number[] {
-    return this.#room([]);
+    return this.#freeWithout([]);
   }
 
   /** Like `free`, after the eviction of all idle models and of those in `own`. */
   reclaimable(own: readonly string[], claimant?: MemoryClaimant): number[] {
     if (claimant === 'batch' && this.#wanted.size > 0) return this.#pools.map(() => 0);
     // A model without eviction terms has just been loaded, probably for a request.
-    const isIdle = (held: Resident): boolean =>
-      !held.stays && (held.terms ? !held.terms.fixed : claimant !== 'batch') && mayEvict(held, { claimant });
-    const evictable = [...this.#held].filter(
-      ([model, held]) => own.includes(model) || (held.state === 'ready' ? isIdle(held) : held.state !== 'loading'),
+    const isIdle = (resident: Resident): boolean =>
+      !resident.hasRefusedEviction && (resident.terms ? !resident.terms.fixed : claimant !== 'batch') && mayEvict(resident, { claimant });
+    const evictable = [...this.#residents].filter(
+      ([model, resident]) => own.includes(model) || (resident.state === 'ready' ? isIdle(resident) : resident.state !== 'loading'),
     );
-    return this.#room(claimsOf(evictable), claimant);
+    return this.#freeWithout(claimsOf(evictable), claimant);
   }
 
   /** The bytes of each pool that a load could have without these claims. */
-  #room(gone: readonly ResourceClaim[], claimant?: MemoryClaimant, countsForeign = true): number[] {
+  #freeWithout(gone: readonly ResourceClaim[], claimant?: MemoryClaimant, countsForeign = true): number[] {
     const ledger = ledgerWithout(this.#ledger, gone);
     return this.#pools.map(({ totalBytes, overheadBytes, gpu }, at) => {
       const use = useOf(ledger, gpu);
       use.shardsMiB = Math.max(use.shardsMiB, this.#keptForJobs(at, claimant) / MIB);
-      use.foreignMiB = countsForeign ? (this.#foreign.get(gpu)?.mib ?? 0) : 0;
+      use.foreignMiB = countsForeign ? (this.#otherPrograms.get(gpu)?.mib ?? 0) : 0;
       return Math.max(0, freeMiB(use, totalBytes / MIB, gpu === null ? this.#limitBytes / MIB : Infinity) * MIB - overheadBytes);
     });
   }
 
-  get #jobs(): Debit {
+  get #jobBytes(): BytesByPool {
     return this.#pools.map(({ gpu }) => useOf(this.#ledger, gpu).shardsMiB * MIB);
   }
 
   #keptForJobs(at: number, claimant?: MemoryClaimant): number {
     if (claimant !== 'batch') return 0;
     const isRecent = this.#now() - this.#recentJobs.at < BETWEEN_SHARDS_MS;
-    return Math.max(this.#lastJobs[at] ?? 0, isRecent ? (this.#recentJobs.debit[at] ?? 0) : 0);
+    return Math.max(this.#lastJobBytes[at] ?? 0, isRecent ? (this.#recentJobs.bytesByPool[at] ?? 0) : 0);
   }
 
   /** The free memory once the residencies of the loaded models are over, and `without` these amounts, all jobs, or anything at all. */
-  roomLater(claimant: MemoryClaimant | undefined, without: readonly ResourceClaim[] | 'jobs' | 'anything' = []): number[] {
-    const all = [...this.#held];
+  freeAfterResidencies(claimant: MemoryClaimant | undefined, without: readonly ResourceClaim[] | 'jobs' | 'anything' = []): number[] {
+    const all = [...this.#residents];
     const isSettled = this.#now() - this.#loadedAt >= UNSETTLED_MS && all.every(([, { isLoaded }]) => isLoaded);
     const models = claimsOf(all.filter(([, { terms }]) => without === 'anything' || terms?.fixed === undefined));
-    if (typeof without === 'string') return this.#room([...models, ...this.#ledger.shards], undefined, isSettled);
-    return this.#room([...models, ...without], claimant, isSettled);
+    if (typeof without === 'string') return this.#freeWithout([...models, ...this.#ledger.shards], undefined, isSettled);
+    return this.#freeWithout([...models, ...without], claimant, isSettled);
   }
 
   /** Asks placement to make room among the shards, until the model's load is decided or `forMs` have passed. */
   awaitShards(model: string, fits: ShardWait['fits'], forMs = Infinity): void {
     const now = this.#now();
     this.#shardWaits.set(model, { since: this.#shardWaits.get(model)?.since ?? now, until: now + forMs, fits });
-    this.#account();
+    this.#updateDerived();
   }
 
   /** Sets the most main memory that models and jobs may have together. The agent itself unloads the models that exceed it. */
@@ -174,58 +157,59 @@ export class ModelMemory {
 
   /** Requests a load. A repeated request for a pending model keeps its place. */
   want(model: string, need: LoadNeed & Urgency): void {
-    const held = this.#held.get(model);
+    const resident = this.#residents.get(model);
     // The model is already accounted for. The device replies with its state.
-    if (held !== undefined && held.state !== 'leaving') return this.#events.load(model, this.#gpusOf(held.debit), held.grant);
+    if (resident !== undefined && resident.state !== 'leaving')
+      return this.#events.load(model, this.#gpusOf(resident.bytesByPool), resident.grant);
     this.#wanted.set(model, { ...need });
     if (need.waits === true) this.#changed();
-    else this.#settle();
+    else this.#decideLoads();
   }
 
   setEvictionTerms(model: string, terms: EvictionTerms): void {
-    const held = this.#held.get(model);
-    if (held === undefined) return;
-    held.terms = terms;
-    this.#debit(model, held, held.debit);
+    const resident = this.#residents.get(model);
+    if (resident === undefined) return;
+    resident.terms = terms;
+    this.#setClaim(model, resident, resident.bytesByPool);
     this.#changed();
   }
 
   /** Evicts the models that keep a shard from this claim, as far as they give way to jobs. */
   freeForJob(claim: ResourceClaim): void {
     const needs = this.#pools.map(({ gpu }) => partOf(claim, gpu) * MIB);
-    const most = this.#room(this.#ledger.models.filter(({ model }) => model?.givesWayToJobs));
-    this.#recentJobs = { debit: needs.map((bytes, at) => bytes + (this.#jobs[at] ?? 0)), at: this.#now() };
+    const most = this.#freeWithout(this.#ledger.models.filter(({ model }) => model?.givesWayToJobs));
+    this.#recentJobs = { bytesByPool: needs.map((bytes, at) => bytes + (this.#jobBytes[at] ?? 0)), at: this.#now() };
     this.#changed();
     const fits: LoadChoice = (free) =>
-      free.every((bytes, at) => bytes >= Math.min(needs[at] ?? 0, most[at] ?? 0)) ? { debit: needs } : null;
-    this.#makesRoom(fits, { claimant: 'job', waits: true });
+      free.every((bytes, at) => bytes >= Math.min(needs[at] ?? 0, most[at] ?? 0)) ? { bytesByPool: needs } : null;
+    this.#tryEvictFor(fits, { claimant: 'job', waits: true });
   }
 
   /** Whether generations of the model are running. */
   isBusy(model: string): boolean {
-    return (this.#held.get(model)?.busy ?? 0) > 0;
+    return (this.#residents.get(model)?.busy ?? 0) > 0;
   }
 
   /** The model's pool refused to unload the model, which is busy. */
-  keeps(model: string): void {
-    const held = this.#held.get(model);
-    if (held?.state !== 'yielding') return;
-    held.state = 'ready';
-    held.stays = true;
-    this.#settle();
+  evictionRefused(model: string): void {
+    const resident = this.#residents.get(model);
+    if (resident?.state !== 'yielding') return;
+    resident.state = 'ready';
+    resident.hasRefusedEviction = true;
+    this.#decideLoads();
   }
 
   /**
-   * Marks the model as unloading; its bytes stay debited until the agent has freed them. Returns false if its load had not started, and
+   * Marks the model as unloading; its bytes stay claimed until the agent has freed them. Returns false if its load had not started, and
    * cancels that load.
    */
-  leaves(model: string): boolean {
+  markUnloading(model: string): boolean {
     // The model may have been requested again while it was unloading.
     const wasWanted = this.#endWait(model);
-    const held = this.#held.get(model);
-    if (held !== undefined) held.state = 'leaving';
+    const resident = this.#residents.get(model);
+    if (resident !== undefined) resident.state = 'leaving';
     if (wasWanted) this.#changed();
-    return held !== undefined || !wasWanted;
+    return resident !== undefined || !wasWanted;
   }
 
   /**
@@ -242,62 +226,62 @@ export class ModelMemory {
     gpus?: readonly number[],
     cpuBytes?: number,
   ): boolean {
-    const held = this.#held.get(model);
+    const resident = this.#residents.get(model);
     if (state === 'unloaded' || state === 'failed') {
-      if (held?.claim !== undefined) removeClaim(this.#ledger, held.claim);
-      this.#held.delete(model);
+      if (resident?.claim !== undefined) removeClaim(this.#ledger, resident.claim);
+      this.#residents.delete(model);
       const again = this.#wanted.has(model);
       this.#changed();
       return !again;
     }
     if (state === 'ready') {
-      if (held === undefined && this.#held.size >= MAX_RESIDENT_MODELS) return true;
-      const debit = this.#corrected(held?.debit, bytes, gpus, cpuBytes);
+      if (resident === undefined && this.#residents.size >= MAX_RESIDENT_MODELS) return true;
+      const bytesByPool = this.#distributeMeasured(resident?.bytesByPool, bytes, gpus, cpuBytes);
       // A model that was not requested was loaded for an earlier session.
-      if (held === undefined) {
-        const found: Resident = { debit, grant: {}, state: 'ready', busy: 0, used: 0, stays: false, isLoaded: true };
-        this.#debit(model, found, debit);
+      if (resident === undefined) {
+        const found: Resident = { bytesByPool, grant: {}, state: 'ready', busy: 0, used: 0, hasRefusedEviction: false, isLoaded: true };
+        this.#setClaim(model, found, bytesByPool);
         for (const { gpu } of this.#pools) {
           const use = useOf(this.#ledger, gpu);
           use.foreignMiB = Math.max(0, use.foreignMiB - partOf(found.claim, gpu));
         }
       } else {
-        if (!held.isLoaded) this.#loadedAt = this.#now();
-        held.isLoaded = true;
-        if (held.state === 'loading') held.state = 'ready';
-        this.#debit(model, held, debit);
+        if (!resident.isLoaded) this.#loadedAt = this.#now();
+        resident.isLoaded = true;
+        if (resident.state === 'loading') resident.state = 'ready';
+        this.#setClaim(model, resident, bytesByPool);
       }
       this.#changed();
-    } else if (held !== undefined && bytes > sum(held.debit)) {
-      this.#debit(model, held, this.#corrected(held.debit, bytes, gpus));
+    } else if (resident !== undefined && bytes > sum(resident.bytesByPool)) {
+      this.#setClaim(model, resident, this.#distributeMeasured(resident.bytesByPool, bytes, gpus));
     }
     return true;
   }
 
   /** Counts a generation of the model that starts (1) or ends (-1). */
-  use(model: string, by: 1 | -1): void {
-    const held = this.#held.get(model);
-    if (held === undefined) return;
-    held.busy = Math.max(0, held.busy + by);
-    held.used = ++this.#uses;
-    if (by < 0) this.#changed();
+  use(model: string, delta: 1 | -1): void {
+    const resident = this.#residents.get(model);
+    if (resident === undefined) return;
+    resident.busy = Math.max(0, resident.busy + delta);
+    resident.used = ++this.#uses;
+    if (delta < 0) this.#changed();
   }
 
   shardsChanged(): void {
-    const jobs = this.#jobs;
-    const less = this.#lastJobs.some((bytes, at) => (jobs[at] ?? 0) < bytes);
-    const isPeak = this.#lastJobs.every((bytes, at) => bytes >= this.#keptForJobs(at, 'batch'));
-    if (less && isPeak) this.#recentJobs = { debit: this.#lastJobs, at: this.#now() };
-    this.#lastJobs = jobs;
-    if (less) this.#changed();
-    else this.#account();
+    const jobs = this.#jobBytes;
+    const hasShrunk = this.#lastJobBytes.some((bytes, at) => (jobs[at] ?? 0) < bytes);
+    const isPeak = this.#lastJobBytes.every((bytes, at) => bytes >= this.#keptForJobs(at, 'batch'));
+    if (hasShrunk && isPeak) this.#recentJobs = { bytesByPool: this.#lastJobBytes, at: this.#now() };
+    this.#lastJobBytes = jobs;
+    if (hasShrunk) this.#changed();
+    else this.#updateDerived();
   }
 
   /** The bytes that all programs use, or null where the agent cannot measure them. A shard counts as using its whole claim. */
-  reading(mainBytes: number | null, gpuBytes: readonly (number | null)[]): void {
-    this.#account();
+  recordMeasuredUse(mainBytes: number | null, gpuBytes: readonly (number | null)[]): void {
+    this.#updateDerived();
     let hasMoreRoom = false;
-    for (const [gpu, foreign] of this.#foreign) {
+    for (const [gpu, foreign] of this.#otherPrograms) {
       const before = foreign.mib;
       const bytes = gpu === null ? mainBytes : (gpuBytes[gpu] ?? null);
       // The main-memory reading is current, so shards are subtracted here. GPU readings lag, so `ForeignUse` subtracts them.
@@ -308,51 +292,62 @@ export class ModelMemory {
   }
 
   /** Updates the derived figures. Call it after every change. */
-  #account(): void {
+  #updateDerived(): void {
     const now = this.#now();
-    for (const [gpu, foreign] of this.#foreign) {
+    for (const [gpu, foreign] of this.#otherPrograms) {
       let mib = gpu === null ? 0 : useOf(this.#ledger, gpu).shardsMiB;
-      for (const { claim, isLoaded } of this.#held.values()) if (isLoaded) mib += partOf(claim, gpu);
-      foreign.ours(mib, now);
+      for (const { claim, isLoaded } of this.#residents.values()) if (isLoaded) mib += partOf(claim, gpu);
+      foreign.setGridShare(mib, now);
     }
     for (const [model, { until }] of this.#shardWaits) if (until <= now) this.#shardWaits.delete(model);
     const [first] = this.#shardWaits.values();
-    this.#ledger.awaited = first && { since: first.since, fitsWithout: (amounts) => first.fits(this.roomLater('request', amounts)) };
+    this.#ledger.awaited = first && {
+      since: first.since,
+      fitsWithout: (amounts) => first.fits(this.freeAfterResidencies('request', amounts)),
+    };
   }
 
   /** Returns whether the load was pending. */
   #endWait(model: string): boolean {
-    if (this.#shardWaits.delete(model)) this.#account();
+    if (this.#shardWaits.delete(model)) this.#updateDerived();
     return this.#wanted.delete(model);
   }
 
   /** Adds or replaces the model's claim. */
-  #debit(model: string, held: Resident, debit: Debit): void {
-    const { claim, terms } = held;
-    const parts = this.#pools.map(({ gpu, overheadBytes }, at) => ({ gpu, mib: debit[at] ? (debit[at] + overheadBytes) / MIB : 0 }));
+  #setClaim(model: string, resident: Resident, bytesByPool: BytesByPool): void {
+    const { claim, terms } = resident;
+    const parts = this.#pools.map(({ gpu, overheadBytes }, at) => ({
+      gpu,
+      mib: bytesByPool[at] ? (bytesByPool[at] + overheadBytes) / MIB : 0,
+    }));
     if (claim !== undefined) removeClaim(this.#ledger, claim);
-    held.debit = debit;
-    held.claim = addClaim(this.#ledger, {
+    resident.bytesByPool = bytesByPool;
+    resident.claim = addClaim(this.#ledger, {
       cores: 0,
       diskMiB: 0,
       memoryMiB: parts.find(({ gpu }) => gpu === null)?.mib ?? 0,
       gpus: parts.flatMap(({ gpu, mib }) => (gpu === null ? [] : { index: gpu, memoryMiB: mib })),
       model: { words: holderName(model, terms), givesWayToJobs: terms?.givesWayTo.includes('job') === true },
     });
-    this.#held.set(model, held);
+    this.#residents.set(model, resident);
   }
 
-  #gpusOf(debit: Debit): number[] {
-    return this.#pools.flatMap(({ gpu }, at) => (gpu !== null && (debit[at] ?? 0) > 0 ? [gpu] : []));
+  #gpusOf(bytesByPool: BytesByPool): number[] {
+    return this.#pools.flatMap(({ gpu }, at) => (gpu !== null && (bytesByPool[at] ?? 0) > 0 ? [gpu] : []));
   }
 
   /** Distributes the model's measured bytes over the GPUs that the device reported, or else in the proportions of the estimate. */
-  #corrected(debit: Debit | undefined, bytes: number, reported: readonly number[] | undefined, cpuBytes?: number): Debit {
+  #distributeMeasured(
+    bytesByPool: BytesByPool | undefined,
+    bytes: number,
+    reported: readonly number[] | undefined,
+    cpuBytes?: number,
+  ): BytesByPool {
     // A GPU without dedicated memory uses main memory.
     const gpus = (reported ?? []).filter((gpu) => this.#pools.some((pool) => pool.gpu === gpu));
-    const known = debit !== undefined && (reported === undefined || gpus.join() === this.#gpusOf(debit).join());
+    const known = bytesByPool !== undefined && (reported === undefined || gpus.join() === this.#gpusOf(bytesByPool).join());
     const isUsed = (pool: MemoryPool): boolean => (pool.gpu === null ? gpus.length === 0 : gpus.includes(pool.gpu));
-    const parts = known && sum(debit) > 0 ? debit : this.#pools.map((pool) => (isUsed(pool) ? pool.totalBytes : 0));
+    const parts = known && sum(bytesByPool) > 0 ? bytesByPool : this.#pools.map((pool) => (isUsed(pool) ? pool.totalBytes : 0));
     // For a model on GPUs, `bytes` is GPU memory only. The main-memory pool gets `cpuBytes`, and `bytes` is divided among the other pools.
     const mainMemory = this.#gpusOf(parts).length === 0 ? -1 : this.#pools.findIndex(({ gpu }) => gpu === null);
     const shared = Math.max(1, sum(parts) - (parts[mainMemory] ?? 0));
@@ -360,19 +355,19 @@ export class ModelMemory {
   }
 
   #changed(): void {
-    for (const held of this.#held.values()) held.stays = false;
-    this.#settle();
-    this.#account();
+    for (const resident of this.#residents.values()) resident.hasRefusedEviction = false;
+    this.#decideLoads();
+    this.#updateDerived();
   }
 
   /** Grants or refuses what can be decided now: first come, first served, and batches last. */
-  #settle(): void {
-    const isBatch = ([, { claimant }]: [string, Wanted]): number => Number(claimant === 'batch');
+  #decideLoads(): void {
+    const isBatch = ([, { claimant }]: [string, PendingLoad]): number => Number(claimant === 'batch');
     // A later load must not take the memory that is being freed for an earlier one.
     let next: string | undefined;
     for (const [model, need] of [...this.#wanted].sort((a, b) => isBatch(a) - isBatch(b))) {
       // An event has ended this wait meanwhile, or the model is still unloading.
-      if (this.#wanted.get(model) !== need || this.#held.has(model)) continue;
+      if (this.#wanted.get(model) !== need || this.#residents.has(model)) continue;
       const room = next === undefined ? this.#roomFor(need) : null;
       if (room === 'is being made' && need.waits !== true) return;
       if (room === null || room === 'is being made') {
@@ -381,49 +376,57 @@ export class ModelMemory {
         continue;
       }
       this.#endWait(model);
-      const { debit, ...grant } = room;
-      this.#debit(model, { debit, grant, state: 'loading', busy: 0, used: ++this.#uses, stays: false, isLoaded: false }, debit);
-      this.#events.load(model, this.#gpusOf(debit), grant);
+      const { bytesByPool, ...grant } = room;
+      this.#setClaim(
+        model,
+        { bytesByPool, grant, state: 'loading', busy: 0, used: ++this.#uses, hasRefusedEviction: false, isLoaded: false },
+        bytesByPool,
+      );
+      this.#events.load(model, this.#gpusOf(bytesByPool), grant);
     }
-    for (const [model, held] of next === undefined ? this.#held : []) {
-      if (held.state !== 'yielding' || (held.askedFor ?? 'job') === 'job') continue;
-      held.state = 'ready';
+    for (const [model, resident] of next === undefined ? this.#residents : []) {
+      if (resident.state !== 'yielding' || (resident.evictedFor ?? 'job') === 'job') continue;
+      resident.state = 'ready';
       this.#events.mayStay?.(model);
     }
   }
 
-  /** Refuses a load that does not fit now, or reports what it waits for. */
-  #defer(model: string, need: Wanted, next: string | undefined): void {
+  /** Refuses a load that does not fit now, or reports what it waits for: the end of residencies (`turn`), or `other` work. */
+  #defer(model: string, need: PendingLoad, next: string | undefined): void {
     const { claimant, waits = false } = need;
     const fits = (free: readonly number[]): boolean => this.#choices(need).some((choice) => choice(free) !== null);
-    const hold = fits(this.roomLater(claimant)) ? 'turn' : fits(this.roomLater(claimant, 'anything')) ? 'other' : undefined;
+    const obstacle = fits(this.freeAfterResidencies(claimant))
+      ? 'turn'
+      : fits(this.freeAfterResidencies(claimant, 'anything'))
+        ? 'other'
+        : undefined;
     const reason = this.#shortage(need) + (next === undefined ? '' : `; ${holderName(next)} is loaded first`);
-    if (!waits || hold === undefined) {
+    if (!waits || obstacle === undefined) {
       this.#endWait(model);
-      return this.#events.refuse(model, reason, hold);
+      return this.#events.refuse(model, reason, obstacle);
     }
-    if (claimant === 'request' && hold === 'other' && fits(this.roomLater(claimant, 'jobs'))) this.awaitShards(model, fits);
-    if (need.reported !== hold + reason) this.#events.waits?.(model, reason, hold);
-    need.reported = hold + reason;
+    if (claimant === 'request' && obstacle === 'other' && fits(this.freeAfterResidencies(claimant, 'jobs'))) this.awaitShards(model, fits);
+    if (need.reported !== obstacle + reason) this.#events.waits?.(model, reason, obstacle);
+    need.reported = obstacle + reason;
   }
 
   #choices(need: LoadNeed): LoadChoice[] {
-    const mayHaveMore = this.#pools.map(({ gpu }) => useOf(this.#ledger, gpu).shardsMiB > 0 || this.#foreign.get(gpu)?.isInDoubt);
+    const mayHaveMore = this.#pools.map(({ gpu }) => useOf(this.#ledger, gpu).shardsMiB > 0 || this.#otherPrograms.get(gpu)?.isInDoubt);
     return loadChoicesOf(need, this.#pools, (at) => mayHaveMore[at] === true);
   }
 
-  #roomFor(need: Wanted): MemoryGrant | 'is being made' | null {
-    const free = this.#room([], need.claimant);
+  #roomFor(need: PendingLoad): MemoryGrant | 'is being made' | null {
+    const free = this.#freeWithout([], need.claimant);
     let getsGpus = false;
     for (const choice of this.#choices(need)) {
-      const later = need.claimant === undefined ? null : choice(this.roomLater(need.claimant));
-      const isOnGpus = later !== null && later.gpuBytes === undefined && this.#gpusOf(later.debit).length > 0;
+      const later = need.claimant === undefined ? null : choice(this.freeAfterResidencies(need.claimant));
+      const isOnGpus = later !== null && later.gpuBytes === undefined && this.#gpusOf(later.bytesByPool).length > 0;
       // Waiting for a residency on the GPUs is quicker than computing on the CPU.
       if (getsGpus && !isOnGpus) return null;
       getsGpus = isOnGpus;
       const grant = choice(free);
-      if (grant !== null) return this.#disturbs(grant.debit) ? 'is being made' : grant;
-      if (this.#makesRoom(choice, need)) return 'is being made';
+      if (grant !== null) return this.#overlapsSplitLoad(grant.bytesByPool) ? 'is being made' : grant;
+      if (this.#tryEvictFor(choice, need)) return 'is being made';
     }
     return null;
   }
@@ -432,53 +435,45 @@ export class ModelMemory {
    * Whether this load would overlap another on a GPU while one of them is split. The engine splits by free memory, which the other load
    * changes.
    */
-  #disturbs(debit: Debit): boolean {
-    const isSplit = (parts: Debit): boolean => parts.filter((bytes) => bytes > 0).length > 1;
-    return [...this.#held.values()].some(
-      (held) =>
-        held.state === 'loading' &&
-        (isSplit(debit) || isSplit(held.debit)) &&
-        held.debit.some((bytes, at) => bytes > 0 && (debit[at] ?? 0) > 0),
+  #overlapsSplitLoad(bytesByPool: BytesByPool): boolean {
+    const isSplit = (parts: BytesByPool): boolean => parts.filter((bytes) => bytes > 0).length > 1;
+    return [...this.#residents.values()].some(
+      (resident) =>
+        resident.state === 'loading' &&
+        (isSplit(bytesByPool) || isSplit(resident.bytesByPool)) &&
+        resident.bytesByPool.some((bytes, at) => bytes > 0 && (bytesByPool[at] ?? 0) > 0),
     );
   }
 
   /** Evicts the models that give way, to make this choice fit. Returns false if evicting all of them would not be enough. */
-  #makesRoom(choice: LoadChoice, urgency: Urgency): boolean {
-    const going = [...this.#held].filter(([, { state }]) => state === 'leaving' || state === 'yielding');
-    const candidates = [...this.#held].filter(([, held]) => held.state === 'ready' && !held.stays && mayEvict(held, urgency));
+  #tryEvictFor(choice: LoadChoice, urgency: Urgency): boolean {
+    const going = [...this.#residents].filter(([, { state }]) => state === 'leaving' || state === 'yielding');
+    const candidates = [...this.#residents].filter(
+      ([, resident]) => resident.state === 'ready' && !resident.hasRefusedEviction && mayEvict(resident, urgency),
+    );
     candidates.sort(([, a], [, b]) => a.busy - b.busy || a.used - b.used);
-    const evicted = mustLeave(candidates, (gone) => choice(this.#room(claimsOf([...going, ...gone]), urgency.claimant)) !== null);
-    for (const [model, held] of evicted ?? []) {
-      held.state = 'yielding';
-      held.askedFor = urgency.claimant;
-      this.#events.askToGo(model, urgency.claimant);
+    const evicted = mustLeave(candidates, (gone) => choice(this.#freeWithout(claimsOf([...going, ...gone]), urgency.claimant)) !== null);
+    for (const [model, resident] of evicted ?? []) {
+      resident.state = 'yielding';
+      resident.evictedFor = urgency.claimant;
+      this.#events.requestEviction(model, urgency.claimant);
     }
     return evicted !== null;
   }
 
   holders(claimant?: MemoryClaimant): Holders {
     return [
-      ...Array.from(this.#held, ([model, { debit, terms }]) => [holderName(model, terms), sum(debit)] as const),
-      ['jobs', sum(this.#jobs.map((bytes, at) => Math.max(bytes, this.#keptForJobs(at, claimant))))],
-      ['other programs', sum(this.#pools.map(({ gpu }) => (this.#foreign.get(gpu)?.mib ?? 0) * MIB))],
+      ...Array.from(this.#residents, ([model, { bytesByPool, terms }]) => [holderName(model, terms), sum(bytesByPool)] as const),
+      ['jobs', sum(this.#jobBytes.map((bytes, at) => Math.max(bytes, this.#keptForJobs(at, claimant))))],
+      ['other programs', sum(this.#pools.map(({ gpu }) => (this.#otherPrograms.get(gpu)?.mib ?? 0) * MIB))],
     ];
   }
 
-  #shortage(need: Wanted): string {
+  #shortage(need: PendingLoad): string {
     const holders = this.holders(need.claimant);
     const { bytes: needsBytes } = need.fewer?.at(-1) ?? need;
     return shortageText({ needsBytes, holders, pools: this.#pools, free: this.free, limitBytes: this.#limitBytes });
   }
-}
-
-/** The terms may be a second old, so the model's pool has the last word. Only a load that has no other machine interrupts work. */
-function mayEvict({ busy, terms }: Resident, { claimant = 'request', waits = false }: Urgency): boolean {
-  if (busy === 0 && (claimant === 'request' || terms === undefined)) return true;
-  return (busy === 0 || waits) && terms?.givesWayTo.includes(claimant) === true;
-}
-
-function claimsOf(models: readonly (readonly [string, Resident])[]): ResourceClaim[] {
-  return models.flatMap(([, { claim }]) => claim ?? []);
 }
 
 /** The MiB of a claim on one GPU, or with null in the main memory. */
@@ -486,6 +481,6 @@ function partOf(claim: ResourceClaim | undefined, gpu: number | null): number {
   return (gpu === null ? claim : claim?.gpus.find(({ index }) => index === gpu))?.memoryMiB ?? 0;
 }
 
-function sum(debit: Debit): number {
-  return debit.reduce((all, bytes) => all + bytes, 0);
+function sum(bytesByPool: BytesByPool): number {
+  return bytesByPool.reduce((all, bytes) => all + bytes, 0);
 }

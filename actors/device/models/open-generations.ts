@@ -18,7 +18,7 @@ type Command = Extract<ToAgent, { type: 'generate' | 'compute' }>;
  * length of the outage is unknown, and this rule costs at most twice the optimum (Karlin, Manasse, Rudolph, Sleator: Competitive snoopy
  * caching, 1988).
  */
-export type Stay = 'back' | 'makeWay' | 'leave' | 'unheard';
+export type MoveAdvice = 'back' | 'makeWay' | 'leave' | 'unheard';
 
 /** The shortest wait in the state `unheard`. An agent's first reconnection starts within 30 ms. */
 const MIN_WAIT_MS = 60;
@@ -32,12 +32,12 @@ const KEPT_MS = 300_000;
 const MAX_BROKEN_ROUTES = 3;
 
 /** The actor of a generation, and whose prompt it has. */
-export interface Owned {
+export interface GenerationOwner {
   readonly owner: GenerationRef;
   readonly scope: WorkScope;
 }
 
-interface Open extends Owned {
+interface OpenGeneration extends GenerationOwner {
   /** The model's pool on the client's coordinator. It is watched to detect the loss of that coordinator. */
   readonly home: ModelPoolRef | undefined;
   readonly model: string;
@@ -63,7 +63,7 @@ export interface OpenGenerationsEvents {
   /** Whether the device may have this work now. */
   readonly allows: (scope: WorkScope) => boolean;
   /** A generation of a model starts (1) or ends (-1). */
-  readonly onUse: (model: string, by: 1 | -1) => void;
+  readonly onUse: (model: string, delta: 1 | -1) => void;
   /** Arranges a call of `orphaned` when that actor has ended. Returns a function that cancels the watch. */
   readonly watch: (ref: GenerationRef | ModelPoolRef, generation: string) => () => void;
   /** The current stages, if the device is the head of this model. */
@@ -75,13 +75,13 @@ export interface OpenGenerationsEvents {
 
 /** The generations and tasks of one device. It relays their reports to their GenerationActors. */
 export class OpenGenerations {
-  readonly #open = new Map<string, Open>();
+  readonly #open = new Map<string, OpenGeneration>();
   /** Finished completions that the agent keeps: if their coordinator dies, their clients may not have received the end. */
   readonly #kept = new Set<string>();
   readonly #events: OpenGenerationsEvents;
-  #stay: Stay = 'back';
-  /** The number of changes of `#stay`. */
-  #stayChanges = 0;
+  #advice: MoveAdvice = 'back';
+  /** The number of changes of `#advice`. */
+  #adviceChanges = 0;
 
   constructor(events: OpenGenerationsEvents) {
     this.#events = events;
@@ -92,19 +92,19 @@ export class OpenGenerations {
   }
 
   /** @param command sends the message, and returns false if the device is unreachable */
-  begin({ owner, scope }: Owned, message: Command, command: (message: Command) => boolean, home?: ModelPoolRef): void {
+  begin({ owner, scope }: GenerationOwner, message: Command, command: (message: Command) => boolean, home?: ModelPoolRef): void {
     const { generation, model } = message;
     const { note, announceEnd = false } = message.type === 'generate' ? message : {};
     if (!this.#events.allows(scope)) return refuse(generation, owner, 'DEVICE_LOST', NOT_ALLOWED);
-    this.#enter(generation, { owner, scope, home, model, isLogged: note !== undefined, announcesEnd: announceEnd, isRevived: false });
+    this.#register(generation, { owner, scope, home, model, isLogged: note !== undefined, announcesEnd: announceEnd, isRevived: false });
     if (command(message)) return this.#notifyNew(generation);
     this.close(generation);
     refuse(generation, owner, 'DEVICE_LOST', 'the device is not reachable');
   }
 
   /** Registers a generation that is already running on the device. */
-  add(generation: string, owned: Owned, model: string): void {
-    this.#enter(generation, { ...owned, home: undefined, model, isLogged: true, announcesEnd: false, isRevived: true });
+  add(generation: string, owned: GenerationOwner, model: string): void {
+    this.#register(generation, { ...owned, home: undefined, model, isLogged: true, announcesEnd: false, isRevived: true });
     this.#notifyNew(generation);
   }
 
@@ -181,10 +181,10 @@ export class OpenGenerations {
   }
 
   /** Sets what running and future generations are told. */
-  setStay(stay: Stay): void {
-    if (stay === this.#stay) return;
-    this.#stay = stay;
-    this.#stayChanges += 1;
+  setMoveAdvice(advice: MoveAdvice): void {
+    if (advice === this.#advice) return;
+    this.#advice = advice;
+    this.#adviceChanges += 1;
     for (const generation of this.#open.keys()) this.#notify(generation);
   }
 
@@ -192,7 +192,7 @@ export class OpenGenerations {
     for (const [generation, { owner }] of this.#open) refuse(generation, owner, 'DEVICE_LOST', 'the device was lost');
   }
 
-  #enter(generation: string, open: Omit<Open, 'unwatch' | 'began' | 'readMs' | 'reports' | 'routes' | 'brokenRoutes'>): void {
+  #register(generation: string, open: Omit<OpenGeneration, 'unwatch' | 'began' | 'readMs' | 'reports' | 'routes' | 'brokenRoutes'>): void {
     const route = this.#events.routeOf(open.model, open.isRevived);
     const unwatch = this.#events.watch(open.owner, generation);
     this.#open.set(generation, {
@@ -220,17 +220,17 @@ export class OpenGenerations {
 
   /** A new generation must learn of the device's state too: the pool may have chosen the device because it is idle, or the only one. */
   #notifyNew(generation: string): void {
-    if (this.#stay !== 'back') this.#notify(generation);
+    if (this.#advice !== 'back') this.#notify(generation);
   }
 
   #notify(generation: string): void {
     const open = this.#open.get(generation);
     if (open === undefined) return;
-    if (this.#stay !== 'unheard') return void open.owner[this.#stay](generation);
-    const changes = this.#stayChanges;
-    const lostMs = open.readMs ?? this.#events.now() - open.began;
-    this.#events.after(Math.min(Math.max(lostMs, MIN_WAIT_MS), MAX_WAIT_MS), () => {
-      if (changes === this.#stayChanges && this.#open.has(generation)) open.owner.leave(generation);
+    if (this.#advice !== 'unheard') return void open.owner[this.#advice](generation);
+    const changes = this.#adviceChanges;
+    const redoMs = open.readMs ?? this.#events.now() - open.began;
+    this.#events.after(Math.min(Math.max(redoMs, MIN_WAIT_MS), MAX_WAIT_MS), () => {
+      if (changes === this.#adviceChanges && this.#open.has(generation)) open.owner.leave(generation);
     });
   }
 }

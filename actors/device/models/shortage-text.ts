@@ -4,13 +4,13 @@ import { gib } from '#contract/gib.ts';
 import { mentionOf } from '#contract/inference/hidden-models.ts';
 import { MIB } from '#contract/primitives.ts';
 
-import type { Debit, MemoryPool } from './memory-pools.ts';
+import type { BytesByPool, MemoryPool } from './memory-pools.ts';
 import { modelOfStageKey } from './stage-claim.ts';
 
 interface Shortage {
   readonly needsBytes: number;
   readonly pools: readonly MemoryPool[];
-  readonly free: Debit;
+  readonly free: BytesByPool;
   readonly limitBytes: number;
   readonly holders: Holders;
 }

@@ -10,7 +10,7 @@ import { Swarm } from './swarm.state.ts';
 /** The lifetime of a ticket: the signed permission for one device to read one object from another. */
 const TICKET_MS = 60_000;
 /** Within `ms`, up to `most` devices are asked to fetch an object for others. Each may refuse, and the receivers wait meanwhile. */
-const SEEDS = { ms: 300_000, most: 3 };
+const SEED_LIMIT = { ms: 300_000, most: 3 };
 /** Further objects of a device are not tracked. */
 const MAX_OBJECTS_PER_DEVICE = 4_096;
 
@@ -26,7 +26,7 @@ export interface Participant {
   seed(object: string, access: ObjectAccess): void;
 }
 
-interface Tracked {
+interface TrackedObject {
   readonly name: string;
   readonly swarm: Swarm;
   /** Which devices may have the object, as of the last report. */
@@ -43,8 +43,8 @@ export function peerPoolsOf({ pools, rules }: Membership): string[] {
 export class PeerTracker {
   readonly #key: KeyPair;
   readonly #clock: Clock;
-  readonly #devices = new Map<string, { readonly participant: Participant; readonly objects: Map<string, Tracked> }>();
-  readonly #swarms = new Map<string, Tracked>();
+  readonly #devices = new Map<string, { readonly participant: Participant; readonly objects: Map<string, TrackedObject> }>();
+  readonly #swarms = new Map<string, TrackedObject>();
 
   constructor(key: KeyPair, clock: Clock) {
     this.#key = key;
@@ -73,7 +73,7 @@ export class PeerTracker {
 
   /** Records what a device has of an object, and returns the peer from which it shall read the rest, if there is one. */
   report(receiver: Participant, { object, state, ...report }: Holding, access: ObjectAccess): PeerSource[] {
-    const tracked = access.allows(receiver.gate(), receiver.site) ? this.#enter(receiver, object, access) : undefined;
+    const tracked = access.allows(receiver.gate(), receiver.site) ? this.#track(receiver, object, access) : undefined;
     if (tracked === undefined) {
       this.drop(receiver, object);
       return [];
@@ -82,7 +82,7 @@ export class PeerTracker {
       tracked.swarm.report(receiver.device, { ...report, isComplete: state === 'complete' }, this.#clock.now());
     let chosen = next();
     const forwards = report.forwards && receiver.addresses().length > 0;
-    if (chosen === null && state === 'fetching' && !forwards && this.#seed(tracked, object, receiver)) chosen = next();
+    if (chosen === null && state === 'fetching' && !forwards && this.#trySeed(tracked, object, receiver)) chosen = next();
     const source = this.#devices.get(chosen ?? '')?.participant;
     if (source === undefined) return [];
     const claims = { object, source: source.device, receiver: receiver.key, expiresAt: Math.floor(this.#clock.wall()) + TICKET_MS };
@@ -90,17 +90,17 @@ export class PeerTracker {
     return [{ key: source.key, addresses: [...source.addresses()], ticket }];
   }
 
-  #objectsOf(participant: Participant): Map<string, Tracked> | undefined {
+  #objectsOf(participant: Participant): Map<string, TrackedObject> | undefined {
     const known = this.#devices.get(participant.device);
     return known?.participant === participant ? known.objects : undefined;
   }
 
-  #enter(participant: Participant, object: string, access: ObjectAccess): Tracked | undefined {
+  #track(participant: Participant, object: string, access: ObjectAccess): TrackedObject | undefined {
     const name = JSON.stringify([object, access.key, participant.site]);
     const objects = this.#objectsOf(participant);
     if (objects?.get(object)?.name !== name) this.drop(participant, object);
     if (objects === undefined || (objects.size >= MAX_OBJECTS_PER_DEVICE && !objects.has(object))) return undefined;
-    const tracked: Tracked = this.#swarms.get(name) ?? {
+    const tracked: TrackedObject = this.#swarms.get(name) ?? {
       name,
       access,
       swarm: new Swarm((source, receiver) => this.#mayServe(tracked.access, source, receiver)),
@@ -121,18 +121,18 @@ export class PeerTracker {
   }
 
   /** If no member can serve the receiver, has the serving device with the most room fetch the object: that is the site's cache. */
-  #seed(tracked: Tracked, object: string, receiver: Participant): boolean {
+  #trySeed(tracked: TrackedObject, object: string, receiver: Participant): boolean {
     const { swarm, access, seededAt } = tracked;
     const now = this.#clock.now();
-    for (const [device, at] of seededAt) if (now - at >= SEEDS.ms) seededAt.delete(device);
-    if (seededAt.size >= SEEDS.most || swarm.serves(receiver.device)) return false;
+    for (const [device, at] of seededAt) if (now - at >= SEED_LIMIT.ms) seededAt.delete(device);
+    if (seededAt.size >= SEED_LIMIT.most || swarm.serves(receiver.device)) return false;
     let best: Participant | undefined;
     for (const [device, { participant }] of this.#devices) {
       const isFree = !swarm.has(device) && !seededAt.has(device);
       if (isFree && this.#mayServe(access, device, receiver.device) && participant.roomBytes() > (best?.roomBytes() ?? -1))
         best = participant;
     }
-    if (best === undefined || this.#enter(best, object, access) === undefined) return false;
+    if (best === undefined || this.#track(best, object, access) === undefined) return false;
     seededAt.set(best.device, now);
     swarm.report(best.device, { isComplete: false, position: 0, forwards: true }, now);
     best.seed(object, access);

@@ -15,7 +15,7 @@ const MIN_RATE = 1_000;
 /** For this long a slow member gets no receivers. It is also the time after which a member that gets nothing from the store is slow. */
 const SLOW_MS = 60_000;
 /** A device avoids a source that has failed for `ms`. With `most` failed sources, the device reads from the object store. */
-const AVOID = { ms: 300_000, most: 3 };
+const FAILED_SOURCES = { ms: 300_000, most: 3 };
 /** A source may be this far behind a new receiver, because their reports are not simultaneous. */
 const SLACK_BYTES = 64 * 1024 ** 2;
 
@@ -44,8 +44,8 @@ interface Member {
   window: { readonly at: number; readonly position: number; readonly ahead: number };
 }
 
-function some(members: ReadonlySet<Member>, holds: (member: Member) => boolean): boolean {
-  for (const member of members) if (holds(member)) return true;
+function some(members: ReadonlySet<Member>, predicate: (member: Member) => boolean): boolean {
+  for (const member of members) if (predicate(member)) return true;
   return false;
 }
 
@@ -79,7 +79,7 @@ export class Swarm {
     Object.assign(member, { isComplete, position, heardAt: now });
     if (forwards) this.#forwarding.add(member);
     else this.#forwarding.delete(member);
-    for (const source of failed) if (this.#members.has(source)) member.avoided.set(source, now + AVOID.ms);
+    for (const source of failed) if (this.#members.has(source)) member.avoided.set(source, now + FAILED_SOURCES.ms);
     const isMeasured = !isComplete && now - member.window.at >= WINDOW_MS;
     if (isMeasured) this.#measure(member, now);
     const source = isComplete ? null : this.#sourceOf(member, isMeasured, now);
@@ -119,19 +119,21 @@ export class Swarm {
       const hasSuccessor = rate < MIN_RATE && some(receivers, (receiver) => this.#forwarding.has(receiver));
       if (hasSuccessor || now - member.advancedAt >= SLOW_MS) member.slowUntil = now + SLOW_MS;
     } else if (window.ahead > member.position) {
-      let given = 0;
-      const isOutrun =
+      let totalRate = 0;
+      const isMemberSlow =
         source.receivers.size === 1
           ? rate < (source.rate ?? 0) / 2
           : rate < MIN_RATE && some(source.receivers, (one) => (one.rate ?? 0) >= 2 * MIN_RATE);
-      if (!some(source.receivers, (one) => (given += one.rate ?? Infinity) >= MIN_RATE)) member.avoided.set(source.device, now + AVOID.ms);
-      else if (isOutrun) member.slowUntil = now + SLOW_MS;
+      // The source is slow if all its receivers together get less than MIN_RATE.
+      if (!some(source.receivers, (one) => (totalRate += one.rate ?? Infinity) >= MIN_RATE))
+        member.avoided.set(source.device, now + FAILED_SOURCES.ms);
+      else if (isMemberSlow) member.slowUntil = now + SLOW_MS;
     }
   }
 
   #sourceOf(member: Member, mayMove: boolean, now: number): Member | null {
     for (const [device, until] of member.avoided) if (until <= now || !this.#mayServe(device, member.device)) member.avoided.delete(device);
-    if (member.avoided.size >= AVOID.most) return null;
+    if (member.avoided.size >= FAILED_SOURCES.most) return null;
     const isUsable = (source: Member): boolean =>
       this.#forwarding.has(source) &&
       source.slowUntil <= now &&

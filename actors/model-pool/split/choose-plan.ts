@@ -8,8 +8,8 @@ import type { SplitNeed } from './split-model.ts';
 
 /** Plans that reuse what the machines already have: loaded stages first, then slices on their disks. All functions are pure. */
 
-/** A machine with its stock: the layers of the model that it has on disk (`cached`) or in memory (`loaded`). */
-export interface StockedMachine extends StageMachine, Pick<StageCapacity, 'cached'> {
+/** A machine with the layers of the model that it has on disk (`cached`) or in memory (`loaded`). */
+export interface MachineWithLayers extends StageMachine, Pick<StageCapacity, 'cached'> {
   /** A loaded stage that belongs to no running replica, and has the model's current settings. */
   readonly loaded: (LayerRange & Pick<PlannedStage, 'engine'> & { readonly sequences: number }) | null;
 }
@@ -25,18 +25,18 @@ export function bySamePools<M extends { readonly pools?: readonly string[] }>(ma
   return [...Map.groupBy(machines, ({ pools = [] }) => pools.join()).values()];
 }
 
-export function planNew(need: SplitNeed, machines: readonly StockedMachine[]): SplitPlan | null {
+export function planNew(need: SplitNeed, machines: readonly MachineWithLayers[]): SplitPlan | null {
   // The head (the last stage) is chosen first, because running generations continue only if the head stays.
   const byEnd = machines.flatMap(({ loaded }) => loaded ?? []).sort((a, b) => b.to - a.to);
   const sequences = byEnd.find((loaded) => need.sequences.includes(loaded.sequences))?.sequences;
   if (sequences !== undefined) {
-    const kept = withStock(need, machines, { stages: [], sequences }, 'loaded');
+    const kept = withExistingStages(need, machines, { stages: [], sequences }, 'loaded');
     const resumed = planRepair(need, machines, { stages: kept, sequences });
     if (resumed !== null) return resumed;
   }
   const fresh = planSplit({ ...need, machines });
   if (fresh === null) return null;
-  const kept = withStock(need, machines, { stages: [], sequences: fresh.sequences }, 'cached');
+  const kept = withExistingStages(need, machines, { stages: [], sequences: fresh.sequences }, 'cached');
   const cached = kept.length === 0 ? null : planSplit({ ...need, machines, kept, sequences: [fresh.sequences] });
   const usesAvoided = ({ stages }: SplitPlan): boolean =>
     machines.some(({ device, avoided }) => avoided && stages.some((stage) => stage.device === device));
@@ -49,9 +49,9 @@ export function planNew(need: SplitNeed, machines: readonly StockedMachine[]): S
 }
 
 /** Completes a plan of which some stages are missing. A client waits for it, so a machine that has the layers goes before a faster one. */
-export function planRepair(need: SplitNeed, machines: readonly StockedMachine[], rest: SplitPlan): SplitPlan | null {
-  const loaded = withStock(need, machines, rest, 'loaded');
-  const cached = withStock(need, machines, { ...rest, stages: loaded }, 'cached');
+export function planRepair(need: SplitNeed, machines: readonly MachineWithLayers[], rest: SplitPlan): SplitPlan | null {
+  const loaded = withExistingStages(need, machines, rest, 'loaded');
+  const cached = withExistingStages(need, machines, { ...rest, stages: loaded }, 'cached');
   const tries = [cached, loaded, rest.stages].filter((kept, at, all) => kept.length !== all[at - 1]?.length);
   for (const kept of tries) {
     const plan = planSplit({ ...need, machines, kept, sequences: [rest.sequences] });
@@ -60,16 +60,16 @@ export function planRepair(need: SplitNeed, machines: readonly StockedMachine[],
   return null;
 }
 
-/** Adds the stages that machines have in stock, as far as they fit between the given ones. */
-function withStock(
+/** Adds the stages that machines have loaded or cached, as far as they fit between the given ones. */
+function withExistingStages(
   { model }: SplitNeed,
-  machines: readonly StockedMachine[],
+  machines: readonly MachineWithLayers[],
   { stages: given, sequences }: SplitPlan,
-  stock: 'loaded' | 'cached',
+  location: 'loaded' | 'cached',
 ): PlannedStage[] {
   const offers = machines.flatMap((machine) => {
     const { loaded, cached, backends, avoided } = machine;
-    if (stock === 'loaded') {
+    if (location === 'loaded') {
       const backend = loaded?.sequences === sequences ? backends.find(({ engine }) => engine === loaded.engine) : undefined;
       return backend === undefined || loaded === null ? [] : [{ age: 0, stage: plannedStage(model, machine, backend, loaded) }];
     }

@@ -36,7 +36,7 @@ export class PipelineEntry {
 
   /** Whether it runs completions, or is the replica that is to be kept loaded. */
   get isBusy(): boolean {
-    return this.#entry !== undefined && (this.#entry.active > 0 || this.#pool.replicas.isKept(this.#entry));
+    return this.#entry !== undefined && (this.#entry.active > 0 || this.#pool.replicas.isRequired(this.#entry));
   }
 
   headedBy({ device, ref }: Pick<StageHost, 'device' | 'ref'>): void {
@@ -76,7 +76,7 @@ export class PipelineEntry {
     entry.draining = draining;
     entry.engine = chain.every(({ status }) => status?.engine != null) ? (head?.status?.engine ?? null) : null;
     if (!isReady || entry.state !== 'ready') replicas.state(entry, { state, sequences, receivedBytes: share && share * model.size });
-    replicas.releaseDrained(entry);
+    replicas.releaseIfUnneeded(entry);
     this.#pool.changed();
   }
 

@@ -20,9 +20,9 @@ export interface PipelineEnd {
 }
 
 /** Includes the time in which a device evicts idle models. */
-const RESERVE = { timeoutMs: 30_000 };
+const RESERVE_TIMEOUT = { timeoutMs: 30_000 };
 /** Includes the residencies of other models, and ends before the requests' own wait. */
-const RESERVE_AND_WAIT = { timeoutMs: 270_000 };
+const WAITING_RESERVE_TIMEOUT = { timeoutMs: 270_000 };
 const TICK_MS = 250;
 /** The interval of the status requests that renew the claims and make up for lost events. */
 const RENEW_MS = 10_000;
@@ -56,13 +56,14 @@ export class Pipeline {
   #routed: readonly PipelineStage[] = [];
   #sequences = 1;
   #route = 0;
+  /** `held`: generations wait for a route. `changing`: a route is being set up or diagnosed. `live`: frames flow. */
   #traffic: 'held' | 'changing' | 'live' = 'held';
   /** The pipeline is looking for machines or reserving them. */
   #isPlanning = false;
   #searchedAt = Number.NEGATIVE_INFINITY;
   #failingSince: number | null = null;
   /** The last loss of a stage, for error messages. */
-  #loss = '';
+  #lastLoss = '';
   /** A machine is being drained, and nothing can replace it. */
   #isStranded = false;
   /** A head that an earlier coordinator has loaded, until there is a plan. */
@@ -153,7 +154,8 @@ export class Pipeline {
     if (this.#target.some((member) => isLost(member, now)) && isUsable(this.#routed, now)) this.#target = this.#routed;
     if (!this.#isPlanning && !this.#lacksStage(now)) this.#failingSince = null;
     const isBroken = this.#routed.some(({ isGone }) => isGone);
-    if (this.#traffic === 'live' ? !isUsable(this.#routed, now, ROUTE_OUTAGE_MS) : this.#traffic === 'changing' && isBroken) this.#hold();
+    if (this.#traffic === 'live' ? !isUsable(this.#routed, now, ROUTE_OUTAGE_MS) : this.#traffic === 'changing' && isBroken)
+      this.#pauseTraffic();
     const chain = [this.#target, this.#routed].find((members) => isUsable(members, now));
     if (chain !== undefined && (this.#traffic === 'held' || (this.#traffic === 'live' && chain !== this.#routed))) this.#connect(chain);
     const fallback = this.#routed.some(({ isGone }) => isGone) ? [] : this.#routed;
@@ -169,7 +171,7 @@ export class Pipeline {
     return this.#target.length === 0 || this.#target.some((member) => isLost(member, now));
   }
 
-  #hold(): void {
+  #pauseTraffic(): void {
     this.#traffic = 'held';
     this.#routed.at(-1)?.host.ref.holdStage(this.#claim);
   }
@@ -179,18 +181,18 @@ export class Pipeline {
     const { context, log, model } = this.#pool;
     const route = 1 + Math.max(this.#route, ...chain.map(({ status }) => status?.route ?? 0));
     const stages = chain.map(({ plan: { device, from, to }, status }) => ({ device, from, to, engine: status?.engine ?? null }));
-    const give = async ({ host }: PipelineStage, at: number): Promise<boolean> =>
+    const sendRoute = async ({ host }: PipelineStage, at: number): Promise<boolean> =>
       host.ref.routeStage({ ...this.#claim, route, next: (chain[(at + 1) % chain.length]?.host ?? host).ref, stages }, ASK);
-    const giveAll = async (): Promise<boolean> => {
-      const given = await Promise.all(chain.slice(0, -1).map(give));
+    const sendRoutes = async (): Promise<boolean> => {
+      const given = await Promise.all(chain.slice(0, -1).map(sendRoute));
       const head = chain.at(-1);
-      return head !== undefined && !given.includes(false) && give(head, chain.length - 1);
+      return head !== undefined && !given.includes(false) && sendRoute(head, chain.length - 1);
     };
     this.#route = route;
     this.#routed = chain;
     this.#traffic = 'changing';
     this.#failingSince = null;
-    context.pipe(giveAll(), (result) => {
+    context.pipe(sendRoutes(), (result) => {
       if (this.#isEnded || this.#route !== route || this.#traffic !== 'changing') return;
       if (!result.ok || !result.value) return this.#diagnose(() => {});
       this.#traffic = 'live';
@@ -210,7 +212,7 @@ export class Pipeline {
         if (hung !== undefined) this.#lose(hung, 'it stopped answering frames', 'crash');
       });
     }
-    this.#hold();
+    this.#pauseTraffic();
     const sender = chain.at(chain.indexOf(reporter) - 1);
     if (sender === undefined) return;
     if (this.#now - (sender.badFrameAt ?? -Infinity) < BAD_FRAME_MS) this.#lose(sender, `it sent invalid frames: ${reason}`, 'crash');
@@ -224,7 +226,7 @@ export class Pipeline {
     this.#poll(() => {
       if (this.#route !== route) return;
       judge();
-      this.#hold();
+      this.#pauseTraffic();
     });
   }
 
@@ -307,14 +309,15 @@ export class Pipeline {
     }
     const lost = this.#target.filter((member) => isLost(member, this.#now));
     this.#isStranded = lost.length === 0 && this.#target.some(({ status }) => status?.draining === true);
-    for (const { isGone, host, plan } of lost) if (!isGone) this.#loss = `${host.name} (${layersText(plan)}): its connection was lost`;
+    for (const { isGone, host, plan } of lost) if (!isGone) this.#lastLoss = `${host.name} (${layersText(plan)}): its connection was lost`;
     if (lost.length > 0) this.#noPlan('no other machine can take its layers');
   }
 
   #noPlan(why: string): void {
     this.#failingSince ??= this.#now;
     const hasFailedToLoad = this.#route === 0 && this.#target.some(({ isGone }) => isGone);
-    if (hasFailedToLoad || this.#now - this.#failingSince >= REPLACEMENT_MS) this.#fail(this.#loss === '' ? why : `${this.#loss}; ${why}`);
+    if (hasFailedToLoad || this.#now - this.#failingSince >= REPLACEMENT_MS)
+      this.#fail(this.#lastLoss === '' ? why : `${this.#lastLoss}; ${why}`);
   }
 
   #fail(reason: string): void {
@@ -337,15 +340,15 @@ export class Pipeline {
       this.end(true, { successor });
       return void successor.startSplit({ plan, hosts: known }, ASK).catch(() => {});
     }
-    const chain = plan.stages.flatMap((stage) => keptAs(stage) ?? this.#admit(stage, hosts) ?? []);
+    const chain = plan.stages.flatMap((stage) => keptAs(stage) ?? this.#addMember(stage, hosts) ?? []);
     const added = chain.filter((member) => !before.includes(member));
     this.#target = chain;
     this.#sequences = plan.sequences;
     this.#isPlanning = true;
     this.#isStranded = false;
     log.info({ model: model.name, stages: added.map(({ plan: stage }) => `${stage.device} ${layersText(stage)}`) }, 'loading stages');
-    const deadline = plan.waits === true ? RESERVE_AND_WAIT : RESERVE;
-    let open = added.length;
+    const deadline = plan.waits === true ? WAITING_RESERVE_TIMEOUT : RESERVE_TIMEOUT;
+    let pendingReplies = added.length;
     for (const member of added) {
       const order = { spec: this.#pool.specOf(member.plan, plan.sequences), pool: context.self, pipeline: this.id, waits: plan.waits };
       context.pipe(
@@ -354,7 +357,7 @@ export class Pipeline {
           if (this.#isEnded) return;
           if (result.ok) this.#setStatus(member, result.value);
           else this.#lose(member, result.error instanceof Error ? result.error.message : 'it did not reply', 'refused');
-          if (--open === 0) this.#reserved(added, before);
+          if (--pendingReplies === 0) this.#reserved(added, before);
         },
       );
     }
@@ -389,7 +392,7 @@ export class Pipeline {
     this.#step();
   }
 
-  #admit(plan: PlannedStage, hosts: readonly StageHost[]): PipelineStage | undefined {
+  #addMember(plan: PlannedStage, hosts: readonly StageHost[]): PipelineStage | undefined {
     const host = hosts.find(({ device }) => device === plan.device);
     if (host === undefined) return undefined;
     const unwatch = this.#pool.context.watch(host.ref, () => {
@@ -408,7 +411,7 @@ export class Pipeline {
     const { host, plan } = member;
     log.warn({ model: model.name, device: plan.device, from: plan.from, to: plan.to, reason }, 'stage lost');
     if (kind !== undefined) failures.record(plan.device, kind, this.#route > 0, this.#now);
-    this.#loss = `${host.name} (${layersText(plan)}): ${reason}`;
+    this.#lastLoss = `${host.name} (${layersText(plan)}): ${reason}`;
     if (kind !== 'refused') this.#searchedAt = Number.NEGATIVE_INFINITY;
     // A stage that was refused because another pipeline had it may belong to none by now, so its weights stay loaded.
     this.#release(member, kind === 'refused');

@@ -69,7 +69,7 @@ export function planSplit(request: PlanRequest): SplitPlan | null {
   const { kept = [], sequences } = request;
   const free = request.machines.filter(({ device }) => !kept.some((stage) => stage.device === device));
   for (const groups of tiersOf(free, kept)) {
-    const plans = groups.flatMap((machines) => sequences.flatMap((count) => complete({ ...request, machines }, count) ?? []));
+    const plans = groups.flatMap((machines) => sequences.flatMap((count) => fillGaps({ ...request, machines }, count) ?? []));
     const [best] = plans.sort(
       (a, b) => a.stages.length - b.stages.length || b.sequences - a.sequences || tokenMsOf(a.stages) - tokenMsOf(b.stages),
     );
@@ -117,7 +117,7 @@ function* tiersOf(all: readonly StageMachine[], kept: readonly PlannedStage[]): 
 }
 
 /** Fills the gaps between the kept stages, the head's gap first. */
-function complete({ model, machines, count, kept = [] }: PlanRequest, sequences: number): SplitPlan | null {
+function fillGaps({ model, machines, count, kept = [] }: PlanRequest, sequences: number): SplitPlan | null {
   const layers = model.cuts.at(-1) ?? 0;
   const stages = [...kept];
   const gaps = gapsOf(kept, layers);

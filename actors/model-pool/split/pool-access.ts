@@ -7,7 +7,7 @@ import type { ModelRow } from '#store/rows.ts';
 
 import type { HostQuery, ModelPoolProtocol, StageHost } from '../model-pool.protocol.ts';
 import type { Replicas } from '../replicas.ts';
-import type { StockedMachine } from './choose-plan.ts';
+import type { MachineWithLayers } from './choose-plan.ts';
 import type { SplitNeed } from './split-model.ts';
 import type { StageFailures } from './stage-failures.ts';
 
@@ -22,7 +22,7 @@ export interface PoolAccess {
   /** Asks the best devices of all coordinators, and those in `include`, for their free memory. `only` overrides parts of the query. */
   survey(include: readonly string[], only?: Partial<HostQuery>): Promise<readonly StageHost[]>;
   /** The hosts that can take a stage of this pipeline now, or of a new one, each with the layers that it already has in stock. */
-  machinesOf(hosts: readonly StageHost[], pipeline?: string): StockedMachine[];
+  machinesOf(hosts: readonly StageHost[], pipeline?: string): MachineWithLayers[];
   /** False for a device in quarantine, and for one outside the model's limits. */
   allows(host: StageHost): boolean;
   specOf(layers: LayerRange, sequences: number): StageSpec;

@@ -66,7 +66,7 @@ export class Splits {
   #handedOver: { readonly at: number; readonly pool: ModelPoolRef } | null = null;
   /** When the last pipeline failed, and the devices that its requests excluded. */
   #abandoned = { at: Number.NEGATIVE_INFINITY, exclude: '' };
-  #attempts = 0;
+  #runningAttempts = 0;
   /** An attempt that began before an unload starts nothing. */
   #unloads = 0;
   #attemptedAt = Number.NEGATIVE_INFINITY;
@@ -87,7 +87,7 @@ export class Splits {
 
   /** Whether this coordinator can try to split the model. */
   get isPossible(): boolean {
-    return this.#pool() !== null;
+    return this.#poolAccess() !== null;
   }
 
   /** Why its last pipeline has failed, if that was recently. */
@@ -115,19 +115,19 @@ export class Splits {
   /** For a waiting request that no whole replica can serve. */
   loadFor(exclude: readonly string[], scope: WorkScope, claimant?: MemoryClaimant): Outcome {
     const now = this.#now;
-    if (this.#attempts > 0 || this.#isChanging || this.#args.replicas.all.some((r) => r.split && r.isYielding)) return 'loading';
+    if (this.#runningAttempts > 0 || this.#isChanging || this.#args.replicas.all.some((r) => r.split && r.isYielding)) return 'loading';
     if (this.#handedOver !== null && now - this.#handedOver.at < OUTCOME_CACHE_MS) return this.#handedOver.pool;
     const known = this.#outcomes.get(keyOf({ exclude, scope, claimant }));
     if (known !== undefined && now - known.at < OUTCOME_CACHE_MS) return known.outcome;
     // A pipeline that keeps failing must not be started again at once for the same requests.
     if (now - this.#abandoned.at < OUTCOME_CACHE_MS && ['', this.#abandoned.exclude].includes(exclude.join())) return 'nowhere';
-    return this.#attempt({ exclude, scope, claimant }) ? 'loading' : 'nowhere';
+    return this.#tryStart({ exclude, scope, claimant }) ? 'loading' : 'nowhere';
   }
 
   /** Adds a replica that no request is waiting for, if there are machines for one. With `isFirst`, only if no coordinator has one. */
   grow(isFirst: boolean, scope?: WorkScope): void {
-    if (this.#attempts > 0 || this.#isChanging || this.#now - this.#attemptedAt < BACKGROUND_INTERVAL_MS) return;
-    this.#attempt({ exclude: this.#args.replicas.avoided, scope, isFirst });
+    if (this.#runningAttempts > 0 || this.#isChanging || this.#now - this.#attemptedAt < BACKGROUND_INTERVAL_MS) return;
+    this.#tryStart({ exclude: this.#args.replicas.avoided, scope, isFirst });
   }
 
   /** An administrator's request for a replica. The reply comes when the machines are chosen. */
@@ -138,24 +138,24 @@ export class Splits {
       else reply.resolve();
     };
     if (this.#isChanging) answer('loading');
-    else if (!this.#attempt({ exclude: [] }, answer)) answer('nowhere');
+    else if (!this.#tryStart({ exclude: [] }, answer)) answer('nowhere');
   }
 
   /** Starts a plan whose head (last stage) is connected to this coordinator, unless a pipeline is being set up already. */
   start(plan: SplitPlan, hosts: readonly StageHost[]): void {
-    const pool = this.#pool();
+    const pool = this.#poolAccess();
     if (pool === null || this.#isChanging || plan.stages.some(({ device }) => this.#isOccupied(device))) return;
     const { count, sequences } = pool.need;
     // The other coordinator may have planned with earlier settings.
     if (plan.stages.length === (count ?? plan.stages.length) && sequences.includes(plan.sequences))
-      this.#open(pool, poolsOfHead(plan, hosts)).start(plan, hosts);
-    else this.#attempt({ exclude: [] });
+      this.#createPipeline(pool, poolsOfHead(plan, hosts)).start(plan, hosts);
+    else this.#tryStart({ exclude: [] });
   }
 
   /** A device has a head from an earlier session. An existing pipeline that has lost this head finds it without this call. */
   foundHead(head: Pick<StageHost, 'device' | 'ref'>): void {
-    const pool = this.#pool();
-    if (pool !== null && !this.#isOccupied(head.device)) this.#open(pool, this.#args.hosts.poolsOf(head.device)).recover(head);
+    const pool = this.#poolAccess();
+    if (pool !== null && !this.#isOccupied(head.device)) this.#createPipeline(pool, this.#args.hosts.poolsOf(head.device)).recover(head);
     // The head's generations would otherwise wait for a route that may never come. The device ignores this if a pipeline has claimed the
     // head.
     else head.ref.releaseStage({ model: this.#args.hosts.model.name, pipeline: '', keepsWeights: true });
@@ -219,7 +219,7 @@ export class Splits {
 
   #unloadOrphans(isAffected: (host: StageHost) => boolean): void {
     const { context, hosts } = this.#args;
-    const pool = this.#pool();
+    const pool = this.#poolAccess();
     if (pool === null) return;
     context.pipe(pool.survey([], { limits: {} }), (result) => {
       for (const host of result.ok ? result.value : [])
@@ -228,15 +228,15 @@ export class Splits {
   }
 
   /** Returns false, and does not call `done`, if the model cannot be split here. */
-  #attempt({ exclude, scope, claimant, isFirst = false }: StartAttempt, done: (outcome: Outcome) => void = () => {}): boolean {
+  #tryStart({ exclude, scope, claimant, isFirst = false }: StartAttempt, done: (outcome: Outcome) => void = () => {}): boolean {
     const { context, changed } = this.#args;
-    const pool = this.#pool();
+    const pool = this.#poolAccess();
     if (pool === null) return false;
-    this.#attempts += 1;
+    this.#runningAttempts += 1;
     this.#attemptedAt = this.#now;
     const unloads = this.#unloads;
     const finish = (outcome: Outcome): void => {
-      this.#attempts -= 1;
+      this.#runningAttempts -= 1;
       for (const [key, { at }] of this.#outcomes) if (this.#now - at >= OUTCOME_CACHE_MS) this.#outcomes.delete(key);
       if (outcome !== 'loading') this.#outcomes.set(keyOf({ exclude, scope, claimant }), { at: this.#now, outcome });
       done(outcome);
@@ -252,7 +252,7 @@ export class Splits {
       if (plan === null || owner === undefined) return finish('nowhere');
       if (owner !== context.self)
         return context.pipe(owner.startSplit({ plan, hosts }, ASK), (started) => finish(started.ok ? owner : 'nowhere'));
-      this.#open(pool, poolsOfHead(plan, hosts), exclude).start(plan, hosts);
+      this.#createPipeline(pool, poolsOfHead(plan, hosts), exclude).start(plan, hosts);
       finish('loading');
     });
     return true;
@@ -268,26 +268,27 @@ export class Splits {
         .sort((a, b) => b.length - a.length);
     // A stage keeps its memory while the others wait. So only requests wait in the ledgers, and only for residencies, which end soon.
     const waits = claimant === 'request';
+    // `later.turn` is a host's capacity after those residencies, and `later.other` its capacity without any model or job.
     const groups = groupsWith(({ backends }) => backends);
     for (const machines of waits ? [...groups, ...groupsWith(({ later }) => later.turn)] : groups) {
       const plan = planNew(pool.need, machines);
       if (plan !== null) return { ...plan, waits };
     }
-    const apart = groups.length > 1 ? `; ${SAME_POOLS}` : '';
-    if (hosts.length > 1 || pool.need.count !== null) this.#refusal = whyNoPlan(pool.need, groups[0] ?? []) + apart;
+    const poolsHint = groups.length > 1 ? `; ${SAME_POOLS}` : '';
+    if (hosts.length > 1 || pool.need.count !== null) this.#refusal = whyNoPlan(pool.need, groups[0] ?? []) + poolsHint;
     if (claimant === undefined || groupsWith(({ later }) => later.other).every((machines) => planNew(pool.need, machines) === null))
       return null;
     this.#refusal += holdersText(hosts.flatMap(({ holders }) => holders));
     // Placement makes room on the machines of one plan, and a later attempt finds that memory.
-    const emptied = waits ? groupsWith(({ withoutShards = [] }) => withoutShards) : [];
-    const [awaited] = emptied.flatMap((machines) => planNew(pool.need, machines) ?? []);
+    const groupsWithoutShards = waits ? groupsWith(({ withoutShards = [] }) => withoutShards) : [];
+    const [awaited] = groupsWithoutShards.flatMap((machines) => planNew(pool.need, machines) ?? []);
     for (const { device, memoryBytes: bytes } of awaited?.stages ?? [])
       hosts.find((host) => host.device === device)?.ref.awaitStage({ model: pool.model.name, bytes });
     return 'held';
   }
 
   /** @param exclude the devices that are excluded by the requests for which the pipeline is started */
-  #open(pool: PoolAccess, devicePools: readonly string[], exclude: readonly string[] = []): Pipeline {
+  #createPipeline(pool: PoolAccess, devicePools: readonly string[], exclude: readonly string[] = []): Pipeline {
     const pipeline = new Pipeline(pool, devicePools, ({ failure, successor }) => {
       this.#pipelines.delete(pipeline);
       if (failure !== undefined) this.#failed = { at: this.#now, report: failure };
@@ -306,7 +307,7 @@ export class Splits {
   }
 
   /** Null if the model cannot be split, or no device of this coordinator could be its head. */
-  #pool(): PoolAccess | null {
+  #poolAccess(): PoolAccess | null {
     const { context, services, hosts, replicas, allModels, hasQueue, changed } = this.#args;
     const { model, stored, serving } = hosts;
     if (stored === null || this.#isClosed || ![...serving.values()].some(({ backends }) => backends !== undefined)) return null;

@@ -40,13 +40,13 @@ function largestChain(span: LayerSpan, backends: readonly DeviceBackend[], count
   const chosen = machines.slice(0, count).sort(byDevice);
   for (const last of chosen.toReversed()) {
     const chain = [...chosen.filter((backend) => backend !== last), last];
-    if (holds(span, chain)) return chain;
+    if (canHold(span, chain)) return chain;
   }
   return null;
 }
 
 /** Whether the chain holds the span, if each machine from the last one on takes all that it can. */
-function holds({ cuts, bytesOf }: LayerSpan, chain: readonly DeviceBackend[]): boolean {
+function canHold({ cuts, bytesOf }: LayerSpan, chain: readonly DeviceBackend[]): boolean {
   let end = cuts.length - 1;
   for (const [at, { freeBytes }] of [...chain.entries()].reverse()) {
     let start = end;
@@ -69,7 +69,7 @@ function withFasterBackends(
     const replaceable = own.length > 0 ? own : chain.toSorted((a, b) => a.bytesPerSecond - b.bytesPerSecond);
     for (const old of replaceable.filter(({ bytesPerSecond }) => bytesPerSecond * MIN_SPEEDUP < backend.bytesPerSecond)) {
       const changed = chain.with(chain.indexOf(old), backend);
-      if (roughSeconds(bytes, changed) >= roughSeconds(bytes, chain) || !holds(span, changed)) continue;
+      if (roughSeconds(bytes, changed) >= roughSeconds(bytes, chain) || !canHold(span, changed)) continue;
       chain = changed;
       break;
     }

@@ -35,6 +35,7 @@ export interface RequestedOutput {
 }
 
 type OutputFields = Pick<GenerationRequest, 'toolUse' | 'grammar' | 'jsonSchema'> & {
+  /** The schema keywords that the grammar does not enforce exactly, as `narrowed=KEYWORD` or `unenforced=KEYWORD`. */
   readonly schemaNotes?: readonly string[] | undefined;
 };
 
@@ -62,6 +63,7 @@ export function outputFieldsOf(output: RequestedOutput, ignored: string[]): Outp
   let schemaNotes: readonly string[] | undefined;
   const grammar = grammarOf(output, toolUse, {
     onNotes: (notes) => (schemaNotes = notes),
+    // A non-strict schema that is too ambiguous for a grammar is reduced to its top-level type, for every engine.
     onAmbiguous: () => (jsonSchema = JSON.stringify(typeOnly(schema))),
     onInvalidTool: (tool) => ignored.push(output.tools[tool]?.schemaParam.replaceAll(/\[\d+\]/g, '[]') ?? 'tools'),
   });
@@ -136,11 +138,11 @@ function grammarOf(
  * @param about the schema's name and purpose
  */
 export function withSchemaInstruction(messages: readonly ChatMessage[], schema: object, about: string): ChatMessage[] {
-  const wanted = `Answer with JSON that follows this schema (${about}):\n${JSON.stringify(schema)}`;
+  const instruction = `Answer with JSON that follows this schema (${about}):\n${JSON.stringify(schema)}`;
   const firstInput = messages.findIndex(({ role }) => role === 'system' || role === 'user');
-  if (firstInput < 0) return [{ role: 'system', content: wanted }, ...messages];
-  const withIt = (content: string): string => (content === '' ? wanted : `${content}\n\n${wanted}`);
-  return messages.map((message, at) => (at === firstInput ? { ...message, content: withIt(message.content) } : message));
+  if (firstInput < 0) return [{ role: 'system', content: instruction }, ...messages];
+  const withInstruction = (content: string): string => (content === '' ? instruction : `${content}\n\n${instruction}`);
+  return messages.map((message, at) => (at === firstInput ? { ...message, content: withInstruction(message.content) } : message));
 }
 
 /** Validates a translated request against the contract, naming the client's own fields. @throws as `checkFinal` */

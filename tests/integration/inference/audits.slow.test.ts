@@ -4,7 +4,7 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import type { KvCacheType } from '#contract/gguf/memory-estimate.ts';
-import { FARTHEST, LIKELIHOODS } from '#actors/audit/judgement.ts';
+import { MAX_GAP, MAX_LIKELIHOOD_GAP } from '#actors/audit/judgement.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
 import { MAX_DEVIATION } from '#agent/inference/llama-cpp/audit/token-deviation.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
@@ -16,7 +16,7 @@ import { modelOnTrial, sampling } from './model-on-trial.ts';
 
 const PROMPT = 'Once upon a time there was a lighthouse';
 /** What the grid allows. */
-const NEAR = FARTHEST;
+const NEAR = MAX_GAP;
 
 interface Answer {
   readonly request: GenerationRequest;
@@ -253,10 +253,10 @@ describe('audits of completions', () => {
       const request = { messages: [{ role: 'user' as const, content: 'Say it.' }], sampling: sampling({ maxTokens }) };
       const [honest, swapped] = [await answer(model, request), await answer(other.model, request)];
       expect(swapped.tokens).toEqual(honest.tokens);
-      expect((await gapsOf(model, honest)).at(-1)).toBeLessThan(LIKELIHOODS);
+      expect((await gapsOf(model, honest)).at(-1)).toBeLessThan(MAX_LIKELIHOOD_GAP);
       const gaps = await gapsOf(model, swapped);
       expect(worst(gaps.slice(0, -1))).toBeLessThan(NEAR);
-      expect(gaps.at(-1)).toBeGreaterThan(LIKELIHOODS);
+      expect(gaps.at(-1)).toBeGreaterThan(MAX_LIKELIHOOD_GAP);
     }
   });
 

@@ -33,7 +33,7 @@ function freeAfter({ states }: ModelOnTrial): number | undefined {
   const ledger = new ModelMemory(
     newLedger({ gpus: [] }, { gpuUsedBytes: [] }),
     poolsOf({ gpus: [], memoryBytes: 1_000_000_000 }),
-    { load() {}, askToGo() {}, refuse() {} },
+    { load() {}, requestEviction() {}, refuse() {} },
     () => 0,
   );
   ledger.want('tiny', { bytes: 1 });

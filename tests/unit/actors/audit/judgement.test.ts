@@ -2,16 +2,16 @@ import { describe, expect, it } from 'vitest';
 
 import { traitsOf, traitWords } from '#contract/inference/model-settings.ts';
 import {
-  ALIKE,
+  SAME_ENGINE_TOLERANCE,
   disputed,
   engineOf,
-  FARTHEST,
+  MAX_GAP,
   judge,
-  LIKELIHOODS,
-  opinionOn,
+  MAX_LIKELIHOOD_GAP,
+  opinionFromGaps,
   type AuditorFinding,
   toleranceBetween,
-  UNLIKE,
+  CROSS_ENGINE_TOLERANCE,
 } from '#actors/audit/judgement.ts';
 
 const P = 'ab'.repeat(32);
@@ -22,31 +22,31 @@ const wrong = (auditor: string, trusted = false): AuditorFinding => ({ auditor, 
 
 describe('the evaluation of audit gaps', () => {
   it('tolerates a few near ties', () => {
-    expect(opinionOn([0, 0, 0.001, 0, 0.0005], 5, prompts)).toMatchObject({ right: true });
+    expect(opinionFromGaps([0, 0, 0.001, 0, 0.0005], 5, prompts)).toMatchObject({ right: true });
     // A model with a nearly uniform token distribution.
     const everywhere = Array.from({ length: 100 }, () => 0.0006);
-    expect(opinionOn(everywhere, 100, prompts)).toMatchObject({ right: true });
+    expect(opinionFromGaps(everywhere, 100, prompts)).toMatchObject({ right: true });
   });
 
   it('rejects one large gap, many borderline gaps, missing positions and a different prompt', () => {
-    expect(opinionOn([0, 0.021, 0], 3, prompts)).toMatchObject({ right: false, why: expect.stringContaining('token 1') as string });
-    expect(opinionOn([0, 0, 5], 3, prompts)).toMatchObject({ right: false, why: expect.stringContaining('its end') as string });
+    expect(opinionFromGaps([0, 0.021, 0], 3, prompts)).toMatchObject({ right: false, why: expect.stringContaining('token 1') as string });
+    expect(opinionFromGaps([0, 0, 5], 3, prompts)).toMatchObject({ right: false, why: expect.stringContaining('its end') as string });
     expect(
-      opinionOn(
-        Array.from({ length: 100 }, () => FARTHEST / 2),
+      opinionFromGaps(
+        Array.from({ length: 100 }, () => MAX_GAP / 2),
         100,
         prompts,
       ),
     ).toMatchObject({ right: false });
-    expect(opinionOn([0, 0], 3, prompts)).toMatchObject({ right: false });
-    expect(opinionOn([0], 1, { signed: P, computed: undefined })).toMatchObject({ right: false });
+    expect(opinionFromGaps([0, 0], 3, prompts)).toMatchObject({ right: false });
+    expect(opinionFromGaps([0], 1, { signed: P, computed: undefined })).toMatchObject({ right: false });
   });
 
   it('detects another model by its log probabilities when all tokens are equal', () => {
-    expect(opinionOn([0, 0, 0, LIKELIHOODS / 2], 3, prompts)).toMatchObject({ right: true });
+    expect(opinionFromGaps([0, 0, 0, MAX_LIKELIHOOD_GAP / 2], 3, prompts)).toMatchObject({ right: true });
     const why = expect.stringContaining('the likelihoods after its last token') as string;
-    expect(opinionOn([0, 0, 0, LIKELIHOODS * 1.1], 3, prompts)).toMatchObject({ right: false, why });
-    expect(opinionOn([0, 0, 0, 0, 0], 3, prompts)).toMatchObject({ right: false });
+    expect(opinionFromGaps([0, 0, 0, MAX_LIKELIHOOD_GAP * 1.1], 3, prompts)).toMatchObject({ right: false, why });
+    expect(opinionFromGaps([0, 0, 0, 0, 0], 3, prompts)).toMatchObject({ right: false });
   });
 });
 
@@ -54,7 +54,7 @@ describe('a completion that another device started', () => {
   const [from, places] = [2, 5];
 
   it('is judged by the part that its last device wrote, and no device is blamed for the rest', () => {
-    const found = opinionOn([0, 9, 0, 0, 0], places, prompts, ALIKE, from);
+    const found = opinionFromGaps([0, 9, 0, 0, 0], places, prompts, SAME_ENGINE_TOLERANCE, from);
     expect(found).toMatchObject({ right: true, doubt: expect.stringContaining('token 1') as string });
     const judged = judge('d', [{ auditor: 'a', trusted: false, ...found }]);
     expect(judged).toMatchObject({ verdict: 'disputed', reputationUpdates: [{ kind: 'voted' }, { device: 'd', kind: 'agreed' }] });
@@ -62,12 +62,12 @@ describe('a completion that another device started', () => {
   });
 
   it('may come from another machine class, and is judged as strictly as usual after the move', () => {
-    expect(opinionOn([0.3, 0, 0, 0, 0], places, prompts, ALIKE, from).doubt).toBeUndefined();
-    expect(opinionOn([0, 0, 0.3, 0, 0], places, prompts, ALIKE, from)).toMatchObject({
+    expect(opinionFromGaps([0.3, 0, 0, 0, 0], places, prompts, SAME_ENGINE_TOLERANCE, from).doubt).toBeUndefined();
+    expect(opinionFromGaps([0, 0, 0.3, 0, 0], places, prompts, SAME_ENGINE_TOLERANCE, from)).toMatchObject({
       right: false,
       why: expect.stringContaining('token 2') as string,
     });
-    expect(opinionOn([0, 0, 0, 0, 0.3], places, prompts, ALIKE, from).why).toContain('its end');
+    expect(opinionFromGaps([0, 0, 0, 0, 0.3], places, prompts, SAME_ENGINE_TOLERANCE, from).why).toContain('its end');
   });
 });
 
@@ -75,9 +75,13 @@ describe('an audit by another engine', () => {
   it('identifies the engine by the signed statement, and is strict only if both engines are known', () => {
     const [gpu, processor] = ['llama.cpp b1 linux-x64 cuda', 'llama.cpp b1 linux-x64 cpu'];
     const between = (signed: string, auditor: 'cuda' | 'vulkan' | null | undefined) => toleranceBetween(engineOf(signed, [CARD]), auditor);
-    expect([between(gpu, 'cuda'), between(processor, null)]).toEqual([ALIKE, ALIKE]);
-    expect([between(gpu, null), between(processor, 'cuda'), between(gpu, 'vulkan')]).toEqual([UNLIKE, UNLIKE, UNLIKE]);
-    expect([between(gpu, undefined), between(processor, undefined)]).toEqual([UNLIKE, UNLIKE]);
+    expect([between(gpu, 'cuda'), between(processor, null)]).toEqual([SAME_ENGINE_TOLERANCE, SAME_ENGINE_TOLERANCE]);
+    expect([between(gpu, null), between(processor, 'cuda'), between(gpu, 'vulkan')]).toEqual([
+      CROSS_ENGINE_TOLERANCE,
+      CROSS_ENGINE_TOLERANCE,
+      CROSS_ENGINE_TOLERANCE,
+    ]);
+    expect([between(gpu, undefined), between(processor, undefined)]).toEqual([CROSS_ENGINE_TOLERANCE, CROSS_ENGINE_TOLERANCE]);
   });
 
   it('includes a replica on the same GPU engine that is partly in main memory', () => {
@@ -88,7 +92,7 @@ describe('an audit by another engine', () => {
       { kvCache: 'f16', isOffloaded: false, hasNewAttention: false },
     ]);
     expect(engineOf(signed, [CARD])).toBe('cuda');
-    expect(toleranceBetween('cuda', 'cuda', true)).toBe(UNLIKE);
+    expect(toleranceBetween('cuda', 'cuda', true)).toBe(CROSS_ENGINE_TOLERANCE);
   });
 
   it('is strict with a device that signs for a GPU that is unregistered or cannot run models', () => {
@@ -100,15 +104,18 @@ describe('an audit by another engine', () => {
       null,
       null,
     ]);
-    expect(toleranceBetween(engineOf(signed, []), null)).toBe(ALIKE);
+    expect(toleranceBetween(engineOf(signed, []), null)).toBe(SAME_ENGINE_TOLERANCE);
   });
 
   it('tolerates rounding differences, but not an altered token or another model', () => {
     const near = [0, 0.3, 0, 0.02, 0];
-    expect([opinionOn(near, 5, prompts).right, opinionOn(near, 5, prompts, UNLIKE).right]).toEqual([false, true]);
-    expect(opinionOn([0, 4, 0], 3, prompts, UNLIKE).right).toBe(false);
+    expect([opinionFromGaps(near, 5, prompts).right, opinionFromGaps(near, 5, prompts, CROSS_ENGINE_TOLERANCE).right]).toEqual([
+      false,
+      true,
+    ]);
+    expect(opinionFromGaps([0, 4, 0], 3, prompts, CROSS_ENGINE_TOLERANCE).right).toBe(false);
     const everywhere = Array.from({ length: 100 }, () => 0.5);
-    expect(opinionOn(everywhere, 100, prompts, UNLIKE).right).toBe(false);
+    expect(opinionFromGaps(everywhere, 100, prompts, CROSS_ENGINE_TOLERANCE).right).toBe(false);
   });
 });
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { ALIKE } from '#actors/audit/judgement.ts';
+import { SAME_ENGINE_TOLERANCE } from '#actors/audit/judgement.ts';
 import { compareAnswer } from '#actors/audit/recomputed.ts';
 import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -17,7 +17,7 @@ const SEEN = {
 const RECOMPUTED = { gaps: [0, 0, 0], prompt, texts: [textDigestOf('A', sha256), textDigestOf(' lamp', sha256)], tokens: 10 } as const;
 
 const compare = (seen: object, recomputed: object = {}) =>
-  compareAnswer({ ...SEEN, ...seen } as never, { prompt } as never, { ...RECOMPUTED, ...recomputed }, ALIKE);
+  compareAnswer({ ...SEEN, ...seen } as never, { prompt } as never, { ...RECOMPUTED, ...recomputed }, SAME_ENGINE_TOLERANCE);
 
 it('an auditor confirms a completion only with its own tokens, their text and the full length', () => {
   const longer = { request: { sampling: { maxTokens: 3 } } };

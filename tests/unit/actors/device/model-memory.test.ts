@@ -23,7 +23,7 @@ function ledger(...gpus: MemoryPool[]) {
     [...gpus, MACHINE],
     {
       load: (model, on) => events.push(on.length === 0 ? `load ${model}` : `load ${model} on ${on.join('+')}`),
-      askToGo: (model) => events.push(`ask ${model}`),
+      requestEviction: (model) => events.push(`ask ${model}`),
       refuse: (model) => events.push(`refuse ${model}`),
     },
     () => 0,
@@ -41,7 +41,7 @@ function ledger(...gpus: MemoryPool[]) {
   }
   function reading(free: (number | null)[]): void {
     const used = free.map((bytes, at) => (bytes === null ? null : (gpus[at] ?? MACHINE).totalBytes - bytes));
-    memory.reading(used.pop() ?? null, used);
+    memory.recordMeasuredUse(used.pop() ?? null, used);
   }
   /** The bytes of each pool that placement cannot give to shards. */
   const reported = () => [...shared.gpus, shared.main].map(({ modelsMiB, foreignMiB }) => (modelsMiB + foreignMiB) * MIB);
@@ -70,7 +70,7 @@ describe('the memory ledger', () => {
     expect(memory.free).toEqual([30]);
     memory.state('a', 'ready', 50);
     expect([memory.free, reported()]).toEqual([[50], [50]]);
-    memory.leaves('a');
+    memory.markUnloading('a');
     expect(memory.free).toEqual([50]);
     expect(memory.state('a', 'unloaded', 0)).toBe(true);
     expect(memory.free).toEqual([100]);
@@ -80,10 +80,10 @@ describe('the memory ledger', () => {
   it('does not load a model that was requested and cancelled again while unloading', () => {
     const { memory, want, ready, taken } = ledger();
     ready('a', 60);
-    memory.leaves('a');
+    memory.markUnloading('a');
     want('a', 60);
     taken();
-    expect(memory.leaves('a')).toBe(true);
+    expect(memory.markUnloading('a')).toBe(true);
     expect(memory.state('a', 'unloaded', 0)).toBe(true);
     expect([taken(), memory.free]).toEqual([[], [100]]);
   });
@@ -96,7 +96,7 @@ describe('the memory ledger', () => {
     taken();
     want('d', 30);
     expect(taken()).toEqual(['ask b']);
-    memory.leaves('b');
+    memory.markUnloading('b');
     expect(taken()).toEqual([]);
     memory.state('b', 'unloaded', 0);
     expect(taken()).toEqual(['load d']);
@@ -108,16 +108,16 @@ describe('the memory ledger', () => {
     reading([10, 100]);
     taken();
     want('b', 45);
-    memory.leaves('a');
+    memory.markUnloading('a');
     memory.state('a', 'unloaded', 0);
     expect(taken()).toEqual(['ask a', 'load b on 0']);
     // A model that was never loaded releases nothing.
-    memory.leaves('b');
+    memory.markUnloading('b');
     memory.state('b', 'unloaded', 0);
     expect(memory.free).toEqual([50, 100]);
     reading([30, 100]);
     want('c', 20);
-    memory.leaves('c');
+    memory.markUnloading('c');
     memory.state('c', 'failed', 0);
     expect(memory.free).toEqual([30, 100]);
   });
@@ -135,9 +135,9 @@ describe('the memory ledger', () => {
     memory.use('a', 1);
     taken();
     want('d', 30);
-    memory.keeps('b');
+    memory.evictionRefused('b');
     expect(taken()).toEqual(['ask b', 'ask c']);
-    memory.keeps('c');
+    memory.evictionRefused('c');
     expect(taken()).toEqual(['refuse d']);
     want('e', 101);
     expect(taken()).toEqual(['refuse e']);
@@ -171,7 +171,7 @@ describe('the memory ledger', () => {
   it('reloads a model that is gone, and does not report its end', () => {
     const { memory, want, ready, taken } = ledger();
     ready('a', 60);
-    memory.leaves('a');
+    memory.markUnloading('a');
     want('a', 60);
     expect(taken()).toEqual(['load a']);
     expect(memory.state('a', 'unloaded', 0)).toBe(false);
@@ -228,7 +228,7 @@ describe('the ledger of a machine with GPUs', () => {
     expect(taken()).toEqual(['load larger than the GPU', 'load idle on 0']);
     want('next', 30);
     expect(taken()).toEqual(['ask idle']);
-    memory.keeps('idle');
+    memory.evictionRefused('idle');
     expect(taken()).toEqual(['load next']);
   });
 
@@ -313,7 +313,7 @@ describe('the ledger that shards and models share', () => {
     expect([taken(), shared.awaited]).toEqual([['load a'], undefined]);
     memory.want('b', { bytes: 50, claimant: 'request', waits: true });
     expect(shared.awaited).toBeDefined();
-    memory.leaves('b');
+    memory.markUnloading('b');
     expect(shared.awaited).toBeUndefined();
   });
 

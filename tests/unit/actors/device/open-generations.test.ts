@@ -30,13 +30,13 @@ it('a completion that arrives at a device being vacated looks for another replic
   };
   begin(1);
   expect(reported).toEqual([]);
-  open.setStay('leave');
+  open.setMoveAdvice('leave');
   begin(2);
   expect(reported.splice(0)).toEqual(['1 leaves', '2 leaves']);
-  open.setStay('back');
+  open.setMoveAdvice('back');
   begin(3);
   expect(reported.splice(0)).toEqual(['1 stays', '2 stays']);
-  open.setStay('makeWay');
+  open.setMoveAdvice('makeWay');
   begin(4);
   expect(reported).toEqual(['1 makes way', '2 makes way', '3 makes way', '4 makes way']);
 });
@@ -64,7 +64,7 @@ it.each([
   { readMs: null, waits: 300, what: 'is read yet' },
 ])('a completion that $what waits $waits ms for a lost connection', async ({ readMs, waits }) => {
   const { host, open, reported } = await readFor(readMs);
-  open.setStay('unheard');
+  open.setMoveAdvice('unheard');
   await host.advance(waits - 1);
   expect(reported).toEqual([]);
   await host.advance(1);
@@ -73,10 +73,10 @@ it.each([
 
 it('the timeout restarts when a connection returns and is lost again', async () => {
   const { host, open, reported } = await readFor(100);
-  open.setStay('unheard');
+  open.setMoveAdvice('unheard');
   await host.advance(80);
-  open.setStay('back');
-  open.setStay('unheard');
+  open.setMoveAdvice('back');
+  open.setMoveAdvice('unheard');
   await host.advance(80);
   expect(reported).toEqual(['back']);
   await host.advance(20);

@@ -137,5 +137,5 @@ it.each([
 it('charges an ONNX model to the main memory of a machine with a GPU', () => {
   const pools = poolsOf({ memoryBytes: 2 ** 33, gpus: [{ engine: 'cuda', memoryBytes: 2 ** 33 }] });
   const { need } = planLoad({ needsBytes: 1_000, isOnnx: true }, { features: [LOAD_PLANS] });
-  expect(loadChoicesOf(need, pools, () => false).map((choice) => choice([2 ** 33, 2 ** 33])?.debit)).toEqual([[0, 1_000]]);
+  expect(loadChoicesOf(need, pools, () => false).map((choice) => choice([2 ** 33, 2 ** 33])?.bytesByPool)).toEqual([[0, 1_000]]);
 });

@@ -6,7 +6,7 @@ import path from 'node:path';
 import Fastify from 'fastify';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
-import { download, type Download, forget } from '#actors/model-download/download.ts';
+import { download, type Download, deletePartialFile } from '#actors/model-download/download.ts';
 import { serveFile, type FileServer } from '#tests/support/file-server.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { refuseTruncationByHandle } from '#tests/support/windows-files.ts';
@@ -48,7 +48,7 @@ describe('a download', () => {
     expect(await download(order({ onProgress: (received) => seen.push(received) }))).toEqual({ sha256, size: file.length });
     expect(readFileSync(part).equals(file)).toBe(true);
     expect(seen.at(-1)).toBe(file.length);
-    await forget(part);
+    await deletePartialFile(part);
     expect(existsSync(part) || existsSync(`${part}.json`)).toBe(false);
   });
 
@@ -123,7 +123,7 @@ describe('a download', () => {
 
   it('uses the hash that a hub reports, and refuses a file with another hash', async () => {
     expect(await download(order({ url: `${server.url}/linked/x.gguf` }))).toEqual({ sha256, size: file.length });
-    await forget(part);
+    await deletePartialFile(part);
     server.spoil = (bytes) => bytes.map((byte, at) => (at === 77 ? byte ^ 1 : byte));
     await expect(download(order({ url: `${server.url}/linked/x.gguf` }))).rejects.toMatchObject({ code: 'HASH_MISMATCH' });
     expect(existsSync(part)).toBe(false);

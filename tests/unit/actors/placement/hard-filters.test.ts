@@ -193,7 +193,7 @@ describe('the free capacity of a machine', () => {
     expect(roomBlock(machine, job('j', { resources: { gpu: {} } }).demand)).toBe('vram');
     charge(machine, job('j', { resources: { memoryMiB: 4096 } }).demand);
     // Of the 12 GiB in use, 4 are reserved for the attempt.
-    new ModelMemory(machine.ledger, [], { load() {}, askToGo() {}, refuse() {} }, () => 0).reading(12 * 2 ** 30, []);
+    new ModelMemory(machine.ledger, [], { load() {}, requestEviction() {}, refuse() {} }, () => 0).recordMeasuredUse(12 * 2 ** 30, []);
     expect(roomBlock(machine, job('j', { resources: { memoryMiB: 4096 } }).demand)).toBeNull();
     expect(roomBlock(machine, job('j', { resources: { memoryMiB: 4097 } }).demand)).toBe('memory');
   });

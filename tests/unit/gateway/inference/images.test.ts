@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { aboutTokens, chargeable } from '#actors/generation/generation-work.ts';
+import { estimateTokenCount, chargeable } from '#actors/generation/generation-work.ts';
 import { MAX_IMAGE_BYTES, MAX_IMAGES, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
 import { parseResponsesRequest } from '#gateway/dialects/openai/responses/schema-responses.ts';
 import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
@@ -54,7 +54,7 @@ describe('images in a request', () => {
 
   it('count as tokens by their number, not by their size', () => {
     const large = chat([image(dataUrl(Buffer.concat([RED], 1_000_000)))]);
-    expect(aboutTokens(large.messages)).toBeLessThan(USUAL_IMAGE_TOKENS + 10);
+    expect(estimateTokenCount(large.messages)).toBeLessThan(USUAL_IMAGE_TOKENS + 10);
     const charged = (request: typeof large, promptTokens: number): number =>
       chargeable({ promptTokens, completionTokens: 0, cachedTokens: 0 }, { request }, { tokens: 0, output: { text: '' } }).promptTokens;
     expect(charged(chat([image(dataUrl(RED))]), 16_000)).toBe(16_000);
