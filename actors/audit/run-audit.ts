@@ -180,7 +180,10 @@ async function compute(
   return { auditor, ...(team.length > 1 && { team }), trusted: (await devices.trustedAmong(team)).length === team.length, ...found };
 }
 
-/** A device that has the model's file itself may serve it with a smaller context than others do. */
+/**
+ * The context size with which the device serves the model. A device that has the model's file itself may serve it with a smaller context
+ * than others do.
+ */
 function contextSizeAt(device: DeviceRow | null, { model, contextSize }: SeenAnswer): number | undefined {
   const own = device?.capabilities?.models.find(({ sha256 }) => sha256 === model);
   return own === undefined ? contextSize : Math.min(own.contextSize, contextSize ?? Infinity);

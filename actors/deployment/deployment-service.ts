@@ -28,7 +28,7 @@ export interface DeploymentName {
   readonly name: string;
 }
 
-/** A call needs no lookup, because the id follows from the name. */
+/** Derives a deployment's id. A call needs no lookup, because the id follows from the name. */
 export function deploymentId({ tenant, name }: DeploymentName): string {
   // Formats the hash as a UUID of version 8.
   return sha256Hex(Buffer.from(`${name}\0${tenant}`)).replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, '$1-$2-8$3-8$4-$5');

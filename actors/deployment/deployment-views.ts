@@ -106,7 +106,7 @@ export async function listSetAside({ services, deployments }: ViewSource, of: De
   return (await services.store.deploymentMessages(id, { which: 'set-aside', after, limit: MAX_SHOWN_MESSAGES })).map(setAsideOf);
 }
 
-/** Without `after`, the end of the log. With `only`, the lines that begin with the label of that entity. */
+/** Reads a deployment's log. Without `after`, the end of the log. With `only`, the lines that begin with the label of that entity. */
 export async function readLogs(
   { services, deployments }: ViewSource,
   of: DeploymentName,

@@ -154,7 +154,7 @@ export class Lanes {
     this.#collectResult(lane, lane.start(this.#isOnTrial(lane)));
   }
 
-  /** A rollback has no trial. */
+  /** Whether the lane's version still has to pass its trial. A rollback has no trial. */
   #isOnTrial(lane: WorkerLane): boolean {
     const { id, copyOf, skipTrial } = lane.version;
     return this.#isLoading(lane) && copyOf === undefined && skipTrial !== true && id !== this.#passedTrialId;

@@ -38,7 +38,9 @@ export async function fireTimers({ args, changes, context, mailboxes }: Deployme
   changes.nextDueAt = due.length === PAGE_MESSAGES ? 0 : (rows[due.length]?.dueAt ?? Infinity);
 }
 
-/** A message that is retried keeps its number, and so the keys of its turn's asks. */
+/**
+ * Puts a message that was set aside back into its mailbox. A message that is retried keeps its number, and so the keys of its turn's asks.
+ */
 function queueAgain({ changes, mailboxes }: DeploymentParts, row: MessageRow): void {
   const retried = { ...row, crashes: 0, timer: null, failingSince: null, error: null };
   changes.update(retried);

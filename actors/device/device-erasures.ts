@@ -62,7 +62,7 @@ export class DeviceErasures {
     this.#options.send({ type: 'erase', orders });
   }
 
-  /** An agent can confirm only what it was sent. */
+  /** Records that the agent has carried out these erasures. An agent can confirm only what it was sent. */
   erased(ids: readonly string[]): void {
     const sent = ids.filter((id) => this.#sent.delete(id));
     if (sent.length > 0) this.#options.confirm(sent);

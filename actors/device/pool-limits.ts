@@ -55,7 +55,10 @@ export class PoolLimits {
     return this.#agentHasCurrentLimits() ? vitals : this.vitals(now);
   }
 
-  /** An agent up to data format 2 knows of no ban on `owner: any`, so its commands must not exempt the attempt. */
+  /**
+   * Applies the pool's limits to a command. An agent up to data format 2 knows of no ban on `owner: any`, so its commands must not exempt
+   * the attempt.
+   */
   restrict(command: AttemptSpec): AttemptSpec {
     if (this.#isEnforcedByAgent || command.through === undefined || !forbidsOwnerAny(this.#sets)) return command;
     return { ...command, through: command.through.filter((disturbance) => disturbance !== 'owner') };

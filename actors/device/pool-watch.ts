@@ -37,7 +37,7 @@ export class PoolWatch {
     return this.#snapshot.stamp !== FIRST_STAMP;
   }
 
-  /** For a new session, whose row may have been read before the last change. */
+  /** The device's current settings and rules, for a new session, whose row may have been read before the last change. */
   assignmentOf(device: string): PoolAssignment {
     const { rules, devices } = this.#snapshot;
     return { settings: devices.get(device), rules };

@@ -67,7 +67,9 @@ export class Generation {
     return this.limits.firstTokenMs + (this.estimatedPromptTokens + this.log.tokens.length) * this.limits.readTokenMs;
   }
 
-  /** A termination signal overtakes queued messages, so the actor sends itself a message, which arrives after them. */
+  /**
+   * Watches another actor. A termination signal overtakes queued messages, so the actor sends itself a message, which arrives after them.
+   */
   watch(ref: AnyRef): () => void {
     return this.context.watch(ref, () => void this.context.self.gone(ref));
   }

@@ -16,7 +16,10 @@ function codeAt(hours: ReadonlyMap<number, string>, minute: number): string {
   return hours.get(minute - (minute % HOUR_MS))?.[(minute % HOUR_MS) / MINUTE_MS] ?? NO_RECORD;
 }
 
-/** A minute without a record of the device is `absent` if a coordinator recorded that minute, and unknown otherwise. */
+/**
+ * Reads a device's recent states. A minute without a record of the device is `absent` if a coordinator recorded that minute, and unknown
+ * otherwise.
+ */
 export async function readAvailability(store: GridHistoryMethods, device: DeviceSummary, now: number): Promise<DeviceAvailability> {
   const to = now - (now % MINUTE_MS) + MINUTE_MS;
   const from = to - AVAILABILITY_MS;

@@ -33,7 +33,7 @@ async function explained(
   return { reason, failure: { shard, message: failure.quote === undefined ? reason : lead + headlineOf(failure) } };
 }
 
-/** For a job that ends because of one shard. Removes a damaged input first, because the submitter may try again at once. */
+/** The reason for a job that ends because of one shard. Removes a damaged input first, because the submitter may try again at once. */
 export async function shardFailure(inputs: Inputs, failed: FailedShard): Promise<Explained> {
   const { index, attempts, reason, damagedObject } = failed;
   const wasDamaged = await inputs.removeDamagedInput(index, damagedObject);
@@ -43,7 +43,7 @@ export async function shardFailure(inputs: Inputs, failed: FailedShard): Promise
   return explained(inputs, index, `shard ${index}: ${count}: `, failed, damagedObject === undefined ? undefined : advice);
 }
 
-/** For a job that ran to its end past failed shards; undefined if none has failed. */
+/** The reason for a job that ran to its end past failed shards; undefined if none has failed. */
 export async function failureSummary(
   store: Pick<Store, 'attemptsOf'>,
   job: JobRow,

@@ -40,7 +40,7 @@ export class AccessWithdrawn extends GridError {}
 
 export type AccessGranter = (job: JobRow, lease: Lease) => Promise<AccessOrder>;
 
-/** For the attempts of one job. The function throws AccessWithdrawn. */
+/** Returns the function that grants access to one job's attempts. It throws AccessWithdrawn. */
 export function createAccessGranter(
   services: Pick<Services<'tenantPolicies' | 'findDevice'>, 'store' | 'secrets' | 'key'>,
   clock: Clock,

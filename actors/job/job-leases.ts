@@ -65,7 +65,7 @@ export class JobLeases {
     this.#parts.shards.held(reports.filter(({ held }) => held));
   }
 
-  /** An expired attempt may still vote. */
+  /** Tells the ShardActor that an attempt has expired. An expired attempt may still vote. */
   #expire({ job, index, fence }: AttemptReport['attempt'], reason: string): void {
     this.#parts.shards.attempt({ job, index, fence, event: 'expired', reason });
   }

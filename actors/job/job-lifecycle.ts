@@ -85,7 +85,7 @@ export class JobLifecycle {
     else job.publish();
   }
 
-  /** Only a running job has shards to place. */
+  /** Opens or closes the job in placement. Only a running job has shards to place. */
   tellPlacement(): void {
     const { job, args } = this.#parts;
     if (job.state === 'running' && !this.#isEnding) args.placement.open(job.row);

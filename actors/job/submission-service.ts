@@ -51,7 +51,7 @@ interface Decided {
   readonly warning?: string | undefined;
 }
 
-/** A spec may name another tenant when an administrator submits it. */
+/** The tenant that will own the job. A spec may name another tenant when an administrator submits it. */
 function tenantOf({ tenant }: JobSpec, by: Submitter): string {
   if (tenant === undefined || tenant === by.tenant) return by.tenant;
   if (by.role === 'admin') return tenant;

@@ -122,7 +122,7 @@ function hubRefusal({ status, headers }: Response, hasToken: boolean): GridError
   return status === 403 && hasToken ? refuse('HF_TOKEN has no access to the repository', SET_TOKEN) : null;
 }
 
-/** A firewall may answer 403 in the name of any host. */
+/** The error for an HTTP status. A firewall may answer 403 in the name of any host. */
 function refusal(status: number, host: string, firstHost: string): GridError {
   const isRedirected = host !== firstHost;
   const byHand = 'download it yourself and give the local file';

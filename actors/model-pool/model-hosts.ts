@@ -102,7 +102,7 @@ export class ModelHosts {
     return needOf(this.model, this.storedFor(device), this.#needs.get(device), this.settings);
   }
 
-  /** A device that cannot use the projector neither downloads it nor needs its memory. */
+  /** The stored model as this device gets it. A device that cannot use the projector neither downloads it nor needs its memory. */
   storedFor(device: string): StoredModelRow | null {
     const { stored } = this;
     return stored === null || this.acceptsImages(device) ? stored : { ...stored, projector: undefined };

@@ -109,7 +109,10 @@ export function isLoadRunning(entry: ReplicaEntry): boolean {
   return isLoadPending(entry) && entry.hold === undefined;
 }
 
-/** A late replica is not worth waiting for, unless a second one is on its way too: then the machine is not the cause. */
+/**
+ * The arriving replicas for which requests should wait. A late replica is not worth waiting for, unless a second one is on its way too:
+ * then the machine is not the cause.
+ */
 export function awaitedOf(replicas: readonly ReplicaEntry[], now: number): ReplicaEntry[] {
   const coming = replicas.filter(isLoadRunning);
   return coming.length > 1 ? coming : coming.filter(({ arrival }) => !arrival.isLate(now));

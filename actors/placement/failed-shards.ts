@@ -17,7 +17,7 @@ export class FailedShards {
     return this.#size;
   }
 
-  /** In all methods, `at` is the wall-clock time in milliseconds. */
+  /** Pauses the shard on the device where it has failed. In all methods, `at` is the wall-clock time in milliseconds. */
   add(job: string, index: number, device: string, at: number): void {
     const shard = this.#track(job, index);
     if (shard === undefined) return;

@@ -116,7 +116,10 @@ export class LeaseTable {
     node.freeSlots += 1;
   }
 
-  /** An attempt that was assigned to a queue takes a slot that its job has freed on the machine since then. */
+  /**
+   * Turns a provisional assignment into a lease. An attempt that was assigned to a queue takes a slot that its job has freed on the machine
+   * since then.
+   */
   confirm(attempt: PlacedAttempt, { node, job, claim, stake, borrowed, behind, memory = memoryOn(node, job.demand) }: Provisional): void {
     const ranMs = this.#lostMs.get(job)?.get(attempt.index) ?? 0;
     const lease = this.#hold({ ...attempt, memory, ranMs }, { node, open: job, claim, stake, borrowed, bars: behind?.bars });
@@ -255,7 +258,10 @@ export class LeaseTable {
     return [...(this.#ofDevices.get(device) ?? [])];
   }
 
-  /** An attempt that the machine's user has suspended is no part of a share. A displaced one counts with the GPUs that it keeps. */
+  /**
+   * Updates what the attempt counts towards the shares. An attempt that the machine's user has suspended is no part of a share. A displaced
+   * one counts with the GPUs that it keeps.
+   */
   #recount(lease: LeaseEntry): void {
     this.#shares.remove(lease.stake);
     lease.stake = undefined;

@@ -97,7 +97,10 @@ export class Ballots {
     return `the machine is of another class (${lease?.machineClass ?? 'unknown'}) than those that have voted (${bound})`;
   }
 
-  /** For temporary devices, and jobs that demand distinct owners. Placement keeps such devices apart, but an expired attempt may still vote. */
+  /**
+   * Refuses a second vote from the same owner. For temporary devices, and jobs that demand distinct owners. Placement keeps such devices
+   * apart, but an expired attempt may still vote.
+   */
   refusalByOwner(index: number, principal: string): string | null {
     const hasVoted = this.#ballots.get(index)?.votes.some((vote) => vote.principal === principal) ?? false;
     return hasVoted ? 'another device of the same owner has voted on this shard' : null;

@@ -12,7 +12,10 @@ import type { BallotVote, AcceptanceRule, ShardBallot, BallotVerdict } from './q
 
 type Voter = Pick<BallotVote, 'device' | 'principal' | 'core'>;
 
-/** Only a named owner counts: devices that share a token without one may be anybody's. A trusted device needs no confirmation. */
+/**
+ * Whether the quorum is reached only by counting several devices of one owner. Only a named owner counts: devices that share a token
+ * without one may be anybody's. A trusted device needs no confirmation.
+ */
 function restsOnOneOwner(agreeing: readonly Voter[], quorum: number): boolean {
   if (agreeing.length < quorum || agreeing.some(({ core }) => core)) return false;
   return new Set(agreeing.map(({ device, principal }) => (isOwner(principal) ? principal : device))).size < quorum;

@@ -106,7 +106,10 @@ export class SettledLeaves implements KnownLeaves {
     this.#complete.delete(window);
   }
 
-  /** A trusted device has decided a shard, so every leaf must state how it was decided, and the hashes so far are useless. */
+  /**
+   * Stops computing leaves in advance. A trusted device has decided a shard, so every leaf must state how it was decided, and the hashes so
+   * far are useless.
+   */
   #giveUp(): void {
     this.#isPlain = false;
     this.#cast.clear();

@@ -11,7 +11,7 @@ const HOUR_MS = 3_600_000;
 /** The running time after which a jump of the clock counts as time that has really passed. */
 export const JUMP_HOLD_MS = 24 * HOUR_MS;
 
-/** A step back by `ms` corrects the latest forward jumps. */
+/** The recorded jumps after the clock has stepped back. A step back by `ms` corrects the latest forward jumps. */
 function withoutLast(jumps: ClockRecord['jumps'], ms: number): ClockRecord['jumps'] {
   const last = jumps.at(-1);
   if (last === undefined) return [];

@@ -36,7 +36,7 @@ export function stepWarnings(spec: JobSpec, timeZone: string): string[] {
   ].flatMap((text) => (text === false ? [] : `the job ${spec.name} ${text}`));
 }
 
-/** A variable that differs in each run would prevent all reuse. */
+/** Whether the job gets its due time as a variable. A variable that differs in each run would prevent all reuse. */
 function seesDueTime(spec: JobSpec): boolean {
   return spec.cache !== true || templatesOf(spec).some((text) => text.includes('CORPGRID_DUE_AT'));
 }
@@ -58,7 +58,7 @@ function zoneVariable(given: string): string {
   return /^[A-Z][a-z]{3,}(\/[A-Z][a-z]+(_[A-Z][a-z]+)*)+$/.test(given) && given.toLowerCase() !== timeZone.toLowerCase() ? given : timeZone;
 }
 
-/** A date has only digits and hyphens, so it needs no quoting in a script or a pattern. */
+/** Fills in the placeholder `{date}`. A date has only digits and hyphens, so it needs no quoting in a script or a pattern. */
 function withDate(spec: JobSpec, date: string): JobSpec {
   const { run, env, merge, buckets, shards } = spec;
   const dateOf = (written: string): string | undefined => (written.toLowerCase() === 'date' ? date : undefined);

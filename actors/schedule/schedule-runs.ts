@@ -25,7 +25,7 @@ const PAGE_JOBS = 200;
 const TRIM_BATCH = 50;
 const STEPS = Array.from({ length: MAX_JOBS }, (_, n) => n);
 
-/** A due time whose run started early, by a wrong clock, gets other jobs when it really comes. */
+/** The id of the job for one step of a run. A due time whose run started early, by a wrong clock, gets other jobs when it really comes. */
 export function jobIdOf({ id, rewound }: ScheduleRow, dueAt: number, step: number, rewinds = rewound?.times ?? 0): string {
   return buildJobId(`${id} ${dueAt} ${step}${rewinds === 0 ? '' : ` ${rewinds}`}`);
 }

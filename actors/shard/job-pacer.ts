@@ -122,7 +122,10 @@ export class JobPacer {
     this.#pasts.get(index)?.losses.delete(fence.seq);
   }
 
-  /** If a shard has more votes than its quorum, the quickest are not used as samples, because they may have been outvoted. */
+  /**
+   * Records the run times of a closed shard. If a shard has more votes than its quorum, the quickest are not used as samples, because they
+   * may have been outvoted.
+   */
   closed(index: number): void {
     const votes = this.#votes.get(index)?.sort((a, b) => b.ms - a.ms) ?? [];
     for (const { device, ms } of votes.slice(0, quorumOf(this.#args.job.spec)))

@@ -159,7 +159,7 @@ export class ShardAttempts {
     this.pacer.closed(index);
   }
 
-  /** A leased attempt is released in the store, or it would later look like a stray lease. */
+  /** Stops an attempt that is no longer needed. A leased attempt is released in the store, or it would later look like a stray lease. */
   supersede(attempt: LiveAttempt): void {
     this.stop(attempt);
     if (attempt.state === 'leased') this.end(attempt, 'released', NOT_NEEDED);
@@ -235,7 +235,7 @@ export class ShardAttempts {
     this.pacer.changed();
   }
 
-  /** A copy must not fail a shard whose original continues, and a suspension is not the program's fault. */
+  /** Handles a failed attempt. A copy must not fail a shard whose original continues, and a suspension is not the program's fault. */
   #failed(attempt: LiveAttempt, reason: string, reported: Reported): void {
     const now = this.#context.clock.now();
     const { clock, index } = attempt;

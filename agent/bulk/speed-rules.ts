@@ -26,7 +26,7 @@ export function outputRule({ through = [], longSuspensions }: Terms, isLeaving =
   };
 }
 
-/** A finished result is safe in the journal, so it can wait for the end of a pause. */
+/** The speed rule for uploads of results. A finished result is safe in the journal, so it can wait for the end of a pause. */
 export function resultRule(terms: Terms = { longSuspensions: true }): SpeedRule {
   const otherwise = outputRule(terms);
   return (vitals, isWatched) => (vitals.paused !== undefined && vitals.outsideHours !== true ? 'waiting' : otherwise(vitals, isWatched));

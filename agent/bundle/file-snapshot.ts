@@ -148,7 +148,7 @@ export class FileSnapshot {
     return 'same';
   }
 
-  /** A running scan may have passed a path before it was damaged, so callers share the next one. */
+  /** Compares all files with the snapshot. A running scan may have passed a path before it was damaged, so callers share the next one. */
   #scan(version: string | null): Promise<void> {
     this.#scannedAt = performance.now();
     return (this.#nextScan ??= this.#serially(async () => {

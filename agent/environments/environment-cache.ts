@@ -233,7 +233,7 @@ export class EnvironmentCache implements SharedCache {
     );
   }
 
-  /** A file can be changed through each of its hard links. */
+  /** The watches of the store and of all trees that link to it. A file can be changed through each of its hard links. */
   #watchesOf(store: Store): FolderWatch[] {
     return [store, ...[...this.#trees].filter((tree) => tree.store === store)].map(({ watch }) => watch);
   }

@@ -91,7 +91,9 @@ function checkHash({ path, sha256 }: Content, found: string): void {
   if (found !== sha256) throw entryError(path, 'its contents do not match their SHA-256');
 }
 
-/** A damaged file of the store is replaced in one step, because another thread may be sweeping the store. */
+/**
+ * Hard-links a file into the store. A damaged file of the store is replaced in one step, because another thread may be sweeping the store.
+ */
 function linkOver(source: string, stored: string, temporary: string): void {
   try {
     fs.linkSync(source, stored);

@@ -58,7 +58,10 @@ export function parseAddress(text: string): { readonly host: string; readonly po
   return isIP(host) === 0 || Number(port) > 65_535 ? null : { host, port: Number(port) };
 }
 
-/** A device names its own addresses, so only those of a company's network count, and loopback only in a grid on loopback. */
+/**
+ * Whether the agent may connect to a peer's address. A device names its own addresses, so only those of a company's network count, and
+ * loopback only in a grid on loopback.
+ */
 export function mayDial(address: string, gridUrl: string): boolean {
   const host = parseAddress(address)?.host;
   return host !== undefined && (scopeOf(host) === 'private' || (isLoopback(gridUrl) && isLoopback(`http://${address}`)));

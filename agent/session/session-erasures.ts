@@ -82,7 +82,7 @@ export class SessionErasures {
     });
   }
 
-  /** Only the end of an engine's process removes all that it has of a prompt. */
+  /** Unloads the models that have seen the tenant's prompts. Only the end of an engine's process removes all that it has of a prompt. */
   async #erasePrompts(tenant: string): Promise<void> {
     const names = [...(this.#prompted.get(tenant) ?? [])];
     if (names.length === 0) return;

@@ -34,7 +34,7 @@ export function isAllocatedNoGpu(environment = process.env): boolean {
   return environment['SLURM_JOB_ID'] !== undefined && names.every((name) => !environment[name]);
 }
 
-/** In ms since 1970; Infinity if unknown, as before Slurm 23.02. */
+/** The end of the Slurm allocation, in ms since 1970; Infinity if unknown, as before Slurm 23.02. */
 export function allocationEnd(environment = process.env): number {
   return amount(environment, 'SLURM_JOB_END_TIME') * 1_000;
 }

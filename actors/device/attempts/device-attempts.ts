@@ -253,7 +253,7 @@ export class DeviceAttempts {
     if (this.#options.features.has(WORKER_LEASES)) this.#awaited.mark(fence, { isLease: true });
   }
 
-  /** An attempt that was stopped or evicted is not held, so its device gets no further call. */
+  /** Sends a call to a leased worker. An attempt that was stopped or evicted is not held, so its device gets no further call. */
   callWorker(call: Omit<CallMessage, 'type'>): void {
     if (this.#leaseOf(call.fence) !== undefined) this.#options.send({ type: 'call', ...call });
   }

@@ -471,7 +471,10 @@ export class DeviceStages {
     if (stage.spec.isHead && this.#args.condition().isDisconnected) this.#args.headLost(stage.spec.model);
   }
 
-  /** Each route has its own flow control, so the unsent frames of earlier routes would accumulate for a slow agent. */
+  /**
+   * Ends the stage's route, and discards its queued frames. Each route has its own flow control, so the unsent frames of earlier routes
+   * would accumulate for a slow agent.
+   */
   #endRoute(stage: Stage): void {
     stage.route = null;
     while (this.#args.withdraw((message) => message.type === 'frame' && message.stage === stage.id));

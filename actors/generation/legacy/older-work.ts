@@ -45,7 +45,10 @@ export function atLevelOne({
   return isLevel(request.thinking) ? { ...request, thinking: nearestLevels(request.thinking, COMMON_LEVELS)[0] } : request;
 }
 
-/** An agent of version 0.1.0 signs the hashes of converted images, and puts tool results in tags. Null if neither concerns the request. */
+/**
+ * Rewrites a request for protocol level 0. An agent of version 0.1.0 signs the hashes of converted images, and puts tool results in tags.
+ * Null if neither concerns the request.
+ */
 function atLevelZero({ plainResults, ...request }: GenerationRequest): GenerationRequest | null {
   if (!hasConvertedImages(request)) return plainResults === true ? request : null;
   const messages = request.messages?.map(({ images, ...message }) => ({
@@ -66,7 +69,10 @@ function olderTask(task: ModelTask): ModelWork | null {
   return request && { task: { ...task, request } };
 }
 
-/** An agent up to data format 2 reads each input in full, and refuses one that exceeds the context. */
+/**
+ * Removes the task's truncation, or returns null if it has none. An agent up to data format 2 reads each input in full, and refuses one
+ * that exceeds the context.
+ */
 function withoutTruncation(task: ModelTask): ModelWork | null {
   if (!('truncation' in task)) return null;
   const { truncation: _truncation, ...whole } = task;

@@ -49,7 +49,10 @@ export async function readWhy(
   return { why: text === null ? why : { ...why, hold: 'quota', text }, blocks, barred, rules };
 }
 
-/** A fault of a machine, such as a full cache, fails no shard. If it keeps a job waiting, only this text tells the user its cause and fix. */
+/**
+ * Adds a machine's fault to the explanation. A fault of a machine, such as a full cache, fails no shard. If it keeps a job waiting, only
+ * this text tells the user its cause and fix.
+ */
 export async function withMachineFault(store: Pick<Store, 'historyOf' | 'shardStates' | 'shardsOf'>, why: WhyPending): Promise<WhyPending> {
   if (why.eligible > 0 || !why.reasons.some(({ reason }) => reason === 'backoff' || reason === 'failed')) return why;
   // The history of one shard is cheap to read, unlike that of a large job.

@@ -5,7 +5,10 @@ import type { Store } from '#store/store.ts';
 
 import { RETIRED_AFTER_MS } from '../usable-file-times.ts';
 
-/** An agent of version 0.2.0 or older shows a program all cores, and could be outvoted for that by newer agents on equal machines. */
+/**
+ * Decides whether a verified job gets `exactCores`. An agent of version 0.2.0 or older shows a program all cores, and could be outvoted for
+ * that by newer agents on equal machines.
+ */
 export async function withExactCores(
   store: Pick<Store, 'listDevices'>,
   { exactCores: _earlier, ...spec }: JobSpec,

@@ -3,7 +3,10 @@ import type { ReusedShard } from '#store/reused-shards.ts';
 import type { VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-/** An agent of version 0.2.0 or older may have computed a result from a damaged cached file. Null if no reused result rests on one alone. */
+/**
+ * The warning about reused results from agents without file checks. An agent of version 0.2.0 or older may have computed a result from a
+ * damaged cached file. Null if no reused result rests on one alone.
+ */
 export async function uncheckedFilesWarning(store: Pick<Store, 'listDevices'>, reused: readonly ReusedShard[]): Promise<string | null> {
   if (reused.length === 0) return null;
   const ids = new Set(reused.flatMap(({ votes }) => votes.map(({ device }) => device)));

@@ -54,7 +54,10 @@ function noMatch(pattern: string, files: readonly Partial<SourceFile>[], matches
   return new UnusableSources(`${start}: they have ${named.join(', ')}${more}${matchesOtherKind ? otherKind : stdout}`);
 }
 
-/** A row refers to its file inside the source's output, so no bytes are copied. Only folders, and files of too many outputs, are. */
+/**
+ * Builds the shard table from the outputs of source jobs. A row refers to its file inside the source's output, so no bytes are copied. Only
+ * folders, and files of too many outputs, are.
+ */
 export async function tableOf(bytes: SourceBytes, items: readonly SourceItem[]): Promise<ShardTable> {
   const objects = new Set(items.flatMap(({ isFolder, files }) => (isFolder ? [] : files.map(({ object }) => object.sha256))));
   const copiesFiles = objects.size > MAX_PACKS / 2;

@@ -14,7 +14,7 @@ const MODULE_FOLDER = /^\.corpgrid-module\//;
 
 type FirstReports = (count: number) => Promise<readonly ShardReport[]>;
 
-/** A job can still be described after its objects were lost. */
+/** Resolves to null if an object is missing or damaged. A job can still be described after its objects were lost. */
 function orNull<T>(reading: Promise<T>): Promise<T | null> {
   return reading.catch((error: unknown) =>
     error instanceof GridError && (error.code === 'OBJECT_MISSING' || error.code === 'BAD_BUNDLE') ? null : Promise.reject(error),

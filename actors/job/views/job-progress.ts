@@ -81,7 +81,7 @@ export class JobProgress {
     return atLeastMs === null ? 'overdue' : undefined;
   }
 
-  /** A shard is as far as its best attempt. */
+  /** The total progress of the running shards. A shard is as far as its best attempt. */
   #runningSum(): number {
     return [...this.#running.values()].reduce((sum, own) => sum + Math.max(0, ...own.values()), 0);
   }

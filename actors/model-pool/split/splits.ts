@@ -112,7 +112,7 @@ export class Splits {
     return failure === undefined ? Array.from(this.#pipelines, ({ report }) => report) : [failure];
   }
 
-  /** For a waiting request that no whole replica can serve. */
+  /** Starts a split replica for a waiting request that no whole replica can serve. */
   loadFor(exclude: readonly string[], scope: WorkScope, claimant?: MemoryClaimant): Outcome {
     const now = this.#now;
     if (this.#runningAttempts > 0 || this.#isChanging || this.#args.replicas.all.some((r) => r.split && r.isYielding)) return 'loading';

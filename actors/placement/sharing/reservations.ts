@@ -60,7 +60,10 @@ export class Reservations {
     return this.collecting.size + this.granted.size < before;
   }
 
-  /** A reservation ends with its job's next lease on any machine, unless attempts are still leaving for it. */
+  /**
+   * Ends the reservations that these leases fulfil. A reservation ends with its job's next lease on any machine, unless attempts are still
+   * leaving for it.
+   */
   settle(leasesByJob: ReadonlyMap<string, readonly { readonly index: number }[]>): boolean {
     return this.dropWhere(({ job, index }, node) => {
       const isLeased = leasesByJob.get(job.job)?.some((lease) => lease.index === (index ?? lease.index)) === true;

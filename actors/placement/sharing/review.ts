@@ -83,7 +83,10 @@ export class SharingReview {
     });
   }
 
-  /** A model serves everyone and needs no slot, so no share limits the memory that its requests get. */
+  /**
+   * Makes room for the models that wait for memory. A model serves everyone and needs no slot, so no share limits the memory that its
+   * requests get.
+   */
   #serveModels(): void {
     for (const node of this.#fleet.nodes.values()) {
       const load = awaitedLoad(node);

@@ -54,7 +54,10 @@ export interface Lender {
   readonly lease?: ChargedLease | undefined;
 }
 
-/** Only a smaller attempt borrows, so two jobs never borrow from each other. A suspension would not give a GPU back. */
+/**
+ * Whether the job may use room that is kept for the lender. Only a smaller attempt borrows, so two jobs never borrow from each other. A
+ * suspension would not give a GPU back.
+ */
 export function mayBorrow(node: FleetNode, { demand }: PlaceableJob, { job: { demand: large } }: Lender): boolean {
   if (demand.gpus > 0 || interruptionBar(node, demand) !== null) return false;
   return demand.cores < large.cores || (demand.cores <= Math.min(1, large.cores) && (large.gpus > 0 || demand.memoryMiB < large.memoryMiB));

@@ -205,7 +205,7 @@ function withChecksum(Body: Uint8Array): { Body: Uint8Array; ContentMD5: string 
   return { Body, ContentMD5: createHash('md5').update(Body).digest('base64') };
 }
 
-/** Some servers leave out the quotes in listings. */
+/** An ETag with its quotes. Some servers leave out the quotes in listings. */
 function quoted(etag: string): string {
   return etag.endsWith('"') ? etag : `"${etag}"`;
 }

@@ -127,7 +127,7 @@ async function devicesOf({ services: { store } }: Resolver, job: Asker): Promise
   return all.filter((device) => deviceMayHave(rules, device, scopeOfJob(job)));
 }
 
-/** Without `platform`, a new build is for the job's first platform. */
+/** Resolves the job's environment for one platform. Without `platform`, a new build is for the job's first platform. */
 async function resolveForm(
   resolver: Resolver,
   job: Asker,

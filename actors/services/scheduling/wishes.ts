@@ -46,7 +46,7 @@ export function plannedWorkMs(outlook: Outlook | undefined, index: number): numb
   return Math.max(outlook?.workMs ?? HOUR_MS, outlook?.interrupted.includes(index) === true ? WORKING_DAY_MS : 0);
 }
 
-/** A wrong result takes no time, so speed above the typical machine's earns no copy. */
+/** Caps a machine's speed at the typical speed. A wrong result takes no time, so speed above the typical machine's earns no copy. */
 function withoutAdvantage(machine: MachineEstimate): MachineEstimate {
   return machine.slowness >= 1 ? machine : { ...machine, slowness: 1 };
 }

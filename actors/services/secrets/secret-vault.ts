@@ -91,7 +91,7 @@ export class SecretVault {
     });
   }
 
-  /** Also deletes the tenant's generated keys that cannot be decrypted. */
+  /** Deletes a generated secret. Also deletes the tenant's generated keys that cannot be decrypted. */
   async discardGenerated(tenant: string, name: string): Promise<void> {
     for (const row of await this.#store.listSecrets(tenant)) {
       const isLost = row.name.startsWith(GENERATED) && valueOf(row, this.#keys.list()) === null;

@@ -111,7 +111,10 @@ function listOf(names: readonly string[]): string {
   );
 }
 
-/** A path without wildcards fails each shard that does not write it, so only a job of one shard is given such paths. */
+/**
+ * The warning about files that no output pattern matches, with patterns to add. A path without wildcards fails each shard that does not
+ * write it, so only a job of one shard is given such paths.
+ */
 function uncollectedWarning(names: readonly string[], isOnlyShard: boolean): ShardWarning {
   function patternOf(name: string): string {
     const [first = '', ...below] = name.split('/');

@@ -108,7 +108,7 @@ export function runWasi(module: WebAssembly.Module, args: readonly string[], str
   }
 }
 
-/** Only the three standard streams are open, and calls that do not concern files are not implemented. */
+/** A WASI call that always fails. Only the three standard streams are open, and calls that do not concern files are not implemented. */
 function refusal(name: string): Call {
   const answer = /^(fd|path|sock)_/.test(name) ? BADF : NOSYS;
   return () => answer;

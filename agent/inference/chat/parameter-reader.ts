@@ -99,7 +99,7 @@ function containerReader(close: string): ArgumentReader {
   };
 }
 
-/** A value that can only be a string is streamed. Any other is converted when it is complete. */
+/** Reads an unquoted argument. A value that can only be a string is streamed. Any other is converted when it is complete. */
 function rawValueReader({ before, after, close, ends }: RawDelimiters, types: ReadonlySet<JsonType>): ArgumentReader {
   const isStreamed = types.size === 1 && types.has('string');
   const parts: string[] = [];

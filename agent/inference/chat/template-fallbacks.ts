@@ -63,7 +63,7 @@ export function withSystemText(messages: readonly ChatMessage[], text: string): 
   return [{ ...first, content: `${first.content}\n\n${text}` }, ...rest];
 }
 
-/** For a template that does not render the variable `documents`. */
+/** Puts the documents into the system message, for a template that does not render the variable `documents`. */
 export function withDocuments(messages: readonly ChatMessage[], documents: unknown): readonly ChatMessage[] {
   if (!Array.isArray(documents) || documents.length === 0) return messages;
   return withSystemText(messages, ['Use these documents for your answer:', ...documents.map((each) => JSON.stringify(each))].join('\n'));

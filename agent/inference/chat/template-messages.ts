@@ -73,7 +73,10 @@ function templateMessage(
   return { ...assistantMessage({ content, reasoning, calls }, shape) };
 }
 
-/** A model that was not trained on tool results repeats their tags or its call, unless the message asks it for an answer. */
+/**
+ * Rewrites tool results as plain messages. A model that was not trained on tool results repeats their tags or its call, unless the message
+ * asks it for an answer.
+ */
 function withPlainResults(messages: readonly ChatMessage[]): ChatMessage[] {
   return messages.map((message, index) => {
     if (message.role !== 'tool') return message;

@@ -47,7 +47,9 @@ export function findExecutable(name: string, cwd: string, env: TreeCommand['env'
   return files.find((file) => !file.startsWith('\\\\') && isFile(file));
 }
 
-/** Why cmd.exe must not get the command's values, or undefined. It finds a batch file without its extension, first in the working directory. */
+/**
+ * Why cmd.exe must not get the command's values, or undefined. It finds a batch file without its extension, first in the working directory.
+ */
 function batchFileProblem({ argv, env }: TreeCommand, cwd: string): string | undefined {
   if (env[CMD_HAS_SPECIAL] === undefined) return undefined;
   const words = [...argv, ...(argv.join(' ').match(/(?:"[^"]*"|[^\s"&|()<>@])+/g) ?? [])].map((word) => word.replaceAll('"', ''));
@@ -60,7 +62,10 @@ function isFile(file: string): boolean {
   return ifPossible(() => statSync(file).isFile()) ?? false;
 }
 
-/** A crash ends a process with an NTSTATUS, which is no exit code of the program's own. */
+/**
+ * How a command ended, from the launcher's last report. A crash ends a process with an NTSTATUS, which is no exit code of the program's
+ * own.
+ */
 export function endOf(last: LaunchReport | undefined, { peakBytes, exceeded }: JobUsage): CommandEnd {
   if (last?.type === 'exit') {
     const status = last.code > 255 ? { code: null, signal: `status 0x${last.code.toString(16)}` } : { code: last.code, signal: null };

@@ -64,7 +64,9 @@ function capabilityOf(folder: string): Buffer {
 export function openContainers(win32: Win32): Containers {
   let queue: Promise<unknown> = Promise.resolve();
 
-  /** An access list is read, changed and written back, and sandboxes share files such as Node. */
+  /**
+   * Runs changes of access lists one at a time. An access list is read, changed and written back, and sandboxes share files such as Node.
+   */
   function serially<T>(work: () => Promise<T>): Promise<T> {
     const done = queue.then(work);
     queue = done.catch(() => undefined);

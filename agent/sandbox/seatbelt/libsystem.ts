@@ -59,7 +59,7 @@ export function openLibSystem(file: string = LIBSYSTEM): LibSystem {
     return buffer.subarray(0, Math.max(0, fill(buffer, buffer.length)));
   }
 
-  /** A call that fails leaves zeros. */
+  /** Returns a buffer that a system call has filled. A call that fails leaves zeros. */
   function filled(size: number, fill: (buffer: Buffer) => unknown): Buffer {
     const buffer = Buffer.alloc(size);
     fill(buffer);

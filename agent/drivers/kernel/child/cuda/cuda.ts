@@ -187,7 +187,7 @@ async function compile(cu: DriverApi, device: number, program: KernelProgram, lo
   };
 }
 
-/** A hardware error is a fault of the machine. */
+/** The error for a CUDA error name. A hardware error is a fault of the machine. */
 export function faultOf(name: string): KernelError {
   if (name.endsWith('_UNCORRECTABLE')) return new KernelError('KERNEL_UNAVAILABLE', `the GPU has a hardware error: ${name}`);
   const advice = name === 'CUDA_ERROR_LAUNCH_TIMEOUT' ? SPLIT_INTO_STEPS : 'Check its indices against the sizes of its buffers';
