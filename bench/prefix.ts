@@ -45,7 +45,7 @@ type Choice = (request: GenerationRequest, servers: readonly Server[]) => Server
 /** A workload. `request` builds a chat's next request from its history. */
 interface Load {
   readonly chats: number;
-  readonly turns: number;
+  readonly exchanges: number;
   readonly request: (chat: number, messages: readonly ChatMessage[]) => GenerationRequest;
 }
 
@@ -105,13 +105,13 @@ function randomText(random: () => number, words: number): string {
 
 const sampling = { maxTokens: ANSWER_TOKENS, temperature: 0, topP: 1, seed: 1, stop: [] };
 
-/** Chats with the same system message. Each turn includes all earlier ones. */
+/** Chats with the same system message. Each exchange includes all earlier ones. */
 function chatLoad(quick: boolean): Load {
   const random = randomFrom(7);
   const instructions: ChatMessage = { role: 'system', content: randomText(random, 60) };
   return {
     chats: quick ? 8 : REPLICAS * SEQUENCES - 2,
-    turns: 24,
+    exchanges: 24,
     request: (_chat, messages) => ({
       messages: [instructions, ...messages, { role: 'user', content: randomText(random, 12) }],
       sampling,
@@ -122,7 +122,11 @@ function chatLoad(quick: boolean): Load {
 /** Random prompts that no replica has cached. */
 function randomLoad(quick: boolean): Load {
   const random = randomFrom(11);
-  return { chats: quick ? 60 : 200, turns: 1, request: () => ({ prompt: randomText(random, 20 + Math.floor(random() * 200)), sampling }) };
+  return {
+    chats: quick ? 60 : 200,
+    exchanges: 1,
+    request: () => ({ prompt: randomText(random, 20 + Math.floor(random() * 200)), sampling }),
+  };
 }
 
 async function prefilled(model: string, load: Load, choose: Choice): Promise<number> {
@@ -131,20 +135,20 @@ async function prefilled(model: string, load: Load, choose: Choice): Promise<num
   try {
     await Promise.all(servers.map(({ host }) => host.load()));
     const histories = Array.from({ length: load.chats }, (): ChatMessage[] => []);
-    const open = histories.map((_, chat) => ({ chat, left: load.turns }));
+    const open = histories.map((_, chat) => ({ chat, left: load.exchanges }));
     let computed = 0;
     const worker = async (): Promise<void> => {
       for (;;) {
-        // Take the chat out of the list during its turn, because a chat has one request at a time.
-        const [turn] = open.splice(Math.floor(random() * open.length), 1);
-        if (turn === undefined) return;
-        const history = histories[turn.chat] ?? [];
-        const request = load.request(turn.chat, history);
+        // Take the chat out of the list during its exchange, because a chat has one request at a time.
+        const [exchange] = open.splice(Math.floor(random() * open.length), 1);
+        if (exchange === undefined) return;
+        const history = histories[exchange.chat] ?? [];
+        const request = load.request(exchange.chat, history);
         const { text, tokens } = await answer(choose(request, servers), request);
         computed += tokens;
         const asked = request.messages?.at(-1);
         if (asked !== undefined) history.push(asked, { role: 'assistant', content: text });
-        if (turn.left > 1) open.push({ chat: turn.chat, left: turn.left - 1 });
+        if (exchange.left > 1) open.push({ chat: exchange.chat, left: exchange.left - 1 });
       }
     };
     await Promise.all(Array.from({ length: AT_ONCE }, worker));

@@ -105,7 +105,7 @@ export class RequestScheduler {
     return free;
   }
 
-  /** For a request that no ready replica may serve. */
+  /** Loads a replica for a request that no ready replica may serve, or forwards the request. */
   #loadOrForward(request: QueuedRequest, exclude: readonly string[]): 'waits' | 'forwarded' {
     const { context, queues } = this.#parts;
     const { elsewhere = [], lastWaits = false, redirects = 0, readyOnly = false } = request;

@@ -108,7 +108,7 @@ export async function installPip(workspace: BuildWorkspace, request: Environment
   if (requirements.length === 0) return [];
   workspace.note(`installing ${countOf(requirements.length, 'Python package')}`);
   const locked = await workspace.write('locked.txt', requirements.join('\n'));
-  // uv runs without `--quiet`, because the log must say which source distribution is being compiled, which may take many minutes.
+  // uv is not told to be quiet, because the log must say which source distribution is being compiled, which may take many minutes.
   await uv('install the packages', ['install', '--no-deps', '-r', locked]);
   if (!workspace.isCross) await warnOfSystemLibraries(workspace, env);
   return requirements;

@@ -17,8 +17,8 @@ export interface HonestFindings {
 }
 
 /**
- * Audits both turns of honest conversations with every sampling method. The author computes several streams together, and has the first turn
- * cached token by token. The auditor has other prefixes cached, and reads the rest in batches, so the two round differently.
+ * Audits both exchanges of honest conversations with every sampling method. The author computes several streams together, and has the first
+ * exchange cached token by token. The auditor has other prefixes cached, and reads the rest in batches, so the two round differently.
  */
 export async function honestAnswers(
   weights: Quantization,
@@ -30,13 +30,13 @@ export async function honestAnswers(
     first,
     next: question(random, 1),
   }));
-  const turns = await withTrained(weights, STREAMS, (author) =>
+  const exchanges = await withTrained(weights, STREAMS, (author) =>
     together(STREAMS, share(asked), async ({ first, next }) => {
       const answer = await author.answer(first);
       const messages = [...(first.messages ?? []), { role: 'assistant' as const, content: answer.seen.text }, next];
       return [answer, await author.answer({ ...first, messages })];
     }),
   );
-  const answers = turns.flat();
+  const answers = exchanges.flat();
   return { completions: answers.length, falseAlarms: await withTrained(weights, 2, (auditor) => flagsOn(answers, auditor)) };
 }

@@ -10,7 +10,7 @@ import { MODEL } from './completions-client.ts';
 import { llamaServer, ourGrid, type Served } from './contenders.ts';
 import { writeRandomModel } from './random-model.ts';
 
-/** A coding agent's conversation: a long system prompt with tools, then short turns that extend it. */
+/** A coding agent's conversation: a long system prompt with tools, then short exchanges that extend it. */
 
 const TOOLS = Array.from({ length: 20 }, (_, index) => ({
   type: 'function',
@@ -23,14 +23,14 @@ const TOOLS = Array.from({ length: 20 }, (_, index) => ({
 /** The model's vocabulary has about one token per character. The tools and the template take about this many. */
 const FIXED_TOKENS = 4_700;
 const SENTENCE = 'Keep each change small. ';
-const LATER_TURNS = 5;
+const LATER_REQUESTS = 5;
 
-interface Turn {
+interface FirstToken {
   readonly ms: number;
   readonly promptTokens: number;
 }
 
-async function firstToken({ url, key }: Served, messages: readonly object[]): Promise<Turn> {
+async function firstToken({ url, key }: Served, messages: readonly object[]): Promise<FirstToken> {
   const from = performance.now();
   const response = await fetch(`${url}/v1/chat/completions`, {
     method: 'POST',
@@ -62,8 +62,8 @@ export const longChat: Benchmark = {
 };
 
 /**
- * The model has one layer of random weights, and a template with tools. That shortens the first turn, and leaves mostly the time to render
- * and tokenize the prompt, which makes both targets harder.
+ * The model has one layer of random weights, and a template with tools. That shortens the first exchange, and leaves mostly the time to
+ * render and tokenize the prompt, which makes both targets harder.
  */
 async function measure(tokens: number): Promise<Findings> {
   await using stack = new AsyncDisposableStack();
@@ -77,13 +77,13 @@ async function measure(tokens: number): Promise<Findings> {
   if (LLAMA_SERVER !== undefined) contenders.push(await start(llamaServer(model, LLAMA_SERVER, { ...shape, cachesPrompts: true })));
 
   const messages = [{ role: 'system', content: SENTENCE.repeat((tokens - FIXED_TOKENS) / SENTENCE.length) }];
-  const turns = contenders.map((): Turn[] => []);
-  for (let turn = 0; turn <= LATER_TURNS; turn++) {
-    messages.push({ role: 'user', content: `Now look at the next file, number ${turn}, and tell me what it does.` });
-    for (const [index, served] of contenders.entries()) turns[index]?.push(await firstToken(served, messages));
+  const timings = contenders.map((): FirstToken[] => []);
+  for (let nth = 0; nth <= LATER_REQUESTS; nth++) {
+    messages.push({ role: 'user', content: `Now look at the next file, number ${nth}, and tell me what it does.` });
+    for (const [index, served] of contenders.entries()) timings[index]?.push(await firstToken(served, messages));
     messages.push({ role: 'assistant', content: 'It reads the settings.' });
   }
-  const [grid, server] = turns.map(([first, ...later]) => ({ ...first, laterMs: median(later.map(({ ms }) => ms)) }));
+  const [grid, server] = timings.map(([first, ...later]) => ({ ...first, laterMs: median(later.map(({ ms }) => ms)) }));
   const { ms = Number.NaN, promptTokens = 0, laterMs = Number.NaN } = grid ?? {};
   return {
     figures: {

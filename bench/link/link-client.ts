@@ -159,7 +159,7 @@ interface Delays {
 const added = ({ busy, idle }: Delays): number => percentile(busy, 0.99) - percentile(idle, 0.99);
 
 /** Alternates one second of each, so that other load affects all alike. */
-async function measureDelays(peer: Peer, end: End, bare: BareEnd, direction: 'up' | 'down', turns: number): Promise<Delays> {
+async function measureDelays(peer: Peer, end: End, bare: BareEnd, direction: 'up' | 'down', repeats: number): Promise<Delays> {
   const ms = 1_000;
   const take = async (withBodies: boolean): Promise<{ delaysMs: readonly number[]; bodies: number }> => {
     if (direction === 'up') {
@@ -180,7 +180,7 @@ async function measureDelays(peer: Peer, end: End, bare: BareEnd, direction: 'up
   await take(true);
   await takeBare();
   const delays = { idle: [] as number[], busy: [] as number[], bare: [] as number[], bodies: 0 };
-  for (let turn = 0; turn < turns; turn++) {
+  for (let repeat = 0; repeat < repeats; repeat++) {
     delays.idle.push(...(await take(false)).delaysMs);
     const busy = await take(true);
     delays.busy.push(...busy.delaysMs);
@@ -248,10 +248,10 @@ async function measure(quick: boolean): Promise<Findings> {
   await peer.order({ do: 'consumeAt', perSecond: null });
 
   note('control messages beside bodies of 8 MiB');
-  const turns = quick ? 2 : 12;
+  const repeats = quick ? 2 : 12;
   const delays = {
-    up: await measureDelays(peer, end, bareEnd, 'up', turns),
-    down: await measureDelays(peer, end, bareEnd, 'down', turns),
+    up: await measureDelays(peer, end, bareEnd, 'up', repeats),
+    down: await measureDelays(peer, end, bareEnd, 'down', repeats),
   };
 
   for (const ws of [bare, bodies, urgent]) ws.terminate();

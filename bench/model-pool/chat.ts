@@ -18,7 +18,7 @@ import { type BenchmarkOptions, type Findings, rounded, type Target } from '../b
 import { llamaServer } from '../inference/contenders.ts';
 
 const USE = { contextSize: 4_096, sequences: 4 };
-const TURNS = 20;
+const EXCHANGES = 20;
 /** Longer than the cache of the sliding window. */
 const LONG_REPLY = 800;
 /** Keeps random weights from ending a reply. */
@@ -63,24 +63,27 @@ export async function measureChats({ quick, note }: Pick<BenchmarkOptions, 'quic
 async function chat(ask: (messages: ChatMessage[], maxTokens: number) => Promise<number>): Promise<number> {
   const messages: ChatMessage[] = [{ role: 'system', content: 'Be brief. '.repeat(60) }];
   let computed = 0;
-  for (let turn = 1; turn <= TURNS; turn++) {
-    messages.push({ role: 'user', content: `What is in file ${turn}?` });
-    computed += await ask(messages, turn === 2 ? LONG_REPLY : 8);
-    if (turn % 5 === 0) computed += await ask(messages, 8);
-    messages.push({ role: 'assistant', content: `It has ${turn} lines.` });
+  for (let exchange = 1; exchange <= EXCHANGES; exchange++) {
+    messages.push({ role: 'user', content: `What is in file ${exchange}?` });
+    computed += await ask(messages, exchange === 2 ? LONG_REPLY : 8);
+    if (exchange % 5 === 0) computed += await ask(messages, 8);
+    messages.push({ role: 'assistant', content: `It has ${exchange} lines.` });
   }
   return computed;
 }
 
 /** The memory is the weights, which are mapped from their file, and the anonymous pages of the process. Linux only. */
-function memoryAfter(turns: number, model: string): Promise<Record<'chatMemoryMiB' | 'chatEarlyMemoryMiB' | 'chatEstimateMiB', number>> {
+function memoryAfter(
+  exchanges: number,
+  model: string,
+): Promise<Record<'chatMemoryMiB' | 'chatEarlyMemoryMiB' | 'chatEstimateMiB', number>> {
   writeArchitecture(model, 'hybrid', LARGE_STATE);
   const header = readGgufHeader(model);
   const use = { contextSize: 1_024, sequences: 1 };
   return withHost(model, use, async (host) => {
     const used: number[] = [];
-    for (let turn = 0; turn < turns; turn++) {
-      await askHost(host, { prompt: spell(`${'x'.repeat(256 + 2 * turn)}(..)`) }, 1);
+    for (let exchange = 0; exchange < exchanges; exchange++) {
+      await askHost(host, { prompt: spell(`${'x'.repeat(256 + 2 * exchange)}(..)`) }, 1);
       const kib = Number(/^RssAnon:\s+(\d+)/m.exec(await readFile(`/proc/${host.pid}/status`, 'utf8'))?.[1]);
       used.push(Math.round((kib * 1_024 + header.weightBytes) / MIB));
     }

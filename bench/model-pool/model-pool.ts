@@ -3,14 +3,14 @@ import { startGrid } from '#tests/support/grid.ts';
 import type { Benchmark, Findings } from '../benchmark.ts';
 import { measureChats } from './chat.ts';
 import { speeds } from './speeds.ts';
-import { turns } from './turns.ts';
+import { alternatingModels } from './alternating-models.ts';
 
 export const modelPool: Benchmark = {
   about: 'models that take turns on one machine, beside Ollama, replicas of unequal speed, and the prompt cache of chats',
   inParts: true,
   async run(options) {
     const parts: Findings[] = [];
-    for (const measure of options.share([onGrid(turns), onGrid(speeds), measureChats])) parts.push(await measure(options));
+    for (const measure of options.share([onGrid(alternatingModels), onGrid(speeds), measureChats])) parts.push(await measure(options));
     const merged = <T>(of: (part: Findings) => Record<string, T>) => Object.fromEntries(parts.flatMap((part) => Object.entries(of(part))));
     return {
       figures: merged(({ figures }) => figures),
@@ -21,7 +21,7 @@ export const modelPool: Benchmark = {
   },
 };
 
-function onGrid(measure: typeof turns): Benchmark['run'] {
+function onGrid(measure: typeof alternatingModels): Benchmark['run'] {
   return async (options) => {
     // An audit is extra work for a second replica, which the baselines do not have.
     const grid = await startGrid({ environment: { CORPGRID_AUDIT_SHARE: '0' } });

@@ -40,9 +40,9 @@ export async function jobLoad({ grid, urls }: SoakCluster, note: (text: string) 
 
   async function next(): Promise<void> {
     const id = randomUUID();
-    const turn = counts.jobs++;
+    const serial = counts.jobs++;
     const ask = <T>(what: string, work: (client: GridClient) => Promise<T>): Promise<T> =>
-      withRetries(`${what} of job ${id}`, (tries) => work((turn + tries) % 2 === 0 ? first : second));
+      withRetries(`${what} of job ${id}`, (tries) => work((serial + tries) % 2 === 0 ? first : second));
     await ask('the submission', (client) => submitPicture(client, PICTURE, id));
     const end = await ask('the end', async (client) => {
       const job = await client.job(id);

@@ -171,8 +171,8 @@ export class Team {
     return now;
   }
 
-  #url(turn: number): string {
-    return this.#office.urls[turn % 2] ?? '';
+  #url(serial: number): string {
+    return this.#office.urls[serial % 2] ?? '';
   }
 
   #sh(script: string, key = this.#keys.commands): Promise<string> {

@@ -21,7 +21,7 @@ import type { PromptPart } from '../text/tokenizer.ts';
 import { tokensOf, type WrittenPrompt } from '../text/written-prompt.ts';
 
 /**
- * For requests without `nativeTemplate`: those of coordinators of data format 1, and completions that an older agent began. Its prompts
+ * For requests without `nativeTemplate`: those of coordinators of data format 1, and completions that such an agent began. Its prompts
  * must stay exactly those of such agents, which continue and audit the same completions.
  */
 export interface GenericTemplate {

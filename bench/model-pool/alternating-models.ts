@@ -33,7 +33,7 @@ async function measure(server: Server, { quick, note }: BenchmarkOptions): Promi
 }
 
 /** Four clients on two models of which a machine holds one: the grid's by its memory limit, and Ollama by its limit of loaded models. */
-export async function turns(grid: Grid, options: BenchmarkOptions): Promise<Findings> {
+export async function alternatingModels(grid: Grid, options: BenchmarkOptions): Promise<Findings> {
   const fileOf = (model: string): string => path.join(grid.folder, `${model}.gguf`);
   let needsBytes = 0;
   for (const [n, model] of MODELS.entries()) {
