@@ -1,6 +1,5 @@
 import type { MemoryClaimant } from '#actors/services/scheduling/memory-rule.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
-import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { AgentHello, ToAgent } from '#contract/agent/agent-link.ts';
 import {
   type CachedSlice,
@@ -35,45 +34,8 @@ import {
   type StageCapacity,
   type StageStatus,
 } from './stage-claim.ts';
+import { newStage, type Stage, summaryOf } from './stage-entry.ts';
 import { StageRoute } from './stage-route.ts';
-
-/**
- * The stages of split models on one device, at most one per model.
- *
- *   wanted ──the ledger grants memory──▶ reserved ──loadStage──▶ downloading ──▶ loading ──▶ ready ⇄ ready, without an owner (orphan)
- *   any ──released, failed, evicted──▶ gone
- *
- * A pipeline (one split replica) owns a stage from its reservation on. An orphan keeps its weights for the next pipeline, for example after
- * the loss of a head (the last stage) or a coordinator, and is unloaded like an idle model.
- */
-interface Stage {
-  readonly id: number;
-  readonly spec: StageSpec;
-  state: 'wanted' | 'reserved' | StageStatus['state'];
-  owner: Owner | null;
-  gpus: readonly number[];
-  memoryBytes: number;
-  progress?: number | undefined;
-  slice?: CachedSlice;
-  route: StageRoute | null;
-  lastRoute: number;
-  /** When the claim was last renewed, or the stage became an orphan. */
-  since: number;
-  /** When the stage's last frame passed; null while it is idle. */
-  busyAt: number | null;
-}
-
-interface Owner {
-  readonly pool: ModelPoolRef;
-  readonly pipeline: string;
-  readonly unwatch: () => void;
-  /** The reservation that waits for the ledger. */
-  reply?: Reply<StageStatus> | undefined;
-  /** The agent has reported the stage as ready to this owner. An orphan may have ended unnoticed. */
-  isConfirmed?: boolean;
-  /** The stages of the last route that the head was given. */
-  stages?: readonly RouteStage[];
-}
 
 type StageHandlers = Pick<
   Handlers<typeof DeviceProtocol>,
@@ -110,6 +72,7 @@ const AVOIDED_ORPHAN_MS = 20_000;
 /** The agent gets the flow-control credit of a larger frame only when the next device's coordinator has it. */
 const SMALL_FRAME_BYTES = 64 * 1024;
 
+/** The stages of split models on one device, at most one per model. stage-entry.ts describes their states. */
 export class DeviceStages {
   readonly #args: DeviceStagesArgs;
   readonly #memory: ModelMemory;
@@ -147,13 +110,7 @@ export class DeviceStages {
   }
 
   get summaries(): DeviceSummary['models'] {
-    return Array.from(this.#stages.values(), ({ spec: { model, from, to }, state, memoryBytes, gpus }) => ({
-      name: model,
-      state: state === 'wanted' || state === 'reserved' ? 'loading' : state,
-      memoryBytes,
-      gpus: [...gpus],
-      layers: { from, to },
-    }));
+    return Array.from(this.#stages.values(), summaryOf);
   }
 
   /** The number of stages that belong to a pipeline. */
@@ -343,18 +300,7 @@ export class DeviceStages {
 
   #add(spec: StageSpec): Stage {
     const { context } = this.#args;
-    const stage: Stage = {
-      id: this.#nextId++,
-      spec,
-      state: 'wanted',
-      owner: null,
-      gpus: [],
-      memoryBytes: 0,
-      route: null,
-      lastRoute: 0,
-      since: context.clock.now(),
-      busyAt: null,
-    };
+    const stage = newStage(this.#nextId++, spec, context.clock.now());
     this.#stages.set(spec.model, stage);
     if (!this.#checksExpiries) context.every(EXPIRY_CHECK_MS, () => this.#checkExpiries());
     this.#checksExpiries = true;
