@@ -17,8 +17,8 @@ class BareRing {
     if (n === this.h) this.grow();
   }
   grow() {
-    const c = this.b.length,
-      nb = new Array(c * 2);
+    const c = this.b.length;
+    const nb = new Array(c * 2);
     for (let i = 0; i < c; i++) nb[i] = this.b[(this.h + i) & this.m];
     this.b = nb;
     this.m = c * 2 - 1;
@@ -36,8 +36,8 @@ const bareQueue = new BareRing(1024);
 let bareDraining = false;
 function bareDrain() {
   while (bareQueue.h !== bareQueue.t) {
-    const a = bareQueue.shift(),
-      q = a.q;
+    const a = bareQueue.shift();
+    const q = a.q;
     while (q.h !== q.t) a.f(q.shift());
     a.s = false;
   }
@@ -92,7 +92,9 @@ export const programs = {
   pingPong: (R, scale) =>
     new Promise((resolve) => {
       const N = 4_000_000 * scale;
-      let ping, pong, t0;
+      let ping;
+      let pong;
+      let t0;
       pong = R.spawn(() => () => {
         R.send(ping, 1);
       });
@@ -109,7 +111,8 @@ export const programs = {
   counting: (R, scale) =>
     new Promise((resolve) => {
       const N = 12_000_000 * scale;
-      let t0, producer;
+      let t0;
+      let producer;
       const counter = R.spawn(() => {
         let n = 0;
         return (m) => {
@@ -131,15 +134,15 @@ export const programs = {
     }),
   forkJoin: (R, scale) =>
     new Promise((resolve) => {
-      const K = 60,
-        N = 60_000 * scale,
-        all = [];
+      const K = 60;
+      const N = 60_000 * scale;
+      const all = [];
       let done = 0;
       for (let i = 0; i < K; i++)
         all.push(
           R.spawn(() => {
-            let n = 0,
-              x = 0;
+            let n = 0;
+            let x = 0;
             return (m) => {
               x = Math.sin(37.2 + m + x);
               if (++n === N && ++done === K) resolve({ n: K * N, ms: cpuMs() - t0 });
@@ -151,9 +154,9 @@ export const programs = {
     }),
   ring: (R, scale) =>
     new Promise((resolve) => {
-      const K = 100,
-        N = 8_000_000 * scale,
-        all = [];
+      const K = 100;
+      const N = 8_000_000 * scale;
+      const all = [];
       for (let i = 0; i < K; i++) {
         const j = (i + 1) % K;
         all.push(
@@ -168,13 +171,13 @@ export const programs = {
     }),
   big: (R, scale) =>
     new Promise((resolve) => {
-      const K = 120,
-        N = 40_000 * scale,
-        all = [];
+      const K = 120;
+      const N = 40_000 * scale;
+      const all = [];
       let done = 0;
       for (let i = 0; i < K; i++) {
-        let seed = i + 1,
-          n = 0;
+        let seed = i + 1;
+        let n = 0;
         all.push(
           R.spawn(() => (m) => {
             if (m < 0) {

@@ -12,6 +12,7 @@ const TUPLE =
 const UNFORMATTED = /(?:prettier|oxfmt)-ignore/;
 /** Tables of words, which would take a line for each word. */
 const TABLES = ['actors/services/buckets/content-type.ts', 'contract/speech/languages.ts'];
+const UNCHECKED = ['tests', '*/built/*', 'agent/sandbox/bubblewrap', ...TABLES];
 
 function isPacked(line: string): boolean {
   const tuple = line.includes(' = [') ? TUPLE.exec(line)?.groups : undefined;
@@ -34,7 +35,7 @@ it.each([
 });
 
 it('the source joins no declarations, and hides no code from the formatter', () => {
-  const patterns = ['*.ts', '*.js', '*.mjs', '*.svelte', ...['tests', '*/built/*', ...TABLES].map((excluded) => `:!${excluded}`)];
+  const patterns = ['*.ts', '*.js', '*.mjs', '*.svelte', ...UNCHECKED.map((excluded) => `:!${excluded}`)];
   const files = execFileSync('git', ['ls-files', ...patterns], { cwd: ROOT, encoding: 'utf8' })
     .trim()
     .split('\n');

@@ -39,6 +39,7 @@
   const scale = canvasScale(picture);
   // svelte-ignore state_referenced_locally
   const width = Math.round(picture.width * scale);
+  // svelte-ignore state_referenced_locally
   const height = Math.round(picture.height * scale);
 
   // svelte-ignore state_referenced_locally
