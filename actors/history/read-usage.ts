@@ -30,6 +30,7 @@ export async function readUsageTotals(store: Store, query: UsageTotalsQuery, now
     throw new GridError('BAD_REQUEST', 'the period is empty', { path: 'to', fix: 'give an end that is later than the start' });
   const selection = { from, to, runningAt: now, ...(await selectionOf(store, query)) };
   await store.sumUsage();
+  // A device may be in several pools, so the total is read separately instead of summing the rows.
   const isOverlapping = by === 'pool' && selection.name === undefined;
   const [rows, whole, prices] = await Promise.all([
     store.usageTotals({ ...selection, groupBy: GROUPS[by] }),

@@ -4,7 +4,7 @@ import type { Decided, ShardRow } from '#store/rows.ts';
 const BELIEF_SCALE = 1e9;
 
 /** The stored form of a decision. The belief is rounded down, so that a receipt never overstates it. */
-export function notedOf({ by, belief }: Decided): Decided {
+export function toStoredDecision({ by, belief }: Decided): Decided {
   return { by, belief: belief === null ? null : Math.floor(belief * BELIEF_SCALE) / BELIEF_SCALE };
 }
 

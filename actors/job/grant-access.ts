@@ -9,7 +9,7 @@ import { encryptFor } from '#runtime/identity/encryption.ts';
 import type { Lease } from '#store/claims.ts';
 import type { DeviceRow, JobRow } from '#store/rows.ts';
 
-import { rememberSigned } from './attempts/attempt-spec.ts';
+import { createExpiringCache } from './attempts/attempt-spec.ts';
 
 /** Checks a job's hosts and secrets against its tenant, at submission and again for each attempt, and grants them to the attempt. */
 
@@ -45,8 +45,8 @@ export function createAccessGranter(
   services: Pick<Services<'tenantPolicies' | 'findDevice'>, 'store' | 'secrets' | 'key'>,
   clock: Clock,
 ): AccessGranter {
-  const allowedFor = rememberSigned<Allowed>(() => clock.now(), READ_AGAIN_MS);
-  const deviceOf = rememberSigned<DeviceRow | null>(() => clock.now(), READ_AGAIN_MS);
+  const allowedFor = createExpiringCache<Allowed>(() => clock.now(), READ_AGAIN_MS);
+  const deviceOf = createExpiringCache<DeviceRow | null>(() => clock.now(), READ_AGAIN_MS);
 
   return async ({ id, tenant, spec, submittedKey: keyId = '' }, lease) => {
     const { namedHosts, secrets } = await allowedFor(id, () => checkAccess(services, tenant, spec)).catch((error: unknown) => {

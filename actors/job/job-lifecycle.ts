@@ -58,7 +58,7 @@ export class JobLifecycle {
       epoch,
       signal: stopped.signal,
       onBuildCreated: (build) => args.created(build),
-      takesTimes: (spec) =>
+      canSetTimes: (spec) =>
         canSetFileTimes({ store: services.store, placement: args.placement, at: context.clock.wall() }, spec, job.row.tenant),
       beforeStart: () => trust.update(job.row.spec),
       onChecked: () => {

@@ -26,24 +26,24 @@ export type Needs =
 export async function checkNeeds(store: NeedsStore, { spec, tenant }: Pick<JobRow, 'spec' | 'tenant'>): Promise<Needs> {
   const waiting: JobRow[] = [];
   const failed: string[] = [];
-  let lacksSkipped = false;
+  let needsSkippedJob = false;
   for (const id of needsOf(spec)) {
     const job = await store.findJob(id);
     if (job === null || job.tenant !== tenant) return { type: 'broken', reason: `it needs job ${id}, which is gone` };
     if (job.state !== 'failed' && job.state !== 'cancelled') {
       if (job.state !== 'done') waiting.push(job);
-    } else if (job.reason === SKIPPED) lacksSkipped ||= !outlivesFailure(spec, id);
+    } else if (job.reason === SKIPPED) needsSkippedJob ||= !outlivesFailure(spec, id);
     else if (outlivesFailure(spec, id)) failed.push(job.spec.name);
-    else return withoutNeed(job);
+    else return brokenBy(job);
   }
   // The job is skipped only when the other jobs that it needs have ended, because it may be the step that reports their failure.
-  const isSkipped = lacksSkipped || (spec.when === 'failed' && failed.length === 0);
+  const isSkipped = needsSkippedJob || (spec.when === 'failed' && failed.length === 0);
   if (waiting.length === 0) return isSkipped ? { type: 'skipped' } : { type: 'met', failed };
   return { type: 'waiting', reason: `waits for ${waiting.map((job) => `${nameOf(job)}, which is ${job.state}`).join('; ')}` };
 }
 
 /** The outcome for a job that needs `job`, which will never be done. */
-function withoutNeed(job: JobRow): Needs {
+function brokenBy(job: JobRow): Needs {
   const lead = `it needs job ${nameOf(job)}, which is ${job.state}`;
   if (job.reason === null) return { type: 'broken', reason: lead };
   const { message } = jobFailureOf(job.reason, job.failure);
@@ -71,13 +71,14 @@ export function outputCount(spec: JobSpec): number {
  *
  * @throws GridError NOT_FOUND if it cannot start without a deleted job
  */
-export async function specAgain(store: NeedsStore & Pick<Store, 'findDevice'>, { id, spec, state, tenant }: JobRow): Promise<JobSpec> {
+export async function specForRerun(store: NeedsStore & Pick<Store, 'findDevice'>, { id, spec, state, tenant }: JobRow): Promise<JobSpec> {
   const { needs = [], when, retryOf: _retryOf, inheritedShards: _inherited, earlierRuns: _runs, reusedShards: _reused, ...own } = spec;
   const { schedule: _run, regularInputs: _regular, exactCores: _exact, byAdmin: _byAdmin, ...rest } = own;
   const { builtEnvironment, environmentBuild: _build, environmentForms: _forms, ...unbuilt } = rest;
   // A job that had its environment keeps it. One whose build failed, or whose builder was revoked, gets a new build.
-  const alone = builtEnvironment === undefined || (await findRevokedBuilder(store, spec)) !== undefined ? unbuilt : rest;
-  if (needs.length > 0 && (await store.historyOf(id, { index: null, limit: 1, trouble: false })).length > 0) return alone;
+  const withoutNeeds = builtEnvironment === undefined || (await findRevokedBuilder(store, spec)) !== undefined ? unbuilt : rest;
+  // A job with any history has started, so its dependencies were met.
+  if (needs.length > 0 && (await store.historyOf(id, { index: null, limit: 1, trouble: false })).length > 0) return withoutNeeds;
   const gone = new Set<string>();
   for (const need of needsOf(spec)) if ((await store.findJob(need))?.tenant !== tenant) gone.add(need);
   const read = new Set([...awaitedSources(spec), ...('outputsOf' in spec.shards ? [spec.shards.outputsOf] : [])]);
@@ -88,7 +89,7 @@ export async function specAgain(store: NeedsStore & Pick<Store, 'findDevice'>, {
     });
   }
   const left = needs.filter((need) => !gone.has(need));
-  return { ...alone, ...(left.length > 0 && { needs: left, when }) };
+  return { ...withoutNeeds, ...(left.length > 0 && { needs: left, when }) };
 }
 
 /** Replaces a reference to another job's outputs with those outputs. Any other spec is returned unchanged. */

@@ -23,7 +23,8 @@ import { isFinal, ShardTable } from './job.state.ts';
 const FEED_INTERVAL_MS = 100;
 /** With more shard changes than this in one interval, clients read a new snapshot instead. */
 const MAX_CHANGES = 20_000;
-const NOTE_FIGURES_MS = 60_000;
+/** Notes that differ only in their numbers are updated at most this often. */
+const NOTE_REFRESH_MS = 60_000;
 
 export type JobContext = Context<typeof JobProtocol>;
 
@@ -56,7 +57,7 @@ export class JobRecord {
   readonly #incarnation: string;
   #seq = 0;
   #isFlushQueued = false;
-  #noted: { readonly notes: string[]; readonly words: string; readonly at: number } | undefined;
+  #lastNotes: { readonly notes: string[]; readonly withoutNumbers: string; readonly at: number } | undefined;
 
   constructor(active: ActiveJob, options: JobRecordOptions) {
     this.row = active.job;
@@ -115,10 +116,11 @@ export class JobRecord {
     const losing = (this.row.warning ?? '').split('\n').flatMap((line) => (line.includes(LOSING) ? `warning: ${line}` : []));
     const notes = [text === null ? [] : [text, ...losing], this.#warnings.get('memory') ?? [], this.#warnings.get('faults') ?? []].flat();
     if (notes.length === 0) return {};
-    const words = notes.join().replaceAll(/[\d.]+/g, '');
+    const withoutNumbers = notes.join().replaceAll(/[\d.]+/g, '');
     const at = this.#options.context.clock.now();
-    if (isIdle || words !== this.#noted?.words || at - this.#noted.at >= NOTE_FIGURES_MS) this.#noted = { notes, words, at };
-    return { notes: this.#noted.notes };
+    if (isIdle || withoutNumbers !== this.#lastNotes?.withoutNumbers || at - this.#lastNotes.at >= NOTE_REFRESH_MS)
+      this.#lastNotes = { notes, withoutNumbers, at };
+    return { notes: this.#lastNotes.notes };
   }
 
   hasWarning(topic: string): boolean {

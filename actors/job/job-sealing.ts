@@ -63,7 +63,7 @@ export function createJobSealing(
       job: job.row,
       epoch,
       quorum,
-      lastWord: reviews >= MAX_REVIEWS,
+      escalatesToTrusted: reviews >= MAX_REVIEWS,
       isPartial: job.shards.count('failed') > 0,
       onReopened: events.onReopened,
     });

@@ -17,7 +17,7 @@ import type { JobRow } from '#store/rows.ts';
 
 import { describeJob } from './views/describe-job.ts';
 import { readJobFiles } from './views/job-files.ts';
-import { specAgain } from './job-needs.ts';
+import { specForRerun } from './job-needs.ts';
 import { jobSummary, listedSummary } from './views/job-view.ts';
 import type { JobRef } from './job.protocol.ts';
 import { isFinal, ShardTable } from './job.state.ts';
@@ -61,7 +61,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
   }
 
   /** Asks the actor of an unfinished job, which has the latest state. The job may end before it replies. */
-  async function live<T>(id: string, question: (job: JobRef) => Promise<T>): Promise<T | null> {
+  async function askIfActive<T>(id: string, question: (job: JobRef) => Promise<T>): Promise<T | null> {
     const ref = await jobs.find(id, ASK);
     return ref === null ? null : question(ref).catch(() => null);
   }
@@ -107,7 +107,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     async spec(id, tenant) {
       const job = await requireJob(store, id, tenant);
       checkRepeatable(job);
-      return asSubmitted({ ...(await specAgain(store, job)), tenant: job.tenant });
+      return asSubmitted({ ...(await specForRerun(store, job)), tenant: job.tenant });
     },
     control: (id, action, tenant) => command(id, tenant, action, (job) => job.control(action, ASK)),
     suspend: (id, tenant) => command(id, tenant, 'pause', (job) => job.suspend(undefined, ASK)),
@@ -115,7 +115,10 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       const summary = await command(id, tenant, 'change its priority', (job) => job.setPriority(priority, ASK));
       const build = summary.environment?.build;
       if (build !== undefined)
-        await live(build, async (job) => ((await job.summary(undefined, ASK)).priority ?? 0) < priority && job.setPriority(priority, ASK));
+        await askIfActive(
+          build,
+          async (job) => ((await job.summary(undefined, ASK)).priority ?? 0) < priority && job.setPriority(priority, ASK),
+        );
       return summary;
     },
     async restartShard(id, index, tenant) {
@@ -146,27 +149,27 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
     },
     async summary(id, tenant) {
       await requireJob(store, id, tenant);
-      const summary = await live(id, (job) => job.summary(undefined, ASK));
+      const summary = await askIfActive(id, (job) => job.summary(undefined, ASK));
       if (summary !== null) return summary;
       return jobSummary(await requireJob(store, id, tenant), (await store.tallyJobs([id])).get(id) ?? emptyTally());
     },
     async snapshot(id, tenant) {
       const job = await requireJob(store, id, tenant);
-      const snapshot = await live(id, (ref) => ref.snapshot(undefined, ASK));
+      const snapshot = await askIfActive(id, (ref) => ref.snapshot(undefined, ASK));
       return snapshot ?? storedSnapshot((await store.findJob(id)) ?? job);
     },
     shard: async (id, index, tenant) => readShard(services, await requireJob(store, id, tenant), index),
     shardReports: async (id, range, tenant) => shardReports.of(await requireJob(store, id, tenant), range),
-    storeReports: async (id) => void (await live(id, (job) => job.storeReports(undefined, ASK))),
+    storeReports: async (id) => void (await askIfActive(id, (job) => job.storeReports(undefined, ASK))),
     async markEntered(id, mark) {
       await store.markEntered(id, mark);
-      await live(id, (job) => job.entered(mark, ASK));
+      await askIfActive(id, (job) => job.entered(mark, ASK));
     },
     logs: async (id, request, tenant) => readLogs(services, await requireJob(store, id, tenant), request),
     async watchRecord(id, tenant) {
       const job = await requireJob(store, id, tenant);
       if (!isWatched(job)) return NO_RECORD;
-      if (!isFinal(job.state)) await live(id, (actor) => actor.storeReports(undefined, ASK));
+      if (!isFinal(job.state)) await askIfActive(id, (actor) => actor.storeReports(undefined, ASK));
       return store.watchRecord(job.id, RECORD_BOUNDS);
     },
     async history(id, query, tenant) {

@@ -24,7 +24,7 @@ export interface JobsArgs extends Omit<JobArgs, 'services' | 'job' | 'epoch' | '
 const POLL_MS = 5_000;
 
 /**
- * Supervises one JobActor per open (unfinished) job in this coordinator's partitions. The store decides which jobs are open
+ * Supervises one JobActor per unfinished job in this coordinator's partitions. The store decides which jobs are unfinished
  * (store/open-work.ts). It is read when partitions are gained, after a database outage, and every few seconds; notifications only shorten
  * the delay.
  */
@@ -51,7 +51,7 @@ export const jobsActor = defineActor({
     const moving = new Set<string>();
     await wakeAll([...owned.keys()]);
     context.every(POLL_MS, () => {
-      if (owned.size > 0) wakeForgotten(services.store.unfinishedJobs([...owned.keys()]));
+      if (owned.size > 0) wakeWhenListed(services.store.unfinishedJobs([...owned.keys()]));
     });
 
     async function wakeAll(partitions: readonly number[]): Promise<void> {
@@ -64,8 +64,8 @@ export const jobsActor = defineActor({
       else services.log.error({ job: id, partition }, 'an open job is stored in the wrong partition');
     }
 
-    function wakeForgotten(open: Promise<readonly UnfinishedJob[]>): void {
-      context.pipe(open, (result) => {
+    function wakeWhenListed(listing: Promise<readonly UnfinishedJob[]>): void {
+      context.pipe(listing, (result) => {
         // The next poll retries.
         if (!result.ok) return services.log.warn({ error: result.error }, 'open jobs could not be read');
         for (const job of result.value) if (owned.has(job.partition)) wakeListed(job);
@@ -146,8 +146,8 @@ export const jobsActor = defineActor({
           live.delete(id);
           wake(id);
         }
-        // A failover may have rolled back the end of a job: it is open again and has no actor.
-        wakeForgotten(services.retrying(() => services.store.unfinishedJobs([...owned.keys()])));
+        // A failover may have rolled back the end of a job: it is unfinished again and has no actor.
+        wakeWhenListed(services.retrying(() => services.store.unfinishedJobs([...owned.keys()])));
       },
       async gained(epochs) {
         for (const [partition, epoch] of epochs) owned.set(partition, epoch);

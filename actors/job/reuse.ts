@@ -28,26 +28,26 @@ interface ReuseSource {
   readonly objects: Services['objects'];
 }
 
-/** `isOpen` tells whether a shard still needs a result. */
+/** `needsResult` tells whether a shard still needs a result. */
 export async function findReusable(
   source: ReuseSource,
   job: JobRow,
-  isOpen: (index: number) => boolean,
+  needsResult: (index: number) => boolean,
   at: number,
 ): Promise<ReusedShard[]> {
   const { store, objects } = source;
   const ids = await store.finishedJobsOf(job.tenant, commandHashOf(job.spec) ?? '', MAX_EARLIER_JOBS);
   if (ids.length === 0) return [];
   const keyOf = inputKeys(job.spec, objects);
-  const open = new Map<string, Set<number>>();
+  const pendingByKey = new Map<string, Set<number>>();
   for (let index = 0; index < mapShardCount(job.spec); index++) {
-    if (!isOpen(index)) continue;
+    if (!needsResult(index)) continue;
     const key = await keyOf(index);
-    open.set(key, (open.get(key) ?? new Set<number>()).add(index));
+    pendingByKey.set(key, (pendingByKey.get(key) ?? new Set<number>()).add(index));
   }
   const reused: ReusedShard[] = [];
   for (const id of ids) {
-    const earlier = open.size === 0 ? null : await store.findJob(id);
+    const earlier = pendingByKey.size === 0 ? null : await store.findJob(id);
     if (earlier === null || (await unusableBecause(earlier.spec, job.spec, objects)) !== null) continue;
     const keyOfEarlier = inputKeys(earlier.spec, objects);
     const needsPosition = seesPosition(earlier.spec) || seesPosition(job.spec);
@@ -57,7 +57,7 @@ export async function findReusable(
         // The earlier job matched by its own files, but as a retry it inherited this result from a run with other files.
         if (result.votes.some((vote) => earlierRunOf(earlier.spec, vote.job) !== undefined)) continue;
         const key = await keyOfEarlier(result.index);
-        if (open.has(key)) matches.push([key, result]);
+        if (pendingByKey.has(key)) matches.push([key, result]);
       }
       const missing = await missingOutputs(
         source,
@@ -65,12 +65,12 @@ export async function findReusable(
         at,
       );
       for (const [key, result] of matches) {
-        const indexes = open.get(key);
+        const indexes = pendingByKey.get(key);
         if (indexes === undefined || result.votes.some(({ output }) => missing.has(output.sha256))) continue;
         // Equal rows of one job are repetitions, so one result serves one shard.
         const [index] = needsPosition ? [result.index] : indexes;
         if (index === undefined || !indexes.delete(index)) continue;
-        if (indexes.size === 0) open.delete(key);
+        if (indexes.size === 0) pendingByKey.delete(key);
         const from = { job: id, index: result.index };
         reused.push({ ...result, index, from, votes: result.votes.map((vote) => copyOf(vote, earlier.spec, index)) });
       }

@@ -7,7 +7,7 @@ import type { Objects } from '#runtime/objects/objects.ts';
 import type { Decided, JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { notedOf, withDecided } from './decided.ts';
+import { toStoredDecision, withDecided } from './decided.ts';
 import { revokedDevices } from './inheritance.ts';
 import { isMergeStale, leafHashesOf, leavesOf, type Evidence, type Sealed } from './evidence/manifest.ts';
 import { inheritedIndexes } from './evidence/proving-votes.ts';
@@ -23,14 +23,18 @@ export interface ReviewScope {
   readonly epoch: number;
   readonly quorum: QuorumRef;
   /** A result that is still in doubt goes to a trusted device at once. */
-  readonly lastWord: boolean;
+  readonly escalatesToTrusted: boolean;
   /** Some shards have failed, so the merge shard will never run. */
   readonly isPartial?: boolean;
-  /** Called after each window, before any later vote is committed: in a long pass, a reopened shard may be accepted again. */
+  /**
+   * Called after each window, a range of consecutive shards that are read together, and before any later vote is committed: in a long
+   * pass, a reopened shard may be accepted again.
+   */
   readonly onReopened: (shards: readonly number[]) => void;
 }
 
 export type ReviewResult =
+  /** All results are confirmed. `staleMerge`: a map result was corrected after the merge shard had run. */
   | { readonly type: 'stands'; readonly sealed: Sealed; readonly staleMerge: boolean }
   /** The results of these shards were withdrawn, and they need another vote. */
   | { readonly type: 'reopened'; readonly reopened: readonly number[] }
@@ -39,12 +43,12 @@ export type ReviewResult =
 
 /**
  * Judges all accepted results again with their voters' current reputation, before a merge or a seal. While all are confirmed, the same pass
- * stores how each was decided and hashes its leaf. Leaves that were hashed while the job ran are not read again.
+ * stores how each was decided and hashes its Merkle leaf. Leaves that were hashed while the job ran are not read again.
  */
 export async function reviewPass(scope: ReviewScope): Promise<ReviewResult> {
-  const result = await pass(scope, isPlainCount(scope.job.spec));
+  const result = await runPass(scope, isPlainCount(scope.job.spec));
   // 'not plain': a trusted device has decided a shard. Every leaf must then state how its shard was decided, so the pass runs again.
-  return result === 'not plain' ? asResult(await pass(scope, false)) : result;
+  return result === 'not plain' ? asResult(await runPass(scope, false)) : result;
 }
 
 function asResult(result: ReviewResult | 'not plain'): ReviewResult {
@@ -53,14 +57,14 @@ function asResult(result: ReviewResult | 'not plain'): ReviewResult {
 }
 
 /** `plain`: assume that a fixed number of equal votes decided every shard, so that the leaves need not say how each was decided. */
-async function pass(scope: ReviewScope, plain: boolean): Promise<ReviewResult | 'not plain'> {
-  const { store, objects, job, epoch, quorum, lastWord, onReopened } = scope;
+async function runPass(scope: ReviewScope, plain: boolean): Promise<ReviewResult | 'not plain'> {
+  const { store, objects, job, epoch, quorum, escalatesToTrusted, onReopened } = scope;
   const tree = new GrowingTree(sha256);
   const leaves = plain ? await quorum.leaves(undefined, { timeoutMs: REVIEW_TIMEOUT_MS }) : null;
   const revoked = job.spec.retryOf === undefined && job.spec.cache !== true ? null : await revokedDevices(store);
   const reopened: number[] = [];
   let staleMerge = false;
-  let first = true;
+  let isFirstWindow = true;
   for (const part of partsOf(shardCount(job.spec), leaves)) {
     if (part.isKnown) {
       if (reopened.length === 0) leaves?.pushTo(tree, part.from);
@@ -74,16 +78,20 @@ async function pass(scope: ReviewScope, plain: boolean): Promise<ReviewResult | 
         const reason = `its inherited result is from ${discredited.device}, which was revoked since: \`corpgrid retry ${job.id} --failed\` runs it again`;
         return { type: 'lost', index: discredited.index, reason };
       }
-      const answer = await quorum.review({ ...ownResults(evidence), lastWord, again: !first }, { timeoutMs: REVIEW_TIMEOUT_MS });
-      first = false;
+      // `again` makes the QuorumActor reuse the reputation that it read for the first window.
+      const answer = await quorum.review(
+        { ...ownResults(evidence), lastWord: escalatesToTrusted, again: !isFirstWindow },
+        { timeoutMs: REVIEW_TIMEOUT_MS },
+      );
+      isFirstWindow = false;
       onReopened(answer.reopened);
       const [lost] = answer.lost;
       if (lost !== undefined) return { type: 'lost', ...lost };
       reopened.push(...answer.reopened);
-      if (reopened.length > 0 || (scope.isPartial !== true && isWaiting(evidence))) continue;
+      if (reopened.length > 0 || (scope.isPartial !== true && hasPendingMerge(evidence))) continue;
       const decided = decidedOf(evidence, answer, plain);
       if (decided === 'not plain') return decided;
-      await note(store, { job, epoch }, evidence, decided);
+      await storeDecisions(store, { job, epoch }, evidence, decided);
       const judged = shards.map((row) => withDecided(row, decided.get(row.index) ?? null));
       const found = leavesOf({ ...evidence, shards: judged });
       staleMerge ||= found.some((leaf) => isMergeStale(job, leaf));
@@ -115,7 +123,7 @@ function partsOf(shards: number, leaves: KnownLeaves | null): readonly Part[] {
 }
 
 /** Whether this is the window of a merge shard that has not run, so that the job cannot be sealed yet. */
-function isWaiting({ job, shards }: Evidence): boolean {
+function hasPendingMerge({ job, shards }: Evidence): boolean {
   return job.spec.merge !== undefined && shards.at(-1)?.index === mapShardCount(job.spec) && shards.at(-1)?.output === null;
 }
 
@@ -126,7 +134,7 @@ function ownResults({ job, shards, votes }: Evidence): Pick<Evidence, 'shards' |
   return { shards: shards.filter(({ index }) => !others.has(index)), votes: votes.filter(({ index }) => !others.has(index)) };
 }
 
-const COUNTED: Decided = { by: 'quorum', belief: null };
+const DECIDED_BY_QUORUM: Decided = { by: 'quorum', belief: null };
 
 function decidedOf(
   { job, shards, votes }: Evidence,
@@ -135,24 +143,24 @@ function decidedOf(
 ): ReadonlyMap<number, Decided | null> | 'not plain' {
   const inherited = inheritedIndexes(job, votes);
   const decided = new Map<number, Decided | null>();
-  for (const { index, output, decided: before = COUNTED } of shards) {
+  for (const { index, output, decided: before = DECIDED_BY_QUORUM } of shards) {
     if (output === null) continue;
     const how = inherited.has(index) ? before : confirmations.get(index);
     if (plain && how !== undefined && how.by !== 'quorum') return 'not plain';
-    decided.set(index, plain || how === undefined ? null : notedOf(how));
+    decided.set(index, plain || how === undefined ? null : toStoredDecision(how));
   }
   return decided;
 }
 
-async function note(
+async function storeDecisions(
   store: ReviewScope['store'],
   { job, epoch }: Pick<ReviewScope, 'job' | 'epoch'>,
   { shards }: Evidence,
   decided: ReadonlyMap<number, Decided | null>,
 ): Promise<void> {
-  const fresh = shards.flatMap(({ index, decided: before }): [number, Decided | null][] => {
+  const changed = shards.flatMap(({ index, decided: before }): [number, Decided | null][] => {
     const how = decided.get(index) ?? null;
     return before?.by === how?.by && before?.belief === how?.belief ? [] : [[index, how]];
   });
-  if (fresh.length > 0) await store.noteDecided(job.id, epoch, new Map(fresh));
+  if (changed.length > 0) await store.noteDecided(job.id, epoch, new Map(changed));
 }

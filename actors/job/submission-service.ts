@@ -27,7 +27,7 @@ import { checkUses, loweredPriorityText } from './check-limits.ts';
 import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
 import { hasLostOutputs } from './inheritance.ts';
-import { outputCount, specAgain } from './job-needs.ts';
+import { outputCount, specForRerun } from './job-needs.ts';
 import { checkPools, withPoolsOf } from './job-pools.ts';
 import { jobSummary } from './views/job-view.ts';
 import { isFinal } from './job.state.ts';
@@ -92,8 +92,8 @@ async function withDependenciesChecked(store: Services['store'], spec: JobSpec, 
     const fix = `\`corpgrid jobs\` lists them; a job that was deleted, or that belongs to another tenant than ${tenant}, cannot be used`;
     if (job === null || job.tenant !== tenant) throw new GridError('NOT_FOUND', `${path(id)}: no job ${id}`, { path: path(id), fix });
     // A schedule's run gets all its steps, also if an early one has failed before the others are submitted.
-    const isPossible = outlivesFailure(spec, id) || job.reason === SKIPPED || spec.schedule !== undefined;
-    if ((job.state === 'failed' || job.state === 'cancelled') && !isPossible) {
+    const toleratesFailure = outlivesFailure(spec, id) || job.reason === SKIPPED || spec.schedule !== undefined;
+    if ((job.state === 'failed' || job.state === 'cancelled') && !toleratesFailure) {
       const again = `\`corpgrid jobs ${id}\` says why; retry it or submit it again, and use the new id`;
       throw new GridError('CONFLICT', `${path(id)}: job ${id} is ${job.state}: it will never be done`, { path: path(id), fix: again });
     }
@@ -157,8 +157,12 @@ export function createSubmissionService(
     const checked = await admitSpec(services, sent, { tenant, uploader: by.tenant }, clock.wall());
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
     // A retry has already decided on file times, before it inherited results.
-    const timed = inherited === undefined ? await withUsableFileTimes({ store, placement, at: clock.wall() }, checked, tenant) : checked;
-    const spec: JobSpec = timed.kind === 'process' ? await withExactCores(store, { ...timed, regularInputs: true }, clock.wall()) : timed;
+    const withFileTimes =
+      inherited === undefined ? await withUsableFileTimes({ store, placement, at: clock.wall() }, checked, tenant) : checked;
+    const spec: JobSpec =
+      withFileTimes.kind === 'process'
+        ? await withExactCores(store, { ...withFileTimes, regularInputs: true }, clock.wall())
+        : withFileTimes;
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
     const submittedKey = spec.network?.grid === true ? by.keyId : undefined;
@@ -202,20 +206,20 @@ export function createSubmissionService(
           },
         );
       }
-      const wanted = withChanges({ ...(await specAgain(store, row)), tenant }, changes);
+      const wanted = withChanges({ ...(await specForRerun(store, row)), tenant }, changes);
       const usable = await withUsableFileTimes({ store, placement, at: clock.wall() }, wanted, tenant);
       // `withInheritance` reads the new table, and `withJoinedTimes` the new file times. The tenant must own both.
       const hasOtherTimes = usable.fileTimes?.sha256 !== row.spec.fileTimes?.sha256;
       if (changes.table !== undefined || hasOtherTimes)
         await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(usable), clock.wall());
       const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
-      const isSuspect = failedOnly && (await mayHaveLinkedInputs(services.objects, row.spec));
+      const mayHaveWrongResults = failedOnly && (await mayHaveLinkedInputs(services.objects, row.spec));
       const { spec, inherited } =
-        failedOnly && !isSuspect ? await withInheritance(services, row, changed, clock.wall()) : { spec: changed };
+        failedOnly && !mayHaveWrongResults ? await withInheritance(services, row, changed, clock.wall()) : { spec: changed };
       return submit({ id, spec, targets: row.notify }, by, {
         isByAdmin: by.role === 'admin' && row.spec.byAdmin === true,
         inherited,
-        warning: isSuspect ? `no result of job ${job} is kept, because ${LINKED_INPUTS}` : undefined,
+        warning: mayHaveWrongResults ? `no result of job ${job} is kept, because ${LINKED_INPUTS}` : undefined,
       });
     },
     async environment(wanted, id, by) {

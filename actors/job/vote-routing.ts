@@ -37,13 +37,13 @@ export function voteHandlers(
    * job's end; when its actor starts, devices repeat their unanswered messages. They also do so when an actor's mailbox was full.
    */
   function handleLate(id: string, refuse: (job: JobRow | null) => Promise<void>): void {
-    async function isOpen(): Promise<boolean> {
+    async function refuseUnlessUnfinished(): Promise<boolean> {
       const job = await services.retrying(() => services.store.findJob(id));
       if (job !== null && !isFinal(job.state)) return true;
       await refuse(job);
       return false;
     }
-    context.pipe(isOpen(), (result) => {
+    context.pipe(refuseUnlessUnfinished(), (result) => {
       if (result.ok) {
         if (result.value) wakeIfOwned(id);
       } else if (isRetryable(result.error))
@@ -72,6 +72,7 @@ export function voteHandlers(
   /** Stores the vote as refused, and notifies its sender. */
   async function refuseVote(vote: IncomingVote, job: JobRow | null): Promise<void> {
     const { message } = vote;
+    // `again` marks a vote that the agent has sent before.
     if (vote.again && (await isOnRecord(vote))) return void vote.from.voteSettled({ fence: message.fence, outcome: 'accepted' });
     const reason = job === null ? 'no such job' : `the shard was sealed: the job is ${job.state}`;
     if (job !== null && refusals.take(vote.device)) {

@@ -3,7 +3,7 @@ import type { DeviceReason } from '#contract/jobs/why-pending.ts';
 import type { Demand } from './demand.ts';
 import { Exclusions } from './exclusions.ts';
 import type { FleetNode } from './fleet-node.ts';
-import { reputationBlock } from './hard-filters.ts';
+import { eligibilityBlock } from './hard-filters.ts';
 import { HostBackoff, type BackoffPause } from './host-backoff.ts';
 import type { PlaceableJob } from './job-order.ts';
 import type { AttemptOutcome } from './placement.protocol.ts';
@@ -57,6 +57,6 @@ export class AppReputations {
   block(node: FleetNode, { job, demand }: Pick<PlaceableJob, 'job' | 'demand'>, at: number): DeviceReason | null {
     const backoffUntil = Math.max(this.backoff.until(node.device, { job, app: demand.app }), this.exclusions.pausedUntil(job, node.device));
     const quarantined = this.#known.size > 0 && this.#known.get(`${node.device} ${demand.app}`)?.quarantined === true;
-    return reputationBlock(node, demand, backoffUntil === 0 && !quarantined ? undefined : { quarantined, backoffUntil }, at);
+    return eligibilityBlock(node, demand, backoffUntil === 0 && !quarantined ? undefined : { quarantined, backoffUntil }, at);
   }
 }

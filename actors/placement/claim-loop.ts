@@ -99,24 +99,25 @@ export class ClaimLoop {
     this.proceed();
   };
 
+  /** Starts the next round: now, after the claim in flight, or when the wait for a batch is over. */
   readonly proceed = (): void => {
-    if (this.isClaiming) return this.#apply('change');
+    if (this.isClaiming) return this.#transition('change');
     // Slots become free one by one; waiting briefly fills them in one transaction.
     const waitMs = this.#batchUntil - this.#context.clock.now();
-    if (waitMs <= 0 || this.#isUrgent || this.#placement.freeSlots(UNBATCHED_CLAIM_SIZE) >= UNBATCHED_CLAIM_SIZE) return this.#round();
+    if (waitMs <= 0 || this.#isUrgent || this.#placement.freeSlots(UNBATCHED_CLAIM_SIZE) >= UNBATCHED_CLAIM_SIZE) return this.#runRound();
     this.#claimAfter(waitMs);
   };
 
   /** A new session adds capacity but no shards. Another claim after each would make a reconnecting fleet repeat the same empty query. */
   capacityAdded(): void {
-    if (this.isClaiming) this.#apply('capacity');
+    if (this.isClaiming) this.#transition('capacity');
     else this.claim();
   }
 
   /** Claims without the wait for a batch, but after the queued messages, so that attempts that were lost together are replaced together. */
   claimUrgently(): void {
     // The claim in flight may have read the job before this change, and would set it aside.
-    this.#apply('change');
+    this.#transition('change');
     this.reviewer.soon();
     if (!this.#isUrgent) this.#context.self.turnEnded();
     this.#isUrgent = true;
@@ -130,8 +131,8 @@ export class ClaimLoop {
     const job = placement.jobs.get(id);
     if (this.isClaiming || job?.demand.attempts !== 1 || job.demand.classBy !== null || placement.quotas.hasQuota(job))
       return answer(false);
-    if (!placement.anyRoom(job, at)) return answer(false);
-    placement.wanting(id);
+    if (!placement.hasRoomAnywhere(job, at)) return answer(false);
+    placement.mayNeedAttempt(id);
     const draws = this.#draws(at);
     if (draws.length === 0 || draws.some(({ jobs }) => jobs.some((other) => other !== id))) return answer(false);
     // The job has no other shard that this claim could skip, so the vote on this shard need not start another claim.
@@ -180,28 +181,29 @@ export class ClaimLoop {
   }
 
   /** An event without a transition leaves the state as it is. */
-  #apply(event: LoopEvent): void {
+  #transition(event: LoopEvent): void {
     this.#state = TRANSITIONS[this.#state][event] ?? this.#state;
   }
 
-  #round(): void {
+  #runRound(): void {
     const { clock, self } = this.#context;
     const placement = this.#placement;
-    if (this.reviewer.isDue && this.#review()) return;
+    if (this.reviewer.isDue && this.#startReview()) return;
     const startedAt = clock.now();
     this.#isUrgent = false;
     const at = clock.wall();
     const draws = this.#draws(at);
     if (draws.length > 0) return this.#claimDrawn(draws, at, (request) => this.#args.services.store.claim(request));
     if (this.#claimCopies()) return;
-    if (placement.hasMoreToSee()) self.turnEnded();
+    // `turnEnded` calls `proceed` again, after the messages that are already in the actor's mailbox.
+    if (placement.hasUnexaminedJobs()) self.turnEnded();
     if (!placement.ahead.isActive) return;
     this.reclaim();
     this.#batchUntil = clock.now() + REST_FACTOR * (clock.now() - startedAt);
   }
 
   /** Returns whether a probe has started, after which the review follows. */
-  #review(): boolean {
+  #startReview(): boolean {
     const { reviewer } = this;
     const { services } = this.#args;
     const waits = reviewer.begin();
@@ -214,12 +216,12 @@ export class ClaimLoop {
       [found, rooms] = read;
       return [];
     });
-    this.#apply('started');
+    this.#transition('started');
     this.#context.pipe(services.store.claim({ ...request, devices: [...this.#placement.nodes.keys()] }), (result) => {
-      this.#apply('finished');
+      this.#transition('finished');
       if (result.ok) this.#placement.probed(waits, found, { at, rooms });
       reviewer.review(result.ok ? waits : []);
-      this.#round();
+      this.#runRound();
     });
     return true;
   }
@@ -278,10 +280,10 @@ export class ClaimLoop {
       sessions.claimsChanged(charged);
       return assignments;
     });
-    this.#apply('started');
+    this.#transition('started');
     context.pipe(claim(request), (result) => {
       const state = this.#state;
-      this.#apply('finished');
+      this.#transition('finished');
       const now = context.clock.now();
       this.#batchUntil = now + (placement.isCrowded() ? Math.max(BATCH_MS, Math.min(now - startedAt, CROWDED_BATCH_MS)) : BATCH_MS);
       if (result.ok && others().size > 0) placement.noteSkippedShards();

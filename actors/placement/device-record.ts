@@ -29,12 +29,12 @@ export class DeviceRecord {
   /** For each temporary device that is connected here: its source, which is the principal that it shares with others. */
   readonly sources = new Map<string, string>();
   /** Voters that the last read lacked, because they are new or have retired. The next read asks for them. */
-  readonly #asked = new Set<string>();
+  readonly #missingVoters = new Set<string>();
   #listed: ReadonlySet<string> = new Set();
   #rules = NO_RULES;
   #elsewhere: readonly PresentDevice[] = [];
 
-  /** Replaces the snapshot. `devices` are all devices of the grid, and `voters` are those that `takeAsked` has returned. */
+  /** Replaces the snapshot. `devices` are all devices of the grid, and `voters` are those that `takeMissingVoters` has returned. */
   read(
     devices: readonly Pick<DeviceRow, 'id' | 'state' | 'capabilities' | 'principal' | 'pools'>[],
     rules: PoolRules = NO_RULES,
@@ -52,15 +52,15 @@ export class DeviceRecord {
     );
   }
 
-  takeAsked(): string[] {
-    const asked = [...this.#asked];
-    this.#asked.clear();
+  takeMissingVoters(): string[] {
+    const asked = [...this.#missingVoters];
+    this.#missingVoters.clear();
     return asked;
   }
 
   /** The site that the device's agent last reported. */
   siteOf(device: string): string | null {
-    if (!this.#listed.has(device)) this.#asked.add(device);
+    if (!this.#listed.has(device)) this.#missingVoters.add(device);
     return this.#sites.get(device) ?? null;
   }
 
@@ -71,7 +71,7 @@ export class DeviceRecord {
   ownerBar({ needsDistinctOwners, isVerified }: Demand, devices: Iterable<string>): OwnerBar | undefined {
     if (!needsDistinctOwners && (isVerified !== true || this.sources.size === 0)) return undefined;
     const ownerOf = (device: string): string | undefined => {
-      if (!this.#listed.has(device)) this.#asked.add(device);
+      if (!this.#listed.has(device)) this.#missingVoters.add(device);
       return this.sources.get(device) ?? this.#principals.get(device);
     };
     const taken = new Set(Array.from(devices, ownerOf));
@@ -87,7 +87,7 @@ export class DeviceRecord {
   }
 
   /** The classes in which a new shard may start; undefined for any. `able`: the machines here that may run the job, busy or not. */
-  beginning(
+  startingClasses(
     { kind, classBy: by, attempts, scope }: Demand,
     able: readonly FleetNode[],
     here: ReadonlyMap<string, FleetNode>,

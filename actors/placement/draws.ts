@@ -40,13 +40,13 @@ export interface Drawn extends Pick<DrawOptions, 'room'> {
 export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, sparesFor }: DrawOptions): Drawn {
   const { aside, quotas, shares } = fleet;
   const resuming = fleet.reservations.awaitingQuota();
-  const asking = [...fleet.jobs.values()].filter((job) => !aside.has(job.job) && quotas.isWorthAsking(job) && !resuming.has(job));
+  const asking = [...fleet.jobs.values()].filter((job) => !aside.has(job.job) && quotas.mayAllowClaim(job) && !resuming.has(job));
   const lanes = lanesOf(shares, asking, (job) => job);
   const misses = Math.max(1, Math.floor(MAX_MISSES_PER_ROUND / lanes.length));
   const withRoom: string[][] = [];
   const forQueues: Draw[] = [];
   const queueing = new Set<FleetNode>();
-  const anyRoom = roomCheck(fleet, at);
+  const hasRoomAnywhere = roomCheck(fleet, at);
   aside.isThrough = true;
 
   for (const lane of lanes) {
@@ -58,7 +58,7 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
     for (const job of lane) {
       if (seen - missed === MAX_JOBS_PER_LANE || missed === misses) break;
       seen += 1;
-      const hasRoom = room > 0 && anyRoom(job);
+      const hasRoom = room > 0 && hasRoomAnywhere(job);
       const wanted = ahead.wanted(job, at);
       const nodes = wanted.length > 0 ? wanted.map(({ queue }) => queue.node) : hasRoom ? [] : ahead.yieldingTo(job, at);
       const spares = sparesFor(job);
@@ -85,7 +85,7 @@ export function drawsOf(fleet: Fleet, ahead: LeaseAhead, { room, limit, at, spar
   return { room, forSlots: withRoom.map((jobs) => ({ jobs, limit: perLane })), forQueues, queueing };
 }
 
-/** Like `Fleet.anyRoom`. Once a job has found no room, jobs of the same size examine only the machines that have that much free. */
+/** Like `Fleet.hasRoomAnywhere`. Once a job has found no room, jobs of the same size examine only the machines that have that much free. */
 function roomCheck(fleet: Fleet, at: number): (job: PlaceableJob) => boolean {
   const missed = new Map<string | undefined, { readonly demand: Demand; fitting?: FleetNode[] }>();
   return (job) => {
@@ -100,7 +100,7 @@ function roomCheck(fleet: Fleet, at: number): (job: PlaceableJob) => boolean {
       miss.fitting ??= [...fleet.nodes.values()].filter((node) => roomBlock(node, demand) === null);
       return miss.fitting.some((node) => fleet.hasRoom(node, job, at));
     }
-    if (fleet.anyRoom(job, at)) return true;
+    if (fleet.hasRoomAnywhere(job, at)) return true;
     missed.set(shape, { demand });
     return false;
   };

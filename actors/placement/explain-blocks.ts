@@ -2,7 +2,7 @@ import { BUSY_REASONS, type DeviceReason } from '#contract/jobs/why-pending.ts';
 
 import type { Demand } from './demand.ts';
 import { type FleetNode, without } from './fleet-node.ts';
-import { largeShardBlock, reputationBlock, roomBlock } from './hard-filters.ts';
+import { largeShardBlock, eligibilityBlock, roomBlock } from './hard-filters.ts';
 import type { Blocks, BlocksQuestion } from './placement.protocol.ts';
 import type { PlacementState } from './placement.state.ts';
 import { RoomFinder } from './sharing/find-room.ts';
@@ -42,7 +42,7 @@ export function explainBlocks(placement: PlacementState, question: BlocksQuestio
   }
   const busyNodes = nodes.filter(({ device }) => busy.has(device));
   const waiting = [...placement.waits.all()].flatMap((wait) =>
-    wait.found === undefined || placement.quotas.isBeyondSuspension(wait.job) ? [] : wait.job,
+    wait.found === undefined || placement.quotas.isOverQuotaDespiteSuspensions(wait.job) ? [] : wait.job,
   );
   const ahead = waiting.filter((other) => placement.shares.compete(other, job) && comesFirst(placement.shares, other, job));
   ahead.sort((a, b) => (comesFirst(placement.shares, a, b) ? -1 : 1));
@@ -76,7 +76,7 @@ function idleSystemsFor(demand: Demand, nodes: Iterable<FleetNode>, at: number):
   const counts = new Map<string, number>();
   for (const node of nodes) {
     if (!demand.systemsIfAny.includes(node.os) || (demand.environments.length > 0 && node.layouts.length === 0)) continue;
-    if ((reputationBlock(node, anywhere, undefined, at) ?? roomBlock(node, anywhere)) === null)
+    if ((eligibilityBlock(node, anywhere, undefined, at) ?? roomBlock(node, anywhere)) === null)
       counts.set(node.os, (counts.get(node.os) ?? 0) + 1);
   }
   return counts;

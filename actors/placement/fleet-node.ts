@@ -67,6 +67,7 @@ export interface FleetNode {
   readonly arch: Capabilities['arch'];
   readonly kinds: readonly JobKind[];
   readonly platform: string;
+  /** The agent can build environments for other platforms. */
   readonly buildsAcross: boolean;
   readonly hasProcessTree: boolean;
   readonly takesLongCommands: boolean;
@@ -74,6 +75,7 @@ export interface FleetNode {
   readonly passesCmdQuotes?: boolean;
   readonly runsWorkers: boolean;
   readonly sharesMemory?: boolean;
+  /** The agent can suspend an attempt so that other work gets its slot. */
   readonly displaces: boolean;
   readonly runsSessions?: boolean;
   readonly hasQueues: boolean;
@@ -269,12 +271,12 @@ export function charge(node: FleetNode, demand: Demand, running?: readonly numbe
   const taken: { index: number; memoryMiB: number }[] = [];
   for (let n = 0; n < demand.gpus; n++) {
     let best = -1;
-    let least = Number.POSITIVE_INFINITY;
+    let leastFreeMiB = Number.POSITIVE_INFINITY;
     for (const [index, gpu] of node.gpus.entries()) {
       const free = gpu.totalMiB === 0 ? Number.MAX_VALUE : freeVramMiB(gpu);
-      if (free < least && fitsGpu(demand, gpu) && !taken.some((t) => t.index === index)) {
+      if (free < leastFreeMiB && fitsGpu(demand, gpu) && !taken.some((t) => t.index === index)) {
         best = index;
-        least = free;
+        leastFreeMiB = free;
       }
     }
     best = running?.[n] ?? best;
@@ -315,6 +317,7 @@ export function withoutModels(node: FleetNode): FleetNode {
   return without(node, yielding);
 }
 
+/** The load of a model that waits for memory on this machine, if any. */
 export function awaitedLoad({ ledger }: FleetNode): AwaitedLoad | undefined {
   return ledger.awaited;
 }

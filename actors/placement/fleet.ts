@@ -34,6 +34,7 @@ export class Fleet {
   readonly workers = new WeakMap<PlaceableJob, WeakSet<FleetNode>>();
   /** A moving average of the cores that GPU attempts request per GPU. */
   coresPerGpu = 8;
+  /** The leases that this coordinator's machines hold. */
   readonly held: LeaseTable;
   readonly reservations: Reservations;
   readonly waits: Waits;
@@ -94,7 +95,7 @@ export class Fleet {
     return open;
   }
 
-  anyRoom(job: PlaceableJob, at: number): boolean {
+  hasRoomAnywhere(job: PlaceableJob, at: number): boolean {
     // A node that had capacity a moment ago usually still has.
     const hint = this.#lastWithCapacity.get(job);
     if (hint !== undefined && this.nodes.get(hint.device) === hint && this.hasRoom(hint, job, at)) return true;
@@ -126,14 +127,15 @@ export class Fleet {
     return this.nodes.get(device)?.site ?? this.record.siteOf(device);
   }
 
-  requestOf(candidate: Candidate, job: PlaceableJob, at: number, beginning?: ShardBars['alike']): ShardRequest {
+  /** A shard to place, with the machines that may not get it (`bars`) and its own demand if that exceeds its job's (`large`). */
+  requestOf(candidate: Candidate, job: PlaceableJob, at: number, startingClasses?: ShardBars['alike']): ShardRequest {
     const owners = this.record.ownerBar(job.demand, candidate.barred);
     let large = this.failed.large(job.job, candidate.index);
     if (candidate.memoryMiB !== undefined && job.demand.measured !== undefined) {
       large = { ...(large ?? job.demand), memoryMiB: candidate.memoryMiB, measured: undefined, hasOwnLimit: true };
       this.failed.addLarge(job.job, candidate.index, large);
     }
-    const bars = { owners, large, ...barsOf(candidate, job, (device) => this.siteOf(device), beginning) };
+    const bars = { owners, large, ...barsOf(candidate, job, (device) => this.siteOf(device), startingClasses) };
     for (const device of this.reputations.exclusions.barred(job.job, candidate.index, this.nodes)) bars.devices.add(device);
     const failed = this.failed.bar(job.job, candidate.index, at, (excluded) => this.#othersMayRun(job, bars, excluded, at));
     for (const device of failed) bars.devices.add(device);
@@ -149,8 +151,8 @@ export class Fleet {
   }
 
   /** The machine classes in which a new shard may start, if the job's shards must stay in one class. */
-  beginning(job: PlaceableJob, at: number): ShardBars['alike'] {
+  startingClasses(job: PlaceableJob, at: number): ShardBars['alike'] {
     if (job.demand.classBy === null) return undefined;
-    return this.record.beginning(job.demand, this.able(job, at), this.nodes);
+    return this.record.startingClasses(job.demand, this.able(job, at), this.nodes);
   }
 }

@@ -35,7 +35,7 @@ export interface Reputation {
  * Why this machine may not run this job, permanently or for now; null if it may. The result does not depend on other attempts. Mains power
  * is required unless the job or the machine allows battery, and an unknown power source does not count as mains.
  */
-export function reputationBlock(node: FleetNode, demand: Demand, reputation: Reputation | undefined, at: number): DeviceReason | null {
+export function eligibilityBlock(node: FleetNode, demand: Demand, reputation: Reputation | undefined, at: number): DeviceReason | null {
   const { constraints: c } = demand;
   const { vitals } = node;
   if (!mayHave(node.membership, demand.scope)) return 'pool';
@@ -170,7 +170,7 @@ export function memoryOffers(nodes: Iterable<FleetNode>, demand: Demand, headroo
   return [...nodes].flatMap((node) => {
     const vitals = { ...node.vitals, paused: undefined, power: 'mains', owner: 'away', celsius: null } as const;
     const idle = { ...without(withoutModels(node), 'shards'), vitals, suspended: false, tooHot: false };
-    if (reputationBlock(idle, demand, undefined, 0) !== null) return [];
+    if (eligibilityBlock(idle, demand, undefined, 0) !== null) return [];
     return freeMemoryMiB({ ...idle, memoryMiB: Math.floor((1 - headroom) * node.memoryMiB) });
   });
 }

@@ -4,8 +4,8 @@ import { NO_USAGE } from './sharing/shares.ts';
 
 export function usageByJob(leases: readonly LeaseEntry[]): Map<string, JobUsage> {
   return sumUsage(
-    leases.filter(isCharged).map(({ job, open: { tenant, person }, stake, displaced }) => {
-      const { slots: running, cores, gpus } = stake?.usage ?? NO_USAGE;
+    leases.filter(isCharged).map(({ job, jobInfo: { tenant, person }, shareEntry, displaced }) => {
+      const { slots: running, cores, gpus } = shareEntry?.usage ?? NO_USAGE;
       return [job, { tenant, person, running, cores, gpus, displaced: Number(displaced !== undefined) }];
     }),
   );

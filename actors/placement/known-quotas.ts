@@ -26,7 +26,7 @@ export class KnownQuotas {
   }
 
   /** Records what a claim has read for a job with candidates. */
-  setRoom(job: PlaceableJob, levels: QuotaLevels | undefined): void {
+  setLevels(job: PlaceableJob, levels: QuotaLevels | undefined): void {
     this.#resuming = this.#resuming.filter(({ until }) => until > this.#now());
     for (const { key } of this.#needsOf(job)) {
       const level = levels?.get(key);
@@ -103,7 +103,7 @@ export class KnownQuotas {
   }
 
   /** Whether a quota would still hold the job back if attempts of its tenant were suspended or released. */
-  isBeyondSuspension(job: PlaceableJob): boolean {
+  isOverQuotaDespiteSuspensions(job: PlaceableJob): boolean {
     return this.#exhausted(job).some(({ kind }) => kind !== 'running' && kind !== 'gpus');
   }
 
@@ -114,7 +114,7 @@ export class KnownQuotas {
   }
 
   /** Whether the quotas may allow a claim for this job. */
-  isWorthAsking(job: PlaceableJob): boolean {
+  mayAllowClaim(job: PlaceableJob): boolean {
     return this.#exhausted(job).every(({ key }) => this.#freed.has(key));
   }
 

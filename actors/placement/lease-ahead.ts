@@ -5,9 +5,9 @@ import type { DeviceQueue } from './device-queue.ts';
 import { type FleetNode, reservedOn, without } from './fleet-node.ts';
 import { type Fleet, MAX_VACATED } from './fleet.ts';
 import { hasRoomAlone, roomBlock, shardBlock } from './hard-filters.ts';
-import type { Provisional } from './lease.ts';
+import type { PendingAssignment } from './lease.ts';
 import type { PlaceableJob } from './job-order.ts';
-import { addAttempt, fillingOf, type ShardRequest } from './shard-request.ts';
+import { addAttempt, fillingKeyOf, type ShardRequest } from './shard-request.ts';
 import { precedence } from './sharing/line.ts';
 import { leavesRoom, lendsTo } from './sharing/reservations.ts';
 import { personOf, usageOf } from './sharing/shares.ts';
@@ -23,7 +23,7 @@ export interface Reclaim {
 }
 
 /** A queue during one round. `slots` includes those that the round has just assigned, and `room` is how many more attempts it takes. */
-interface Filling {
+interface QueueRoom {
   readonly queue: DeviceQueue;
   readonly slots: number;
   room: number;
@@ -57,8 +57,8 @@ export class LeaseAhead {
   }
 
   /** The job's queues that want attempts, and how many. The free slots of their machines count too. */
-  wanted(job: PlaceableJob, at: number): Filling[] {
-    return this.#fillings(job, at, ({ node }) => (roomBlock(node, job.demand) === null ? node.freeSlots : 0));
+  wanted(job: PlaceableJob, at: number): QueueRoom[] {
+    return this.#queuesWithRoom(job, at, ({ node }) => (roomBlock(node, job.demand) === null ? node.freeSlots : 0));
   }
 
   /**
@@ -80,33 +80,39 @@ export class LeaseAhead {
   /** Queues attempts of the shards that found no slot. `placed` are the assignments so far, of at most `limit`; the new ones are added. */
   enqueue(
     requests: readonly ShardRequest[],
-    placed: Provisional[],
+    placed: PendingAssignment[],
     { at, random, limit }: { at: number; random: () => number; limit: number },
   ): void {
     const byJob = Map.groupBy(requests, ({ job }) => job);
     const assigned = Map.groupBy(placed, ({ job, node }) => `${job.job} ${node.device}`);
     for (const [job, [first]] of byJob) if (first !== undefined) this.#waiting.set(job.job, first);
     for (const [job, ofJob] of byJob) {
-      const fillings = this.#fillings(job, at, ({ node }) => assigned.get(`${job.job} ${node.device}`)?.length ?? 0);
-      evenOutRooms(fillings, ofJob);
-      const last = new Map<string | null, Filling>();
-      for (const request of fillings.length === 0 ? [] : ofJob) {
+      const queueRooms = this.#queuesWithRoom(job, at, ({ node }) => assigned.get(`${job.job} ${node.device}`)?.length ?? 0);
+      evenOutRooms(queueRooms, ofJob);
+      const last = new Map<string | null, QueueRoom>();
+      for (const request of queueRooms.length === 0 ? [] : ofJob) {
         // A shard with its own memory limit would inherit a slot with too little memory.
         if (request.candidate.memoryMiB !== undefined) continue;
-        const takes = ({ queue, room }: Filling): boolean => room > 0 && shardBlock(queue.node, request.bars) === null;
+        const takes = ({ queue, room }: QueueRoom): boolean => room > 0 && shardBlock(queue.node, request.bars) === null;
         while (request.placed < request.candidate.wanted && placed.length < limit && !this.#fleet.quotas.isOverQuota(job)) {
           // Neighbouring shards stay together. The machine of a further vote is chosen at random for that shard alone.
-          const fillingKey = fillingOf(request.candidate, request.placed);
+          const fillingKey = fillingKeyOf(request.candidate, request.placed);
           const before = fillingKey === null ? undefined : last.get(fillingKey);
-          const open = before !== undefined && takes(before) ? [before] : fillings.filter(takes);
-          const filling = open[open.length === 1 ? 0 : Math.floor(random() * open.length)];
-          if (filling === undefined) break;
-          const { node } = filling.queue;
-          last.set(fillingKey, filling);
-          filling.room -= 1;
+          const eligible = before !== undefined && takes(before) ? [before] : queueRooms.filter(takes);
+          const queueRoom = eligible[eligible.length === 1 ? 0 : Math.floor(random() * eligible.length)];
+          if (queueRoom === undefined) break;
+          const { node } = queueRoom.queue;
+          last.set(fillingKey, queueRoom);
+          queueRoom.room -= 1;
           addAttempt(request, node);
           this.#fleet.quotas.take(job);
-          placed.push({ shardId: request.candidate.shardId, node, job, claim: null, behind: { slots: filling.slots, bars: request.bars } });
+          placed.push({
+            shardId: request.candidate.shardId,
+            node,
+            job,
+            claim: null,
+            behind: { slots: queueRoom.slots, bars: request.bars },
+          });
         }
       }
       const left = ofJob.find((request) => request.placed < request.candidate.wanted);
@@ -134,7 +140,7 @@ export class LeaseAhead {
   recalls(at: number): Reclaim[] {
     const { held, jobs } = this.#fleet;
     const leaving = [...held.workerLeases].flatMap(([job, leases]) => {
-      const mayStay = this.#mayKeep(job, at);
+      const mayStay = this.#mayKeepSlot(job, at);
       return [...leases].filter(({ node }) => !jobs.has(job.job) || !mayStay(node));
     });
     for (const lease of leaving) held.dropWorkerLease(lease);
@@ -160,31 +166,31 @@ export class LeaseAhead {
     return reclaims;
   }
 
-  #fillings(job: PlaceableJob, at: number, moreSlots: (queue: DeviceQueue) => number): Filling[] {
+  #queuesWithRoom(job: PlaceableJob, at: number, moreSlots: (queue: DeviceQueue) => number): QueueRoom[] {
     const { queues, vacated } = this.#fleet.held;
     const ofJob = queues.get(job.job);
     if (ofJob === undefined || vacated > MAX_VACATED) return [];
     const mayQueue = this.#mayQueue(job, at);
-    const fillings: Filling[] = [];
+    const queueRooms: QueueRoom[] = [];
     for (const queue of ofJob.values()) {
       const slots = queue.slots + moreSlots(queue);
       const room = queue.room(slots);
-      if (room > 0 && mayQueue(queue.node)) fillings.push({ queue, slots, room });
+      if (room > 0 && mayQueue(queue.node)) queueRooms.push({ queue, slots, room });
     }
-    return fillings;
+    return queueRooms;
   }
 
   #mayQueue(job: PlaceableJob, at: number): (node: FleetNode) => boolean {
-    const mayKeep = this.#mayKeep(job, at);
+    const mayKeepSlot = this.#mayKeepSlot(job, at);
     // Other programs may have taken the memory or the disk since the running attempts were leased.
-    return (node) => roomBlock(afterOneAttemptEnds(node, job.demand), job.demand) === null && mayKeep(node);
+    return (node) => roomBlock(afterOneAttemptEnds(node, job.demand), job.demand) === null && mayKeepSlot(node);
   }
 
-  #mayKeep(job: PlaceableJob, at: number): (node: FleetNode) => boolean {
+  #mayKeepSlot(job: PlaceableJob, at: number): (node: FleetNode) => boolean {
     const rivals = [...this.#waiting.values()].filter((request) => this.#outranks(request.job, job));
     return (node) =>
       this.#fleet.mayUse(node, job, at) &&
-      !this.#isOwed(node, job) &&
+      !this.#isRoomReserved(node, job) &&
       !rivals.some((rival) => shardBlock(node, rival.bars) === null && this.#couldUse(node, rival.job, at));
   }
 
@@ -193,9 +199,9 @@ export class LeaseAhead {
   }
 
   /** Whether work that waits for this machine would get the room that the job frees. */
-  #isOwed(node: FleetNode, job: PlaceableJob): boolean {
-    const lenders = this.#fleet.reservations.lendersOn(node);
-    const ahead = lenders.filter((lender) => !lendsTo(lender, job) && (lender.job === job || this.#outranks(lender.job, job)));
+  #isRoomReserved(node: FleetNode, job: PlaceableJob): boolean {
+    const waiters = this.#fleet.reservations.lendersOn(node);
+    const ahead = waiters.filter((waiter) => !lendsTo(waiter, job) && (waiter.job === job || this.#outranks(waiter.job, job)));
     return ahead.length > 0 && !leavesRoom(afterOneAttemptEnds(node, job.demand), job.demand, ahead);
   }
 
@@ -203,9 +209,10 @@ export class LeaseAhead {
   #outranks(job: PlaceableJob, holder: PlaceableJob): boolean {
     const { quotas, shares } = this.#fleet;
     if (job.job === holder.job || (job.tenant !== holder.tenant && quotas.isOverQuota(job))) return false;
-    if (personOf(job) !== personOf(holder) && quotas.isBeyondSuspension(job)) return false;
+    if (personOf(job) !== personOf(holder) && quotas.isOverQuotaDespiteSuspensions(job)) return false;
     const order = precedence(shares, job, holder, usageOf(holder.demand));
-    return order < 0 || (order === 0 && shares.against(job, holder) === 0);
+    // At equal precedence, the job wins only if its party uses none of the machines for which the two compete.
+    return order < 0 || (order === 0 && shares.shareAgainst(job, holder) === 0);
   }
 }
 
@@ -215,14 +222,14 @@ function afterOneAttemptEnds(node: FleetNode, demand: Demand): FleetNode {
 }
 
 /** Lowers each queue's `room` to the lowest common fill level that takes all requests, so that the emptiest queues get them. */
-function evenOutRooms(fillings: readonly Filling[], requests: readonly ShardRequest[]): void {
+function evenOutRooms(queueRooms: readonly QueueRoom[], requests: readonly ShardRequest[]): void {
   const wanted = requests.reduce((sum, { candidate, placed }) => sum + candidate.wanted - placed, 0);
   for (let step = 1; step < FILL_STEPS; step++) {
-    const rooms = fillings.map(({ queue, slots }) =>
+    const rooms = queueRooms.map(({ queue, slots }) =>
       Math.max(0, Math.floor((queue.depth(slots) * step) / FILL_STEPS) - queue.waiting.size),
     );
     if (rooms.reduce((sum, room) => sum + room, 0) < wanted) continue;
-    for (const [n, filling] of fillings.entries()) filling.room = rooms[n] ?? 0;
+    for (const [n, queueRoom] of queueRooms.entries()) queueRoom.room = rooms[n] ?? 0;
     return;
   }
 }

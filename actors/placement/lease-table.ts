@@ -13,7 +13,7 @@ import {
   isCharged,
   keptMiB,
   type LeaseEntry,
-  type Provisional,
+  type PendingAssignment,
   ranMsOf,
 } from './lease.ts';
 import type { ShardRequest } from './shard-request.ts';
@@ -92,7 +92,8 @@ export class LeaseTable {
   }
 
   /** Charges an attempt that is not a lease yet. `confirm` or `unassign` must follow. */
-  assign({ candidate: { shardId }, job, bars }: ShardRequest, node: FleetNode): Provisional {
+  assign({ candidate: { shardId }, job, bars }: ShardRequest, node: FleetNode): PendingAssignment {
+    // `bars.large` is the shard's own demand, if it needs more memory or disk than the others of its job.
     const demand = bars.large ?? job.demand;
     const memory = memoryOn(node, demand);
     const claim = charge(node, demand);
@@ -104,49 +105,52 @@ export class LeaseTable {
       job,
       claim,
       memory,
-      stake: this.#shares.add(job, node, usageOf(demand, claim.memoryMiB)),
+      shareEntry: this.#shares.add(job, node, usageOf(demand, claim.memoryMiB)),
     };
   }
 
-  unassign({ node, job, claim, stake }: Provisional): void {
+  unassign({ node, job, claim, shareEntry }: PendingAssignment): void {
     this.#quotas.ended(job);
-    this.#shares.remove(stake);
+    this.#shares.remove(shareEntry);
     if (claim === null) return;
     refund(node, claim);
     node.freeSlots += 1;
   }
 
   /**
-   * Turns a provisional assignment into a lease. An attempt that was assigned to a queue takes a slot that its job has freed on the machine
-   * since then.
+   * Turns an assignment into a lease. `borrowed` names the waiting jobs whose reserved room it uses. `behind` describes the queue to which
+   * it was assigned, if any; such an attempt takes a slot that its job has freed on the machine since then.
    */
-  confirm(attempt: PlacedAttempt, { node, job, claim, stake, borrowed, behind, memory = memoryOn(node, job.demand) }: Provisional): void {
+  confirm(
+    attempt: PlacedAttempt,
+    { node, job, claim, shareEntry, borrowed, behind, memory = memoryOn(node, job.demand) }: PendingAssignment,
+  ): void {
     const ranMs = this.#lostMs.get(job)?.get(attempt.index) ?? 0;
-    const lease = this.#hold({ ...attempt, memory, ranMs }, { node, open: job, claim, stake, borrowed, bars: behind?.bars });
+    const lease = this.#addLease({ ...attempt, memory, ranMs }, { node, jobInfo: job, claim, shareEntry, borrowed, bars: behind?.bars });
     const slots = this.queues.get(job.job)?.get(node.device)?.slots ?? 0;
     if (claim === null && slots < (behind?.slots ?? 1) && (slots === 0 || node.freeSlots >= 1)) {
       node.freeSlots -= 1;
       lease.claim = charge(node, job.demand);
       this.#recount(lease);
     }
-    this.#join(lease, job);
+    this.#joinQueue(lease, job);
   }
 
   /**
    * Adds an attempt of an earlier session, whose slot is already counted. Its other resources are charged now or when its job is known.
    * Nothing is queued behind it, because a session may bring more attempts than it has slots.
    */
-  adopt(attempt: PlacedAttempt, node: FleetNode, open: PlaceableJob | undefined): void {
-    const lease = this.#hold(attempt, { node, open: null, claim: null });
+  adopt(attempt: PlacedAttempt, node: FleetNode, jobInfo: PlaceableJob | undefined): void {
+    const lease = this.#addLease(attempt, { node, jobInfo: null, claim: null });
     if (node.vitals.displaced?.includes(attempt.fence.seq) === true) this.displace(lease);
-    if (open !== undefined) this.#charge(lease, open);
+    if (jobInfo !== undefined) this.#charge(lease, jobInfo);
   }
 
   /** Charges the attempts that were waiting for placement to learn of this job, and returns their devices. */
   opened(job: PlaceableJob): string[] {
-    const waited = [...(this.#ofJobs.get(job.job) ?? [])].filter(({ open, vacated }) => open === null && !vacated);
-    for (const lease of waited) this.#charge(lease, job);
-    return waited.map(({ node }) => node.device);
+    const uncharged = [...(this.#ofJobs.get(job.job) ?? [])].filter(({ jobInfo, vacated }) => jobInfo === null && !vacated);
+    for (const lease of uncharged) this.#charge(lease, job);
+    return uncharged.map(({ node }) => node.device);
   }
 
   /** Returns the GPUs or slots to send to the agent with a new lease. If the attempt may be queued there, marks it as reclaimable. */
@@ -163,35 +167,35 @@ export class LeaseTable {
   }
 
   /** Frees the slot and the cores of an attempt that has no queue behind it. */
-  displace(lease: LeaseEntry, why: Pick<Displacement, 'cause' | 'lingersFor'> = {}): void {
+  displace(lease: LeaseEntry, why: Pick<Displacement, 'cause' | 'roomKeptFor'> = {}): void {
     if (lease.displaced !== undefined) return;
     const since = this.#now();
     this.#leaveQueue(lease);
     lease.displaced = { ...why, since, until: since + this.#times.displaced, memoryMiB: lease.claim?.memoryMiB ?? 0 };
     lease.node.freeSlots += 1;
-    this.#shrink(lease);
+    this.#shrinkIfDisplaced(lease);
   }
 
   resume(lease: ChargedLease): void {
-    const { node, open, claim, displaced } = lease;
+    const { node, jobInfo, claim, displaced } = lease;
     if (displaced === undefined) return;
     const now = this.#now();
-    if (displaced.cause === 'loan') lease.lendsAt = now + RUN_TO_LOAN_RATIO * (now - displaced.since);
+    if (displaced.cause === 'loan') lease.mayLendAgainAt = now + RUN_TO_LOAN_RATIO * (now - displaced.since);
     lease.ranMs = ranMsOf(lease, now);
     lease.startedAt = now;
     lease.displaced = undefined;
-    lease.claim = resize(node, claim, { cores: open.demand.cores, memoryMiB: displaced.memoryMiB });
+    lease.claim = resize(node, claim, { cores: jobInfo.demand.cores, memoryMiB: displaced.memoryMiB });
     node.freeSlots -= 1;
     this.#endDisplacement(lease);
     this.#recount(lease);
-    this.#shares.served(open);
-    this.#quotas.resumed(open);
+    this.#shares.served(jobInfo);
+    this.#quotas.resumed(jobInfo);
   }
 
   /** The attempt keeps its resources until its agent has ended it. */
   release(lease: ChargedLease): void {
-    const lost = this.#lostMs.get(lease.open) ?? new Map<number, number>();
-    this.#lostMs.set(lease.open, lost.set(lease.index, ranMsOf(lease, this.#now())));
+    const lost = this.#lostMs.get(lease.jobInfo) ?? new Map<number, number>();
+    this.#lostMs.set(lease.jobInfo, lost.set(lease.index, ranMsOf(lease, this.#now())));
     this.#leaveQueue(lease);
     lease.isLeaving = true;
     this.#recount(lease);
@@ -202,9 +206,10 @@ export class LeaseTable {
     if (lease === undefined) return;
     if (hasSaved) lease.savedAt = this.#now();
     lease.usedMiB = usedMiB ?? lease.usedMiB;
-    this.#shrink(lease);
+    this.#shrinkIfDisplaced(lease);
   }
 
+  /** The attempts that the machine's agent must keep suspended, and those that it must end. */
   ordersFor(node: FleetNode): { suspended: Fence[]; released: Fence[] } {
     const working = this.#allOn(node).filter(({ vacated }) => !vacated);
     return {
@@ -214,7 +219,7 @@ export class LeaseTable {
   }
 
   dropWorkerLease(lease: LeaseEntry): void {
-    if (lease.open !== null) removeFrom(this.workerLeases, lease.open, lease);
+    if (lease.jobInfo !== null) removeFrom(this.workerLeases, lease.jobInfo, lease);
   }
 
   dropEmptyQueues(): void {
@@ -242,7 +247,7 @@ export class LeaseTable {
     this.#leases.delete(key);
     removeFrom(this.#ofDevices, lease.node.device, lease);
     removeFrom(this.#ofJobs, lease.job, lease);
-    if (lease.open !== null) this.#quotas.ended(lease.open);
+    if (lease.jobInfo !== null) this.#quotas.ended(lease.jobInfo);
     if (lease.vacated) this.#vacated -= 1;
     else this.#refund(lease, false);
     return lease;
@@ -263,30 +268,31 @@ export class LeaseTable {
    * one counts with the GPUs that it keeps.
    */
   #recount(lease: LeaseEntry): void {
-    this.#shares.remove(lease.stake);
-    lease.stake = undefined;
+    this.#shares.remove(lease.shareEntry);
+    lease.shareEntry = undefined;
     if (!isCharged(lease) || lease.isLeaving === true) return;
-    const { node, open, claim, fence } = lease;
+    const { node, jobInfo, claim, fence } = lease;
     const { suspended, displaced } = node.vitals;
     if (suspended?.includes(fence.seq) === true && displaced?.includes(fence.seq) !== true) return;
-    const usage = lease.displaced === undefined ? usageOf(open.demand, claim.memoryMiB) : { ...NO_USAGE, gpus: open.demand.gpus };
-    lease.stake = this.#shares.add(open, node, usage);
+    const usage = lease.displaced === undefined ? usageOf(jobInfo.demand, claim.memoryMiB) : { ...NO_USAGE, gpus: jobInfo.demand.gpus };
+    lease.shareEntry = this.#shares.add(jobInfo, node, usage);
   }
 
-  #hold(
+  /** An unknown run time defaults to `times.young`, from which an attempt has too much progress to be released for other work. */
+  #addLease(
     { fence, job, index, gpus, memory, ranMs = this.#times.young }: PlacedAttempt,
-    holding: Pick<LeaseEntry, 'node' | 'open' | 'claim' | 'bars' | 'stake' | 'borrowed'>,
+    accounting: Pick<LeaseEntry, 'node' | 'jobInfo' | 'claim' | 'bars' | 'shareEntry' | 'borrowed'>,
   ): LeaseEntry {
     // A failover that lost commits may issue a fence again.
     this.end(fence);
-    const lease: LeaseEntry = { fence, job, index, gpus, memory, ranMs, startedAt: this.#now(), ...holding, vacated: false };
+    const lease: LeaseEntry = { fence, job, index, gpus, memory, ranMs, startedAt: this.#now(), ...accounting, vacated: false };
     this.#leases.set(fenceText(fence), lease);
     addTo(this.#ofDevices, lease.node.device, lease);
     addTo(this.#ofJobs, job, lease);
     return lease;
   }
 
-  #join(lease: LeaseEntry, job: PlaceableJob): void {
+  #joinQueue(lease: LeaseEntry, job: PlaceableJob): void {
     const { node } = lease;
     if (job.demand.takesCalls === true) addTo(this.workerLeases, job, lease);
     if (!node.hasQueues || !job.demand.mayQueue) return;
@@ -302,15 +308,15 @@ export class LeaseTable {
   }
 
   #charge(lease: LeaseEntry, job: PlaceableJob): void {
-    lease.open = job;
+    lease.jobInfo = job;
     lease.claim = charge(lease.node, job.demand, lease.gpus);
-    if (job.demand.measured !== undefined) lease.claim = asAgentCounts(lease, lease.claim);
+    if (job.demand.measured !== undefined) lease.claim = resizeToAgentReservation(lease, lease.claim);
     if (lease.displaced === undefined) return this.#recount(lease);
     lease.displaced.memoryMiB = lease.claim.memoryMiB;
-    this.#shrink(lease);
+    this.#shrinkIfDisplaced(lease);
   }
 
-  #shrink(lease: LeaseEntry): void {
+  #shrinkIfDisplaced(lease: LeaseEntry): void {
     if (lease.displaced === undefined || !isCharged(lease)) return;
     lease.claim = resize(lease.node, lease.claim, { cores: 0, memoryMiB: keptMiB(lease) });
     addTo(this.displaced, lease.node, lease);
@@ -325,21 +331,25 @@ export class LeaseTable {
 
   #refund(lease: LeaseEntry, hasResult: boolean): void {
     const { node, claim, queue } = lease;
-    this.#shares.remove(lease.stake);
-    lease.stake = undefined;
+    this.#shares.remove(lease.shareEntry);
+    lease.shareEntry = undefined;
     this.dropWorkerLease(lease);
     const [next] = queue?.waiting ?? [];
-    if (queue?.remove(lease, hasResult) === false) {
-      const heir = next && this.working(next.fence);
-      if (heir?.claim == null) return;
-      heir.claim = asAgentCounts(heir, heir.claim);
-      return this.#recount(heir);
+    // Nothing becomes free if the attempt was only queued, or if the next attempt in its queue inherits its resources.
+    const freesResources = queue?.remove(lease, hasResult) ?? true;
+    if (!freesResources) {
+      const successor = next && this.working(next.fence);
+      if (successor?.claim == null) return;
+      successor.claim = resizeToAgentReservation(successor, successor.claim);
+      return this.#recount(successor);
     }
     if (lease.displaced === undefined) node.freeSlots += 1;
     else if (isCharged(lease)) this.#endDisplacement(lease);
     if (claim !== null) refund(node, claim);
+    // If this was its job's last running attempt, those that made room for the job stay suspended briefly, in case of another call.
     for (const { displaced } of this.displaced.get(node) ?? [])
-      if (displaced?.lingersFor === lease.open && !this.#shares.isRunning(lease.job)) displaced.until = this.#now() + this.#times.linger;
+      if (displaced?.roomKeptFor === lease.jobInfo && !this.#shares.isRunning(lease.job))
+        displaced.until = this.#now() + this.#times.linger;
   }
 }
 
@@ -349,7 +359,7 @@ function memoryOn(node: FleetNode, demand: Demand): PlacedAttempt['memory'] {
 }
 
 /** Resizes a claim from an earlier session, or from the previous attempt in a queue, to the memory that the agent reserves. */
-function asAgentCounts({ node, memory }: LeaseEntry, claim: ResourceClaim): ResourceClaim {
+function resizeToAgentReservation({ node, memory }: LeaseEntry, claim: ResourceClaim): ResourceClaim {
   return memory === undefined
     ? claim
     : resize(node, claim, { cores: claim.cores, memoryMiB: Math.min(memory.reservedMiB, node.memoryMiB) });

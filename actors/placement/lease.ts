@@ -4,7 +4,7 @@ import type { DeviceQueue, QueueEntry } from './device-queue.ts';
 import { type ResourceClaim, type FleetNode, without } from './fleet-node.ts';
 import type { ShardBars } from './hard-filters.ts';
 import type { PlaceableJob } from './job-order.ts';
-import type { Stake } from './sharing/shares.ts';
+import type { ShareEntry } from './sharing/shares.ts';
 
 /** An attempt of a shard, identified by the fence of its lease. */
 export interface PlacedAttempt extends Pick<QueueEntry, 'memory'> {
@@ -17,15 +17,15 @@ export interface PlacedAttempt extends Pick<QueueEntry, 'memory'> {
 }
 
 /** The resources of an assignment that is not a lease yet. */
-export interface Provisional extends Pick<PlacedAttempt, 'memory'> {
+export interface PendingAssignment extends Pick<PlacedAttempt, 'memory'> {
   readonly shardId: number;
   readonly node: FleetNode;
   readonly job: PlaceableJob;
   /** Null for an attempt that is queued. */
   readonly claim: ResourceClaim | null;
-  readonly stake?: Stake;
+  readonly shareEntry?: ShareEntry;
   readonly borrowed?: readonly Borrowing[];
-  /** For a queued attempt: the slots that its job had on the machine, and the bars of its shard. */
+  /** For a queued attempt: the slots that its job had on the machine, and the machines that may not get its shard. */
   readonly behind?: { readonly slots: number; readonly bars: ShardBars };
 }
 
@@ -37,11 +37,11 @@ export interface Provisional extends Pick<PlacedAttempt, 'memory'> {
  *              running, displaced ──▶ leaving     other work needs its memory or its GPUs
  */
 export interface LeaseEntry extends QueueEntry, Pick<PlacedAttempt, 'job' | 'index' | 'gpus'> {
-  /** The attempt's job. Null until placement has learned of that job and its demand. */
-  open: PlaceableJob | null;
+  /** What placement knows of the attempt's job. Null until it has learned of that job and its demand. */
+  jobInfo: PlaceableJob | null;
   readonly node: FleetNode;
   queue?: DeviceQueue | undefined;
-  stake?: Stake | undefined;
+  shareEntry?: ShareEntry | undefined;
   vacated: boolean;
   displaced?: Displacement | undefined;
   isLeaving?: true;
@@ -54,7 +54,7 @@ export interface LeaseEntry extends QueueEntry, Pick<PlacedAttempt, 'job' | 'ind
   /** When the attempt's last checkpoint was stored. */
   savedAt?: number;
   /** The earliest time at which the attempt may again be suspended to lend its slot. */
-  lendsAt?: number;
+  mayLendAgainAt?: number;
   usedMiB?: number | undefined;
 }
 
@@ -75,14 +75,14 @@ export interface Displacement {
   /** `quota`: other work needed the attempt's part of the tenant's quota. `loan`: the attempt briefly lends a slot that is its by share. */
   readonly cause?: 'quota' | 'loan' | undefined;
   /** The job whose next call may use the room again. */
-  lingersFor?: PlaceableJob | undefined;
+  roomKeptFor?: PlaceableJob | undefined;
 }
 
 /** A lease that holds resources, and whose job is known. */
-export type ChargedLease = LeaseEntry & { open: PlaceableJob; claim: ResourceClaim };
+export type ChargedLease = LeaseEntry & { jobInfo: PlaceableJob; claim: ResourceClaim };
 
 export function isCharged(lease: LeaseEntry): lease is ChargedLease {
-  return lease.open !== null && lease.claim !== null && !lease.vacated;
+  return lease.jobInfo !== null && lease.claim !== null && !lease.vacated;
 }
 
 export function ranMsOf({ ranMs, startedAt, displaced }: LeaseEntry, now: number): number {

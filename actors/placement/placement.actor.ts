@@ -62,8 +62,8 @@ export const placementActor = defineActor({
         if (sessions.nodeOf(session) === undefined) return;
         const end = { outcome, at: clock.wall() };
         for (const fence of fences) {
-          const open = placement.release(fence, end);
-          if (open !== null) placement.reputations.ended(session.device, open, end);
+          const job = placement.release(fence, end);
+          if (job !== null) placement.reputations.ended(session.device, job, end);
         }
         sessions.claimsChanged([session.device]);
         loop.claim();
@@ -86,7 +86,7 @@ export const placementActor = defineActor({
         readVitals(node, vitals);
         if ((before.suspended ?? vitals.suspended) !== undefined) placement.held.recount(node);
         loop.reviewer.compareOrders(node);
-        if ([isWantedBack, isMeteredOut].some((bars) => bars(before) && !bars(vitals))) loop.rescan();
+        if ([isWantedBack, isMeteredOut].some((blocksWork) => blocksWork(before) && !blocksWork(vitals))) loop.rescan();
         else if (placement.ahead.isActive) loop.claim();
       },
       hold({ why, on, ...session }) {
@@ -131,12 +131,13 @@ export const placementActor = defineActor({
         const { job, wishes, spares, tooSlow } = outlook;
         if (!placement.jobs.has(job) && spares.length === 0) return;
         const before = placement.outlooks.of(job);
-        const isFreer = tooSlow.length < (before?.tooSlow.length ?? 0) || spares.length > (before?.spares.length ?? 0);
+        const offersMoreRoom = tooSlow.length < (before?.tooSlow.length ?? 0) || spares.length > (before?.spares.length ?? 0);
         placement.outlooks.set(outlook);
-        if (args.others().size > 0) placement.waits.doubt(job);
-        if (isFreer) placement.aside.retryStuck();
+        // Another coordinator may have leased the job's waiting shards.
+        if (args.others().size > 0) placement.waits.markStale(job);
+        if (offersMoreRoom) placement.aside.retryStuck();
         if (wishes.length > 0) placement.copies.due.add(job);
-        if ((isFreer || wishes.length > 0) && !loop.isClaiming) loop.claim();
+        if ((offersMoreRoom || wishes.length > 0) && !loop.isClaiming) loop.claim();
       },
       exclude(exclusion) {
         placement.reputations.exclusions.set(exclusion, clock.now());
@@ -147,15 +148,15 @@ export const placementActor = defineActor({
         if (placement.outlooks.adopted(job, device)) context.self.wake(job);
       },
       wake(job) {
-        placement.wanting(job);
+        placement.mayNeedAttempt(job);
         loop.claim();
       },
       lost(job) {
-        placement.wanting(job);
+        placement.mayNeedAttempt(job);
         loop.claimUrgently();
       },
       appended(job) {
-        placement.wanting(job);
+        placement.mayNeedAttempt(job);
         if (placement.freeSlots(1) > 0) loop.claimUrgently();
         else loop.claim();
       },

@@ -9,7 +9,7 @@ import { Fleet } from './fleet.ts';
 import { roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
 import type { PlaceableJob } from './job-order.ts';
 import { LeaseAhead } from './lease-ahead.ts';
-import type { PlacedAttempt, Provisional } from './lease.ts';
+import type { PlacedAttempt, PendingAssignment } from './lease.ts';
 import type { AttemptOutcome } from './placement.protocol.ts';
 import type { Wait } from './sharing/waits.ts';
 import { type PlaceOptions, SlotFilling } from './slot-filling.ts';
@@ -26,7 +26,7 @@ export class PlacementState extends Fleet {
   #slots: SlotFilling | undefined;
 
   /** The assignments of the claim in flight. */
-  get provisional(): Provisional[] {
+  get provisional(): PendingAssignment[] {
     return this.#slots?.assigned ?? [];
   }
 
@@ -68,16 +68,16 @@ export class PlacementState extends Fleet {
   /** Returns the devices that already held attempts of the job and are charged for them now. */
   openJob(opened: PlaceableJob): string[] {
     // Leases and queues refer to the known object, and must see a new priority.
-    const job = Object.assign(this.jobs.get(opened.job) ?? this.held.ofJob(opened.job)[0]?.open ?? opened, opened);
+    const job = Object.assign(this.jobs.get(opened.job) ?? this.held.ofJob(opened.job)[0]?.jobInfo ?? opened, opened);
     this.jobs.set(job.job, job);
     this.waits.open(job);
-    this.wanting(job.job);
+    this.mayNeedAttempt(job.job);
     return this.held.opened(job);
   }
 
   /** Charges the attempts of a paused or ended job that devices still held when they connected. */
   chargeClosed(job: PlaceableJob): void {
-    this.held.opened(this.held.ofJob(job.job)[0]?.open ?? job);
+    this.held.opened(this.held.ofJob(job.job)[0]?.jobInfo ?? job);
   }
 
   /** The job gets no new attempts; its running ones keep their resources. */
@@ -86,7 +86,7 @@ export class PlacementState extends Fleet {
     const known = this.jobs.get(job);
     if (known === undefined) return;
     this.jobs.delete(job);
-    this.aside.takeUp(job);
+    this.aside.returnToRounds(job);
     this.ahead.forget(job);
     this.failed.closed(job);
     this.waits.close(job);
@@ -102,15 +102,15 @@ export class PlacementState extends Fleet {
   }
 
   /** One of the job's shards may need an attempt. */
-  wanting(job: string): void {
-    this.aside.takeUp(job);
+  mayNeedAttempt(job: string): void {
+    this.aside.returnToRounds(job);
     this.waits.changed(job);
     this.#quotasFreed(job);
   }
 
   #quotasFreed(job: string): void {
-    const open = this.jobs.get(job);
-    if (open !== undefined) this.quotas.freed(open);
+    const jobInfo = this.jobs.get(job);
+    if (jobInfo !== undefined) this.quotas.freed(jobInfo);
   }
 
   /** Notes that past claims, and the one in flight, may have skipped shards for a reason unknown here. */
@@ -135,23 +135,23 @@ export class PlacementState extends Fleet {
   }
 
   /** There is capacity, but more jobs fit nowhere than one round examines: the next round continues after them. */
-  hasMoreToSee(): boolean {
+  hasUnexaminedJobs(): boolean {
     return this.#drawn.room > 0 && !this.aside.isThrough;
   }
 
   /** The attempt of this fence has ended: its slot and reserved resources are free. Returns its job, if known. `at`: wall clock, ms. */
   release(fence: Fence, { outcome, at }: { outcome: AttemptOutcome; at: number } = NO_OUTCOME): PlaceableJob | null {
-    const held = this.held.end(fence);
-    if (held === undefined) return null;
-    const { node, job, index } = held;
+    const lease = this.held.end(fence);
+    if (lease === undefined) return null;
+    const { node, job, index } = lease;
     if (outcome === 'accepted') this.failed.done(job, index);
-    if (outcome === 'accepted' && !held.vacated) this.#voted(held.open, node);
+    if (outcome === 'accepted' && !lease.vacated) this.#noteWorkerNode(lease.jobInfo, node);
     if (outcome !== 'accepted' && outcome !== 'none' && this.jobs.has(job)) this.failed.add(job, index, node.device, at);
-    if (outcome === 'accepted' && held.vacated && held.open?.demand.hasParallelLimit !== true) this.aside.voted(job);
-    else this.wanting(job);
+    if (outcome === 'accepted' && lease.vacated && lease.jobInfo?.demand.hasParallelLimit !== true) this.aside.voted(job);
+    else this.mayNeedAttempt(job);
     this.#quotasFreed(job);
     this.#retryStuckOn(node);
-    return held.open;
+    return lease.jobInfo;
   }
 
   /**
@@ -160,11 +160,11 @@ export class PlacementState extends Fleet {
    */
   vacate(fences: readonly Fence[]): void {
     for (const fence of fences) {
-      const held = this.held.vacate(fence);
-      if (held === undefined) continue;
-      this.#voted(held.open, held.node);
+      const lease = this.held.vacate(fence);
+      if (lease === undefined) continue;
+      this.#noteWorkerNode(lease.jobInfo, lease.node);
       this.aside.seesAll = false;
-      this.#retryStuckOn(held.node);
+      this.#retryStuckOn(lease.node);
     }
   }
 
@@ -172,7 +172,7 @@ export class PlacementState extends Fleet {
    * Notes where the job's worker runs. Only a vote shows that, because the worker of a spare attempt is killed if the slow machine votes
    * first.
    */
-  #voted(job: PlaceableJob | null, node: FleetNode): void {
+  #noteWorkerNode(job: PlaceableJob | null, node: FleetNode): void {
     if (job?.demand.followsWorker === true) this.workers.set(job, new WeakSet([node]));
   }
 
@@ -203,10 +203,10 @@ export class PlacementState extends Fleet {
   /** Assigns capacity provisionally: it fills the free slots, recalls spare copies for the shards that are left, and queues those. */
   place(candidates: readonly Candidate[], options: PlaceOptions): Assignment[] {
     const { at, random, limit = Infinity } = options;
-    const slots = this.#begin(candidates, options);
+    const slots = this.#beginSlotFilling(candidates, options);
     const isComplete = slots.fill(candidates, this.#drawn);
     for (const { job } of candidates) this.ahead.forget(job);
-    this.copies.giveWay(slots.left, at);
+    this.copies.recallSparesFor(slots.left, at);
     if (isComplete && this.ahead.isActive) this.ahead.enqueue(slots.left, slots.assigned, { at, random, limit });
     return slots.assigned.map(({ shardId, node, claim }) => ({ shardId, device: node.device, ...(claim === null && { queued: true }) }));
   }
@@ -214,7 +214,7 @@ export class PlacementState extends Fleet {
   /** Like `place`, for the shards that want copies. */
   placeCopies(candidates: readonly Candidate[], wanted: readonly WantedCopy[], options: PlaceOptions): Assignment[] {
     const { at, random } = options;
-    const slots = this.#begin(candidates, options);
+    const slots = this.#beginSlotFilling(candidates, options);
     const ofShards = new Map(wanted.map((one) => [one.shardId, one]));
     const taken = new Set<FleetNode>();
     for (const candidate of candidates) {
@@ -235,8 +235,8 @@ export class PlacementState extends Fleet {
     for (const wait of waits.filter(({ job }) => this.jobs.has(job.job))) {
       // No message says that another coordinator has freed a quota or raised a limit, so these probes stay frequent.
       if (this.quotas.isOverQuota(wait.job)) wait.probes = 0;
-      const beginning = this.beginning(wait.job, at);
-      this.waits.probed(wait, byJob.get(wait.job.job)?.map((candidate) => this.requestOf(candidate, wait.job, at, beginning)) ?? []);
+      const startingClasses = this.startingClasses(wait.job, at);
+      this.waits.probed(wait, byJob.get(wait.job.job)?.map((candidate) => this.requestOf(candidate, wait.job, at, startingClasses)) ?? []);
     }
   }
 
@@ -260,7 +260,7 @@ export class PlacementState extends Fleet {
       const isExhausted = this.aside.isExhausted(job);
       if (isExhausted) this.ahead.forget(job);
       if (byJob.has(job)) this.waits.leased(job, isExhausted);
-      else if (isExhausted) this.waits.doubt(job);
+      else if (isExhausted) this.waits.markStale(job);
     }
     // A job that found no slot may outrank the worker that has just got one, or may use the machine that is no longer reserved.
     if (this.reservations.settle(byJob) || [...byJob.keys()].some((job) => this.jobs.get(job)?.demand.takesCalls)) this.aside.retryStuck();
@@ -268,7 +268,7 @@ export class PlacementState extends Fleet {
 
   /** For each connected device, why it cannot take an attempt of this job (or shard) now; null if it can. */
   blocks(job: PlaceableJob, at: number, asked: ShardBars = NO_BARS): (DeviceReason | null)[] {
-    const alike = asked.alike ?? this.beginning(job, at);
+    const alike = asked.alike ?? this.startingClasses(job, at);
     const bars = alike === undefined ? asked : { ...asked, alike };
     return [...this.nodes.values()].map(
       (node) =>
@@ -280,7 +280,7 @@ export class PlacementState extends Fleet {
     );
   }
 
-  #begin(candidates: readonly Candidate[], options: PlaceOptions): SlotFilling {
+  #beginSlotFilling(candidates: readonly Candidate[], options: PlaceOptions): SlotFilling {
     for (const assigned of this.provisional) this.held.unassign(assigned);
     this.#readQuotas(candidates, options.rooms);
     this.#slots = new SlotFilling(this, options);
@@ -288,7 +288,7 @@ export class PlacementState extends Fleet {
   }
 
   #readQuotas(candidates: readonly Candidate[], rooms: PlaceOptions['rooms']): void {
-    for (const job of new Set(candidates.flatMap((candidate) => this.jobs.get(candidate.job) ?? []))) this.quotas.setRoom(job, rooms);
+    for (const job of new Set(candidates.flatMap((candidate) => this.jobs.get(candidate.job) ?? []))) this.quotas.setLevels(job, rooms);
   }
 
   /** Jobs that fitted nowhere may fit on this node now, or into their queue there. */

@@ -4,7 +4,7 @@ import type { Handlers } from '#runtime/actor/actor.ts';
 import { type Demand, demandOf } from './demand.ts';
 import { explainBlocks } from './explain-blocks.ts';
 import type { FleetNode } from './fleet-node.ts';
-import { hasRoomAlone, memoryOffers, reputationBlock } from './hard-filters.ts';
+import { hasRoomAlone, memoryOffers, eligibilityBlock } from './hard-filters.ts';
 import { usageByJob } from './job-usage.ts';
 import { nodeLedger } from './node-ledger.ts';
 import type { PlacementProtocol } from './placement.protocol.ts';
@@ -43,5 +43,5 @@ export function questions(placement: PlacementState, wall: () => number): Pick<H
 }
 
 function ableNodes({ nodes }: PlacementState, demand: Demand, at: number): FleetNode[] {
-  return [...nodes.values()].filter((node) => reputationBlock(node, demand, undefined, at) === null);
+  return [...nodes.values()].filter((node) => eligibilityBlock(node, demand, undefined, at) === null);
 }

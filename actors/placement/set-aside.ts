@@ -33,7 +33,7 @@ export class SetAside {
   }
 
   /** Puts the job back into the rounds. */
-  takeUp(job: string): void {
+  returnToRounds(job: string): void {
     this.#exhausted.delete(job);
     this.#surelyExhausted.delete(job);
     this.#stuck.delete(job);
@@ -41,7 +41,7 @@ export class SetAside {
 
   /** A vote of the job was recorded. That creates no demand (the job would send `wake`), but a claim may have skipped a shard meanwhile. */
   voted(job: string): void {
-    if (!this.#surelyExhausted.has(job)) this.takeUp(job);
+    if (!this.#surelyExhausted.has(job)) this.returnToRounds(job);
   }
 
   /** Notes that past claims may have skipped shards: a machine is new, or another coordinator was claiming too. */

@@ -19,12 +19,12 @@ export interface ShardRequest {
   };
 }
 
-/** `beginning` has the machine classes in which a new shard of the job may start. */
+/** `startingClasses` has the machine classes in which a new shard of the job may start. */
 export function barsOf(
   candidate: Candidate,
   job: PlaceableJob,
   siteOf: (device: string) => string | null,
-  beginning: ShardBars['alike'],
+  startingClasses: ShardBars['alike'],
 ): ShardRequest['bars'] {
   const sites = new Set<string>();
   if (job.demand.constraints.spread === 'site') {
@@ -35,7 +35,7 @@ export function barsOf(
   }
   // Once a shard has started, the store bars all machines of other classes.
   const isNew = candidate.barred.length === 0;
-  return { devices: new Set(candidate.barred), sites, ...(isNew && beginning !== undefined ? { alike: beginning } : {}) };
+  return { devices: new Set(candidate.barred), sites, ...(isNew && startingClasses !== undefined ? { alike: startingClasses } : {}) };
 }
 
 /** Notes an attempt on this machine, which bars it and those like it from the shard's further attempts. */
@@ -53,6 +53,6 @@ export function addAttempt(request: ShardRequest, node: FleetNode): void {
  * A key for the `n`-th attempt that a shard gets in this round. Attempts with equal keys go to one machine until it is full. Null if the
  * shard has votes, so that its machine is chosen at random for it alone.
  */
-export function fillingOf({ job, barred, again }: Candidate, n: number): string | null {
+export function fillingKeyOf({ job, barred, again }: Candidate, n: number): string | null {
   return again === true ? null : `${job} ${n} ${barred.join(' ')}`;
 }

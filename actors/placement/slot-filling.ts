@@ -8,10 +8,13 @@ import type { FleetNode } from './fleet-node.ts';
 import type { Fleet } from './fleet.ts';
 import { roomBlock, shardBlock, type ShardBars } from './hard-filters.ts';
 import type { PlaceableJob } from './job-order.ts';
-import type { Provisional } from './lease.ts';
+import type { PendingAssignment } from './lease.ts';
 import type { Preferences } from './score.ts';
-import { addAttempt, fillingOf, type ShardRequest } from './shard-request.ts';
+import { addAttempt, fillingKeyOf, type ShardRequest } from './shard-request.ts';
 import { Line } from './sharing/line.ts';
+
+/** The weight of one attempt in the moving average of the cores per GPU. */
+const MOVING_AVERAGE_WEIGHT = 0.01;
 
 export interface PlaceOptions {
   readonly at: number;
@@ -28,7 +31,7 @@ interface DrawnJob {
   readonly candidates: Candidate[];
   /** The machines that had room when the job's first shard was placed. */
   nodes?: readonly FleetNode[];
-  beginning?: ShardBars['alike'];
+  startingClasses?: ShardBars['alike'];
 }
 
 /**
@@ -36,14 +39,14 @@ interface DrawnJob {
  * the best score. Every other attempt goes to a random eligible machine, so that no device can choose whom it votes with.
  */
 export class SlotFilling {
-  readonly assigned: Provisional[] = [];
+  readonly assigned: PendingAssignment[] = [];
   /** The shards that still need attempts. */
   readonly left: ShardRequest[] = [];
   /** The jobs of which a shard found no capacity. */
   readonly unplaced = new Set<string>();
   readonly #fleet: Fleet;
   readonly #options: PlaceOptions;
-  /** While demand exceeds capacity: the machines that are being filled, by `fillingOf`. */
+  /** While demand exceeds capacity: the machines that are being filled, by `fillingKeyOf`. */
   #filling: Map<string, FleetNode> | null = null;
 
   constructor(fleet: Fleet, options: PlaceOptions) {
@@ -76,8 +79,8 @@ export class SlotFilling {
       const candidate = drawn.candidates.pop();
       if (candidate === undefined) return 'done';
       drawn.nodes ??= fleet.withRoom(job, at);
-      drawn.beginning ??= fleet.beginning(job, at);
-      const request = fleet.requestOf(candidate, job, at, drawn.beginning);
+      drawn.startingClasses ??= fleet.startingClasses(job, at);
+      const request = fleet.requestOf(candidate, job, at, drawn.startingClasses);
       if (this.assigned.length >= limit || (drawn.nodes.length > 0 && this.#wouldSplitBatch(request, limit - this.assigned.length)))
         return 'stop';
       if (drawn.nodes.length > 0) this.#placeShard(request, drawn.nodes);
@@ -97,7 +100,7 @@ export class SlotFilling {
     const { hasWorker, followsWorker, cores, gpus } = job.demand;
     addAttempt(request, node);
     if (hasWorker === true && followsWorker !== true) fleet.workers.set(job, (fleet.workers.get(job) ?? new WeakSet()).add(node));
-    if (gpus > 0) fleet.coresPerGpu += (cores / gpus - fleet.coresPerGpu) * 0.01;
+    if (gpus > 0) fleet.coresPerGpu += (cores / gpus - fleet.coresPerGpu) * MOVING_AVERAGE_WEIGHT;
     fleet.shares.served(job);
     const borrowed = fleet.reservations.borrowedBy(node, job);
     this.assigned.push({ ...fleet.held.assign(request, node), borrowed });
@@ -119,12 +122,12 @@ export class SlotFilling {
     const isNew = candidate.barred.length === 0 && candidate.again !== true;
     for (let n = 0; n < candidate.wanted; n++) {
       if (this.#fleet.quotas.isOverQuota(job)) return this.#fleet.quotas.keepFor(job);
-      const fillingKey = this.#filling === null ? null : fillingOf(candidate, n);
-      const chosen = (): FleetNode | undefined => {
-        const open = this.#fleet.reservations.openTo(job, nodes);
-        return isNew && n === 0 ? bestMachine(open, demand, bars, preferencesOf) : anyMachine(open, demand, bars, random);
+      const fillingKey = this.#filling === null ? null : fillingKeyOf(candidate, n);
+      const chooseMachine = (): FleetNode | undefined => {
+        const unreserved = this.#fleet.reservations.openTo(job, nodes);
+        return isNew && n === 0 ? bestMachine(unreserved, demand, bars, preferencesOf) : anyMachine(unreserved, demand, bars, random);
       };
-      const node = this.#machineBeingFilled(job, fillingKey, bars) ?? chosen();
+      const node = this.#machineBeingFilled(job, fillingKey, bars) ?? chooseMachine();
       if (node === undefined) return;
       if (fillingKey !== null) this.#filling?.set(fillingKey, node);
       this.assign(request, node);
@@ -143,7 +146,7 @@ export class SlotFilling {
 
   /** Whether the last machine is full, and the `left` attempts of this round would not fill another. The next round then fills one. */
   #wouldSplitBatch({ candidate, job, bars }: ShardRequest, left: number): boolean {
-    const fillingKey = this.#filling === null ? null : fillingOf(candidate, 0);
+    const fillingKey = this.#filling === null ? null : fillingKeyOf(candidate, 0);
     const last = fillingKey === null ? undefined : this.#filling?.get(fillingKey);
     return last !== undefined && left < candidate.wanted * last.slots && this.#machineBeingFilled(job, fillingKey, bars) === undefined;
   }

@@ -69,7 +69,7 @@ export class SpareCopies {
   }
 
   /** Recalls enough spare attempts to make room for these shards, which have found no capacity or no quota. */
-  giveWay(requests: readonly ShardRequest[], at: number): void {
+  recallSparesFor(requests: readonly ShardRequest[], at: number): void {
     const { quotas, reservations } = this.#fleet;
     const spares = this.spares();
     if (spares.length === 0) return;
@@ -83,7 +83,7 @@ export class SpareCopies {
       const need = `${job.job} ${demand.hasOwnLimit && demand.memoryMiB} ${demand.inputMiB}`;
       if (unserved.has(need)) continue;
       let leaving: readonly ChargedLease[] = [];
-      if (quotas.isOverQuota(job)) leaving = [...left].filter(({ open }) => quotas.isHeldBy(job, open)).slice(0, 1);
+      if (quotas.isOverQuota(job)) leaving = [...left].filter(({ jobInfo }) => quotas.isHeldBy(job, jobInfo)).slice(0, 1);
       for (const [node, ofNode] of quotas.isOverQuota(job) ? [] : byNode) {
         const own = ofNode.filter((spare) => left.has(spare));
         if (own.length === 0 || shardBlock(node, bars) !== null || !this.#couldUse(node, job, at)) continue;
@@ -109,7 +109,7 @@ export class SpareCopies {
     const resuming = reservations.awaitingQuota();
     const wishing = [...this.due].flatMap((job) => jobs.get(job) ?? []).filter((job) => !resuming.has(job));
     this.due.clear();
-    const asking = [...jobs.values()].filter((job) => !aside.has(job.job) && quotas.isWorthAsking(job));
+    const asking = [...jobs.values()].filter((job) => !aside.has(job.job) && quotas.mayAllowClaim(job));
     const isSpare = (node: FleetNode): boolean =>
       !this.#isRecalled(node) && reservations.lendersOn(node).length === 0 && !asking.some((job) => this.#fleet.hasRoom(node, job, at));
     return wishing.sort(byUrgency).flatMap((job) => this.#wantedBy(job, outlooks.of(job.job)?.wishes ?? [], isSpare, at));
@@ -149,7 +149,7 @@ export class SpareCopies {
       } else if (mayQueue && occupied.length < MAX_COMPARED_MACHINES && this.#couldUse(node, job, at)) {
         const outranked = fleet.held
           .on(node)
-          .map(({ open }) => open)
+          .map(({ jobInfo }) => jobInfo)
           .filter((other) => other !== job && (other.tenant !== job.tenant || precedence(fleet.shares, job, other) < 0));
         const busyMs = Math.min(...outranked.map((other) => fleet.outlooks.of(other.job)?.workMs ?? Infinity));
         if (busyMs < Infinity) occupied.push(offerOf(node, busyMs));

@@ -26,7 +26,7 @@ export type ReadServices = Services<
 >;
 
 /** Whether the job needs the sites, owners or classes of machines that are not connected here, or the current builders. */
-function needsRecord({ demand }: PlaceableJob): boolean {
+function needsStoredDevices({ demand }: PlaceableJob): boolean {
   return demand.isBuild || demand.classBy !== null || demand.needsDistinctOwners || demand.constraints.spread === 'site';
 }
 
@@ -41,7 +41,7 @@ export class StoreReads {
   readonly #services: ReadServices;
   readonly #placement: PlacementState;
   readonly #loop: ClaimLoop;
-  readonly #adopted = new Set<string>();
+  readonly #jobsBeingRead = new Set<string>();
   /** The tenants with a storage quota, and whether they are being measured. */
   readonly #storage = { limited: new Set<string>(), measuring: new Set<string>() };
 
@@ -51,13 +51,13 @@ export class StoreReads {
     this.#placement = placement;
     this.#loop = loop;
     this.policies();
-    this.#jobs();
+    this.#readJobs();
     context.every(MEASURED_MS, () => this.#measureStorage());
-    context.every(JOBS_POLL_MS, () => this.#jobs());
+    context.every(JOBS_POLL_MS, () => this.#readJobs());
     context.every(REFRESH_MS, () => {
       this.policies();
-      this.#reputations();
-      if ([...placement.jobs.values()].some(({ demand }) => demand.callsModels)) this.#models(loop.claim);
+      this.#readReputations();
+      if ([...placement.jobs.values()].some(({ demand }) => demand.callsModels)) this.#readModels(loop.claim);
       else loop.storedModels = null;
     });
   }
@@ -68,18 +68,18 @@ export class StoreReads {
     const then = (): void => {
       if (this.preparing.get(job.job) === job && this.preparing.delete(job.job)) open();
     };
-    const next = job.demand.callsModels === true ? (): void => this.#models(then) : then;
-    if (needsRecord(job)) this.#devices(next);
+    const next = job.demand.callsModels === true ? (): void => this.#readModels(then) : then;
+    if (needsStoredDevices(job)) this.#readDevices(next);
     else next();
   }
 
   /** A device has connected with attempts of these jobs. Reads the unknown jobs, because even a paused job's attempts hold resources. */
   adopted(ids: readonly string[]): void {
     for (const id of ids) {
-      if (this.#placement.jobs.has(id) || this.#adopted.has(id)) continue;
-      this.#adopted.add(id);
+      if (this.#placement.jobs.has(id) || this.#jobsBeingRead.has(id)) continue;
+      this.#jobsBeingRead.add(id);
       this.#context.pipe(this.#services.store.findJob(id), (job) => {
-        this.#adopted.delete(id);
+        this.#jobsBeingRead.delete(id);
         if (job.ok && job.value !== null) this.#placement.chargeClosed(openJobOf(job.value));
       });
     }
@@ -96,8 +96,9 @@ export class StoreReads {
       }
       this.#loop.rescan();
     });
-    const hasSources = this.#placement.record.sources.size > 0;
-    if ([...jobs.values()].some((job) => needsRecord(job) || (hasSources && job.demand.isVerified))) this.#devices(this.#loop.claim);
+    const hasTemporaryDevices = this.#placement.record.sources.size > 0;
+    if ([...jobs.values()].some((job) => needsStoredDevices(job) || (hasTemporaryDevices && job.demand.isVerified)))
+      this.#readDevices(this.#loop.claim);
   }
 
   /** Outputs grow while jobs run. The store's claim holds back the shards of a tenant whose last measurement has reached its quota. */
@@ -117,19 +118,20 @@ export class StoreReads {
   }
 
   /** Reads the reputations. Until they arrive, devices count as new; the claim itself excludes barred devices. */
-  #reputations(): void {
+  #readReputations(): void {
     const { jobs, reputations } = this.#placement;
     for (const app of new Set(Array.from(jobs.values(), ({ demand }) => demand.app))) {
       this.#read('reputations', this.#services.store.reputations({ app, withoutRetired: true }), (rows) => {
+        // `a` and `b` are the weights of the evidence for and against the device.
         for (const { device, a, b, quarantine } of rows)
           reputations.set(device, app, { credibility: a / (a + b), quarantined: quarantine !== null });
       });
     }
   }
 
-  #devices(then: () => void): void {
+  #readDevices(then: () => void): void {
     const { store } = this.#services;
-    const voters = store.listDevices(this.#placement.record.takeAsked());
+    const voters = store.listDevices(this.#placement.record.takeMissingVoters());
     this.#read('devices', Promise.all([store.listDevices(), store.poolRules(), voters]), ([rows, rules, asked]) => {
       this.#placement.record.read(rows, rules, asked);
       for (const { id, builder = false } of rows) {
@@ -140,7 +142,7 @@ export class StoreReads {
     });
   }
 
-  #models(then: () => void): void {
+  #readModels(then: () => void): void {
     const { store } = this.#services;
     this.#read('models', Promise.all([store.listStoredModels(), store.listModelSettings()]), (models) => {
       this.#loop.storedModels = storedModelNeeds(...models);
@@ -148,7 +150,7 @@ export class StoreReads {
     });
   }
 
-  #jobs(): void {
+  #readJobs(): void {
     const { store, epochs } = this.#services;
     const { self } = this.#context;
     const { jobs } = this.#placement;
@@ -160,20 +162,20 @@ export class StoreReads {
         if (job?.state === 'running') self.open(job);
       }
     }
-    this.#read('unfinished jobs', store.unfinishedJobs([...epochs.keys()]), (open) => {
-      const running = new Set(open.filter(({ state }) => state === 'running').map(({ id }) => id));
+    this.#read('unfinished jobs', store.unfinishedJobs([...epochs.keys()]), (unfinished) => {
+      const running = new Set(unfinished.filter(({ state }) => state === 'running').map(({ id }) => id));
       for (const id of before) if (!running.has(id)) this.#placement.closeJob(id);
-      this.adopted(this.#placement.held.all().flatMap((lease) => (lease.open === null ? lease.job : [])));
-      this.#releaseOrphans(new Set(open.map(({ id }) => id)));
-      const missed = open.filter(({ id, priority }) => running.has(id) && jobs.get(id)?.priority !== priority);
+      this.adopted(this.#placement.held.all().flatMap((lease) => (lease.jobInfo === null ? lease.job : [])));
+      this.#releaseOrphans(new Set(unfinished.map(({ id }) => id)));
+      const missed = unfinished.filter(({ id, priority }) => running.has(id) && jobs.get(id)?.priority !== priority);
       this.#read('a running job', openEach(missed.map(({ id }) => id)), () => undefined);
     });
   }
 
   /** The stop command at a job's end can be lost, and a displaced attempt would then keep its memory and GPUs without ever ending. */
-  #releaseOrphans(open: ReadonlySet<string>): void {
+  #releaseOrphans(unfinished: ReadonlySet<string>): void {
     const { held } = this.#placement;
-    const orphans = [...held.displaced.values()].flatMap((leases) => [...leases]).filter(({ job }) => !open.has(job));
+    const orphans = [...held.displaced.values()].flatMap((leases) => [...leases]).filter(({ job }) => !unfinished.has(job));
     for (const id of new Set(orphans.map(({ job }) => job))) {
       this.#read('the job of a displaced attempt', this.#services.store.findJob(id), (job) => {
         if (job !== null && !isFinal(job.state)) return;

@@ -30,7 +30,7 @@ export interface Outputs {
   /** Measures and reads the outputs that these votes do not contain. */
   measured(votes: readonly Pick<VoteMessage, 'output' | 'bytes'>[]): Promise<MeasuredOutputs>;
   /** Returns an upload URL, unless a device has already uploaded the same output for this tenant and these pools. */
-  leaveToUpload(output: ObjectRef, takesChunks: boolean): Promise<{ put?: SignedRequest; hasRoom: boolean | 'never' }>;
+  permitUpload(output: ObjectRef, takesChunks: boolean): Promise<{ put?: SignedRequest; hasRoom: boolean | 'never' }>;
 }
 
 /** Access to the outputs of votes, inline or in the object store. Without a `comparator`, outputs are compared byte by byte. */
@@ -84,7 +84,7 @@ export function createOutputs(
       }
       return { stored, values, problems };
     },
-    async leaveToUpload(output, takesChunks) {
+    async permitUpload(output, takesChunks) {
       if ((await lookUp([output], claimUploads)).size > 0) return { hasRoom: true };
       // The upload itself reports a store that cannot be read.
       const hasRoom = await objects.hasRoom?.(output.size).catch(() => true);

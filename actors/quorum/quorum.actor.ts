@@ -82,17 +82,17 @@ export const quorumActor = defineActor({
       const { fence, index, output, device, from } = offer;
       const reason = refusalOfOffer({ index, output, device }, leases.get(fenceText(fence)), job.spec.limits.outputMiB * MIB);
       if (reason !== null) return void from.voteSettled({ fence, outcome: 'refused', reason });
-      context.pipe(outputs.leaveToUpload(output, offer.takesChunks === true), (result) => {
+      context.pipe(outputs.permitUpload(output, offer.takesChunks === true), (result) => {
         if (!result.ok) throw result.error;
-        const { hasRoom, ...leave } = result.value;
+        const { hasRoom, ...permit } = result.value;
         if (hasRoom === 'never') return room.refuse(offer);
         if (!hasRoom) room.lacking(offer, context.clock.now());
-        from.upload({ fence, ...leave });
+        from.upload({ fence, ...permit });
       });
     }
 
     /** Calls `judge` once the input digests that these votes sign are known. After a restart, those of appended shards are read first. */
-    function withClaims(votes: readonly { readonly shard: number }[], judge: () => void): void {
+    function withInputDigests(votes: readonly { readonly shard: number }[], judge: () => void): void {
       const indexes = votes.map(({ shard }) => shard);
       if (!claims.lacks(indexes)) return judge();
       context.pipe(
@@ -143,17 +143,17 @@ export const quorumActor = defineActor({
         for (const attempt of attempts) ballots.leased(attempt);
       },
       vote(vote) {
-        if (vote.message.bytes !== undefined && !hasFileSets) return withClaims([vote.message], () => intake.admit(vote, null));
+        if (vote.message.bytes !== undefined && !hasFileSets) return withInputDigests([vote.message], () => intake.admit(vote, null));
         context.pipe(outputs.measured([vote.message]), (result) => {
           if (!result.ok) throw result.error;
           const { sha256 } = vote.message.output;
           const { values: compared, problems, stored } = result.value;
           const prepared = { ...vote, value: compared?.get(sha256) ?? null, problem: problems?.get(sha256) };
-          withClaims([vote.message], () => intake.admit(prepared, stored.get(sha256) ?? null));
+          withInputDigests([vote.message], () => intake.admit(prepared, stored.get(sha256) ?? null));
         });
       },
       votes(votes) {
-        const judge = (measured: MeasuredOutputs): void => withClaims(votes.message.votes, () => intake.admitBatch(votes, measured));
+        const judge = (measured: MeasuredOutputs): void => withInputDigests(votes.message.votes, () => intake.admitBatch(votes, measured));
         if (!hasFileSets && votes.message.votes.every(({ bytes }) => bytes !== undefined)) return judge(NOTHING_MEASURED);
         context.pipe(outputs.measured(votes.message.votes), (result) => {
           if (!result.ok) throw result.error;

@@ -55,13 +55,13 @@ export interface DeviceKnowledge {
   /** The probability that the device is right. Null if its votes do not count. */
   credibility(device: string): number | null;
   /** Whether a device of another principal may still vote, optionally within one machine class. */
-  hasVoiceBesides(principals: ReadonlySet<string>, machineClass?: string): boolean;
+  hasPrincipalBesides(principals: ReadonlySet<string>, machineClass?: string): boolean;
   /** Whether any other device may still vote. */
   hasDeviceBesides(voters: Voters): boolean;
   /** Whether another trusted device exists, optionally within one machine class. */
-  hasCoreBesides(devices: ReadonlySet<string>, machineClass?: string): boolean;
-  /** As `hasCoreBesides`, for devices that are known to be connected. */
-  hasCoreHere(devices: ReadonlySet<string>, machineClass?: string): boolean;
+  hasTrustedBesides(devices: ReadonlySet<string>, machineClass?: string): boolean;
+  /** As `hasTrustedBesides`, for devices that are known to be connected. */
+  hasPresentTrustedBesides(devices: ReadonlySet<string>, machineClass?: string): boolean;
 }
 
 export type Decision = 'none' | 'another' | 'core' | 'accept' | 'unreachable';
@@ -88,13 +88,13 @@ export const MAX_EXECUTIONS = 9;
 
 /** Decides a shard from its current votes. Does not change the ballot. */
 export function judge(ballot: ShardBallot, rule: AcceptanceRule, fleet: DeviceKnowledge): BallotVerdict {
-  const byCore = judgeByCore(ballot, rule, fleet);
-  if (byCore !== null) return byCore;
+  const byTrusted = judgeByTrusted(ballot, rule, fleet);
+  if (byTrusted !== null) return byTrusted;
   return rule.type === 'quorum' ? judgeByCount(ballot, rule.votes) : judgeByBelief(ballot, rule.maxError, fleet);
 }
 
 /** A trusted device decides alone: always under the reputation rule, and under a fixed quorum when no other device can vote. */
-function judgeByCore(ballot: ShardBallot, rule: AcceptanceRule, fleet: DeviceKnowledge): BallotVerdict | null {
+function judgeByTrusted(ballot: ShardBallot, rule: AcceptanceRule, fleet: DeviceKnowledge): BallotVerdict | null {
   const core = ballot.votes.filter((vote) => vote.core);
   const [first] = core;
   if (first === undefined) return null;
@@ -106,7 +106,7 @@ function judgeByCore(ballot: ShardBallot, rule: AcceptanceRule, fleet: DeviceKno
   const best = leadingByCount(core);
   if (best !== null && best.votes * 2 > core.length) return accepted(ballot.votes, best.group, 1, 'core');
   const leading = best === null ? null : leadingOf(core, best.group, null);
-  return { decision: fleet.hasCoreBesides(devicesOf(ballot)) ? 'core' : 'unreachable', leading, by: 'core' };
+  return { decision: fleet.hasTrustedBesides(devicesOf(ballot)) ? 'core' : 'unreachable', leading, by: 'core' };
 }
 
 function judgeByCount(ballot: ShardBallot, votes: number): BallotVerdict {
@@ -140,15 +140,15 @@ function weigh(ballot: ShardBallot, maxError: number, fleet: DeviceKnowledge): B
   const best = mostBelieved(opinions);
   if (best !== null && best.belief >= 1 - maxError) return accepted(live, best.group, best.belief, 'belief');
   const leading = best === null ? null : leadingOf(live, best.group, best.belief);
-  return { decision: whoIsNext(ballot, fleet), leading, by: 'belief' };
+  return { decision: nextVoteNeeded(ballot, fleet), leading, by: 'belief' };
 }
 
-function whoIsNext(ballot: ShardBallot, fleet: DeviceKnowledge): Decision {
+function nextVoteNeeded(ballot: ShardBallot, fleet: DeviceKnowledge): Decision {
   if (ballot.planned > ballot.votes.length) return 'none';
   const principals = new Set(ballot.votes.map((vote) => vote.principal));
-  if (ballot.votes.length < MAX_EXECUTIONS && fleet.hasVoiceBesides(principals, classOf(ballot))) return 'another';
+  if (ballot.votes.length < MAX_EXECUTIONS && fleet.hasPrincipalBesides(principals, classOf(ballot))) return 'another';
   // A trusted device decides alone, so its class does not matter.
-  return fleet.hasCoreBesides(devicesOf(ballot)) ? 'core' : 'unreachable';
+  return fleet.hasTrustedBesides(devicesOf(ballot)) ? 'core' : 'unreachable';
 }
 
 /** The machine class that further votes on this shard must have, or undefined for any. A trusted device's vote does not fix the class. */

@@ -14,13 +14,13 @@ export interface ShardReview {
 }
 
 /**
- * Judges provisional shards again with their voters' current reputation. Only the votes count, not the earlier decision. With `lastWord`,
+ * Judges provisional shards again with their voters' current reputation. Only the votes count, not the earlier decision. With `escalates`,
  * unconfirmed shards go to a trusted device at once.
  */
 export function review(
   shards: readonly ShardRow[],
   ballotOf: (index: number) => ShardBallot,
-  { rule, fleet, lastWord }: { rule: AcceptanceRule; fleet: DeviceKnowledge; lastWord: boolean },
+  { rule, fleet, escalates }: { rule: AcceptanceRule; fleet: DeviceKnowledge; escalates: boolean },
 ): ShardReview[] {
   return shards.flatMap((shard): ShardReview[] => {
     if (shard.state !== 'provisional') return [];
@@ -30,7 +30,7 @@ export function review(
     if (decision === 'accept' && leading?.output.sha256 === shard.output?.sha256) return [{ shard, ballot, decision, belief, by }];
     const devices = new Set(ballot.votes.map((vote) => vote.device));
     // Another result leads now, or none is credible enough. One more vote is needed, from a trusted device in the last review.
-    const needsCore = lastWord && fleet.hasCoreHere(devices);
+    const needsCore = escalates && fleet.hasPresentTrustedBesides(devices);
     const next = needsCore ? 'core' : decision === 'accept' || decision === 'none' ? 'another' : decision;
     return [{ shard, ballot, decision: next, belief, by }];
   });

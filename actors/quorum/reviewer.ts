@@ -32,7 +32,7 @@ export function createReviewer(
     return shard.index;
   }
 
-  return async ({ shards, votes, lastWord, again = false }) => {
+  return async ({ shards, votes, lastWord: escalates, again = false }) => {
     const byShard = votesByShard(votes);
     const values = await outputs.valuesOf(votes.filter((vote) => isContested(byShard.get(vote.index) ?? [])));
     if (!again) await Promise.all([rule.type === 'belief' ? trust.reload() : null, registry.refresh()]);
@@ -52,7 +52,7 @@ export function createReviewer(
     const doubtful: (() => Promise<number | null>)[] = [];
     /** The merge shard reads all other results, so it is not reopened while one of them is open. The next review judges it again. */
     const mustWait = (index: number): boolean => index === mapShardCount(job.spec) && (doubtful.length > 0 || !ballots.open.isEmpty);
-    for (const { shard, ballot, decision, belief, by } of review(doubted, ballotOf, { rule, fleet: trust, lastWord })) {
+    for (const { shard, ballot, decision, belief, by } of review(doubted, ballotOf, { rule, fleet: trust, escalates })) {
       if (decision === 'accept') confirmations.set(shard.index, { belief, by });
       else if (decision === 'unreachable') lost.push({ index: shard.index, reason: reasonOf(ballot, trust, maxErrorOf(job.spec) ?? 0) });
       else if (!mustWait(shard.index)) doubtful.push(() => takeBack(shard, ballot, decision === 'core' ? 'dispute' : null));

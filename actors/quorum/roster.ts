@@ -112,7 +112,7 @@ export class Roster {
     return this.#platforms.get(device);
   }
 
-  meet(voter: Pick<RosterDevice, 'id' | 'principal' | 'trusted'>, hasProcessTree: boolean | undefined, platform?: string): void {
+  recordVoter(voter: Pick<RosterDevice, 'id' | 'principal' | 'trusted'>, hasProcessTree: boolean | undefined, platform?: string): void {
     if (platform !== undefined) this.#platforms.set(voter.id, platform);
     if (hasProcessTree !== undefined) this.#processTrees.set(voter.id, hasProcessTree);
     if (this.#members.has(voter.id)) return;

@@ -13,7 +13,7 @@ import type { BallotVerdict } from './quorum.state.ts';
 export const LEAF_WINDOW = 2_048;
 
 /** The fields of a vote that a leaf needs. The output is left out, because a shard may wait long for its other votes. */
-type Cast = Pick<VoteRow, 'device' | 'fence' | 'signature' | 'output' | 'batch'> & { readonly publicKey: string };
+type LeafVote = Pick<VoteRow, 'device' | 'fence' | 'signature' | 'output' | 'batch'> & { readonly publicKey: string };
 
 /**
  * Hashes a job's Merkle tree while the job runs, so that the seal need not read those shards again. One hash is kept per complete window.
@@ -26,16 +26,16 @@ export class SettledLeaves implements KnownLeaves {
   readonly window = LEAF_WINDOW;
   readonly #inputDigest: (index: number) => string;
   /** Votes on shards that are open. */
-  readonly #cast = new Map<number, Cast[]>();
+  readonly #pendingVotes = new Map<number, LeafVote[]>();
   /** Leaf hashes by window and shard. */
-  readonly #open = new Map<number, Map<number, Uint8Array>>();
+  readonly #incomplete = new Map<number, Map<number, Uint8Array>>();
   readonly #complete = new Map<number, Uint8Array>();
   readonly #stale = new Set<number>();
   readonly #voters = new Set<string>();
-  #isPlain: boolean;
+  #isEnabled: boolean;
 
   constructor(spec: JobSpec, inputDigest: (index: number) => string) {
-    this.#isPlain = isPlainCount(spec) && spec.merge === undefined;
+    this.#isEnabled = isPlainCount(spec) && spec.merge === undefined;
     this.#inputDigest = inputDigest;
   }
 
@@ -46,19 +46,19 @@ export class SettledLeaves implements KnownLeaves {
 
   /** Records a committed vote that counts. */
   voted({ index, device, fence, signature, output, batch }: VoteRow, publicKey: string): void {
-    if (!this.#isPlain) return;
+    if (!this.#isEnabled) return;
     const vote = { device, fence, signature, output, publicKey, ...(batch === undefined ? {} : { batch }) };
-    const cast = this.#cast.get(index);
-    if (cast === undefined) this.#cast.set(index, [vote]);
+    const cast = this.#pendingVotes.get(index);
+    if (cast === undefined) this.#pendingVotes.set(index, [vote]);
     else cast.push(vote);
   }
 
   /** Records a shard's decision, which rests on `votes` votes. */
   settled(index: number, { leading, by }: BallotVerdict, votes: number): void {
-    const cast = this.#cast.get(index) ?? [];
-    this.#cast.delete(index);
-    if (!this.#isPlain || leading === null) return;
-    if (by !== 'quorum') return this.#giveUp();
+    const cast = this.#pendingVotes.get(index) ?? [];
+    this.#pendingVotes.delete(index);
+    if (!this.#isEnabled || leading === null) return;
+    if (by !== 'quorum') return this.#discardAll();
     const window = Math.floor(index / LEAF_WINDOW);
     if (cast.length !== votes) this.#invalidate(window);
     if (!this.#stale.has(window)) this.#keep(window, index, this.#hashOf(index, leading.output, cast));
@@ -71,17 +71,17 @@ export class SettledLeaves implements KnownLeaves {
   has(from: number, shards: number): boolean {
     const window = from / LEAF_WINDOW;
     // Only the last window is smaller than the others.
-    return this.#complete.has(window) || this.#open.get(window)?.size === shards - from;
+    return this.#complete.has(window) || this.#incomplete.get(window)?.size === shards - from;
   }
 
   pushTo(tree: GrowingTree, from: number): void {
     const window = from / LEAF_WINDOW;
     const root = this.#complete.get(window);
     if (root !== undefined) tree.pushComplete(root, LEAF_WINDOW);
-    else for (const hash of inOrder(this.#open.get(window) ?? new Map())) tree.push(hash);
+    else for (const hash of inOrder(this.#incomplete.get(window) ?? new Map())) tree.push(hash);
   }
 
-  #hashOf(index: number, output: VoteRow['output'], cast: readonly Cast[]): Uint8Array {
+  #hashOf(index: number, output: VoteRow['output'], cast: readonly LeafVote[]): Uint8Array {
     const inputDigest = this.#inputDigest(index);
     const agreeing = cast.filter((vote) => vote.output.sha256 === output.sha256);
     const sealed = agreeing.map(({ device, publicKey, fence, signature, batch }) => {
@@ -92,17 +92,17 @@ export class SettledLeaves implements KnownLeaves {
   }
 
   #keep(window: number, index: number, hash: Uint8Array): void {
-    let hashes = this.#open.get(window);
-    if (hashes === undefined) this.#open.set(window, (hashes = new Map()));
+    let hashes = this.#incomplete.get(window);
+    if (hashes === undefined) this.#incomplete.set(window, (hashes = new Map()));
     hashes.set(index, hash);
     if (hashes.size < LEAF_WINDOW) return;
     this.#complete.set(window, merkleRoot(inOrder(hashes), sha256));
-    this.#open.delete(window);
+    this.#incomplete.delete(window);
   }
 
   #invalidate(window: number): void {
     this.#stale.add(window);
-    this.#open.delete(window);
+    this.#incomplete.delete(window);
     this.#complete.delete(window);
   }
 
@@ -110,10 +110,10 @@ export class SettledLeaves implements KnownLeaves {
    * Stops computing leaves in advance. A trusted device has decided a shard, so every leaf must state how it was decided, and the hashes so
    * far are useless.
    */
-  #giveUp(): void {
-    this.#isPlain = false;
-    this.#cast.clear();
-    this.#open.clear();
+  #discardAll(): void {
+    this.#isEnabled = false;
+    this.#pendingVotes.clear();
+    this.#incomplete.clear();
     this.#complete.clear();
   }
 }

@@ -39,7 +39,7 @@ export class StalledShards {
 
   /** Checks all shards with votes, except those with a pending commit. */
   remedies(now: number, isBeingWritten: (index: number) => boolean): readonly Remedy[] {
-    if (this.#trust.hasCoreHere(NOBODY)) this.#coreSeenAt = now;
+    if (this.#trust.hasPresentTrustedBesides(NOBODY)) this.#coreSeenAt = now;
     const remedies: Remedy[] = [];
     for (const [index, ballot] of this.#ballots.entries()) {
       const shard = ballot.votes.length > 0 && !isBeingWritten(index) ? this.#ballots.open.get(index) : undefined;
@@ -48,7 +48,7 @@ export class StalledShards {
       const isExpecting = ballot.planned > ballot.votes.length;
       // A device may lose its trust between its lease and its vote. No other is then on its way.
       const voters = new Set(ballot.votes.map(({ device }) => device));
-      const asksAgain = shard.coreOnly && !isExpecting && this.#trust.hasCoreHere(voters);
+      const asksAgain = shard.coreOnly && !isExpecting && this.#trust.hasPresentTrustedBesides(voters);
       const type = asksAgain ? 'ask a trusted device' : this.#remedyFor(shard, verdict, isExpecting, now);
       if (type !== null) remedies.push({ type, shard, ballot, verdict });
     }

@@ -57,7 +57,7 @@ export interface AppTrust extends DeviceKnowledge, Machines {
   /** Null when the device is unknown. */
   memberOf(device: string): { readonly principal: string; readonly trusted: boolean } | null;
   /** A device has voted. The list of devices may not have it yet, or may predate an upgrade of its agent. */
-  meet(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean, platform?: string): void;
+  recordVoter(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean, platform?: string): void;
   /** Undefined unless the job runs a program and the device's sandbox is known. */
   sandboxOf(device: string): SandboxVersion | undefined;
   /** As `hasDeviceBesides`, of devices that are connected. */
@@ -72,12 +72,12 @@ export interface AppTrust extends DeviceKnowledge, Machines {
 }
 
 /** Whether the machine's processor or GPUs belong to this class. The empty class matches every machine. */
-function isOf({ capabilities }: RosterDevice, machineClass: string): boolean {
+function isOfClass({ capabilities }: RosterDevice, machineClass: string): boolean {
   if (machineClass === '') return true;
   return capabilities !== null && Object.values(machineClasses(capabilities)).includes(machineClass);
 }
 
-function isHere({ state }: RosterDevice): boolean {
+function isConnected({ state }: RosterDevice): boolean {
   return state === 'present' || state === 'draining';
 }
 
@@ -100,10 +100,10 @@ class Page implements AppTrust {
   readonly #store: PageSources['store'];
   #reputations = new Map<string, ReputationRow>();
   /** For each pending read, the commit results that have arrived since it started. */
-  readonly #readings = new Set<Map<string, ReputationRow>>();
+  readonly #pendingReads = new Set<Map<string, ReputationRow>>();
   /** The principals that may vote, by machine class (empty: any). Computed again after a change. */
-  readonly #voices = new Map<string, ReadonlySet<string>>();
-  #countedAt = -1;
+  readonly #principalsByClass = new Map<string, ReadonlySet<string>>();
+  #cachedRosterVersion = -1;
   readonly #needs: VoterNeeds;
 
   constructor({ roster, store, clock }: PageSources, app: string, kind: JobKind, needs: VoterNeeds) {
@@ -115,6 +115,7 @@ class Page implements AppTrust {
     this.refresh = shared(clock, REPUTATION_CACHE_MS, () => this.reload());
   }
 
+  /** The mean of a beta distribution, in which `a` and `b` weigh the evidence for and against the device. */
   credibility(device: string): number | null {
     if (this.isRevoked(device)) return null;
     const reputation = this.#reputations.get(device);
@@ -122,23 +123,24 @@ class Page implements AppTrust {
     return reputation.quarantine === null ? reputation.a / (reputation.a + reputation.b) : null;
   }
 
-  hasVoiceBesides(principals: ReadonlySet<string>, machineClass = ''): boolean {
-    const voices = this.#countVoices(machineClass);
-    if (voices.size > principals.size) return true;
-    for (const principal of voices) if (!principals.has(principal)) return true;
+  hasPrincipalBesides(principals: ReadonlySet<string>, machineClass = ''): boolean {
+    const voting = this.#votingPrincipals(machineClass);
+    if (voting.size > principals.size) return true;
+    for (const principal of voting) if (!principals.has(principal)) return true;
     return false;
   }
 
   hasDeviceBesides(voters: Voters, counts = (_member: RosterDevice): boolean => true): boolean {
     const devices = new Set(voters.map(({ device }) => device));
-    const sources = voters.map(({ principal }) => principal).filter(isTemporary);
+    const temporaryPrincipals = voters.map(({ principal }) => principal).filter(isTemporary);
     for (const member of this.#roster.members.values())
-      if (counts(member) && this.#takesShards(member) && !devices.has(member.id) && !sources.includes(member.principal)) return true;
+      if (counts(member) && this.#takesShards(member) && !devices.has(member.id) && !temporaryPrincipals.includes(member.principal))
+        return true;
     return false;
   }
 
   hasPresentDeviceBesides(voters: Voters): boolean {
-    return this.hasDeviceBesides(voters, isHere);
+    return this.hasDeviceBesides(voters, isConnected);
   }
 
   sandboxOf(device: string): SandboxVersion | undefined {
@@ -149,12 +151,12 @@ class Page implements AppTrust {
     return platform === USUAL_PLATFORM ? version : `${version} ${platform}`;
   }
 
-  hasCoreBesides(devices: ReadonlySet<string>, machineClass = ''): boolean {
-    return this.#hasCore(devices, machineClass, () => true);
+  hasTrustedBesides(devices: ReadonlySet<string>, machineClass = ''): boolean {
+    return this.#hasTrusted(devices, machineClass, () => true);
   }
 
-  hasCoreHere(devices: ReadonlySet<string>, machineClass = ''): boolean {
-    return this.#hasCore(devices, machineClass, takesWork);
+  hasPresentTrustedBesides(devices: ReadonlySet<string>, machineClass = ''): boolean {
+    return this.#hasTrusted(devices, machineClass, takesWork);
   }
 
   platform(device: string): string {
@@ -180,20 +182,20 @@ class Page implements AppTrust {
     for (const row of reputations) {
       if (row.quarantine !== null && this.quarantineOf(row.device) === null) this.#roster.changed();
       this.#reputations.set(row.device, row);
-      for (const since of this.#readings) since.set(row.device, row);
+      for (const committedMeanwhile of this.#pendingReads) committedMeanwhile.set(row.device, row);
     }
   }
 
   async reload(): Promise<void> {
-    const since = new Map<string, ReputationRow>();
-    this.#readings.add(since);
+    const committedMeanwhile = new Map<string, ReputationRow>();
+    this.#pendingReads.add(committedMeanwhile);
     try {
       const rows = await this.#store.reputations({ app: this.app });
       // The read may be older than a commit result that arrived meanwhile, whose quarantine must not be lost.
-      this.#reputations = new Map([...rows.map((row) => [row.device, row] as const), ...since]);
+      this.#reputations = new Map([...rows.map((row) => [row.device, row] as const), ...committedMeanwhile]);
       this.#roster.changed();
     } finally {
-      this.#readings.delete(since);
+      this.#pendingReads.delete(committedMeanwhile);
     }
   }
 
@@ -205,8 +207,8 @@ class Page implements AppTrust {
     return this.#roster.recall(votes.map(({ device }) => device));
   }
 
-  meet(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean, platform?: string): void {
-    this.#roster.meet({ id: device, principal, trusted }, hasProcessTree, platform);
+  recordVoter(device: string, principal: string, trusted: boolean, hasProcessTree?: boolean, platform?: string): void {
+    this.#roster.recordVoter({ id: device, principal, trusted }, hasProcessTree, platform);
   }
 
   isRevoked(device: string): boolean {
@@ -223,9 +225,10 @@ class Page implements AppTrust {
     return this.#reputations.get(device)?.quarantine ?? null;
   }
 
-  #hasCore(besides: ReadonlySet<string>, machineClass: string, counts: (member: RosterDevice) => boolean): boolean {
+  #hasTrusted(besides: ReadonlySet<string>, machineClass: string, counts: (member: RosterDevice) => boolean): boolean {
     for (const member of this.#roster.members.values())
-      if (member.trusted && counts(member) && this.#mayVote(member) && !besides.has(member.id) && isOf(member, machineClass)) return true;
+      if (member.trusted && counts(member) && this.#mayVote(member) && !besides.has(member.id) && isOfClass(member, machineClass))
+        return true;
     return false;
   }
 
@@ -246,18 +249,18 @@ class Page implements AppTrust {
   }
 
   /** While a trusted device is connected, disconnected machines are not counted, so that no shard waits for them. */
-  #countVoices(machineClass: string): ReadonlySet<string> {
-    if (this.#countedAt !== this.#roster.version) this.#voices.clear();
-    this.#countedAt = this.#roster.version;
-    const known = this.#voices.get(machineClass);
+  #votingPrincipals(machineClass: string): ReadonlySet<string> {
+    if (this.#cachedRosterVersion !== this.#roster.version) this.#principalsByClass.clear();
+    this.#cachedRosterVersion = this.#roster.version;
+    const known = this.#principalsByClass.get(machineClass);
     if (known !== undefined) return known;
-    const hasCore = this.hasCoreHere(new Set());
-    const voices = new Set<string>();
+    const hasTrusted = this.hasPresentTrustedBesides(new Set());
+    const voting = new Set<string>();
     for (const member of this.#roster.members.values()) {
-      if (this.#mayVote(member) && (isHere(member) || !hasCore) && isOf(member, machineClass)) voices.add(member.principal);
+      if (this.#mayVote(member) && (isConnected(member) || !hasTrusted) && isOfClass(member, machineClass)) voting.add(member.principal);
     }
-    this.#voices.set(machineClass, voices);
-    return voices;
+    this.#principalsByClass.set(machineClass, voting);
+    return voting;
   }
 }
 

@@ -59,7 +59,7 @@ export type Verify = (signature: string, message: Uint8Array, publicKey: string)
 const MAX_CACHED_SIGNATURES = 1_024;
 
 /** Caches valid signatures, so that the votes of one batch cost one check. */
-export function rememberingVerify(check: Verify = verify): Verify {
+export function createCachingVerifier(check: Verify = verify): Verify {
   const good = new Set<string>();
   return (signature, message, publicKey) => {
     const name = `${publicKey} ${signature} ${sha256Hex(message)}`;

@@ -54,7 +54,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
   function add(vote: PreparedVote, lease: KnownLease, at: number): PendingVote {
     const { message, device } = vote;
     const index = message.shard;
-    trust.meet(device, vote.principal, vote.trusted, vote.hasProcessTree, vote.platform);
+    trust.recordVoter(device, vote.principal, vote.trusted, vote.hasProcessTree, vote.platform);
     const ballot = ballots.of(index);
     const row = voteRowOf(scope, vote, { shardId: lease.shardId, refusal: null, at });
     ballots.add(ballot, row, scope.outputs.valueOf(vote));
@@ -65,6 +65,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
     const decision = awaitsTrusted || verdict.decision === 'unreachable' ? 'none' : verdict.decision;
     const shard = decision === 'accept' ? ballots.close(index) : open.get(index);
     const { seconds } = message;
+    // `restsOn` is the number of earlier votes on which the decision is based.
     const change = { type: 'vote', partition, epoch, vote: row, decision, restsOn: ballot.votes.length - 1, report, seconds } as const;
     const accepted = decision === 'accept' && verdict.leading !== null ? { accepted: verdict.leading.output } : {};
     const reputation =
@@ -111,7 +112,7 @@ export function createVoteCounter(scope: QuorumScope, onCommitted: () => void): 
     }
     if (ballot.votes.length > 1) ballot.learned = true;
     const isDrawn = verdict.by === 'belief' && shard !== undefined && scope.isAudited(job.id, index);
-    if (isDrawn && trust.hasCoreHere(new Set(ballot.votes.map((vote) => vote.device)), classOf(ballot)))
+    if (isDrawn && trust.hasPresentTrustedBesides(new Set(ballot.votes.map((vote) => vote.device)), classOf(ballot)))
       reopen(shard, ballot, 'audit', done);
     else done(false);
   }

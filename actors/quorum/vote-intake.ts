@@ -7,7 +7,7 @@ import { isTemporary } from '#store/principal.ts';
 import type { MeasuredOutputs } from './outputs.ts';
 import type { MeasuredVote, PreparedVote, QuorumScope } from './quorum-scope.ts';
 import { ShardClaims } from './shard-claims.ts';
-import { type KnownLease, openBatch, refusalByHash, refusalByLease, refusalBySignature, rememberingVerify } from './vote-checks.ts';
+import { type KnownLease, openBatch, refusalByHash, refusalByLease, refusalBySignature, createCachingVerifier } from './vote-checks.ts';
 import type { PendingVote, VoteCounter } from './vote-counter.ts';
 
 /** Checks votes in this order: the lease, the hash, the signature. Those that pass go to the VoteCounter. */
@@ -26,9 +26,9 @@ export function createVoteIntake(
 ): VoteIntake {
   const { context, services, job, rule, trust, ballots, voteOrder } = scope;
   const { leases, cast, open } = ballots;
-  const verifyBatch = rememberingVerify();
-  /** Votes whose repetition has counted. The first copy may still arrive, and is no replay. */
-  const overtaken = new Set<string>();
+  const verifyBatch = createCachingVerifier();
+  /** The fences of votes that counted when they were sent `again`. The first copy may still arrive, and is no replay. */
+  const countedAsResent = new Set<string>();
 
   function judgeReady(): void {
     for (const ofDevice of Map.groupBy(voteOrder.takeReady(), ({ vote }) => vote.from).values()) judgeAll(ofDevice);
@@ -52,7 +52,7 @@ export function createVoteIntake(
     const fence = fenceText(message.fence);
     const lease = leases.get(fence);
     // The vote has counted, and its acknowledgement was lost with a session or a restart of this actor.
-    if (lease?.device === vote.device && cast.get(fence) === message.signature && (vote.again || overtaken.delete(fence))) {
+    if (lease?.device === vote.device && cast.get(fence) === message.signature && (vote.again || countedAsResent.delete(fence))) {
       vote.from.voteSettled({ fence: message.fence, outcome: 'accepted' });
       return null;
     }
@@ -82,7 +82,7 @@ export function createVoteIntake(
         : vote.proven
           ? null
           : 'the signature is not valid for this vote');
-    if (reason === null && vote.again) overtaken.add(fence);
+    if (reason === null && vote.again) countedAsResent.add(fence);
     if (reason === null && lease !== undefined) return lease;
     counter.refuse(vote, reason ?? 'no such lease');
     return null;

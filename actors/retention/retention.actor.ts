@@ -37,7 +37,7 @@ export interface RetentionArgs {
 /** The interval for checking whether a sweep is due. The time is in the database. */
 export const CHECK_INTERVAL_MS = 60_000;
 const CLOCK_SAMPLE_MS = 5_000;
-export const EVERY_MS = 6 * 3_600_000;
+export const SWEEP_INTERVAL_MS = 6 * 3_600_000;
 /** The delay after a failed sweep. */
 const RETRY_MS = 600_000;
 /** The sweeping coordinator renews its claim before every batch; one that is silent for this long is considered dead. */
@@ -56,6 +56,7 @@ export const retentionActor = defineActor({
     const { store, objects, log } = services;
     let busy = false;
 
+    /** `early` sweeps although none is due. Returns null if no sweep was started. */
     async function run(early: boolean): Promise<SweepReport | null> {
       await clockWatch.check();
       if (busy) return null;
@@ -77,7 +78,7 @@ export const retentionActor = defineActor({
     }
 
     async function sweepWhileHolding(shouldContinue: () => Promise<boolean>): Promise<SweepReport> {
-      let next = RETRY_MS;
+      let nextSweepInMs = RETRY_MS;
       const agedAt = clockWatch.retentionTime();
       try {
         const report = await sweep({
@@ -95,11 +96,11 @@ export const retentionActor = defineActor({
         await store.pruneDeviceWork(agedAt - keepEventsMs);
         await store.pruneNotices(agedAt - KEEP_NOTICES_MS);
         await store.pruneSignIns(agedAt);
-        next = EVERY_MS;
+        nextSweepInMs = SWEEP_INTERVAL_MS;
         log.info({ ...report }, 'deleted expired and unused data');
         return report;
       } finally {
-        await store.endSweep(holder, context.clock.wall() + next);
+        await store.endSweep(holder, context.clock.wall() + nextSweepInMs);
       }
     }
 

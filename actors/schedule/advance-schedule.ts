@@ -114,6 +114,7 @@ async function startRun(parts: Advancing, row: ScheduleRow, dueAt: number, key: 
       jobs.push(submission.id);
     }
   } catch (error) {
+    // HTTP 429 (too many requests) and server errors may pass.
     const isTransient = statusOf(error) >= 429;
     if (isTransient && parts.now - dueAt <= LATE_MS) throw error;
     const problem = isListed(error) ? [error.message, error.fix].filter(Boolean).join(': ') : 'a service of the grid is unavailable';

@@ -58,10 +58,10 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
   const { store, objects, log } = services;
   const { limits, checkpoint: rule } = job.spec;
   const max = Math.min(maxCheckpointBytes(limits), SINGLE_UPLOAD_LIMIT);
-  const area = JSON.stringify(['attempt', job.id, fenceText(fence)]);
+  const stagingArea = JSON.stringify(['attempt', job.id, fenceText(fence)]);
   /** The hash of the checkpoint from which the attempt resumed; null for none, and undefined if the attempt is older than this registry. */
   let from: string | null | undefined;
-  let open: OfferedCheckpoint | null = null;
+  let pendingOffer: OfferedCheckpoint | null = null;
   let kept: OfferedCheckpoint | null = null;
   let grantedUploads = 0;
   let suspendedAt = -Infinity;
@@ -71,8 +71,8 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
 
   /** Moves the attempt's upload into the store. False if there is none of this size. */
   async function promote({ sha256, size }: OfferedCheckpoint): Promise<boolean> {
-    const staged = await objects.headStaged(area, sha256);
-    if (staged !== null) await objects.promoteStaged(area, [sha256]);
+    const staged = await objects.headStaged(stagingArea, sha256);
+    if (staged !== null) await objects.promoteStaged(stagingArea, [sha256]);
     return staged?.size === size;
   }
 
@@ -80,34 +80,34 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
     if (placed?.own === true) await store.dropOwnObject(placed.sha256, () => objects.delete(placed.sha256));
   }
 
-  async function offered({ from: device }: CheckpointEvent, { checkpoint, steps }: CheckpointMessage, at: number) {
+  async function handleOffer({ from: device }: CheckpointEvent, { checkpoint, steps }: CheckpointMessage, at: number) {
     if (checkpoint.size > max) return `it has ${checkpoint.size} bytes; the job allows ${max}`;
     if (steps <= (kept?.steps ?? 0)) return `it is older than the one of step ${kept?.steps}`;
     // A new session repeats the last offer.
-    const isKnown = open?.sha256 === checkpoint.sha256 && open.size === checkpoint.size;
+    const isKnown = pendingOffer?.sha256 === checkpoint.sha256 && pendingOffer.size === checkpoint.size;
     if (!isKnown) {
       const allowed = EXTRA_CHECKPOINTS + (at - startedAt) / ((rule?.everySeconds ?? 1) * 1_000);
       if (grantedUploads >= allowed) return `${grantedUploads} came before it; the job asks for one every ${rule?.everySeconds} s`;
       grantedUploads += 1;
-      const before = open;
+      const before = pendingOffer;
       const own = await store.recordOwnObject(checkpoint);
       if (!own) await store.recordObjects([checkpoint], at);
-      open = { ...checkpoint, own, steps };
+      pendingOffer = { ...checkpoint, own, steps };
       // Only a stored object can be deleted.
       if (before !== null) await promote(before);
       await drop(before);
     }
-    const isThere = (await objects.headStaged(area, checkpoint.sha256)) !== null;
-    const put = isThere ? {} : { put: await objects.presignPut(checkpoint, UPLOAD_TTL_SECONDS, area) };
+    const isUploaded = (await objects.headStaged(stagingArea, checkpoint.sha256)) !== null;
+    const put = isUploaded ? {} : { put: await objects.presignPut(checkpoint, UPLOAD_TTL_SECONDS, stagingArea) };
     device.uploadCheckpoint({ fence, sha256: checkpoint.sha256, ...put });
     return null;
   }
 
-  async function stored({ index, device }: CheckpointEvent, { checkpoint }: CheckpointMessage, at: number) {
-    const placed = open;
+  async function handleUpload({ index, device }: CheckpointEvent, { checkpoint }: CheckpointMessage, at: number) {
+    const placed = pendingOffer;
     if (placed === null || placed.sha256 !== checkpoint.sha256) return 'it was never offered';
     if (!(await promote(placed))) return 'it was never uploaded';
-    open = null;
+    pendingOffer = null;
     const { sha256, size, steps } = placed;
     if (!(await store.saveCheckpoint({ job: job.id, index, device, fence, object: { sha256, size }, steps, at }, epoch))) {
       await drop(placed);
@@ -133,8 +133,8 @@ export function createCheckpointRegistry({ services, job, fence, epoch, at: star
 
   function handleEvent(event: CheckpointEvent, at: number): Promise<string | null> {
     const { message } = event;
-    if (message.event === 'offered') return offered(event, message, at);
-    return message.event === 'stored' ? stored(event, message, at) : dropUnusable(event, message);
+    if (message.event === 'offered') return handleOffer(event, message, at);
+    return message.event === 'stored' ? handleUpload(event, message, at) : dropUnusable(event, message);
   }
 
   return {

@@ -19,6 +19,9 @@ import { type LiveAttempt, progressMs, ranMs, shifted, suspendedMs } from './sha
 
 /** The attempts are reviewed within `soonMs` of an event. Otherwise the interval grows with their age, from `minMs` to `maxMs`. */
 export const REVIEW = { soonMs: 500, minMs: 1_000, maxMs: 5 * MINUTE_MS };
+const AGE_TO_INTERVAL_RATIO = 20;
+/** Placement uses an outlook for this many review intervals. */
+const OUTLOOK_VALID_INTERVALS = 3;
 /** A shard keeps losing its progress if it has lost this much, this often. */
 const LOSING = { ms: 3_000, times: 2 };
 
@@ -37,7 +40,7 @@ interface Effects {
 }
 
 /** What has happened to an unfinished shard. It is not stored, so a restarted job learns it again. */
-interface ShardPast {
+interface ShardHistory {
   /** The progress of its best checkpoint. */
   savedMs: number;
   /** The progress that each attempt lost, by its fence number. */
@@ -45,6 +48,7 @@ interface ShardPast {
   /** The shard's last lost attempt had been displaced by other work. */
   madeRoom?: boolean | undefined;
   hasFailedCopy?: true;
+  /** A failure after a suspension was already retried without being counted. */
   hadFreeRetry?: true;
 }
 
@@ -53,7 +57,7 @@ export class JobPacer {
   /** The agent enforces the time limit. This one covers an agent that sends heartbeats but never reports a result. */
   readonly deadlineMs: number;
   /** The groups (an attempt with its copies) that have gained the attempt of a reconnected device since the last review. */
-  readonly enlarged = new Set<number>();
+  readonly enlargedGroups = new Set<number>();
   readonly #context: Context<typeof ShardProtocol>;
   readonly #args: PacerArgs;
   readonly #attempts: LiveAttempts;
@@ -61,7 +65,7 @@ export class JobPacer {
   readonly #samples = new Map<string, number[]>();
   /** The run times of the votes on unfinished shards. */
   readonly #votes = new Map<number, { readonly device: string; readonly ms: number }[]>();
-  readonly #pasts = new Map<number, ShardPast>();
+  readonly #histories = new Map<number, ShardHistory>();
   #wasPaused = false;
   #next: { readonly timer: Timer; readonly isSoon: boolean } | undefined;
 
@@ -78,19 +82,19 @@ export class JobPacer {
     if (this.#next?.isSoon !== true) this.#schedule(REVIEW.soonMs, true);
   }
 
-  pastOf(index: number): ShardPast {
-    const past = this.#pasts.get(index) ?? { savedMs: 0, losses: new Map() };
-    this.#pasts.set(index, past);
-    return past;
+  historyOf(index: number): ShardHistory {
+    const history = this.#histories.get(index) ?? { savedMs: 0, losses: new Map() };
+    this.#histories.set(index, history);
+    return history;
   }
 
   /** The devices of a verified job do not share their checkpoints. */
-  readonly savedMs = (index: number): number => (isVerified(this.#args.job.spec) ? 0 : (this.#pasts.get(index)?.savedMs ?? 0));
+  readonly savedMs = (index: number): number => (isVerified(this.#args.job.spec) ? 0 : (this.#histories.get(index)?.savedMs ?? 0));
 
   saved(attempt: LiveAttempt): void {
-    const past = this.pastOf(attempt.index);
+    const history = this.historyOf(attempt.index);
     attempt.checkpointMs = ranMs(attempt.clock, this.#context.clock.now());
-    past.savedMs = Math.max(past.savedMs, progressMs(attempt, this.#context.clock.now()));
+    history.savedMs = Math.max(history.savedMs, progressMs(attempt, this.#context.clock.now()));
   }
 
   /** The attempt's output waits for room in the store. That time counts neither towards its deadline nor as a sample, and needs no copy. */
@@ -114,12 +118,12 @@ export class JobPacer {
     const keptMs = Math.max(this.savedMs(index), ...this.#attempts.copiesOf(attempt).map((copy) => progressMs(copy, now)));
     const lostMs = progressMs(attempt, now) - keptMs;
     if (lostMs < LOSING.ms) return;
-    this.pastOf(index).losses.set(fence.seq, lostMs);
-    this.pastOf(index).madeRoom = attempt.clock.suspension?.isDisplaced;
+    this.historyOf(index).losses.set(fence.seq, lostMs);
+    this.historyOf(index).madeRoom = attempt.clock.suspension?.isDisplaced;
   }
 
   adopted({ index, fence }: LiveAttempt): void {
-    this.#pasts.get(index)?.losses.delete(fence.seq);
+    this.#histories.get(index)?.losses.delete(fence.seq);
   }
 
   /**
@@ -131,7 +135,7 @@ export class JobPacer {
     for (const { device, ms } of votes.slice(0, quorumOf(this.#args.job.spec)))
       this.#samples.set(device, withSample(this.#samples.get(device), ms));
     this.#votes.delete(index);
-    this.#pasts.delete(index);
+    this.#histories.delete(index);
   }
 
   #schedule(ms: number, isSoon: boolean): void {
@@ -150,6 +154,7 @@ export class JobPacer {
       const { fence, index, hasUser, clock, stored, state } = attempt;
       const ran = ranMs(clock, now);
       const suspended = suspendedMs(clock, now);
+      // Suspensions up to the end of the job's pause do not count towards the limit on suspensions.
       if (this.#wasPaused || this.#args.isPaused()) attempt.excusedMs = suspended;
       const countedMs = suspended - (attempt.excusedMs ?? 0);
       const currentMs = Math.min(now - clock.since, countedMs);
@@ -168,19 +173,22 @@ export class JobPacer {
       }
     }
     this.#wasPaused = this.#args.isPaused();
-    const intervalMs = Math.max(REVIEW.minMs, Math.min(oldestMs / 20, this.#wasPaused ? Infinity : waitedMs / 2, REVIEW.maxMs));
-    if (isSession(spec)) this.#keepOne();
-    else if (!isInteractive(spec)) this.#plan(planned, planned.length === 0 ? Infinity : 3 * intervalMs);
+    const intervalMs = Math.max(
+      REVIEW.minMs,
+      Math.min(oldestMs / AGE_TO_INTERVAL_RATIO, this.#wasPaused ? Infinity : waitedMs / 2, REVIEW.maxMs),
+    );
+    if (isSession(spec)) this.#keepOneSessionAttempt();
+    else if (!isInteractive(spec)) this.#plan(planned, planned.length === 0 ? Infinity : OUTLOOK_VALID_INTERVALS * intervalMs);
     this.#next?.timer.cancel();
     this.#next = undefined;
-    this.enlarged.clear();
+    this.enlargedGroups.clear();
     if (deadlineInMs < Infinity) this.#schedule(Math.min(intervalMs, Math.ceil(deadlineInMs)), false);
   }
 
   /**
    * An interactive session is neither copied nor moved. If its lost machine returns, the attempt that its user worked in last continues.
    */
-  #keepOne(): void {
+  #keepOneSessionAttempt(): void {
     const attempts = this.#attempts.all().toSorted((a, b) => a.fence.seq - b.fence.seq);
     const leased = attempts.filter(({ state, stored }) => state === 'leased' && stored !== undefined);
     const kept = leased.find(({ fence }) => this.#args.isReplaced?.(fence) !== true);
@@ -193,11 +201,11 @@ export class JobPacer {
     const plan = planJob({
       attempts,
       samples: this.#samples,
-      adopted: this.enlarged,
+      adopted: this.enlargedGroups,
       waiting,
       isVerified: isVerified(job.spec),
       maxParallel: job.spec.maxParallel ?? Infinity,
-      mayCopy: (index) => allowsCopies(job.spec) && this.#pasts.get(index)?.hasFailedCopy !== true,
+      mayCopy: (index) => allowsCopies(job.spec) && this.#histories.get(index)?.hasFailedCopy !== true,
       savedMs: this.savedMs,
     });
     for (const attempt of plan.surplus.flatMap(({ fence }) => this.#attempts.get(fence) ?? [])) this.#effects.release(attempt, OVERTAKEN);
@@ -209,7 +217,7 @@ export class JobPacer {
     const { job, openShards } = this.#args;
     if (job.spec.checkpoint !== undefined && !isVerified(job.spec)) return 0;
     const lost = Array.from(
-      this.#pasts.values(),
+      this.#histories.values(),
       ({ losses }) => Math.max(0, ...losses.values()) * (losses.size >= LOSING.times ? 1.1 : 1),
     );
     // One long shard must not keep the others from a machine.
@@ -220,7 +228,7 @@ export class JobPacer {
   #publish(plan: Plan, attempts: readonly PlannedAttempt[], { validMs, waiting }: { validMs: number; waiting: number }): void {
     const { job, placement, owner } = this.#args;
     const { typicalMs, slowness, wishes, spares, suspended, atLeastMs } = plan;
-    const losing = [...this.#pasts].filter(([, { losses }]) => losses.size >= LOSING.times);
+    const losing = [...this.#histories].filter(([, { losses }]) => losses.size >= LOSING.times);
     placement.outlook({
       job: job.id,
       validMs: Math.min(validMs, 24 * HOUR_MS),

@@ -17,7 +17,7 @@ import type { EndState, LiveAttempt } from './shard.state.ts';
 const ABSENCE_MS = 4 * 60_000;
 const CHECK_MS = 30_000;
 /** A higher limit does not change a heap size that the job sets. */
-const OWN_HEAP = /-Xmx\d|--max[-_]old[-_]space[-_]size=/;
+const HEAP_SIZE_OPTION = /-Xmx\d|--max[-_]old[-_]space[-_]size=/;
 
 export type GrowthArgs = EndArgs & {
   readonly placement: Pick<GridPlacement, 'memoryOffers'>;
@@ -43,8 +43,9 @@ function shortageOf(exceeded: number, reported: Reported = {}): Pick<AttemptEnd,
 export function createMemoryGrowth(context: Context<typeof ShardProtocol>, args: GrowthArgs, end: End, commit: (end: AttemptEnd) => void) {
   const { job, placement, owner, services, isPaused } = args;
   const grown = new Set<number>();
+  /** By shard: since when no machine has been able to give it enough memory. */
   let unmetSince = new Map<number, number>();
-  let mostMiB = 0;
+  let highestLimitMiB = 0;
   let timer: Timer | undefined;
 
   const askOffers = (): Promise<number[]> => placement.memoryOffers({ spec: job.spec, tenant: job.tenant }, FORWARDED_ASK);
@@ -85,7 +86,7 @@ export function createMemoryGrowth(context: Context<typeof ShardProtocol>, args:
     failed(attempt: LiveAttempt, reported: Reported): boolean {
       const limit = reported.failure?.limit;
       if (limit?.name !== 'memoryMiB' || !adaptsMemory(job.spec)) return false;
-      if (isFullHeap(reported) && OWN_HEAP.test(JSON.stringify([job.spec.run, job.spec.env]))) return false;
+      if (isFullHeap(reported) && HEAP_SIZE_OPTION.test(JSON.stringify([job.spec.run, job.spec.env]))) return false;
       const exceeded = Math.max(job.spec.limits.memoryMiB, reported.limitMiB ?? Math.floor(limit.value));
       context.pipe(askOffers(), (offers) => {
         // Without an answer the limit doubles. The next check revises it if that is too much.
@@ -95,9 +96,11 @@ export function createMemoryGrowth(context: Context<typeof ShardProtocol>, args:
           return end(attempt, 'failed', reason, { ...reported, failure });
         }
         const reason = `it needed more than ${mibWords(exceeded)} of memory, and is repeated with ${mibWords(nextLimitMiB)}`;
-        mostMiB = Math.max(mostMiB, nextLimitMiB);
+        highestLimitMiB = Math.max(highestLimitMiB, nextLimitMiB);
         const needed = `${grown.add(attempt.index).size === 1 ? 'a shard' : `${grown.size} shards`} needed more than 2 GiB of memory`;
-        owner.grew(`${NOTE}${needed} and started again with up to ${mibWords(mostMiB)}; a given memory limit avoids the repetition`);
+        owner.grew(
+          `${NOTE}${needed} and started again with up to ${mibWords(highestLimitMiB)}; a given memory limit avoids the repetition`,
+        );
         end(attempt, 'released', reason, { ...reported, nextLimitMiB });
         context.pipe(services.commitQueue.answered(), scheduleCheck);
       });

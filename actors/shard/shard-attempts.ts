@@ -26,7 +26,7 @@ export interface AttemptsArgs extends PacerArgs {
   readonly placement: PacerArgs['placement'] & GrowthArgs['placement'];
 }
 
-type Named = Pick<LiveAttempt, 'index' | 'fence'>;
+type AttemptId = Pick<LiveAttempt, 'index' | 'fence'>;
 
 /** Applies the transitions of shard.state.ts to a job's attempts, and commits them. */
 export class ShardAttempts {
@@ -72,7 +72,7 @@ export class ShardAttempts {
     const at = this.#context.clock.wall();
     const change = { type: 'hold', partition: job.partition, epoch, at } as const;
     const changes = reports
-      .filter((report) => this.#hold(report))
+      .filter((report) => this.#applyReport(report))
       .map(({ attempt: { fence }, suspension, ranMs: ran }) => {
         return { ...change, fence, isSuspended: suspension !== undefined, isDisplaced: suspension?.isDisplaced, ranMs: ran };
       });
@@ -82,7 +82,7 @@ export class ShardAttempts {
         if (isHandedOver(result.error)) return this.#context.stop();
         throw result.error;
       }
-      for (const [n, outcome] of result.value.entries()) if (changes[n] !== undefined) this.#stored(changes[n].fence, outcome);
+      for (const [n, outcome] of result.value.entries()) if (changes[n] !== undefined) this.#applyCommitOutcome(changes[n].fence, outcome);
       if (changes.length > 0) this.#args.owner.disturbed();
       for (const device of new Set(reports.flatMap(({ session, isRoutine }) => (isRoutine === true ? [] : session.device))))
         placement.adopted({ job: job.id, device });
@@ -99,16 +99,16 @@ export class ShardAttempts {
     if (event === 'suspect' && (hasEffects(spec) || isSession(spec)) && spec.deployment === undefined) return;
     if (event === 'failed' && attempt !== undefined) return this.#failed(attempt, reason, reported);
     // An agent that releases an attempt may just have sent a checkpoint. Store it first, so that the next lease finds it.
-    const kept = event === 'released' ? this.checkpoints.of(fence)?.idle() : undefined;
-    if (kept === undefined) return this.end({ index, fence }, event, reason, reported);
+    const checkpointsStored = event === 'released' ? this.checkpoints.of(fence)?.idle() : undefined;
+    if (checkpointsStored === undefined) return this.end({ index, fence }, event, reason, reported);
     this.#releasing.add(fence.seq);
-    this.#context.pipe(kept, () => {
+    this.#context.pipe(checkpointsStored, () => {
       this.#releasing.delete(fence.seq);
       this.end({ index, fence }, event, reason, reported);
     });
   }
 
-  end({ index, fence }: Named, state: EndState, reason: string, reported: Reported = {}): void {
+  end({ index, fence }: AttemptId, state: EndState, reason: string, reported: Reported = {}): void {
     const attempt = this.live.get(fence);
     if (state === 'expired' && this.#releasing.has(fence.seq)) return;
     if (attempt !== undefined && !moves(attempt, state)) return;
@@ -190,13 +190,13 @@ export class ShardAttempts {
   }
 
   /** Returns whether the store has to learn of the report. */
-  #hold({ attempt: { index, fence }, device, session: { sessionEpoch }, hasUser, suspension, isRoutine }: AttemptReport): boolean {
+  #applyReport({ attempt: { index, fence }, device, session: { sessionEpoch }, hasUser, suspension, isRoutine }: AttemptReport): boolean {
     const now = this.#context.clock.now();
     const known = this.live.get(fence);
     if (sessionEpoch < (known?.sessionEpoch ?? 0)) return false;
     const clock = clockAfter(known?.clock ?? { since: now, ranMs: 0, suspendedMs: 0 }, suspension, now);
-    const isSame = !known?.clock.suspension === !suspension && known?.clock.suspension?.isDisplaced === suspension?.isDisplaced;
-    if (isRoutine === true && known?.state === 'leased' && isSame) {
+    const hasSameSuspension = !known?.clock.suspension === !suspension && known?.clock.suspension?.isDisplaced === suspension?.isDisplaced;
+    if (isRoutine === true && known?.state === 'leased' && hasSameSuspension) {
       known.clock = clock;
       return false;
     }
@@ -207,7 +207,7 @@ export class ShardAttempts {
     return state === 'leased';
   }
 
-  #stored(fence: Fence, { applied, shardState, attempts = [] }: Outcome): void {
+  #applyCommitOutcome(fence: Fence, { applied, shardState, attempts = [] }: Outcome): void {
     const attempt = this.live.get(fence);
     const own = attempts.find((row) => row.fence.seq === fence.seq);
     if (attempt === undefined) return;
@@ -230,7 +230,7 @@ export class ShardAttempts {
       const member = this.live.get(row.fence);
       if (member?.stored === undefined || member.stored.group === groupOf(row)) continue;
       member.stored = { ...member.stored, group: groupOf(row) };
-      this.pacer.enlarged.add(groupOf(row));
+      this.pacer.enlargedGroups.add(groupOf(row));
     }
     this.pacer.changed();
   }
@@ -240,19 +240,19 @@ export class ShardAttempts {
     const now = this.#context.clock.now();
     const { clock, index } = attempt;
     if (this.#leasedCopies(attempt).some(({ fence }) => fence.seq < attempt.fence.seq)) {
-      this.pacer.pastOf(index).hasFailedCopy = true;
+      this.pacer.historyOf(index).hasFailedCopy = true;
       return this.end(attempt, 'released', `it was a spare copy, and failed: ${reason}`, reported);
     }
     if (this.#growth.failed(attempt, reported)) return;
     const suspended = suspendedMs(clock, now);
     if (!followsSuspension(suspended, now - clock.since)) return this.end(attempt, 'failed', reason, reported);
-    const past = this.pacer.pastOf(index);
+    const history = this.pacer.historyOf(index);
     const note = ` (it had been suspended for ${Math.round(suspended / 1_000)} s, which a program’s own timeout may count)`;
     const { failure: given } = reported;
     const failure = given && { ...given, message: given.message.slice(0, MAX_FAILURE_TEXT - note.length).toWellFormed() + note };
     const explained = failure === undefined ? reason + note : headlineOf(failure) + quoteNote(failure);
-    const isFree = (past.hadFreeRetry !== true || attempt.wasDisplaced === true) && allowsRepetition(this.#args.job.spec);
-    if (attempt.wasDisplaced !== true) past.hadFreeRetry = true;
-    this.end(attempt, isFree ? 'released' : 'failed', explained, { ...reported, ...(failure && { failure }) });
+    const isRetryUncounted = (history.hadFreeRetry !== true || attempt.wasDisplaced === true) && allowsRepetition(this.#args.job.spec);
+    if (attempt.wasDisplaced !== true) history.hadFreeRetry = true;
+    this.end(attempt, isRetryUncounted ? 'released' : 'failed', explained, { ...reported, ...(failure && { failure }) });
   }
 }

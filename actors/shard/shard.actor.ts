@@ -88,7 +88,7 @@ export const shardActor = defineActor({
         context.answerLater<number>((reply) => {
           const ofShard = live.of(index);
           attempts.release(ofShard, 'a user restarted the shard', () => reply.resolve(ofShard.length));
-          if (ofShard.length > 0) attempts.pacer.pastOf(index).losses.clear();
+          if (ofShard.length > 0) attempts.pacer.historyOf(index).losses.clear();
         }),
       endSession() {
         for (const { device, fence } of live.all()) device.endSession(fence);

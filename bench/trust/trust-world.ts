@@ -255,7 +255,7 @@ class World {
     await this.#store.setDeviceState(id, null, 'present', 0);
     const faultRate = !core && this.#random() < this.#o.flaky ? FLAKY_RATE : SOLID_RATE;
     const machine = { id, principal: row.principal, bad, core, faultRate, results: 0 };
-    this.#trust.page.meet(id, row.principal, core);
+    this.#trust.page.recordVoter(id, row.principal, core);
     this.#live.push(machine);
     this.#byId.set(id, machine);
   }

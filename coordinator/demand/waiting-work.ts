@@ -4,7 +4,7 @@ import { readWhy } from '#actors/job/explain/read-why.ts';
 import type { ModelsRef, PoolReport } from '#actors/model-pool/model-pool.protocol.ts';
 import { type Demand, demandOf } from '#actors/placement/demand.ts';
 import { type FleetNode, fleetNode, suitsGpu } from '#actors/placement/fleet-node.ts';
-import { reputationBlock } from '#actors/placement/hard-filters.ts';
+import { eligibilityBlock } from '#actors/placement/hard-filters.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { shared } from '#actors/quorum/roster.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
@@ -68,7 +68,7 @@ export function waitingShards(job: string, demand: Demand, count: number): Waiti
     isBuild,
     mayRunIn: (membership) => mayHave(membership, scope),
     capacityOf(node) {
-      if (reputationBlock(node, demand, undefined, 0) !== null) return 0;
+      if (eligibilityBlock(node, demand, undefined, 0) !== null) return 0;
       const ownCores = Math.min(node.cores, node.ceilings.cores);
       const ownMiB = Math.min(node.memoryMiB, node.ceilings.memoryMiB);
       const suitable = node.gpus.filter((gpu) => suitsGpu(demand, gpu));

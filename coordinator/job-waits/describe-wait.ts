@@ -3,7 +3,7 @@ import { poolLack } from '#actors/job/explain/explain-pools.ts';
 import type { ExplainedWait } from '#actors/job/explain/read-why.ts';
 import type { Demand } from '#actors/placement/demand.ts';
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
-import { reputationBlock } from '#actors/placement/hard-filters.ts';
+import { eligibilityBlock } from '#actors/placement/hard-filters.ts';
 import { mibWords } from '#contract/agent/machine-limits.ts';
 import { SANDBOX_GRADES } from '#contract/jobs/requirements.ts';
 import { BUSY_REASONS, type DeviceReason, type JobWait } from '#contract/jobs/why-pending.ts';
@@ -76,7 +76,7 @@ function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | n
     if (state === 'revoked' || capabilities === null || node === undefined) continue;
     idleNodes.set(device, node);
     node.membership = { pools: device.pools ?? [], rules };
-    const unmet = reputationBlock(node, demand, undefined, 0);
+    const unmet = eligibilityBlock(node, demand, undefined, 0);
     const reason = unmet ?? barred.get(id);
     if (reason === undefined) return null;
     reasons.add(reason);

@@ -107,8 +107,8 @@ async function* linesOf(outputs: readonly ObjectRef[], tools: CommandTools, read
 /** Devices share a list unless its URLs must be revocable. A list of small outputs contains their bytes, so it needs no copy per device. */
 function mergedInputFor(lease: Lease, digest: string, outputs: readonly ObjectRef[], tools: CommandTools): Promise<Input> {
   const reader = tools.isRevocable ? readerOf(lease.device, lease.job) : null;
-  const isOwn = reader !== null && outputs.some(({ size }) => size > INLINE_LIMIT);
-  return tools.mergedInputs(isOwn ? `${digest} ${reader}` : digest, () => mergedInput(outputs, tools, reader));
+  const isPerDevice = reader !== null && outputs.some(({ size }) => size > INLINE_LIMIT);
+  return tools.mergedInputs(isPerDevice ? `${digest} ${reader}` : digest, () => mergedInput(outputs, tools, reader));
 }
 
 /** Signed URLs are reused for this long. They stay valid for days afterwards. */
@@ -117,13 +117,13 @@ const SIGN_AGAIN_MS = 3_600_000;
 const MAX_CACHE_ENTRIES = 1_024;
 
 /** Returns the recent or pending value of this name, or else makes it. */
-export type Remembered<T> = (name: string, make: () => Promise<T>) => Promise<T>;
+export type ExpiringCache<T> = (name: string, make: () => Promise<T>) => Promise<T>;
 
 /**
- * Caches what attempts share and what is slow to sign: the module, whose signature would cost more than a shard, and the input of a merge
- * shard. That list can take longer than a device waits for a command, so without the cache no attempt would ever start.
+ * Caches what attempts share and is slow to make, such as the signed URL of the module, which costs more than a shard, and the input list
+ * of a merge shard. That list can take longer than a device waits for a command, so without the cache no attempt would ever start.
  */
-export function rememberSigned<T>(now: () => number, keepMs = SIGN_AGAIN_MS): Remembered<T> {
+export function createExpiringCache<T>(now: () => number, keepMs = SIGN_AGAIN_MS): ExpiringCache<T> {
   const signed = new Map<string, { readonly at: number; readonly made: Promise<T> }>();
   return (name, make) => {
     const known = signed.get(name);
@@ -142,15 +142,15 @@ export interface CommandTools {
   /** The grid has pools, so a device may lose the right to use its URLs. */
   readonly isRevocable: boolean;
   /** Objects that many shards use, by digest: the module, bundles and packs. */
-  readonly shared: Remembered<Body>;
+  readonly shared: ExpiringCache<Body>;
   /** By the digest of the listed object. */
-  readonly lists: Remembered<ListedObject | null>;
+  readonly lists: ExpiringCache<ListedObject | null>;
   /** The shard's row, if the job has a table. */
   readonly rowOf: (index: number) => Promise<TableRow | null>;
   /** Only for a job with several environments: the one for this device. */
   readonly environmentFor?: (device: string) => Promise<JobSpec['builtEnvironment']>;
   /** By digest. */
-  readonly mergedInputs: Remembered<Input>;
+  readonly mergedInputs: ExpiringCache<Input>;
   /** The bytes of the job's small outputs, by digest. */
   readonly smallOutputs: (range: { readonly from: number; readonly to: number }) => Promise<ReadonlyMap<string, Uint8Array>>;
   /** Protects an object from the sweep for as long as an attempt may take. */
@@ -158,12 +158,12 @@ export interface CommandTools {
 }
 
 /** The disturbances that an attempt keeps running through: those that the job's constraints allow at its start. */
-function throughOf({ constraints }: JobSpec): Disturbance[] {
+function toleratedDisturbances({ constraints }: JobSpec): Disturbance[] {
   return [...(constraints?.owner === 'any' ? (['owner'] as const) : []), ...(constraints?.power === 'any' ? (['battery'] as const) : [])];
 }
 
 /** The standard input of a map shard. An input that goes into the working directory is part of the process spec instead. */
-async function ownInput(spec: JobSpec, index: number, row: TableRow | null, address: Address, objects: Objects): Promise<Input> {
+async function mapShardInput(spec: JobSpec, index: number, row: TableRow | null, address: Address, objects: Objects): Promise<Input> {
   const { shards } = spec;
   if (row?.text !== undefined) return { input: [inlineBody(Buffer.from(row.text))] };
   if (spec.stdin !== undefined) return { input: spec.stdin.size === 0 ? [] : [await address(spec.stdin)] };
@@ -195,9 +195,9 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
   const module = moduleOf(spec, index);
   const row = 'table' in spec.shards ? await tools.rowOf(index) : null;
   const address: Address = (object) => tools.shared(object.sha256, () => addressedBody(object, tools.objects));
+  const deviceSpec = spec.environmentForms === undefined ? spec : { ...spec, builtEnvironment: await tools.environmentFor?.(lease.device) };
   // A merge shard has no values of its own.
-  const own = spec.environmentForms === undefined ? spec : { ...spec, builtEnvironment: await tools.environmentFor?.(lease.device) };
-  const template = isMerge ? { ...own, shards: { count: index } } : own;
+  const template = isMerge ? { ...deviceSpec, shards: { count: index } } : deviceSpec;
   return {
     type: 'run',
     partition: job.partition,
@@ -207,7 +207,7 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     kind: spec.kind,
     module: spec.run === undefined ? await address(module) : module,
     args: moduleArguments(spec, index, row),
-    ...(isMerge ? await mergedInputFor(lease, digest, outputs, tools) : await ownInput(spec, index, row, address, tools.objects)),
+    ...(isMerge ? await mergedInputFor(lease, digest, outputs, tools) : await mapShardInput(spec, index, row, address, tools.objects)),
     framed: isMerge,
     inputDigest: digest,
     limits: spec.limits,
@@ -215,7 +215,7 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     ...(spec.kind === 'process' && { process: await processSpecOf(template, index, row, address, job.tenant) }),
     ...(isWatched(job) && { watch: true }),
     ...(spec.exactCores && { exactCores: true }),
-    through: throughOf(spec),
+    through: toleratedDisturbances(spec),
     about: { name: spec.name, tenant: job.tenant, submittedBy: job.submittedBy, ...reservationOf(spec) },
   };
 }

@@ -19,7 +19,7 @@ import { deleteDamaged } from '../damaged-object.ts';
 import { createAccessGranter } from '../grant-access.ts';
 import type { JobServices } from '../job.store.ts';
 import type { MergeInput } from './merge-input.ts';
-import { type CommandTools, isMergeShard, rememberSigned, attemptSpecOf, withAppended } from './attempt-spec.ts';
+import { type CommandTools, isMergeShard, createExpiringCache, attemptSpecOf, withAppended } from './attempt-spec.ts';
 import { restrictUrls } from './restrict-urls.ts';
 import { smallOutputs } from '../small-outputs.ts';
 import { TableRows } from './table-rows.ts';
@@ -57,7 +57,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     if (!('table' in spec.shards) || isMergeShard(spec, index)) return null;
     return (rows ??= new TableRows(objects, spec.shards.table)).row(index);
   }
-  const environments = rememberSigned<BuiltEnvironment>(() => clock.now());
+  const cachedEnvironment = createExpiringCache<BuiltEnvironment>(() => clock.now());
   async function environmentFor(device: string): Promise<BuiltEnvironment> {
     const capabilities = (await services.retrying(() => store.findDevice(device)))?.capabilities;
     const found = capabilities && environmentsOf(job().spec).find((built) => canMount(capabilities, built));
@@ -65,37 +65,37 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     return found;
   }
   const grant = createAccessGranter(services, clock);
-  const terms = rememberSigned<DataTerms>(() => clock.now(), TERMS_CACHE_MS);
+  const cachedTerms = createExpiringCache<DataTerms>(() => clock.now(), TERMS_CACHE_MS);
   const toolsWith = (presignGet: Objects['presignGet'], isRevocable: boolean): CommandTools => ({
     objects: { ...objects, presignGet },
     isRevocable,
     rowOf,
-    environmentFor: (device) => environments(device, () => environmentFor(device)),
-    shared: rememberSigned(() => clock.now()),
-    lists: rememberSigned(() => clock.now()),
-    mergedInputs: rememberSigned(() => clock.now()),
+    environmentFor: (device) => cachedEnvironment(device, () => environmentFor(device)),
+    shared: createExpiringCache(() => clock.now()),
+    lists: createExpiringCache(() => clock.now()),
+    mergedInputs: createExpiringCache(() => clock.now()),
     smallOutputs: (range) => smallOutputs(store, job(), range),
     record: (object) => store.recordObjects([object], clock.wall()),
   });
   const presignGet: Objects['presignGet'] = (ref, ttlSeconds) => objects.presignGet(ref, ttlSeconds);
   const direct = toolsWith(presignGet, false);
   const revocable = toolsWith(objects.presignRevocable ?? presignGet, true);
-  const rules = rememberSigned<PoolRules>(() => clock.now(), POOL_RULES_CACHE_MS);
+  const cachedRules = createExpiringCache<PoolRules>(() => clock.now(), POOL_RULES_CACHE_MS);
 
   /** Revocable URLs cost a request to the coordinator with S3, and a merge's list for each device. A grid without pools needs neither. */
   async function toolsFor(isMerge: boolean): Promise<CommandTools> {
     if (!isMerge && objects.presignRevocable === undefined) return direct;
-    const { admitted, bound } = await rules('', () => services.retrying(() => store.poolRules()));
+    const { admitted, bound } = await cachedRules('', () => services.retrying(() => store.poolRules()));
     return admitted.size + bound.size > 0 ? revocable : direct;
   }
 
-  const counts = rememberSigned<number>(() => clock.now());
+  const cachedFileCount = createExpiringCache<number>(() => clock.now());
   /** The operating systems on which an agent of version 0.1.0 would provide these inputs as symbolic links or read-only files. */
   async function systemsThatLink({ bundles, worker, file, fileSet }: ProcessSpec): Promise<string[]> {
     // The own files of a worker's shard are not in its working directory, and the grid's speech worker follows links.
     const linked = job().spec.workerGroup === undefined ? bundles.slice(0, worker?.sharedBundles).filter(({ readOnly }) => readOnly) : [];
     // The agent reports a bundle that cannot be read.
-    const files = linked.map(({ body }) => counts(body.sha256, () => countFiles(objects, body)).catch(() => Infinity));
+    const files = linked.map(({ body }) => cachedFileCount(body.sha256, () => countFiles(objects, body)).catch(() => Infinity));
     return affectedSystems(await Promise.all(files), worker === undefined ? ((file?.body ?? fileSet)?.size ?? 0) : 0);
   }
 
@@ -121,7 +121,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
       const tools = await toolsFor(isMerge);
       const common = await attemptSpecOf(job(), lease, isMerge ? mergeInput.outputs : [], tools);
       const command = job().spec.open === undefined ? common : await withAppended(common, appended, tools);
-      command.terms = await terms('', readTerms);
+      command.terms = await cachedTerms('', readTerms);
       if (command.process !== undefined) command.needsRegularInputs = await systemsThatLink(command.process);
       if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
       const source = { store, objects: tools.objects, log, job: job(), trusted: isTrusted };

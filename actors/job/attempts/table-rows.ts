@@ -70,7 +70,7 @@ export class TableRows {
   async #read({ offset, size, sha256 }: Page): Promise<readonly string[]> {
     const opened = await this.#objects.open(this.#table.object.sha256, { first: offset, last: offset + size - 1 });
     const bytes = opened && (await buffer(opened.stream));
-    if (bytes === null || sha256Hex(bytes) !== sha256) throw await this.#lost();
+    if (bytes === null || sha256Hex(bytes) !== sha256) throw await this.#discardAndExplain();
     return bytes.toString('utf8').split('\n');
   }
 
@@ -79,14 +79,14 @@ export class TableRows {
       return await this.#findPages(onLine);
     } catch (error) {
       // A damaged object can fail in any way before its hash is known.
-      throw (await deleteDamaged(this.#objects, this.#table.object.sha256)) ? await this.#lost() : error;
+      throw (await deleteDamaged(this.#objects, this.#table.object.sha256)) ? await this.#discardAndExplain() : error;
     }
   }
 
   async #findPages(onLine: (line: Buffer, index: number) => void): Promise<readonly Page[]> {
     const { object, count } = this.#table;
     const opened = await this.#objects.open(object.sha256);
-    if (opened === null) throw await this.#lost();
+    if (opened === null) throw await this.#discardAndExplain();
     const whole = createHash('sha256');
     const pages: Page[] = [];
     let rows = 0;
@@ -111,14 +111,14 @@ export class TableRows {
       }
       if (pending.length - scanned > MAX_ROW_BYTES) throw badTable(`row ${rows}: ${TOO_LONG}`);
     }
-    if (whole.digest('hex') !== object.sha256) throw await this.#lost();
+    if (whole.digest('hex') !== object.sha256) throw await this.#discardAndExplain();
     if (pending.length > scanned) throw badTable('its last row does not end with a newline');
     if (rows < count) throw badTable(`it has ${rows} rows, not the stated ${count}`);
     if (scanned > 0) closePage();
     return pages;
   }
 
-  async #lost(): Promise<GridError> {
+  async #discardAndExplain(): Promise<GridError> {
     const { sha256 } = this.#table.object;
     await deleteDamaged(this.#objects, sha256);
     return new GridError('OBJECT_MISSING', `the shard table (object ${sha256}) is damaged or missing in the store`, {

@@ -29,7 +29,8 @@ const RECONNECT_MS = 20_000;
 /** A job that has waited this long for a witness gets a warning. */
 const WARN_MS = 4_000;
 
-interface Surroundings {
+interface FleetView {
+  /** The connected devices that may run the job. */
   readonly able: readonly string[];
   readonly reconnecting: readonly string[];
   readonly running: readonly ShardOnDevice[];
@@ -46,7 +47,7 @@ export class FaultReview {
   /** `outdated`: something has changed during the review. */
   #state: 'idle' | 'reviewing' | 'outdated' = 'idle';
   /** The first and the last review of the current wait for a witness. */
-  #stall: { readonly since: number; readonly last: number } | undefined;
+  #witnessWait: { readonly since: number; readonly last: number } | undefined;
 
   /** `evidence` is null for a job that has had no attempts. */
   constructor(parts: JobParts, evidence: FaultEvidence | null, onReviewed: () => void) {
@@ -78,7 +79,7 @@ export class FaultReview {
 
   voted(votes: readonly ShardOnDevice[]): void {
     this.#records.voted(votes);
-    this.#stall = undefined;
+    this.#witnessWait = undefined;
     this.shardsChanged();
   }
 
@@ -91,14 +92,14 @@ export class FaultReview {
     if (isFinal(job.state)) return;
     this.#state = this.#state === 'idle' ? 'reviewing' : 'outdated';
     if (this.#state === 'outdated') return;
-    context.pipe(this.#readSurroundings(), (result) => {
+    context.pipe(this.#readFleetView(), (result) => {
       if (result.ok) return this.#apply(this.#plan(result.value));
       this.#state = 'idle';
       this.#reviewAfter(REVIEW_MS);
     });
   }
 
-  async #readSurroundings(): Promise<Surroundings> {
+  async #readFleetView(): Promise<FleetView> {
     const { context, args, job, shards } = this.#parts;
     const { store } = args.services;
     const { doubts, overruled } = this.#records;
@@ -110,7 +111,7 @@ export class FaultReview {
     return { able, reconnecting, running: await shards.running(undefined, ASK) };
   }
 
-  #plan({ able, reconnecting, running }: Surroundings): FaultPlan<Doubt> {
+  #plan({ able, reconnecting, running }: FleetView): FaultPlan<Doubt> {
     const { context, job } = this.#parts;
     const now = context.clock.now();
     const started = new Set(running.map(({ index }) => index));
@@ -122,7 +123,7 @@ export class FaultReview {
     };
     for (const device of able) this.#records.update(device, (machine) => machine);
     // The wait for a witness continues after it has timed out, so that the next failures do not wait again.
-    const since = this.#stall !== undefined && now - this.#stall.last < WITNESS_WAIT_MS ? this.#stall.since : now;
+    const since = this.#witnessWait !== undefined && now - this.#witnessWait.last < WITNESS_WAIT_MS ? this.#witnessWait.since : now;
     const shards = Array.from(this.#records.byShard(), ([index, failures]) => ({ index, state: stateOf(index), failures }));
     const plan = planFaults({
       shards,
@@ -136,8 +137,8 @@ export class FaultReview {
     // Until the rulings are committed, a machine must not get a shard that it has failed.
     this.#exclude(plan.forProven);
     for (const { failure, ruling } of plan.rulings) this.#records.rule(failure, ruling);
-    if (!plan.isStalled || job.state !== 'running') this.#stall = undefined;
-    else if (plan.hasTimedOut || this.#records.doubts.size > 0) this.#stall = { since, last: now };
+    if (!plan.isStalled || job.state !== 'running') this.#witnessWait = undefined;
+    else if (plan.hasTimedOut || this.#records.doubts.size > 0) this.#witnessWait = { since, last: now };
     return plan;
   }
 
@@ -167,6 +168,7 @@ export class FaultReview {
     });
   }
 
+  /** `forProven` are the shards that may go only to machines that have completed a shard of the job. */
   #exclude(forProven: readonly number[]): Exclusion {
     const { context, args } = this.#parts;
     const exclusion = this.#records.exclusion(args.job, forProven, context.clock.wall());
@@ -189,7 +191,7 @@ export class FaultReview {
     const nameOf = (device: string): string => this.#names.get(device) ?? device;
     const lines = overruledWarnings(Array.from(this.#records.overruled, ([device, failures]) => ({ ...failures, name: nameOf(device) })));
     const [first] = this.#records.doubts.values();
-    if (first !== undefined && this.#stall !== undefined && this.#stall.last - this.#stall.since >= WARN_MS)
+    if (first !== undefined && this.#witnessWait !== undefined && this.#witnessWait.last - this.#witnessWait.since >= WARN_MS)
       lines.push(waitingWarning(nameOf(first.device), first.reason));
     job.warn('faults', ...lines);
     if (hasTimedOut && job.row.spec.maxFailures === 1) job.warn('unchecked', UNCHECKED);

@@ -30,23 +30,23 @@ export class OpenJob {
   readonly #lifecycle: JobLifecycle;
   readonly #waiters = new Set<Waiter>();
   /** Monotonic, ms. */
-  #heardAt: number;
+  #lastContactAt: number;
 
   constructor(parts: JobParts, lifecycle: JobLifecycle) {
     this.#parts = parts;
     this.#lifecycle = lifecycle;
-    this.#heardAt = parts.context.clock.now();
+    this.#lastContactAt = parts.context.clock.now();
     this.#watchClient();
     // An ask that was put off would otherwise end only at its deadline.
     parts.context.onStop(() => {
-      for (const waiter of this.#waiters) this.#offer(waiter, true);
+      for (const waiter of this.#waiters) this.#answerIfReady(waiter, true);
     });
   }
 
   /** The actor handles nothing else meanwhile, so it knows the new shards before their leases. */
   async append({ tenant, shards }: AppendOrder): Promise<Appended> {
     const { job } = this.#parts;
-    this.hear(tenant);
+    this.admitRequest(tenant);
     checkAuthor(job.row, tenant);
     if (job.row.spec.open?.calls !== undefined)
       throw new GridError('CONFLICT', `job ${job.row.id} takes calls, not shards`, { fix: 'submit an open job without `open.calls`' });
@@ -78,7 +78,7 @@ export class OpenJob {
     const { job, args } = this.#parts;
     const { services, epoch, job: id } = args;
     const shards = job.shards.states.length;
-    this.hear(tenant);
+    this.admitRequest(tenant);
     checkCount(job.row, stated, shards);
     if (!takesShards(job.row.spec)) return;
     if (!(await services.retrying(() => services.store.closeJob(id, epoch, shards)).catch(unknownOutcome))) {
@@ -90,29 +90,29 @@ export class OpenJob {
 
   stopShard(tenant: string | null, index: number): void {
     const { job, shards } = this.#parts;
-    this.hear(tenant);
+    this.admitRequest(tenant);
     if (index >= job.shards.states.length) throw new GridError('NOT_FOUND', `job ${job.row.id} has no shard ${index}`);
     shards.stopShard(index);
   }
 
   /** Answers as soon as a shard that was not delivered has finished, the job has ended, or the actor stops. */
   finished({ tenant, waitMs, ...query }: FinishedQuery, answer: Waiter['answer']): void {
-    this.hear(tenant);
-    const waiter: Waiter = { ...query, answer, timer: this.#parts.context.after(waitMs, () => this.#offer(waiter, true)) };
+    this.admitRequest(tenant);
+    const waiter: Waiter = { ...query, answer, timer: this.#parts.context.after(waitMs, () => this.#answerIfReady(waiter, true)) };
     this.#waiters.add(waiter);
-    this.#offer(waiter, waitMs === 0);
+    this.#answerIfReady(waiter, waitMs === 0);
   }
 
   /** The client has sent a request. @throws GridError NOT_FOUND, CONFLICT unless this is an open job of its tenant */
-  hear(tenant: string | null): void {
+  admitRequest(tenant: string | null): void {
     const { context, job } = this.#parts;
     requireOpenJob(job.row.id, job.row, tenant);
-    this.#heardAt = context.clock.now();
+    this.#lastContactAt = context.clock.now();
   }
 
   /** Shards have finished, or the job has ended. Clients that already wait get the `committed` outcomes without a query. */
   changed(committed?: readonly ShardOutcome[]): void {
-    for (const waiter of this.#waiters) this.#offer(waiter, false, committed);
+    for (const waiter of this.#waiters) this.#answerIfReady(waiter, false, committed);
   }
 
   /** Stores and leases a single shard in one commit if no other is unfinished. Returns false if the caller must append it as usual. */
@@ -122,13 +122,13 @@ export class OpenJob {
     return placement.appendLeased({ job, epoch, shard }, ASK).catch(() => false);
   }
 
-  #offer(waiter: Waiter, isDue: boolean, committed: readonly ShardOutcome[] = []): void {
+  #answerIfReady(waiter: Waiter, isDue: boolean, committed: readonly ShardOutcome[] = []): void {
     const { context, job, args } = this.#parts;
     const indexes = job.row.spec.open?.calls === undefined ? undelivered(job.shards.states, waiter.delivered, MAX_RESULTS) : [];
     if (indexes.length === 0 && !isDue && !isFinal(job.state)) return;
     this.#waiters.delete(waiter);
     waiter.timer.cancel();
-    this.#heardAt = context.clock.now();
+    this.#lastContactAt = context.clock.now();
     const known = new Map(waiter.takesOutcomes === true ? committed.map((outcome) => [outcome.index, outcome]) : []);
     const outcomes = indexes.flatMap((index) => known.get(index) ?? []);
     const isKnown = outcomes.length > 0 && outcomes.length === indexes.length;
@@ -182,7 +182,7 @@ export class OpenJob {
     const { context, job } = this.#parts;
     const { open } = job.row.spec;
     if (open === undefined || closedRefusal(job.row) !== null) return;
-    const silentMs = this.#waiters.size > 0 ? 0 : context.clock.now() - this.#heardAt;
+    const silentMs = this.#waiters.size > 0 ? 0 : context.clock.now() - this.#lastContactAt;
     const leftMs = open.idleSeconds * 1_000 - silentMs;
     if (leftMs > 0) context.after(leftMs, () => this.#watchClient());
     else this.#lifecycle.end('cancelled', `its client was not heard for ${open.idleSeconds} s`);

@@ -30,6 +30,7 @@ interface Call extends Pick<CallOrder, 'id' | 'shard'> {
 interface Attempt {
   readonly fence: Fence;
   readonly device: DeviceRef;
+  /** The agent has reported that the worker accepts calls. */
   isOpen: boolean;
   /** The attempt is being stopped, so a further call would get that failure. */
   isStopped?: true;
@@ -74,7 +75,7 @@ export class WorkerCalls {
   readonly #leases = new Map<number, Lease>();
   readonly #ownShards = new Map<number, Call>();
   /** Monotonic, ms. */
-  #leasesFrom = Number.NEGATIVE_INFINITY;
+  #noLeasesUntil = Number.NEGATIVE_INFINITY;
   #isAppendPlanned = false;
 
   constructor(parts: JobParts, open: OpenJob) {
@@ -88,7 +89,7 @@ export class WorkerCalls {
   /** Handles the ask. A request with the id of a call that has not been delivered waits for that call. */
   call({ tenant, id, shard, waitMs }: CallOrder): CallState | null {
     const { context, job } = this.#parts;
-    this.#open.hear(tenant);
+    this.#open.admitRequest(tenant);
     checkAuthor(job.row, tenant);
     if (isFinal(job.state)) return null;
     const call = this.#calls.get(id) ?? this.#add({ id, shard, request: null });
@@ -108,7 +109,7 @@ export class WorkerCalls {
   /** Ends the attempt that runs the call, which then fails. A call that no worker has is not affected. */
   stop(tenant: string | null, id: string): void {
     const { shards } = this.#parts;
-    this.#open.hear(tenant);
+    this.#open.admitRequest(tenant);
     for (const [index, call] of this.#ownShards) if (call.id === id) shards.stopShard(index);
     for (const [index, { current }] of this.#leases) {
       if (current?.call?.id !== id) continue;
@@ -169,16 +170,16 @@ export class WorkerCalls {
     const lease = this.#leases.get(index);
     this.#ownShards.delete(index);
     this.#leases.delete(index);
-    if (own !== undefined) this.#endStored(own, { index });
+    if (own !== undefined) this.#endAfterLogsStored(own, { index });
     if (lease === undefined) return;
     const attempt = attemptOf(lease, fence);
     if (attempt?.isOpen === true && attempt.call !== null && fitsLease(attempt.call) && how !== 'empty') {
-      this.#endStored(attempt.call, { index, repliedSeconds: attempt.repliedSeconds });
+      this.#endAfterLogsStored(attempt.call, { index, repliedSeconds: attempt.repliedSeconds });
     } else if (attempt === lease.current && !attempt.isOpen) {
       // A worker that cannot start fails a call, as it would fail that call's shard.
       const [first] = this.#waiting;
-      if (how !== 'failed') this.#leasesFrom = this.#parts.context.clock.now() + WITHOUT_LEASES_MS;
-      else if (first !== undefined) this.#endStored(first, { index });
+      if (how !== 'failed') this.#noLeasesUntil = this.#parts.context.clock.now() + WITHOUT_LEASES_MS;
+      else if (first !== undefined) this.#endAfterLogsStored(first, { index });
     }
     this.#reset(lease);
     this.#dispatch();
@@ -189,7 +190,7 @@ export class WorkerCalls {
     const { job } = this.#parts;
     this.#isAppendPlanned = false;
     const first = job.shards.states.length;
-    const wanted = this.#uncovered().map((call, n) => ({ call, index: first + n, isLease: this.#needsLease(call) }));
+    const wanted = this.#callsWithoutLease().map((call, n) => ({ call, index: first + n, isLease: this.#needsLease(call) }));
     if (wanted.length === 0) return;
     const inputBase64 = Buffer.from(job.row.spec.open?.calls?.emptyInput ?? '').toString('base64');
     try {
@@ -237,19 +238,19 @@ export class WorkerCalls {
       if (call.shard.bytes === null || !fitsLease(call)) device.endLeases([fence]);
       else device.callWorker({ fence, call: attempt.number, input: call.shard.bytes });
     }
-    if (this.#isAppendPlanned || this.#uncovered().length === 0) return;
+    if (this.#isAppendPlanned || this.#callsWithoutLease().length === 0) return;
     this.#isAppendPlanned = this.#parts.context.self.appendForCalls() === 'accepted';
   }
 
   #needsLease(call: Call): boolean {
-    return fitsLease(call) && this.#parts.context.clock.now() >= this.#leasesFrom;
+    return fitsLease(call) && this.#parts.context.clock.now() >= this.#noLeasesUntil;
   }
 
   /** The waiting calls for which no lease is about to open. */
-  #uncovered(): Call[] {
+  #callsWithoutLease(): Call[] {
     if (this.#waiting.length === 0) return [];
-    let coming = [...this.#leases.values()].filter(({ current }) => current?.isOpen !== true).length;
-    return this.#waiting.filter((call) => !this.#needsLease(call) || (coming -= 1) < 0);
+    let openingLeases = [...this.#leases.values()].filter(({ current }) => current?.isOpen !== true).length;
+    return this.#waiting.filter((call) => !this.#needsLease(call) || (openingLeases -= 1) < 0);
   }
 
   /** The lease has no attempt any more, and its call waits again. */
@@ -268,7 +269,7 @@ export class WorkerCalls {
   }
 
   /** The logs of a failed or a long attempt are not in the commit of its outcome. */
-  #endStored(call: Call, end: CallEnd): void {
+  #endAfterLogsStored(call: Call, end: CallEnd): void {
     const { context, args } = this.#parts;
     if (this.#decide(call)) context.pipe(args.reports.flush(), () => this.#end(call, end));
   }

@@ -76,6 +76,7 @@ export async function tableOf(bytes: SourceBytes, items: readonly SourceItem[]):
     else data.set(item, { pack: indexOf(file.object), offset: file.offset, size: file.entry.size, sha256: file.entry.sha256 });
   }
   const total = copied.reduce((sum, item) => sum + sizeOf(item), 0);
+  // Packs are about half full at worst, so the factor 4 keeps the new ones within half of MAX_PACKS.
   for (const group of groupBySize(copied, sizeOf, Math.min(OBJECT_LIMIT, Math.max(PACK_BYTES, (4 * total) / MAX_PACKS)))) {
     const { object, places } = await writePack(bytes, group);
     for (const [item, place] of places) data.set(item, { pack: indexOf(object), ...place });

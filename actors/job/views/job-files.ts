@@ -20,7 +20,7 @@ export async function readJobFiles(
       throw cause instanceof FileSetError ? new GridError('BAD_BUNDLE', `the bundle ${sha256} is invalid: ${cause.message}`) : cause;
     }
   }
-  // Such a table of files was made from the outputs of other jobs, or from a bucket.
-  const isReceived = (from ?? buckets?.each) !== undefined && 'table' in shards && shards.table.placeFiles === true;
-  return { bundles: listed, ...('table' in shards && !isReceived && { table: shards.table }), run, outputs, stdin };
+  // The shard table is left out if the coordinator generated it from other jobs' outputs or a bucket, because it was not submitted.
+  const isTableGenerated = (from ?? buckets?.each) !== undefined && 'table' in shards && shards.table.placeFiles === true;
+  return { bundles: listed, ...('table' in shards && !isTableGenerated && { table: shards.table }), run, outputs, stdin };
 }

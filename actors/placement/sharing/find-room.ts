@@ -24,6 +24,7 @@ export interface RoomPlan {
  */
 export type Means = 'recall' | 'suspend' | 'release' | 'loan';
 
+/** Attempts that occupy room, grouped by their job. */
 type Holders = readonly (readonly [PlaceableJob, readonly ChargedLease[]])[];
 
 /** The attempts of a machine that may be interrupted, the newest first, and the machine as it would be without them. */
@@ -34,7 +35,7 @@ interface Interruptible {
   readonly emptiest: FleetNode;
 }
 
-/** Finds the attempts that should make room. It changes nothing, and serves one review. */
+/** Finds the attempts that should make room. A `Lender` is the work that waits for it. Changes nothing, and serves one review. */
 export class RoomFinder {
   readonly #fleet: Fleet;
   readonly #machines = new Map<FleetNode, Interruptible>();
@@ -55,15 +56,15 @@ export class RoomFinder {
     const own = waiter.lease?.node ?? nodes.find((node) => collecting.get(node)?.job === waiter.job);
     const isLent =
       own !== undefined &&
-      (waiter.lease?.displaced?.cause === 'loan' || this.#machine(own).leases.some(({ borrowed }) => borrowed?.length));
+      (waiter.lease?.displaced?.cause === 'loan' || this.#interruptibleOn(own).leases.some(({ borrowed }) => borrowed?.length));
     const recall = isLent ? this.#planFor(waiter, own, 'recall') : undefined;
     if (recall !== undefined) return recall;
     for (const by of means) {
       const tried = new Set<FleetNode>();
-      const giving = this.#holdersOn(nodes, waiter, by).filter(([holder]) => this.#mayTake(waiter.job, by, holder, NO_USAGE));
-      for (const [, ofHolder] of giving.sort(([a], [b]) => this.#givingOrder(a, b, waiter.job))) {
+      const giving = this.#holdersOn(nodes, waiter, by).filter(([holder]) => this.#mayTakeFrom(waiter.job, by, holder, NO_USAGE));
+      for (const [, ofHolder] of giving.sort(([a], [b]) => this.#interruptionOrder(a, b, waiter.job))) {
         for (const lease of ofHolder) {
-          if (tried.has(lease.node) || (lease.displaced && by !== 'release') || !this.#mayGive(waiter, by, lease, [])) continue;
+          if (tried.has(lease.node) || (lease.displaced && by !== 'release') || !this.#mayInterrupt(waiter, by, lease, [])) continue;
           tried.add(lease.node);
           const plan = this.#planFor(waiter, lease.node, by);
           if (plan !== undefined) return plan;
@@ -80,11 +81,11 @@ export class RoomFinder {
     if (nodes.some((node) => reservations.granted.get(node)?.job === job)) return [];
     if (this.find(waiter, nodes, ['suspend', 'release', 'loan']) !== undefined) return [];
     const obstacleOf = (lease: ChargedLease): Obstacle => {
-      const { node, open } = lease;
-      if (!this.#mayGive(waiter, 'release', lease, []))
-        return open.tenant === job.tenant && open.priority > job.priority ? 'priority' : 'share';
-      const keepsProgress = !this.#mayRelease(lease) && !fits(this.#machine(node).emptiest, waiter);
-      return interruptionBar(node, open.demand) ?? (keepsProgress ? 'progress' : 'share');
+      const { node, jobInfo } = lease;
+      if (!this.#mayInterrupt(waiter, 'release', lease, []))
+        return jobInfo.tenant === job.tenant && jobInfo.priority > job.priority ? 'priority' : 'share';
+      const keepsProgress = !this.#mayRelease(lease) && !fits(this.#interruptibleOn(node).emptiest, waiter);
+      return interruptionBar(node, jobInfo.demand) ?? (keepsProgress ? 'progress' : 'share');
     };
     const obstacles = new Set(nodes.flatMap((node) => held.on(node).map(obstacleOf)));
     return obstacles.size === 0 ? undefined : [...obstacles];
@@ -97,29 +98,31 @@ export class RoomFinder {
     isEnough: (suspended: readonly ChargedLease[], released: readonly ChargedLease[]) => boolean,
     waiter?: Lender,
   ): RoomPlan | undefined {
-    const releases = (lease: ChargedLease): boolean => by === 'release' && this.#mayRelease(lease);
-    const isEnoughWith = (gone: readonly ChargedLease[], released: readonly ChargedLease[]): boolean =>
-      isEnough(except(gone, released), released);
-    const candidates = this.#machine(node).leases.filter((lease) => lease.displaced === undefined || releases(lease));
-    candidates.sort((a, b) => Number(releases(b)) - Number(releases(a)) || this.#givingOrder(a.open, b.open, waiter?.job));
-    const gone = mustLeave(
-      candidates,
-      (some) => isEnoughWith(some, some.filter(releases)),
-      (lease, chosen) => waiter === undefined || this.#mayGive(waiter, by, lease, chosen),
+    const isReleasable = (lease: ChargedLease): boolean => by === 'release' && this.#mayRelease(lease);
+    const isEnoughWith = (interrupted: readonly ChargedLease[], released: readonly ChargedLease[]): boolean =>
+      isEnough(except(interrupted, released), released);
+    const candidates = this.#interruptibleOn(node).leases.filter((lease) => lease.displaced === undefined || isReleasable(lease));
+    candidates.sort(
+      (a, b) => Number(isReleasable(b)) - Number(isReleasable(a)) || this.#interruptionOrder(a.jobInfo, b.jobInfo, waiter?.job),
     );
-    if (gone === null || gone.length === 0) return undefined;
-    const released = mustLeave(gone.filter(releases), (some) => isEnoughWith(gone, some)) ?? [];
-    return { node, suspended: except(gone, released), released, by };
+    const interrupted = mustLeave(
+      candidates,
+      (some) => isEnoughWith(some, some.filter(isReleasable)),
+      (lease, chosen) => waiter === undefined || this.#mayInterrupt(waiter, by, lease, chosen),
+    );
+    if (interrupted === null || interrupted.length === 0) return undefined;
+    const released = mustLeave(interrupted.filter(isReleasable), (some) => isEnoughWith(interrupted, some)) ?? [];
+    return { node, suspended: except(interrupted, released), released, by };
   }
 
   /** The attempts with which a plan may begin, on the machines where these means could be enough. */
   #holdersOn(nodes: readonly FleetNode[], waiter: Lender, by: Means): Holders {
     const leasesOn = (node: FleetNode): readonly ChargedLease[] => {
-      const { leases, releasable, allSuspended, emptiest } = this.#machine(node);
+      const { leases, releasable, allSuspended, emptiest } = this.#interruptibleOn(node);
       if (by === 'release') return releasable.length > 0 && fits(emptiest, waiter) ? releasable : [];
       return fits(allSuspended, waiter) ? leases : [];
     };
-    const holders = (): Holders => [...Map.groupBy(nodes.flatMap(leasesOn).sort(newestFirst), ({ open }) => open)];
+    const holders = (): Holders => [...Map.groupBy(nodes.flatMap(leasesOn).sort(newestFirst), ({ jobInfo }) => jobInfo)];
     if (nodes.length === 1) return holders();
     const known = this.#holders.get(nodes) ?? {};
     this.#holders.set(nodes, known);
@@ -127,7 +130,7 @@ export class RoomFinder {
   }
 
   /** False if the room would go to another job, or to a displaced attempt of the same tenant. */
-  #mayAsk(node: FleetNode, { job, lease }: Lender): boolean {
+  #wouldGetRoom(node: FleetNode, { job, lease }: Lender): boolean {
     const { reservations, shares } = this.#fleet;
     const resumesFirst = ({ job: other }: Lender): boolean =>
       other === job
@@ -138,10 +141,10 @@ export class RoomFinder {
 
   #planFor(waiter: Lender, node: FleetNode, by: Means): RoomPlan | undefined {
     const { tenant } = waiter.job;
-    if (!this.#mayAsk(node, waiter)) return undefined;
+    if (!this.#wouldGetRoom(node, waiter)) return undefined;
     const needsQuota = waiter.lease === undefined || waiter.lease.displaced?.cause === 'quota';
     const { shares } = this.#fleet;
-    const freed = (leases: readonly ChargedLease[]): ShareUsage => sumOf(leases.filter(({ open }) => open.tenant === tenant));
+    const freed = (leases: readonly ChargedLease[]): ShareUsage => sumOf(leases.filter(({ jobInfo }) => jobInfo.tenant === tenant));
     // A resumption cannot wait for models to leave, because it follows the suspension at once.
     const base = waiter.lease === undefined ? withoutModels(node) : node;
     function isEnough(suspended: readonly ChargedLease[], released: readonly ChargedLease[]): boolean {
@@ -152,16 +155,16 @@ export class RoomFinder {
     return this.planOn(node, by, isEnough, waiter);
   }
 
-  #mayGive(waiter: Lender, by: Means, lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
+  #mayInterrupt(waiter: Lender, by: Means, lease: ChargedLease, chosen: readonly ChargedLease[]): boolean {
     const { shares, reservations } = this.#fleet;
     const { job } = waiter;
-    const lost = sumOf([lease, ...chosen.filter(({ open }) => partyOf(open, job) === partyOf(lease.open, job))]);
+    const lost = sumOf([lease, ...chosen.filter(({ jobInfo }) => partyOf(jobInfo, job) === partyOf(lease.jobInfo, job))]);
     const lender = waiter.lease === undefined ? reservations.collecting.get(lease.node) : waiter;
     if (lender?.job === job && mustGiveBack(shares, lender, lease, lost)) return true;
-    return this.#mayTake(job, by, lease.open, lost) && (by !== 'loan' || (chosen.length === 0 && this.#isLoanDue(job, lease)));
+    return this.#mayTakeFrom(job, by, lease.jobInfo, lost) && (by !== 'loan' || (chosen.length === 0 && this.#isLoanDue(job, lease)));
   }
 
-  #mayTake(job: PlaceableJob, by: Means, holder: PlaceableJob, lost: ShareUsage): boolean {
+  #mayTakeFrom(job: PlaceableJob, by: Means, holder: PlaceableJob, lost: ShareUsage): boolean {
     const { shares, jobs } = this.#fleet;
     if (by === 'loan') return mayTakeOnLoan(shares, job, holder);
     // The suspended attempts of a paused job have no share that would protect their memory.
@@ -173,31 +176,31 @@ export class RoomFinder {
    * A job gets at most one loan, and none while an earlier loan to the same person has ended in a suspension. Calls are exempt, because
    * they cannot wait.
    */
-  #isLoanDue(job: PlaceableJob, { lendsAt = -Infinity }: ChargedLease): boolean {
+  #isLoanDue(job: PlaceableJob, { mayLendAgainAt = -Infinity }: ChargedLease): boolean {
     const { waits, held, now } = this.#fleet;
     if (job.demand.takesCalls === true) return true;
-    if (now() < lendsAt || (waits.of(job.job)?.hasLeased === true && !job.demand.isAwaited)) return false;
-    return ![...held.displaced.values()].some((leases) => [...leases].some(({ open }) => personOf(open) === personOf(job)));
+    if (now() < mayLendAgainAt || (waits.of(job.job)?.hasLeased === true && !job.demand.isAwaited)) return false;
+    return ![...held.displaced.values()].some((leases) => [...leases].some(({ jobInfo }) => personOf(jobInfo) === personOf(job)));
   }
 
   /** Attempts whose suspension would leave cores or GPUs idle are interrupted last. */
-  #givingOrder(a: PlaceableJob, b: PlaceableJob, job: PlaceableJob | undefined): number {
+  #interruptionOrder(a: PlaceableJob, b: PlaceableJob, job: PlaceableJob | undefined): number {
     const { cores = 1, gpus = 0 } = job?.demand ?? {};
-    const isLarger = ({ demand }: PlaceableJob): number => Number(demand.cores > cores) + Number(demand.gpus > gpus);
-    return isLarger(a) - isLarger(b) || precedence(this.#fleet.shares, b, a);
+    const excessOf = ({ demand }: PlaceableJob): number => Number(demand.cores > cores) + Number(demand.gpus > gpus);
+    return excessOf(a) - excessOf(b) || precedence(this.#fleet.shares, b, a);
   }
 
   #mayRelease(lease: ChargedLease): boolean {
     return mayRelease(lease, this.#fleet.now(), this.#fleet.times.young);
   }
 
-  #machine(node: FleetNode): Interruptible {
+  #interruptibleOn(node: FleetNode): Interruptible {
     const known = this.#machines.get(node);
     if (known !== undefined) return known;
     const all = this.#fleet.held.on(node);
     // The room of an earlier plan is not free yet. An attempt with a queue behind it is about to end.
     const isLeaving = all.some((lease) => lease.isLeaving);
-    const leases = all.filter(({ open, queue }) => !isLeaving && !queue?.waiting.size && interruptionBar(node, open.demand) === null);
+    const leases = all.filter(({ jobInfo, queue }) => !isLeaving && !queue?.waiting.size && interruptionBar(node, jobInfo.demand) === null);
     const releasable = leases.filter((lease) => this.#mayRelease(lease));
     const allSuspended = viewWithout(withoutModels(node), leases);
     const emptiest = releasable.length === 0 ? allSuspended : viewWithout(withoutModels(node), except(leases, releasable), releasable);
@@ -216,5 +219,5 @@ function except(leases: readonly ChargedLease[], others: readonly ChargedLease[]
 }
 
 function sumOf(leases: readonly ChargedLease[]): ShareUsage {
-  return leases.reduce((sum, { stake }) => addUsage(sum, stake?.usage), { ...NO_USAGE });
+  return leases.reduce((sum, { shareEntry }) => addUsage(sum, shareEntry?.usage), { ...NO_USAGE });
 }

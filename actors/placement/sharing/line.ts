@@ -18,8 +18,8 @@ export function isOwedOne(job: PlaceableJob, rival: PlaceableJob): boolean {
 /** Negative if `job` gets a free slot before `rival`, and 0 for equal rights. `lost` is subtracted from the rival's usage. */
 export function precedence(shares: Shares, job: PlaceableJob, rival: PlaceableJob, lost: ShareUsage = NO_USAGE): number {
   if (job.job === rival.job) return 0;
-  const own = shares.against(job, rival);
-  const other = shares.against(rival, job, lost, -1);
+  const own = shares.shareAgainst(job, rival);
+  const other = shares.shareAgainst(rival, job, lost, -1);
   if (job.tenant !== rival.tenant) return own - other;
   if (own === 0 && other > 0 && isOwedOne(job, rival)) return -1;
   if (other === 0 && own > 0 && isOwedOne(rival, job)) return 1;

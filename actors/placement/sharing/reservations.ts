@@ -84,10 +84,10 @@ export class Reservations {
   /** The machine's displaced attempts that may resume. Those of a paused job may not. */
   displacedOn(node: FleetNode): Lender[] {
     return [...(this.#leases.displaced.get(node) ?? [])].flatMap((lease) => {
-      const { open, claim, displaced } = lease;
-      if (displaced === undefined || lease.isLeaving === true || this.#waits.of(open.job) === undefined) return [];
+      const { jobInfo, claim, displaced } = lease;
+      if (displaced === undefined || lease.isLeaving === true || this.#waits.of(jobInfo.job) === undefined) return [];
       const memoryMiB = displaced.memoryMiB - claim.memoryMiB;
-      return { job: open, lease, since: displaced.since, demand: { ...open.demand, memoryMiB, measured: undefined, gpus: 0 } };
+      return { job: jobInfo, lease, since: displaced.since, demand: { ...jobInfo.demand, memoryMiB, measured: undefined, gpus: 0 } };
     });
   }
 
@@ -107,9 +107,9 @@ export class Reservations {
     }
     if (granted?.job === job) return false;
     const lenders = [...(reservation === undefined || reservation.job === job ? [] : [reservation]), ...this.displacedOn(node)];
-    const ahead = lenders.filter((lender) => this.#holdsAgainst(node, lender, job));
+    const ahead = lenders.filter((lender) => this.#keepsRoomFrom(node, lender, job));
     if (ahead.length === 0 || leavesRoom(node, job.demand, ahead)) return false;
-    return !ahead.every((lender) => this.#lends(node, lender, job));
+    return !ahead.every((lender) => this.#mayLendRoom(node, lender, job));
   }
 
   /** Why the job cannot start although the machine has a free slot; null if no waiting work is the cause. */
@@ -139,7 +139,7 @@ export class Reservations {
   }
 
   /** Whether the lender keeps its room from the job. It does not while it lacks quota, or memory that no running attempt will free. */
-  #holdsAgainst(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
+  #keepsRoomFrom(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
     if (lendsTo(lender, job) || this.#comesBefore(node, lender, job)) return false;
     if (lender.lease?.displaced?.cause === 'quota' && !this.#shares.allows(lender.job.tenant)) return false;
     if (!this.#leases.displaced.has(node) || lender.job === job || fits(node, lender)) return true;
@@ -151,14 +151,14 @@ export class Reservations {
     const precedes = precedence(this.#shares, lender.job, job) > 0;
     const differsInPriority = job.tenant === lender.job.tenant && job.priority !== lender.job.priority;
     if (lender.demand.gpus < 2 || job.demand.gpus === 0 || differsInPriority) return precedes;
-    if (precedes && (this.collecting.get(node)?.isBelowShare !== true || this.#shares.against(job, lender.job) === 0)) return true;
+    if (precedes && (this.collecting.get(node)?.isBelowShare !== true || this.#shares.shareAgainst(job, lender.job) === 0)) return true;
     const wait = this.#waits.of(job.job);
     if (job.demand.gpus > 1 || wait?.followsPause !== true || wait.hasLeased || this.#shares.isRunning(job.job)) return false;
     const recent = this.#runningOn(node).filter((lease) => ranMsOf(lease, this.#now()) < LONG_RUN_MS);
     return !fits(viewWithout(node, [], recent), lender);
   }
 
-  #lends(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
+  #mayLendRoom(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
     if (!mayBorrow(node, job, lender)) return false;
     const borrowers = this.borrowersOf(node, lender);
     if (fits(viewWithout(node, borrowers), lender)) return false;
@@ -183,7 +183,7 @@ export function fits(node: FleetNode, { demand, lease }: Pick<Lender, 'demand' |
 
 /** Whether the lender's room is on loan to the job's calls. */
 export function lendsTo({ lease }: Lender, job: PlaceableJob): boolean {
-  return lease?.displaced?.cause === 'loan' && lease.displaced.lingersFor === job;
+  return lease?.displaced?.cause === 'loan' && lease.displaced.roomKeptFor === job;
 }
 
 /** Whether enough of each resource that the demand takes stays free for the lenders. */

@@ -38,15 +38,15 @@ export function reserve(fleet: Fleet, { job, demand, since, index }: Omit<Reserv
   });
   const held = current && collecting.get(current);
   if (!yields(held) || (held?.job === job && held.index === index && now < held.until)) return;
-  const open = able.filter((node) => yields(collecting.get(node)) && couldServe(node, demand));
-  const unreserved = open.filter((node) => node === current || !collecting.has(node));
+  const reservable = able.filter((node) => yields(collecting.get(node)) && couldServe(node, demand));
+  const unreserved = reservable.filter((node) => node === current || !collecting.has(node));
   // Changing the machine gives up the resources that were kept so far, so another machine must halve the wait.
   const costOf = (node: FleetNode): number => blockedMs(fleet, node, { job, demand }) * (node === current ? 0.5 : 1);
-  const [best] = (unreserved.length > 0 ? unreserved : open).map((node) => ({ node, ms: costOf(node) })).sort((a, b) => a.ms - b.ms);
+  const [best] = (unreserved.length > 0 ? unreserved : reservable).map((node) => ({ node, ms: costOf(node) })).sort((a, b) => a.ms - b.ms);
   if (best === undefined) return;
   const collectedSince = best.node === current && held?.job === job ? held.since : now;
   for (const [node, other] of collecting) if (node === current || other.job === job) collecting.delete(node);
-  const hasMore = ({ open: holder }: ChargedLease): boolean => holder.demand.gpus > 0 && mayTake(fleet.shares, job, holder, NO_USAGE);
+  const hasMore = ({ jobInfo: holder }: ChargedLease): boolean => holder.demand.gpus > 0 && mayTake(fleet.shares, job, holder, NO_USAGE);
   const isBelowShare = demand.gpus > 1 && able.some((node) => fleet.held.on(node).some(hasMore));
   collecting.set(best.node, { job, demand, index, isBelowShare, since: collectedSince, until: now + Math.max(MIN_HOLD_MS, now - since) });
 }
@@ -66,7 +66,7 @@ function blockedMs(
   // The job gains no room from the end of its own attempts, unless this shard is larger than they are.
   const leases = held
     .on(node)
-    .filter(({ open }) => open !== job || demand.hasOwnLimit)
+    .filter(({ jobInfo }) => jobInfo !== job || demand.hasOwnLimit)
     .sort((a, b) => leftMs(a) - leftMs(b));
   const inTheWay = mustLeave(leases, (gone) => roomBlock(viewWithout(withoutModels(node), [], gone), demand) === null);
   return inTheWay?.reduce((sum, lease) => sum + leftMs(lease), 0) ?? Number.MAX_VALUE;

@@ -2,7 +2,7 @@ import { awaitedLoad, type FleetNode } from '../fleet-node.ts';
 import type { Fleet } from '../fleet.ts';
 import { isBlockedByModels, roomBlock, shardBlock } from '../hard-filters.ts';
 import { byUrgency, type PlaceableJob } from '../job-order.ts';
-import { type Displacement, freedBy, type Provisional } from '../lease.ts';
+import { type Displacement, freedBy, type PendingAssignment } from '../lease.ts';
 import type { ShardRequest } from '../shard-request.ts';
 import { type Means, RoomFinder, type RoomPlan } from './find-room.ts';
 import { Line } from './line.ts';
@@ -47,7 +47,7 @@ export class SharingReview {
   readonly #options: ReviewOptions;
   readonly #finder: RoomFinder;
   /** The attempts that the next round is expected to lease. They count during the review, so that no room is made twice. */
-  readonly #expected: Provisional[] = [];
+  readonly #expected: PendingAssignment[] = [];
   readonly #failedShapes = new Set<string>();
 
   constructor(fleet: Fleet, options: ReviewOptions) {
@@ -78,7 +78,7 @@ export class SharingReview {
       if (reservations.granted.get(node) !== reservation) return quotas.isOverQuota(job) || !couldServe(node, demand);
       if (held.on(node).some(({ isLeaving }) => isLeaving)) reservation.until = now() + GRANT_MS;
       if (!this.#isPast(reservation.until)) return false;
-      waits.wasted(job.job);
+      waits.roomWentUnused(job.job);
       return true;
     });
   }
@@ -113,7 +113,7 @@ export class SharingReview {
     const { job, wait } = item;
     const { at, confirmed } = this.#options;
     if (wait.found === undefined || item.served >= wait.found.count) return false;
-    if (this.#failedShapes.has(wait.shape) || fleet.quotas.isBeyondSuspension(job)) return false;
+    if (this.#failedShapes.has(wait.shape) || fleet.quotas.isOverQuotaDespiteSuspensions(job)) return false;
     const request = item.served === 0 ? wait.found.first : wait.found.last;
     const { large: demand = job.demand, ...bars } = request.bars;
     const waiter = { job, demand, since: wait.since ?? fleet.now(), index: demand.hasOwnLimit && request.candidate.index };
@@ -122,8 +122,8 @@ export class SharingReview {
     if (request === wait.found.last) item.able = able;
     item.served += 1;
 
-    const free = fleet.shares.allows(job.tenant, 1, demand.gpus) ? able.find((node) => this.#getsRoom(node, waiter)) : undefined;
-    const plan = free !== undefined || able.some((node) => isBlockedByModels(node, demand)) ? undefined : this.#find(waiter, able);
+    const free = fleet.shares.allows(job.tenant, 1, demand.gpus) ? able.find((node) => this.#hasOrAwaitsRoom(node, waiter)) : undefined;
+    const plan = free !== undefined || able.some((node) => isBlockedByModels(node, demand)) ? undefined : this.#findRoom(waiter, able);
     if (plan !== undefined && !(confirmed.has(wait) && this.#mayApply(plan, job))) {
       fleet.waits.probeNow(wait);
       return false;
@@ -141,7 +141,7 @@ export class SharingReview {
   }
 
   /** Whether the machine has room for the shard, or is still freeing the room that was granted to it. */
-  #getsRoom(node: FleetNode, { job, demand }: Lender): boolean {
+  #hasOrAwaitsRoom(node: FleetNode, { job, demand }: Lender): boolean {
     const { reservations } = this.#fleet;
     if (roomBlock(node, demand) === null) return !reservations.keeps(node, job);
     return reservations.granted.get(node)?.job === job && !this.#expected.some((one) => one.node === node && one.job === job);
@@ -152,22 +152,22 @@ export class SharingReview {
     const { job, lease, since } = waiter;
     if (lease?.displaced === undefined || lease.isLeaving === true || reservations.granted.has(lease.node)) return;
     const { node, displaced } = lease;
-    const isLoanOver = displaced.cause === 'loan' && this.#isPast(since + times.loan) && displaced.lingersFor?.demand.takesCalls !== true;
+    const isLoanOver = displaced.cause === 'loan' && this.#isPast(since + times.loan) && displaced.roomKeptFor?.demand.takesCalls !== true;
     if (!isLoanOver && !this.#isPast(displaced.until)) return;
-    if (isLoanOver) displaced.lingersFor = undefined;
+    if (isLoanOver) displaced.roomKeptFor = undefined;
     const hasQuota = displaced.cause !== 'quota' || shares.allows(job.tenant);
     const needsRoom = !hasQuota || !fits(node, waiter);
     if (needsRoom) {
       // Three parties that compete for different machines could take room in a circle, so the wait grows with each resumption.
       const isDue = displaced.cause === 'loan' ? isLoanOver : this.#isPast(since + times.room * (4 ** (lease.grants ?? 0) - 1));
-      const plan = isDue ? this.#find(waiter, [node]) : undefined;
+      const plan = isDue ? this.#findRoom(waiter, [node]) : undefined;
       if (plan === undefined ? !(isDue && this.#mayExceedQuota(node, waiter)) : !this.#mayApply(plan, job)) return;
       if (plan !== undefined) this.#apply(plan, job);
       lease.grants = (lease.grants ?? 0) + 1;
     }
     lease.borrowed = needsRoom ? [] : reservations.borrowedBy(node, job);
     held.resume(lease);
-    this.#touch(node);
+    this.#markChanged(node);
   }
 
   /** Whether the attempt may resume above its tenant's quota, because it outranks a job that uses that quota on other machines. */
@@ -175,11 +175,11 @@ export class SharingReview {
     const { jobs, shares, times } = this.#fleet;
     const { job, since } = waiter;
     if (!fits(node, waiter) || !this.#isPast(since + times.room)) return false;
-    const colleagues = [...jobs.values()].filter((other) => other.tenant === job.tenant && shares.isRunning(other.job));
-    return colleagues.some((other) => mayTake(shares, job, other, usageOf(other.demand)));
+    const tenantJobs = [...jobs.values()].filter((other) => other.tenant === job.tenant && shares.isRunning(other.job));
+    return tenantJobs.some((other) => mayTake(shares, job, other, usageOf(other.demand)));
   }
 
-  #find(waiter: Lender, able: readonly FleetNode[]): RoomPlan | undefined {
+  #findRoom(waiter: Lender, able: readonly FleetNode[]): RoomPlan | undefined {
     const { times } = this.#fleet;
     const { job, since, lease } = waiter;
     const means: Means[] = [];
@@ -204,16 +204,17 @@ export class SharingReview {
     let cause: Displacement['cause'];
     if (job !== undefined && !shares.allows(job.tenant)) cause = 'quota';
     if (by === 'loan') cause = 'loan';
-    for (const lease of suspended) held.displace(lease, { cause, lingersFor: job?.demand.isAwaited === true ? job : undefined });
+    for (const lease of suspended) held.displace(lease, { cause, roomKeptFor: job?.demand.isAwaited === true ? job : undefined });
     for (const lease of released) held.release(lease);
-    this.#touch(node);
+    this.#markChanged(node);
   }
 
-  #touch(node: FleetNode): void {
+  #markChanged(node: FleetNode): void {
     this.changed.add(node);
     this.#finder.changed(node);
   }
 
+  /** Whether the time has passed. If not, it lowers `nextAt` to that time, so that another review follows. */
   #isPast(time: number): boolean {
     if (time <= this.#fleet.now()) return true;
     this.nextAt = Math.min(this.nextAt, time);

@@ -72,7 +72,7 @@ export class Reviewer {
     const review = new SharingReview(placement, {
       at: clock.wall(),
       confirmed: new Set(confirmed),
-      mayTake: (job) => this.#mayTake(job),
+      mayTake: (job) => this.#mayMakeRoom(job),
     }).run();
     // The order of a release is repeated, because vitals do not show whether it has arrived.
     for (const node of new Set([...review.changed, ...granted.keys()])) this.sendOrders(node);
@@ -80,7 +80,7 @@ export class Reviewer {
     const hasEndedAny = reserved.some(([node, before]) => collecting.get(node) !== before && granted.get(node) !== before);
     if (review.changed.size > 0 || hasEndedAny) placement.aside.retryStuck();
     // The store has by now learned of the suspensions, which may have freed quota.
-    for (const { job } of granted.values()) placement.wanting(job.job);
+    for (const { job } of granted.values()) placement.mayNeedAttempt(job.job);
     this.#restMs = REST_FACTOR * (clock.now() - startedAt);
     let nextAt = review.changed.size > 0 ? 0 : review.nextAt;
     for (const { probes, probeAt } of placement.waits.all()) if (probes === 0) nextAt = Math.min(nextAt, probeAt);
@@ -91,7 +91,7 @@ export class Reviewer {
   suspendJob(job: string): { suspended: number; continuing: number } {
     const { held } = this.#placement;
     const all = held.ofJob(job);
-    const suspended = all.filter(({ node, open }) => node.displaces && open.demand.mayInterrupt);
+    const suspended = all.filter(({ node, jobInfo }) => node.displaces && jobInfo.demand.mayInterrupt);
     const running = suspended.filter(({ displaced, queue }) => displaced === undefined && !queue?.waiting.size);
     for (const lease of running) held.displace(lease);
     for (const node of new Set(running.map((lease) => lease.node))) this.sendOrders(node);
@@ -117,6 +117,7 @@ export class Reviewer {
 
   report(): SharesReport {
     const { nodes, shares, reservations } = this.#placement;
+    // Coordinators order themselves by the id of their first device.
     const [rank] = nodes.keys();
     return { rank, groups: shares.local, granted: Array.from(reservations.granted.values(), ({ job }) => job.job) };
   }
@@ -130,6 +131,7 @@ export class Reviewer {
       this.#reports.delete(name);
       apply();
     }
+    // Shares matter only if at least two pieces of work compete.
     if (jobs.size + held.displaced.size < 2) return;
     for (const [name, other] of others) {
       this.#context.pipe(other.shares(undefined, { timeoutMs: REPORT_VALID_MS / 2 }), (report) => {
@@ -139,14 +141,16 @@ export class Reviewer {
     }
   }
 
-  #mayTake({ job }: PlaceableJob): boolean {
+  #mayMakeRoom({ job }: PlaceableJob): boolean {
     const reports = [...this.#reports.values()];
     const ranks = reports.flatMap(({ rank }) => rank ?? []);
     if (ranks.length === 0) return true;
     if (reports.some(({ granted }) => granted.includes(job))) return false;
     const [own = ''] = this.#placement.nodes.keys();
     const periods = this.#context.clock.wall() / (REVIEWS_PER_PERIOD * this.#placement.times.review);
-    return Math.floor(2 * (periods % (ranks.length + 1))) === 2 * ranks.filter((rank) => rank < own).length;
+    const currentHalfPeriod = Math.floor(2 * (periods % (ranks.length + 1)));
+    const ownPeriod = ranks.filter((rank) => rank < own).length;
+    return currentHalfPeriod === 2 * ownPeriod;
   }
 
   /** Asks the models of a machine to leave once nothing else is in the way of the work that waits for it. */

@@ -20,26 +20,26 @@ export function interruptionBar(node: FleetNode, { mayInterrupt, isSession }: De
 
 /** Whether the attempt may be released: it has run for less than `youngMs`, has a recent checkpoint, or has a negative priority. */
 export function mayRelease(lease: ChargedLease, now: number, youngMs: number): boolean {
-  const { open, savedAt, displaced } = lease;
-  if (open.priority < 0 || ranMsOf(lease, now) < youngMs) return true;
-  return savedAt !== undefined && (displaced?.since ?? now) - savedAt < youngMs + open.demand.checkpointMs;
+  const { jobInfo, savedAt, displaced } = lease;
+  if (jobInfo.priority < 0 || ranMsOf(lease, now) < youngMs) return true;
+  return savedAt !== undefined && (displaced?.since ?? now) - savedAt < youngMs + jobInfo.demand.checkpointMs;
 }
 
 export function mayTake(shares: Shares, job: PlaceableJob, holder: PlaceableJob, lost: ShareUsage): boolean {
   if (job.job === holder.job) return false;
-  const own = shares.against(job, holder);
-  const left = shares.against(holder, job, lost, -1);
+  const own = shares.shareAgainst(job, holder);
+  const left = shares.shareAgainst(holder, job, lost, -1);
   if (own === 0 && left > 0 && isOwedOne(job, holder)) return true;
   if (job.tenant === holder.tenant) {
     if (job.priority > holder.priority) return own === 0 || left > 0 || !isOwedOne(holder, job);
     if (job.priority < holder.priority || job.person === holder.person) return false;
   }
-  return left > 0 && shares.against(job, holder, usageOf(job.demand)) <= left;
+  return left > 0 && shares.shareAgainst(job, holder, usageOf(job.demand)) <= left;
 }
 
 /** Whether a job whose party runs nothing may briefly take even the holder's last slot: it needs fewer cores, or a caller waits for it. */
 export function mayTakeOnLoan(shares: Shares, job: PlaceableJob, holder: PlaceableJob): boolean {
-  if (job.job === holder.job || shares.against(job, holder) > 0 || !isOwedOne(job, holder)) return false;
+  if (job.job === holder.job || shares.shareAgainst(job, holder) > 0 || !isOwedOne(job, holder)) return false;
   const { takesCalls, isBuild, isAwaited, mayInterrupt, cores } = job.demand;
   return takesCalls === true || isBuild || (mayInterrupt && (isAwaited || cores < holder.demand.cores));
 }
@@ -67,13 +67,13 @@ export function mayBorrow(node: FleetNode, { demand }: PlaceableJob, { job: { de
 export function mustGiveBack(
   shares: Shares,
   { job, since, lease }: Lender,
-  { open, startedAt, borrowed }: ChargedLease,
+  { jobInfo, startedAt, borrowed }: ChargedLease,
   lost?: ShareUsage,
 ): boolean {
-  if (lease?.displaced?.cause === 'loan') return startedAt >= since && open !== job;
+  if (lease?.displaced?.cause === 'loan') return startedAt >= since && jobInfo !== job;
   const borrowing = borrowed?.find((one) => one.job === job && one.since === since);
   if (borrowing === undefined) return false;
-  if (lease === undefined) return borrowing.wasAhead || precedence(shares, job, open) <= 0;
+  if (lease === undefined) return borrowing.wasAhead || precedence(shares, job, jobInfo) <= 0;
   // The borrower could displace the resumed attempt again, unless that attempt's party stays ahead.
-  return open.demand.cores < job.demand.cores && precedence(shares, job, open, lost) <= 0;
+  return jobInfo.demand.cores < job.demand.cores && precedence(shares, job, jobInfo, lost) <= 0;
 }

@@ -19,12 +19,12 @@ function noUsage(): ShareUsage {
   return { slots: 0, cores: 0, memoryMiB: 0, gpus: 0 };
 }
 
-export function addUsage(sum: ShareUsage, usage: ShareUsage = NO_USAGE, times: 1 | -1 = 1): ShareUsage {
-  sum.slots += times * usage.slots;
+export function addUsage(sum: ShareUsage, usage: ShareUsage = NO_USAGE, sign: 1 | -1 = 1): ShareUsage {
+  sum.slots += sign * usage.slots;
   // Sums of fractional cores would drift, and equal shares must compare as equal.
-  sum.cores = Math.round(1e6 * (sum.cores + times * usage.cores)) / 1e6;
-  sum.memoryMiB += times * usage.memoryMiB;
-  sum.gpus += times * usage.gpus;
+  sum.cores = Math.round(1e6 * (sum.cores + sign * usage.cores)) / 1e6;
+  sum.memoryMiB += sign * usage.memoryMiB;
+  sum.gpus += sign * usage.gpus;
   return sum;
 }
 
@@ -47,7 +47,7 @@ export interface MachineGroup extends Pick<FleetNode, 'os' | 'arch' | 'site' | '
 }
 
 /** What an attempt adds to the shares of its job, its person and its tenant. */
-export interface Stake {
+export interface ShareEntry {
   readonly job: PlaceableJob;
   readonly group: MachineGroup;
   readonly usage: ShareUsage;
@@ -64,6 +64,7 @@ export function personOf(job: Pick<PlaceableJob, 'tenant' | 'person'>): string {
   return person;
 }
 
+/** A job's key as a party. The leading newline keeps it distinct from the keys of tenants and persons. */
 export function jobParty(id: string): string {
   return `\n${id}`;
 }
@@ -120,14 +121,14 @@ export class Shares {
     addUsage(this.#groupOf(node).total, capacityOf(node), -1);
   }
 
-  add(job: PlaceableJob, node: FleetNode, usage: ShareUsage): Stake {
-    const stake = { job, group: this.#groupOf(node), usage };
-    count(stake, 1);
-    return stake;
+  add(job: PlaceableJob, node: FleetNode, usage: ShareUsage): ShareEntry {
+    const shareEntry = { job, group: this.#groupOf(node), usage };
+    applyEntry(shareEntry, 1);
+    return shareEntry;
   }
 
-  remove(stake: Stake | undefined): void {
-    if (stake !== undefined) count(stake, -1);
+  remove(shareEntry: ShareEntry | undefined): void {
+    if (shareEntry !== undefined) applyEntry(shareEntry, -1);
   }
 
   /** An attempt of the job has started or resumed. */
@@ -163,10 +164,10 @@ export class Shares {
   }
 
   /** The share of the job's party against the rival's, after it has gained (1) or lost (-1) `change`. */
-  against(job: PlaceableJob, rival: PlaceableJob, change: ShareUsage = NO_USAGE, times: 1 | -1 = 1): number {
+  shareAgainst(job: PlaceableJob, rival: PlaceableJob, change: ShareUsage = NO_USAGE, sign: 1 | -1 = 1): number {
     const party = partyOf(job, rival);
     const ofRival = this.#groupsFor(rival);
-    const used = addUsage(noUsage(), change, times);
+    const used = addUsage(noUsage(), change, sign);
     const total = noUsage();
     for (const group of this.#groupsFor(job)) {
       if (!ofRival.has(group)) continue;
@@ -204,9 +205,9 @@ function suits({ os, arch, site, trusted, backends, largest }: MachineGroup, dem
   return (trusted || constraints.trusted !== true) && SIZES.every((size) => largest[size] >= demand[size]);
 }
 
-function count({ job, group: { used }, usage }: Stake, times: 1 | -1): void {
+function applyEntry({ job, group: { used }, usage }: ShareEntry, sign: 1 | -1): void {
   for (const party of [job.tenant, personOf(job), jobParty(job.job)]) {
-    const sum = addUsage(used.get(party) ?? { ...NO_USAGE }, usage, times);
+    const sum = addUsage(used.get(party) ?? { ...NO_USAGE }, usage, sign);
     if (sum.slots === 0 && sum.gpus === 0) used.delete(party);
     else used.set(party, sum);
   }

@@ -4,6 +4,7 @@ import type { PlaceableJob } from '../job-order.ts';
 import type { ShardRequest } from '../shard-request.ts';
 import { personOf } from './shares.ts';
 
+/** Jobs that one person submits at least this far apart do not count as a series. */
 const SUBMISSION_PAUSE_MS = 600_000;
 
 /** The delays that govern when running work makes room for waiting work, in ms. */
@@ -101,7 +102,7 @@ export class Waits {
   }
 
   /** The shards that the last probe found may have been leased elsewhere. */
-  doubt(job: string): void {
+  markStale(job: string): void {
     if (this.of(job)?.found !== undefined) this.changed(job);
   }
 
@@ -134,7 +135,7 @@ export class Waits {
   }
 
   /** The job did not start in the room that was made for it. It waits longer each time, so that running work is left alone. */
-  wasted(job: string): void {
+  roomWentUnused(job: string): void {
     const wait = this.of(job);
     if (wait?.found === undefined || (wait.since ?? 0) > this.#now()) return;
     wait.since = this.#now() + this.#times.room * 2 ** wait.unused;

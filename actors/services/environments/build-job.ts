@@ -55,15 +55,16 @@ export function isOutdated(spec: JobSpec, devices: readonly DeviceRow[]): boolea
 
 function buildersFor({ request, platform }: BuildOrder, isNative: boolean, devices: readonly DeviceRow[]): DeviceRow[] {
   return buildersOf(devices).filter(
-    isNative ? (device) => isOf(device, platform) : imageOf(request) === undefined ? buildsAcross : isLinux,
+    isNative ? (device) => hasPlatform(device, platform) : imageOf(request) === undefined ? canCrossBuild : isLinux,
   );
 }
 
 const demandsSandbox = (spec: JobSpec | undefined): boolean => (spec?.resources?.sandbox ?? 'weak') !== 'weak';
 const buildersOf = (devices: readonly DeviceRow[]): DeviceRow[] =>
   devices.filter(({ builder, state }) => builder === true && state !== 'revoked');
-const isOf = ({ capabilities }: DeviceRow, platform: string): boolean => capabilities !== null && platformOf(capabilities) === platform;
-const buildsAcross = ({ capabilities }: DeviceRow): boolean => capabilities?.features?.includes(CROSS_BUILDS) === true;
+const hasPlatform = ({ capabilities }: DeviceRow, platform: string): boolean =>
+  capabilities !== null && platformOf(capabilities) === platform;
+const canCrossBuild = ({ capabilities }: DeviceRow): boolean => capabilities?.features?.includes(CROSS_BUILDS) === true;
 
 const memoryMiBOf = ({ capabilities }: DeviceRow): number => Math.floor((capabilities?.memoryBytes ?? 0) / MIB);
 const isLinux = ({ capabilities }: DeviceRow): boolean => capabilities?.os === 'linux';
@@ -73,9 +74,9 @@ const isLinux = ({ capabilities }: DeviceRow): boolean => capabilities?.os === '
  */
 function needsCrossBuild(platform: EnvironmentPlatform, devices: readonly DeviceRow[]): boolean {
   const builders = buildersOf(devices);
-  const hasNative = builders.some((device) => isOf(device, platform));
+  const hasNative = builders.some((device) => hasPlatform(device, platform));
   if (systemOf(platform) === 'darwin') return !hasNative || builders.some(isLinux);
-  return systemOf(platform) !== 'linux' || (!hasNative && builders.some(buildsAcross));
+  return systemOf(platform) !== 'linux' || (!hasNative && builders.some(canCrossBuild));
 }
 
 /** More than the default if a job has more, but never so much that it fits no builder. */
@@ -87,7 +88,7 @@ function buildMemoryMiB(jobs: readonly JobSpec[], builders: readonly DeviceRow[]
 
 /** The build may run whenever one of the jobs may. Their pools, which they share, apply to it. Their sites, devices and GPUs do not. */
 export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: readonly DeviceRow[]): JobSpec {
-  const laxest = (name: 'power' | 'owner') => (jobs.some(({ constraints }) => constraints?.[name] === 'any') ? 'any' : undefined);
+  const mostPermissive = (name: 'power' | 'owner') => (jobs.some(({ constraints }) => constraints?.[name] === 'any') ? 'any' : undefined);
   const pools = jobs[0]?.constraints?.pools;
   // Packages run code while they are installed. An image is only unpacked, and so are the packages of a cross build.
   const isNative = imageOf(build.request) === undefined && !needsCrossBuild(build.platform, devices);
@@ -101,8 +102,8 @@ export function buildSpec(build: BuildOrder, jobs: readonly JobSpec[], devices: 
     ...(demandsSandbox(jobs[0]) && { resources: { sandbox: 'limited' } }),
     priority: Math.max(...jobs.map(({ priority }) => priority)),
     constraints: {
-      power: laxest('power'),
-      owner: laxest('owner'),
+      power: mostPermissive('power'),
+      owner: mostPermissive('owner'),
       ...(pools !== undefined && { pools }),
       ...(isNative && { arch: [archOf(build.platform)] }),
       ...(isNative && systemOf(build.platform) === 'darwin' && { os: 'darwin' }),
@@ -145,6 +146,7 @@ function commonestPlatform(
     const hasArch = ({ capabilities }: DeviceRow): boolean => capabilities?.arch === arch;
     const count = (suitable.length > 0 ? suitable : linux).filter(hasArch).length;
     const isBuildable = imageOf(request) !== undefined || linux.filter(hasArch).some(({ builder }) => builder);
+    // The bonus makes an architecture that can be built outweigh one that cannot.
     return count + (count > 0 && isBuildable ? linux.length : 0);
   };
   return weightOf('arm64') > weightOf('x64') ? 'linux-arm64' : 'linux-x64';
@@ -165,12 +167,12 @@ export function platformsOf(
   const allowed = EnvironmentPlatform.options.filter((platform) => usable.includes(systemOf(platform)) && arch.includes(archOf(platform)));
   const [linux, ...moreLinux] = allowed.filter((platform) => systemOf(platform) === 'linux');
   const builders = buildersOf(devices);
-  const areBuildersOld = builders.some(isLinux) && !builders.some(buildsAcross);
+  const areBuildersOld = builders.some(isLinux) && !builders.some(canCrossBuild);
   if (linux !== undefined && (os.length === 1 || needsLinux(job.spec) || areBuildersOld)) {
     return [moreLinux.length === 0 ? linux : commonestPlatform(request, job, devices)];
   }
   const enrolled = allowed.filter((platform) =>
-    devices.some((each) => each.state !== 'revoked' && isOf(each, platform) && suits(job, each)),
+    devices.some((each) => each.state !== 'revoked' && hasPlatform(each, platform) && suits(job, each)),
   );
   if (os.length === SYSTEMS.length) return enrolled.length > 0 ? enrolled : allowed.slice(0, 1);
   return [...Map.groupBy(allowed, systemOf).values()].flatMap((platforms) => {

@@ -59,7 +59,7 @@ export type Resolution =
   | { readonly type: 'waiting' | 'broken'; readonly spec: JobSpec; readonly reason: string };
 
 /** A finished build. Its builder is null if the cache does not name it. */
-interface Found {
+interface FinishedBuild {
   readonly built: BuiltEnvironment;
   readonly builder: string | null;
 }
@@ -136,14 +136,14 @@ async function resolveForm(
 ): Promise<Resolution> {
   const { services, at } = resolver;
   const { spec } = job;
-  async function claimAfter(...replaced: JobSpec[]): Promise<Resolution> {
+  async function claimReplacing(...replaced: JobSpec[]): Promise<Resolution> {
     const [chosen = 'linux-x64'] = platform === undefined ? platformsOf(request, job, await devicesOf(resolver, job)) : [platform];
     return claim(resolver, job, { request, platform: chosen }, replaced);
   }
   const awaited = spec.environmentBuild;
   const build = awaited === undefined ? null : await services.store.findJob(awaited.job);
-  if (awaited === undefined || build === null) return claimAfter();
-  if (build.reason === REPLACED_BUILD) return claimAfter(build.spec);
+  if (awaited === undefined || build === null) return claimReplacing();
+  if (build.reason === REPLACED_BUILD) return claimReplacing(build.spec);
   const result = await settleBuild(services, awaited.environment, build, at);
   if (result.type === 'ready') return ready(resolver, spec, awaited, result);
   if (result.type === 'failed') return { type: 'broken', spec, reason: `its environment could not be built: ${result.reason}` };
@@ -155,7 +155,7 @@ async function resolveForm(
   const devices = await devicesOf(resolver, job);
   if (!delays(build.spec, spec, devices) && !isOutdated(build.spec, devices)) return waiting(spec, build.id);
   await services.store.deleteEnvironment(awaited.environment, build.id);
-  return claimAfter(build.spec);
+  return claimReplacing(build.spec);
 }
 
 /**
@@ -166,7 +166,7 @@ async function ready(
   { services }: Resolver,
   spec: JobSpec,
   build: NonNullable<JobSpec['environmentBuild']>,
-  { built, builder }: Found,
+  { built, builder }: FinishedBuild,
 ): Promise<Resolution> {
   const gpu = spec.resources?.gpu;
   // A program need not use its image's CUDA, so a job that names its backend overrides the image.
@@ -205,7 +205,7 @@ async function claim(resolver: Resolver, job: Asker, order: BuildOrder, replaced
  * The cached environment. Null if its builder was revoked, or if the archive is lost, as after the import of a database without its
  * objects.
  */
-async function reuse({ services, at }: Resolver, { tenant, built, builder }: EnvironmentRow): Promise<Found | null> {
+async function reuse({ services, at }: Resolver, { tenant, built, builder }: EnvironmentRow): Promise<FinishedBuild | null> {
   if (built === null || (builder !== null && (await isRevoked(services.store, builder)))) return null;
   await services.store.grantObjects(tenant, [built.archive], at);
   return (await services.objects.head(built.archive.sha256)) === null ? null : { built, builder };
@@ -217,7 +217,7 @@ async function joinBuild(
   { tenant, submittedBy }: Asker,
   newBuild: () => Promise<JobSpec>,
   row: EnvironmentRow,
-): Promise<Found | 'building' | null> {
+): Promise<FinishedBuild | 'building' | null> {
   const build = await services.store.findJob(row.build);
   if (build !== null) {
     const result = await settleBuild(services, row.id, build, at);

@@ -16,12 +16,19 @@ import type { StoredTarget } from '#store/notices.ts';
 export const NO_MAIL = 'this coordinator has no SMTP server: its operator can set CORPGRID_SMTP_URL and CORPGRID_SMTP_FROM';
 const URL_KEY = 'notices:urls';
 
-/** Applies the rules of a sandbox's proxy. Only a loopback host that the tenant's list has with its port is local. @throws GridError FORBIDDEN */
+/**
+ * Checks a webhook's URL against `hosts`, the host patterns that the tenant may reach, with the same rules as a sandbox's proxy. A loopback
+ * address is allowed only if `hosts` lists exactly its host and port.
+ *
+ * @throws GridError FORBIDDEN
+ */
 export function endpointOf(url: URL, tenant: string, hosts: readonly string[] = []): Endpoint {
   const target = canonicalPattern(`${url.hostname}:${url.port || (url.protocol === 'https:' ? 443 : 80)}`) ?? '';
-  const isOwn = isLoopback(url.href);
-  const scope = scopeFor({ hosts, namedHosts: hosts, ownerHosts: isOwn && hosts.includes(target) ? hosts : [] }, target);
-  const known = isOwn ? 'local' : isIP(bare(url.hostname)) === 0 ? 'public' : scopeOf(bare(url.hostname));
+  const isLoopbackUrl = isLoopback(url.href);
+  // A match in `hosts` allows public addresses. A host that `namedHosts` lists without a wildcard may also be private, and one that
+  // `ownerHosts` lists too may be on this machine.
+  const scope = scopeFor({ hosts, namedHosts: hosts, ownerHosts: isLoopbackUrl && hosts.includes(target) ? hosts : [] }, target);
+  const addressScope = isLoopbackUrl ? 'local' : isIP(bare(url.hostname)) === 0 ? 'public' : scopeOf(bare(url.hostname));
   const refusal = (isLocal: boolean): GridError =>
     new GridError('FORBIDDEN', `the tenant ${tenant} may not reach ${url.host}${isLocal ? ', which has a local address' : ''}`, {
       path: 'notify',
@@ -29,11 +36,16 @@ export function endpointOf(url: URL, tenant: string, hosts: readonly string[] = 
         ? 'name a receiver on the coordinator’s machine as 127.0.0.1:PORT; link-local addresses are never reached'
         : `ask an admin to run \`corpgrid tenants set ${tenant} --allow-host '${[...hosts, target].join()}'\``,
     });
-  if (scope === null || !isWithin(known, scope)) throw refusal(known === 'local' && !isOwn);
+  if (scope === null || !isWithin(addressScope, scope)) throw refusal(addressScope === 'local' && !isLoopbackUrl);
   return { url, target, scope, refusal };
 }
 
-/** `job:ID` stands for the targets of that job. @param hosts replace the tenant's stored ones. @throws GridError FORBIDDEN, CONFLICT, NOT_FOUND */
+/**
+ * Returns the targets in the form in which they are stored. The address `job:ID` stands for all targets of that job.
+ *
+ * @param hosts the host patterns that webhooks may reach; by default those of the tenant's policy
+ * @throws GridError FORBIDDEN, CONFLICT, NOT_FOUND
+ */
 export async function storeTargets(
   { store, secrets, smtp }: Pick<Services<'tenantPolicies' | 'findJob'>, 'store' | 'secrets' | 'smtp'>,
   tenant: string,
@@ -50,6 +62,7 @@ export async function storeTargets(
     } else if (url.protocol === 'job:') {
       const job = await store.findJob(url.pathname.toLowerCase());
       if (job?.tenant !== tenant) throw new GridError('NOT_FOUND', `no job ${url.pathname}`, { path: 'notify' });
+      // 'end' is the default of `on`, so each copied target then keeps its own setting. 'failure' restricts all of them to failures.
       stored.push(...(job.notify ?? []).map((target) => (on === 'end' ? target : { ...target, on })));
     } else {
       endpointOf(url, tenant, hosts ?? (await store.tenantPolicies()).get(tenant)?.allowHosts);

@@ -3,7 +3,8 @@ import type { Ruling } from '#store/changes.ts';
 import { HOUR_MS, MINUTE_MS } from './estimates.ts';
 
 /**
- * Decides whether a machine or the program has caused a failure (decision 0095). A failure is doubted if its machine only fails.
+ * Decides whether a machine or the program has caused a failure (decision 0095). A failure is doubted if its machine has failed more
+ * often in a row than is tolerated (`onlyFails`).
  *
  *   doubted ──check──▶ doubted      a witness gets the shard: another machine, which does not keep failing
  *   doubted ──overrule──▶ overruled  a witness has completed this shard, or another one of a machine that keeps failing
@@ -166,16 +167,17 @@ function stepOf({ state, failures }: DoubtedShard, witnesses: Witnesses, { machi
   if (state === 'failed') return 'uphold';
   const failedOn = [...new Set(failures.map(({ device }) => device))];
   const records = failedOn.map((device) => machines.get(device) ?? NEW_MACHINE);
-  const suffice = (devices: ReadonlySet<string>): boolean => devices.size - failedOn.filter((one) => devices.has(one)).length >= quorum;
+  const canReachQuorum = (devices: ReadonlySet<string>): boolean =>
+    devices.size - failedOn.filter((one) => devices.has(one)).length >= quorum;
   if (state === 'running' && quorum === 1) return 'wait';
-  if (!suffice(witnesses.all) || !records.every(onlyFails)) return 'uphold';
+  if (!canReachQuorum(witnesses.all) || !records.every(onlyFails)) return 'uphold';
   // A missing program says nothing about other machines, so the job tries each of them, however long they are busy.
-  const isMissing = failures.every(({ lacksProgram }) => lacksProgram);
-  if (isMissing && suffice(witnesses.able)) return 'check';
+  const isProgramMissing = failures.every(({ lacksProgram }) => lacksProgram);
+  if (isProgramMissing && canReachQuorum(witnesses.able)) return 'check';
   const provenWaitMs = records.every((one) => !one.hasCompleted && keepsFailing(one)) ? PROVEN_WAIT.failingMs : PROVEN_WAIT.ms;
-  if (witnesses.awaitedMs >= (suffice(witnesses.proven) ? provenWaitMs : WITNESS_WAIT_MS)) return 'timeOut';
+  if (witnesses.awaitedMs >= (canReachQuorum(witnesses.proven) ? provenWaitMs : WITNESS_WAIT_MS)) return 'timeOut';
   const ranOn = new Set(failures.flatMap(({ device, lacksProgram }) => (lacksProgram ? [] : device)));
   if (ranOn.size < UNPROVEN_TRIES) return 'check';
-  if (suffice(witnesses.proven)) return 'checkOnProven';
+  if (canReachQuorum(witnesses.proven)) return 'checkOnProven';
   return witnesses.mayBeProven ? 'wait' : 'uphold';
 }

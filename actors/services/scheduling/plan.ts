@@ -27,6 +27,7 @@ export interface PlannedAttempt {
   /** Identifies the group: the sequence number of its original attempt's fence. */
   readonly group: number;
   readonly device: string;
+  /** Someone uses the machine, so the attempt may be suspended for them. */
   readonly hasUser: boolean;
   /** The attempt's run time, including the time before the checkpoint from which it resumed. */
   readonly progressMs: number;
@@ -141,6 +142,7 @@ function surplusOf({ leader, members }: Group, view: JobView, hasRoom: boolean):
     const byProgress = members.toSorted((a, b) => b.progressMs - a.progressMs);
     return (byProgress.slice(0, 1).some(isSuspended) ? members.toSorted((a, b) => a.finishMs - b.finishMs) : byProgress).slice(1);
   }
+  // A running leader may yet be suspended for a whole working day if its machine has a user.
   const latestMs = leader.finishMs + (leader.hasUser && !isSuspended(leader) ? WORKING_DAY_MS : 0);
   const tooFarBehind = members.slice(1).filter(({ leftMs, progressMs }) => leftMs > latestMs && progressMs <= leader.progressMs);
   const needsRoomForCopy = members.every(isSuspended) && (members.length >= MAX_GROUP_SIZE || !hasRoom);

@@ -1,5 +1,5 @@
 import type { FleetNode } from '#actors/placement/fleet-node.ts';
-import type { LeaseEntry, Provisional } from '#actors/placement/lease.ts';
+import type { LeaseEntry, PendingAssignment } from '#actors/placement/lease.ts';
 import type { PlacementState } from '#actors/placement/placement.state.ts';
 import { jobParty, personOf } from '#actors/placement/sharing/shares.ts';
 import type { ResourceClaim } from '#actors/services/scheduling/machine-ledger.ts';
@@ -29,7 +29,7 @@ export function ledgerViolations(placement: PlacementState | undefined): string[
   return violations;
 }
 
-function* ofMachine(node: FleetNode, leases: readonly LeaseEntry[], assigned: readonly Provisional[]): Generator<string> {
+function* ofMachine(node: FleetNode, leases: readonly LeaseEntry[], assigned: readonly PendingAssignment[]): Generator<string> {
   const { ledger } = node;
   const shards = [...ledger.shards];
   const held = claimsOf([...leases, ...assigned]);
@@ -57,14 +57,17 @@ function* ofMachine(node: FleetNode, leases: readonly LeaseEntry[], assigned: re
   }
 }
 
-function* ofShares({ shares }: PlacementState, holders: readonly (LeaseEntry | Provisional)[]): Generator<string> {
-  for (const { stake, claim } of holders) {
-    if (stake !== undefined) yield* equal(`cores in a share of ${stake.job.job}`, stake.usage.cores, claim?.cores ?? 0);
-    if (stake?.usage.slots === 1) yield* equal(`MiB in a share of ${stake.job.job}`, stake.usage.memoryMiB, claim?.memoryMiB ?? 0);
+function* ofShares({ shares }: PlacementState, holders: readonly (LeaseEntry | PendingAssignment)[]): Generator<string> {
+  for (const { shareEntry, claim } of holders) {
+    if (shareEntry !== undefined) yield* equal(`cores in a share of ${shareEntry.job.job}`, shareEntry.usage.cores, claim?.cores ?? 0);
+    if (shareEntry?.usage.slots === 1)
+      yield* equal(`MiB in a share of ${shareEntry.job.job}`, shareEntry.usage.memoryMiB, claim?.memoryMiB ?? 0);
   }
   for (const group of shares.local) {
-    const stakes = holders.flatMap(({ stake }) => (stake?.group === group ? stake : []));
-    const parts = stakes.flatMap(({ job, usage }) => [job.tenant, personOf(job), jobParty(job.job)].map((party) => ({ party, usage })));
+    const shareEntries = holders.flatMap(({ shareEntry }) => (shareEntry?.group === group ? shareEntry : []));
+    const parts = shareEntries.flatMap(({ job, usage }) =>
+      [job.tenant, personOf(job), jobParty(job.job)].map((party) => ({ party, usage })),
+    );
     const byParty = Map.groupBy(parts, ({ party }) => party);
     for (const party of new Set([...byParty.keys(), ...group.used.keys()])) {
       for (const name of ['slots', 'cores', 'memoryMiB', 'gpus'] as const) {

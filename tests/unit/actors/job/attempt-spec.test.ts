@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { rememberSigned, attemptSpecOf } from '#actors/job/attempts/attempt-spec.ts';
+import { createExpiringCache, attemptSpecOf } from '#actors/job/attempts/attempt-spec.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
 import { readInputLine } from '#contract/jobs/input-list.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -41,8 +41,8 @@ it.each(COUNTS)('a merge of %i outputs fits into a message, and its agent reads 
   const command = await attemptSpecOf(job, lease, outputs, {
     objects,
     isRevocable: false,
-    shared: rememberSigned(now),
-    mergedInputs: rememberSigned(now),
+    shared: createExpiringCache(now),
+    mergedInputs: createExpiringCache(now),
     // Every other one was uploaded.
     smallOutputs: async ({ from, to }) =>
       new Map(all.slice(from, to).flatMap((bytes, n) => ((from + n) % 2 === 0 ? [[sha256Hex(bytes), bytes] as const] : []))),
@@ -71,7 +71,7 @@ it('restricts the URLs in the list of a merge to each device that gets it', asyn
   const spec = JobSpec.parse({ version: 1, name: 'sums', kind: 'wasm', module, shards: { count: SHARDS }, merge: { module } });
   const job = { id: 'job', partition: 0, spec } as JobRow;
   const outputs = Array.from({ length: SHARDS }, (_, index) => ({ sha256: String(index).padStart(64, '0'), size: MIB }));
-  const caches = { shared: rememberSigned<never>(() => 0), mergedInputs: rememberSigned<never>(() => 0) };
+  const caches = { shared: createExpiringCache<never>(() => 0), mergedInputs: createExpiringCache<never>(() => 0) };
   const tools = {
     objects,
     isRevocable: true,

@@ -4,7 +4,7 @@ import { DeviceGate } from '#actors/device/device-gate.ts';
 import { withAuthor, withDefaultSystem } from '#actors/job/local-agent-work.ts';
 import { demandOf } from '#actors/placement/demand.ts';
 import { fleetNode } from '#actors/placement/fleet-node.ts';
-import { reputationBlock } from '#actors/placement/hard-filters.ts';
+import { eligibilityBlock } from '#actors/placement/hard-filters.ts';
 import type { LocalAgent } from '#actors/services.ts';
 import { buildSpec, delays, platformsOf } from '#actors/services/environments/build-job.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
@@ -72,7 +72,7 @@ describe('the sandbox grade own', () => {
       isBuilder: true,
     });
     const demand = demandOf(spec, tenant);
-    expect(reputationBlock(node, demand, undefined, 0)).toBe(runs ? null : 'sandbox');
+    expect(eligibilityBlock(node, demand, undefined, 0)).toBe(runs ? null : 'sandbox');
     expect(new DeviceGate({ name: 'a', trusted: true, pools: membership.pools }, membership.rules, ownSandbox).allows(demand.scope)).toBe(
       runs,
     );
@@ -117,7 +117,7 @@ describe('a lone Mac', () => {
         ),
       );
       return all.filter(
-        (capabilities) => !reputationBlock(fleetNode({ device: 'a', capabilities, vitals, isBuilder: true }), demand, undefined, 0),
+        (capabilities) => !eligibilityBlock(fleetNode({ device: 'a', capabilities, vitals, isBuilder: true }), demand, undefined, 0),
       );
     }
     expect([buildersAmong(MAC), buildersAmong(MAC, LINUX)]).toEqual([[MAC], [LINUX]]);

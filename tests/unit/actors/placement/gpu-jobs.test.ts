@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { commandFor } from '#actors/device/agent-features.ts';
 import { charge } from '#actors/placement/fleet-node.ts';
-import { roomBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
+import { roomBlock, eligibilityBlock } from '#actors/placement/hard-filters.ts';
 import type { AttemptSpec, Gpu } from '#contract/agent/agent-link.ts';
 import { gpuTraitsOf } from '#contract/agent/gpu-choice.ts';
 import { cudaOfImage, cudaOfLock } from '#contract/environments/cuda-version.ts';
@@ -39,7 +39,7 @@ describe('a kernel job', () => {
     ['in PTX and WGSL', native('ptx', 'wgsl'), [OLD, null, null]],
   ])('%s goes only to agents that can run it', (_what, fields, expected) => {
     const { demand } = kernelJob(fields);
-    expect(AGENTS.map((features) => reputationBlock(node('a', { kinds: ['kernel'], features }), demand, undefined, 0))).toEqual(expected);
+    expect(AGENTS.map((features) => eligibilityBlock(node('a', { kinds: ['kernel'], features }), demand, undefined, 0))).toEqual(expected);
   });
 
   it('is granted a GPU on which one of its sources runs', () => {

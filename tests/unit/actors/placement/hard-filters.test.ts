@@ -4,7 +4,7 @@ import { buildSpec } from '#actors/services/environments/build-job.ts';
 import { demandOf } from '#actors/placement/demand.ts';
 import { ModelMemory } from '#actors/device/models/model-memory.ts';
 import { charge, readVitals, refund } from '#actors/placement/fleet-node.ts';
-import { roomBlock, shardBlock, reputationBlock } from '#actors/placement/hard-filters.ts';
+import { roomBlock, shardBlock, eligibilityBlock } from '#actors/placement/hard-filters.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
 
 import { FINE, job, node } from './scene.ts';
@@ -12,7 +12,7 @@ import { FINE, job, node } from './scene.ts';
 const GPU = { name: 'L4', backend: 'cuda', memoryBytes: 24 * 2 ** 30 } as const;
 
 function reputation(machine: Parameters<typeof node>, spec: Parameters<typeof job>[1] = {}) {
-  return reputationBlock(node(...machine), job('j', spec).demand, undefined, 0);
+  return eligibilityBlock(node(...machine), job('j', spec).demand, undefined, 0);
 }
 
 describe('hard placement filters', () => {
@@ -36,7 +36,7 @@ describe('hard placement filters', () => {
   it('keep a command of more than 1,024 words from released agents, which would refuse the message', () => {
     const block = (words: number, takesLongCommands: boolean) => {
       const { demand } = job('j', { kind: 'process', module: undefined, run: Array.from({ length: words }, () => 'a') });
-      return reputationBlock({ ...node('a', { kinds: ['process'] }), hasProcessTree: true, takesLongCommands }, demand, undefined, 0);
+      return eligibilityBlock({ ...node('a', { kinds: ['process'] }), hasProcessTree: true, takesLongCommands }, demand, undefined, 0);
     };
     expect([block(1024, false), block(1025, false), block(1025, true)]).toEqual([null, 'agentVersion', null]);
   });
@@ -46,7 +46,7 @@ describe('hard placement filters', () => {
       const { demand } = job('j', { kind: 'process', module: undefined, run, constraints: { os: ['linux', 'win32'] } });
       const linux = { ...node('a', { kinds: ['process'] }), hasProcessTree: true };
       const nodes = [linux, { ...linux, os: 'win32' as const }, { ...linux, os: 'win32' as const, passesCmdQuotes: true }];
-      return nodes.map((each) => reputationBlock(each, demand, undefined, 0));
+      return nodes.map((each) => eligibilityBlock(each, demand, undefined, 0));
     };
     expect(blocks('echo a')).toEqual([null, 'os', 'os']);
     expect(blocks(['python', '-c', 'print("a")'])).toEqual([null, null, null]);
@@ -66,7 +66,7 @@ describe('hard placement filters', () => {
         buildSpec({ request, platform: 'linux-x64' }, [JobSpec.parse({ version: 1, name: 'j', run: ['true'], shards: { count: 1 } })], []),
       );
       const builder = { ...node('a', { kinds: ['process'] }), hasProcessTree: true, isBuilder: true, canBuild: true, takesPipOverrides };
-      return reputationBlock(builder, demand, undefined, 0);
+      return eligibilityBlock(builder, demand, undefined, 0);
     };
     const overridden = { pip: ['a'], pipOverrides: ['b==1'] };
     expect([block({ pip: ['a'] }, false), block(overridden, false), block(overridden, true)]).toEqual([null, 'agentVersion', null]);
@@ -80,7 +80,7 @@ describe('hard placement filters', () => {
       worker: { startSeconds: 1, idleSeconds: 1 },
       quorum: 1,
     });
-    const block = (...features: string[]) => reputationBlock(node('a', { kinds: ['process'], features }), demand, undefined, 0);
+    const block = (...features: string[]) => eligibilityBlock(node('a', { kinds: ['process'], features }), demand, undefined, 0);
     expect([block('process-tree'), block('process-tree', 'workers')]).toEqual(['agentVersion', null]);
   });
 
@@ -89,7 +89,7 @@ describe('hard placement filters', () => {
     const blocks = (spec: object) =>
       (['linux', 'darwin', 'win32'] as const).map((os) => {
         const { demand } = job('j', spec);
-        return reputationBlock({ ...node('a', { os, kinds: ['wasm', 'process'] }), hasProcessTree: true }, demand, undefined, 0);
+        return eligibilityBlock({ ...node('a', { os, kinds: ['wasm', 'process'] }), hasProcessTree: true }, demand, undefined, 0);
       });
     const constraints = { os: ['linux', 'darwin'] };
     expect(blocks({})).toEqual([null, null, null]);
@@ -138,8 +138,8 @@ describe('hard placement filters', () => {
       resources: { gpu: {} },
     });
     const demand = demandOf({ ...spec, environmentBuild: { environment: 'e', job: 'j', cuda } });
-    expect(reputationBlock(node('a', { gpus: [{ ...GPU, driver }] }), demand, undefined, 0)).toBe(reason);
-    expect(reputationBlock(node('a', { gpus: [{ ...GPU, backend: 'vulkan' }] }), demand, undefined, 0)).toBe('backend');
+    expect(eligibilityBlock(node('a', { gpus: [{ ...GPU, driver }] }), demand, undefined, 0)).toBe(reason);
+    expect(eligibilityBlock(node('a', { gpus: [{ ...GPU, backend: 'vulkan' }] }), demand, undefined, 0)).toBe('backend');
   });
 
   it('exclude an overheated machine until it has cooled down', () => {
@@ -147,7 +147,7 @@ describe('hard placement filters', () => {
     const { demand } = job('j', { constraints: { maxCelsius: 100 } });
     const blocks = [87, 95, 87, 84, 87].map((celsius) => {
       readVitals(machine, { ...FINE, celsius });
-      return reputationBlock(machine, demand, undefined, 0);
+      return eligibilityBlock(machine, demand, undefined, 0);
     });
     expect(blocks).toEqual([null, 'temperature', 'temperature', null, null]);
     // This is unknown for a new session.
@@ -156,12 +156,12 @@ describe('hard placement filters', () => {
 
   it('exclude machines that are draining, disconnected, quarantined or paused', () => {
     const { demand } = job('j');
-    expect(reputationBlock({ ...node('a'), draining: true }, demand, undefined, 0)).toBe('draining');
+    expect(eligibilityBlock({ ...node('a'), draining: true }, demand, undefined, 0)).toBe('draining');
     expect(reputation(['a', {}, { paused: { until: null } }], { constraints: { owner: 'any' } })).toBe('paused');
-    expect(reputationBlock({ ...node('a'), suspended: true }, demand, undefined, 0)).toBe('suspended');
-    expect(reputationBlock(node('a'), demand, { quarantined: true, backoffUntil: 0 }, 0)).toBe('quarantine');
-    expect(reputationBlock(node('a'), demand, { quarantined: false, backoffUntil: 10 }, 9)).toBe('backoff');
-    expect(reputationBlock(node('a'), demand, { quarantined: false, backoffUntil: 10 }, 10)).toBeNull();
+    expect(eligibilityBlock({ ...node('a'), suspended: true }, demand, undefined, 0)).toBe('suspended');
+    expect(eligibilityBlock(node('a'), demand, { quarantined: true, backoffUntil: 0 }, 0)).toBe('quarantine');
+    expect(eligibilityBlock(node('a'), demand, { quarantined: false, backoffUntil: 10 }, 9)).toBe('backoff');
+    expect(eligibilityBlock(node('a'), demand, { quarantined: false, backoffUntil: 10 }, 10)).toBeNull();
   });
 });
 

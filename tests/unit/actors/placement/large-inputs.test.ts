@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { commandFor, lacksChunks } from '#actors/device/agent-features.ts';
 import { demandOf } from '#actors/placement/demand.ts';
 import { charge, type FleetNode, refund } from '#actors/placement/fleet-node.ts';
-import { reputationBlock, roomBlock } from '#actors/placement/hard-filters.ts';
+import { eligibilityBlock, roomBlock } from '#actors/placement/hard-filters.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { CHUNKS } from '#contract/agent/peer-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
@@ -46,7 +46,7 @@ it.each([
   [{ limits: { outputMiB: 4097 } }, 'agentVersion'],
 ])('gives a released agent no job with an object above 4 GiB: %j', (fields, reason) => {
   const demand = demandOf(specOf(fields));
-  expect([[], [CHUNKS]].map((features) => reputationBlock(machine(features), demand, undefined, 0))).toEqual([reason, null]);
+  expect([[], [CHUNKS]].map((features) => eligibilityBlock(machine(features), demand, undefined, 0))).toEqual([reason, null]);
 });
 
 it('sends a released agent no chunk list, no larger output limit, and no large input of an open job', () => {

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 
 import { charge, readVitals, refund } from '#actors/placement/fleet-node.ts';
-import { reputationBlock, roomBlock } from '#actors/placement/hard-filters.ts';
+import { eligibilityBlock, roomBlock } from '#actors/placement/hard-filters.ts';
 import { interruptionBar } from '#actors/placement/sharing/rights.ts';
 import { limitedBy } from '#contract/agent/limited-vitals.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
@@ -12,7 +12,7 @@ import { FINE, job, loadModel, node } from './scene.ts';
 const MONDAY_NOON = new Date(2026, 5, 1, 12).getTime();
 
 function block(sets: LimitSet[], spec: object = {}, vitals: Partial<Vitals> = {}): string | null {
-  return reputationBlock(node('a', {}, limitedBy({ ...FINE, ...vitals }, sets, MONDAY_NOON)), job('j', spec).demand, undefined, 0);
+  return eligibilityBlock(node('a', {}, limitedBy({ ...FINE, ...vitals }, sets, MONDAY_NOON)), job('j', spec).demand, undefined, 0);
 }
 
 it('names the limit that keeps a job from a machine, and applies the stricter of the user’s and the pool’s', () => {
@@ -30,7 +30,7 @@ it('places a session only where it can be entered, and never interrupts it', () 
   const current = { ...node('a'), os: 'linux', runsSessions: true };
   const forbidding = { ...current, vitals: limitedBy(FINE, [{ pool: 'office', exec: 'forbid' }], MONDAY_NOON) };
   const nodes = [current, { ...current, runsSessions: false }, { ...current, os: 'darwin' }, forbidding];
-  expect(nodes.map((each) => reputationBlock(each, demand, undefined, 0))).toEqual([null, 'agentVersion', 'exec', 'exec']);
+  expect(nodes.map((each) => eligibilityBlock(each, demand, undefined, 0))).toEqual([null, 'agentVersion', 'exec', 'exec']);
   expect(interruptionBar(current, demand)).toBe('session');
 });
 

@@ -282,11 +282,11 @@ describe('a placement round', () => {
     state.openJob(job('small'));
     for (const _round of [1, 2]) {
       expect(state.draws(100, 0)).toEqual([]);
-      expect(state.hasMoreToSee()).toBe(true);
+      expect(state.hasUnexaminedJobs()).toBe(true);
       state.rescan();
     }
     expect(state.draws(100, 0)).toMatchObject([{ jobs: ['small'] }]);
-    expect(state.hasMoreToSee()).toBe(false);
+    expect(state.hasUnexaminedJobs()).toBe(false);
     state.rescan();
     expect(state.draws(100, 0)).toEqual([]);
   });
@@ -304,7 +304,7 @@ describe('a placement round', () => {
     for (let n = 0; n < 1_200; n++) state.openJob(job(`large ${n}`, { resources: { cores: 99 } }));
     state.draws(100, 0);
     machine.freeSlots = 0;
-    expect([state.draws(100, 0), state.hasMoreToSee()]).toEqual([[], false]);
+    expect([state.draws(100, 0), state.hasUnexaminedJobs()]).toEqual([[], false]);
   });
 
   it('skips a fully placed job until a shard needs another attempt', () => {
@@ -314,7 +314,7 @@ describe('a placement round', () => {
     const draws = state.draws(100, 0);
     state.settle(leasesOf(shards, state.place(shards, NOW)), draws, shards);
     expect(state.draws(100, 0)).toEqual([]);
-    state.wanting('j');
+    state.mayNeedAttempt('j');
     expect(state.draws(100, 0)).toHaveLength(1);
   });
 

@@ -28,10 +28,10 @@ function fleet(credit: Record<string, number | null>, core: readonly string[] = 
   const may = Object.keys(credit).filter((device) => credit[device] !== null && !core.includes(device));
   return {
     credibility: (device) => credit[device] ?? null,
-    hasVoiceBesides: (principals) => may.some((device) => !principals.has(device)),
+    hasPrincipalBesides: (principals) => may.some((device) => !principals.has(device)),
     hasDeviceBesides: (voters) => [...may, ...core].some((id) => voters.every(({ device }) => device !== id)),
-    hasCoreBesides: (devices) => core.some((device) => !devices.has(device)),
-    hasCoreHere: (devices) => core.some((device) => !devices.has(device)),
+    hasTrustedBesides: (devices) => core.some((device) => !devices.has(device)),
+    hasPresentTrustedBesides: (devices) => core.some((device) => !devices.has(device)),
   };
 }
 

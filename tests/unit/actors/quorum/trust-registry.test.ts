@@ -38,8 +38,8 @@ it('does not count a trusted device whose operating system cannot run the job', 
     { listDevices: () => Promise.resolve([mac]), poolRules: () => Promise.resolve(NO_RULES), reputations: () => Promise.resolve([]) },
     { now: () => 0, wall: () => 0 },
   );
-  expect((await state.page('sh', 'process', { systems: ['linux'] })).hasCoreHere(new Set())).toBe(false);
-  expect((await state.page('sh', 'process', { systems: ['darwin'] })).hasCoreHere(new Set())).toBe(true);
+  expect((await state.page('sh', 'process', { systems: ['linux'] })).hasPresentTrustedBesides(new Set())).toBe(false);
+  expect((await state.page('sh', 'process', { systems: ['darwin'] })).hasPresentTrustedBesides(new Set())).toBe(true);
 });
 
 it('forgets retired voters, whose source still has only one vote, and reads one again when its vote is needed', async () => {

@@ -5,7 +5,7 @@ import {
   refusalByHash,
   refusalByLease,
   refusalBySignature,
-  rememberingVerify,
+  createCachingVerifier,
   type VoteContext,
 } from '#actors/quorum/vote-checks.ts';
 import { VotesMessage, type VoteMessage } from '#contract/agent/agent-link.ts';
@@ -117,7 +117,7 @@ describe('votes of one batch', () => {
 
   it('cost one check of the signature', () => {
     let checks = 0;
-    const remembering = rememberingVerify((...args) => {
+    const remembering = createCachingVerifier((...args) => {
       checks += 1;
       return verify(...args);
     });
@@ -126,7 +126,7 @@ describe('votes of one batch', () => {
   });
 
   it('are refused when the vote, its place or its key is another, although the batch is known', () => {
-    const remembering = rememberingVerify();
+    const remembering = createCachingVerifier();
     const refused = (message: VoteMessage, publicKey = key.publicKey) => refusalBySignature(message, publicKey, claim, remembering);
     expect(refused(batched(0))).toBeNull();
     const [first, second] = places;

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { ClockWatch, JUMP_HOLD_MS } from '#actors/retention/clock-watch.ts';
-import { EVERY_MS, retentionActor, CHECK_INTERVAL_MS } from '#actors/retention/retention.actor.ts';
+import { SWEEP_INTERVAL_MS, retentionActor, CHECK_INTERVAL_MS } from '#actors/retention/retention.actor.ts';
 import type { RetentionRef } from '#actors/retention/retention.protocol.ts';
 import { UNWANTED_MS } from '#actors/retention/sweep.ts';
 import type { Objects } from '#runtime/objects/objects.ts';
@@ -38,12 +38,12 @@ describe('the retention actor', () => {
       await store.recordObjects([ref], host.clock.wall());
       await host.advance(CHECK_INTERVAL_MS);
       expect(looks).toBe(1);
-      await host.advance(EVERY_MS - CHECK_INTERVAL_MS);
+      await host.advance(SWEEP_INTERVAL_MS - CHECK_INTERVAL_MS);
       expect(looks).toBe(1);
       await host.advance(2 * CHECK_INTERVAL_MS);
       expect(looks).toBe(2);
       expect(await objects.head(ref.sha256)).toEqual(ref);
-      for (let passed = 0; passed < UNWANTED_MS + EVERY_MS; passed += EVERY_MS) await host.advance(EVERY_MS);
+      for (let passed = 0; passed < UNWANTED_MS + SWEEP_INTERVAL_MS; passed += SWEEP_INTERVAL_MS) await host.advance(SWEEP_INTERVAL_MS);
       expect(await objects.head(ref.sha256)).toBeNull();
     }));
 
@@ -81,7 +81,7 @@ describe('the retention actor', () => {
       const rows = [];
       for (const days of [60, 600]) {
         host.skewWall(days * 86_400_000);
-        await host.advance(JUMP_HOLD_MS + EVERY_MS + 10 * CHECK_INTERVAL_MS);
+        await host.advance(JUMP_HOLD_MS + SWEEP_INTERVAL_MS + 10 * CHECK_INTERVAL_MS);
         rows.push((await store.deviceWork('desk', { offset: 0, limit: 9 })).length);
       }
       expect(rows).toEqual([1, 0]);
