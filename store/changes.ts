@@ -19,6 +19,7 @@ export type ReputationUpdate =
   | { readonly device: string; readonly kind: 'quarantine'; readonly why: string };
 
 export interface ReputationUpdates {
+  /** The SHA-256 of the job's module. */
   readonly app: string;
   readonly updates: readonly ReputationUpdate[];
 }
@@ -80,6 +81,7 @@ type Operation =
       readonly isSuspended: boolean;
       readonly isDisplaced?: boolean | undefined;
       readonly at: number;
+      /** The attempt's run time so far, which does not count as suspended. */
       readonly ranMs?: number | undefined;
     }
   /** Rules on a doubted failure. `failShardAt` is as in `end`, and applies once the shard has no doubted failure left. */

@@ -15,6 +15,7 @@ export interface Candidate {
   readonly job: string;
   readonly partition: number;
   readonly index: number;
+  /** The number of attempts that may be leased. */
   readonly wanted: number;
   readonly priority: number;
   readonly barred: readonly string[];

@@ -17,6 +17,7 @@ export interface VersionRow {
   readonly state: 'loading' | 'loaded' | 'failed';
   readonly kinds: readonly EntityKind[];
   readonly reason?: string;
+  /** The version that a rollback has copied. */
   readonly copyOf?: number;
   readonly retryForSeconds?: number;
   readonly skipTrial?: boolean;

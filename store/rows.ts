@@ -128,7 +128,7 @@ export interface DeviceRow {
   /** The sorted names of its pools; absent if there are none. */
   readonly pools?: readonly string[];
   readonly sleep?: SleepNote;
-  /** When its agent was last updated from a level below FILE_CHECKS_LEVEL, in ms since 1970. */
+  /** When its agent was last updated to a protocol level with file checks (FILE_CHECKS_LEVEL), in ms since 1970. */
   readonly checksFilesSince?: number;
 }
 

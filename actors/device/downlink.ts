@@ -27,7 +27,7 @@ export interface Downlink {
 export function createDownlink({ link, after, isSuspended }: DownlinkOptions): Downlink {
   const backlog = new Backlog<ToAgent>({ send: (message) => link.send(message), lane: laneOfCommand, maxMessages: MAX_WAITING });
   let watched = false;
-  link.onRoom(() => backlog.room());
+  link.onRoom(() => backlog.flush());
 
   function watch(): void {
     const moved = backlog.moved;

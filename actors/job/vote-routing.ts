@@ -88,7 +88,7 @@ export function voteHandlers(
         refusal: reason,
         at: context.clock.wall(),
       };
-      await services.commitQueue.submitOwed([{ type: 'refuse', partition: job.partition, epoch: epochOf(job.partition), vote: row }]);
+      await services.commitQueue.submitUnbounded([{ type: 'refuse', partition: job.partition, epoch: epochOf(job.partition), vote: row }]);
     }
     vote.from.voteSettled({ fence: message.fence, outcome: 'refused', reason });
   }

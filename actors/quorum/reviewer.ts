@@ -24,7 +24,7 @@ export function createReviewer(
   async function takeBack(shard: OpenShard, ballot: ShardBallot, core: 'dispute' | null): Promise<number | null> {
     const { partition, id } = job;
     const change = { type: 'reopen', partition, epoch, job: id, shardId: shard.id, core, at: context.clock.wall() } as const;
-    const [outcome] = await services.commitQueue.submitOwed([change]);
+    const [outcome] = await services.commitQueue.submitUnbounded([change]);
     if (outcome?.applied !== true) return null;
     ballot.planned = ballot.votes.length + 1;
     leaves.takenBack(shard.index);

@@ -21,7 +21,7 @@ export class VoteCommits {
   submitAll(changes: readonly Change[], committed: (outcomes: readonly Outcome[]) => void): void {
     const { context, services, job, owner, trust } = this.#scope;
     // A client that appends shards (`open`) waits for each result.
-    context.pipe(services.commitQueue.submitOwed(changes, { soon: job.spec.open !== undefined }), (result) => {
+    context.pipe(services.commitQueue.submitUnbounded(changes, { soon: job.spec.open !== undefined }), (result) => {
       if (!result.ok) {
         // Another coordinator owns the job, so this actor's state is obsolete.
         if (isHandedOver(result.error)) return context.stop();

@@ -55,7 +55,7 @@ export function createEndCommitter(
     } as const;
     // Failures may wait for a group commit. Lost or released work is committed at once, so that it is leased again soon.
     const lost = state !== 'failed';
-    context.pipe(services.commitQueue.submitOwed([change], { soon: lost }), (result) => {
+    context.pipe(services.commitQueue.submitUnbounded([change], { soon: lost }), (result) => {
       if (!result.ok) {
         if (isHandedOver(result.error)) return context.stop();
         throw result.error;

@@ -76,7 +76,7 @@ export class ShardAttempts {
       .map(({ attempt: { fence }, suspension, ranMs: ran }) => {
         return { ...change, fence, isSuspended: suspension !== undefined, isDisplaced: suspension?.isDisplaced, ranMs: ran };
       });
-    const committed = changes.length === 0 ? Promise.resolve([]) : services.commitQueue.submitOwed(changes, { soon: true });
+    const committed = changes.length === 0 ? Promise.resolve([]) : services.commitQueue.submitUnbounded(changes, { soon: true });
     this.#context.pipe(committed, (result) => {
       if (!result.ok) {
         if (isHandedOver(result.error)) return this.#context.stop();

@@ -34,7 +34,7 @@ export class Uplink {
         },
         onSuspended: () => void self.suspended(),
         onRefused: (reason, final) => void self.refused({ reason, final }),
-        onRoom: () => this.#backlog.room(),
+        onRoom: () => this.#backlog.flush(),
       },
       hello,
     );

@@ -15,6 +15,7 @@ const ENTRY_BYTES = SIZE_BYTES + HASH_BYTES;
 const PREFIX_BYTES = 6;
 /** A receiver holds a few whole chunks in memory. */
 const MAX_CHUNK_BYTES = 8 * 1024 ** 2;
+/** Limits the length of a list: its chunks must be at least this large on average. */
 const MIN_MEAN_CHUNK_BYTES = 256 * 1024;
 
 /** A range of an object, and the hash of that range. */
@@ -77,9 +78,10 @@ export class ChunkList implements Chunks {
     this.#offsets = new Float64Array(this.length + 1);
     let end = 0;
     for (let index = 0; index < this.length; index++) {
-      const own = this.#buffer.readUInt32LE(MAGIC.length + index * ENTRY_BYTES);
-      if (own === 0 || own > MAX_CHUNK_BYTES) throw new ChunkError(`chunk ${index} has ${own} bytes; expected 1 to ${MAX_CHUNK_BYTES}`);
-      this.#offsets[index + 1] = end += own;
+      const chunkSize = this.#buffer.readUInt32LE(MAGIC.length + index * ENTRY_BYTES);
+      if (chunkSize === 0 || chunkSize > MAX_CHUNK_BYTES)
+        throw new ChunkError(`chunk ${index} has ${chunkSize} bytes; expected 1 to ${MAX_CHUNK_BYTES}`);
+      this.#offsets[index + 1] = end += chunkSize;
     }
     if (end !== size) throw new ChunkError(`the chunks add up to ${end} bytes, but the object has ${size}`);
   }
@@ -101,7 +103,7 @@ export class ChunkList implements Chunks {
 
   /** Where this object has the bytes of a chunk of any object, or null. The first call sorts an index. */
   offsetOf({ sha256, size }: Chunk): number | null {
-    const byHash = this.#sorted();
+    const byHash = this.#indexesByHash();
     const prefix = Number.parseInt(sha256.slice(0, 2 * PREFIX_BYTES), 16);
     const index = byHash[partitionPoint(byHash.length, (position) => this.#prefixOf(byHash[position] ?? 0) < prefix)];
     // Another chunk with the same prefix hides this one, which is then only transferred again.
@@ -112,7 +114,7 @@ export class ChunkList implements Chunks {
   /** The numeric prefixes of the `count` smallest distinct hashes. Objects that share many chunks also share many of these. */
   samples(count: number): number[] {
     const samples = new Set<number>();
-    for (const index of this.#sorted()) {
+    for (const index of this.#indexesByHash()) {
       if (samples.size === count) break;
       samples.add(this.#prefixOf(index));
     }
@@ -123,7 +125,7 @@ export class ChunkList implements Chunks {
     return this.#buffer.readUIntBE(MAGIC.length + index * ENTRY_BYTES + SIZE_BYTES, PREFIX_BYTES);
   }
 
-  #sorted(): Uint32Array {
+  #indexesByHash(): Uint32Array {
     if (this.#byHash !== undefined) return this.#byHash;
     const indexes = new Uint32Array(this.length).map((_, index) => index);
     const prefixes = Float64Array.from(indexes, (index) => this.#prefixOf(index));

@@ -87,7 +87,7 @@ export async function* fetchChunks(chunks: Chunks, { origin, copies, signal }: C
     signal?.throwIfAborted();
     const run = planRun(chunks, next, { origin, copies: usable, failedHere });
     const { source } = run;
-    for await (const result of readRun(run, signal)) {
+    for await (const result of readVerified(run, signal)) {
       signal?.throwIfAborted();
       if ('error' in result) {
         const count = (failures.get(source) ?? 0) + 1;
@@ -145,9 +145,9 @@ function planRun(chunks: Chunks, first: number, { origin, copies, failedHere }: 
 }
 
 /** Yields a failure instead of throwing it, so that the caller cannot mistake an error of its own consumer for one of the source. */
-async function* readRun(run: Run, signal: AbortSignal | undefined): AsyncGenerator<FetchedChunk | Failure> {
+async function* readVerified(run: Run, signal: AbortSignal | undefined): AsyncGenerator<FetchedChunk | Failure> {
   const ended = new AbortController();
-  const received = cutRun(run, signal === undefined ? ended.signal : AbortSignal.any([signal, ended.signal]));
+  const received = readUnverified(run, signal === undefined ? ended.signal : AbortSignal.any([signal, ended.signal]));
   async function verifyNext(): Promise<FetchedChunk | Failure | null> {
     try {
       const next = await received.next();
@@ -177,7 +177,8 @@ async function* readRun(run: Run, signal: AbortSignal | undefined): AsyncGenerat
   }
 }
 
-async function* cutRun({ source, parts, start, end }: Run, signal: AbortSignal): AsyncGenerator<FetchedChunk, undefined> {
+/** Reads the run's range from its source, and yields its chunks unverified. */
+async function* readUnverified({ source, parts, start, end }: Run, signal: AbortSignal): AsyncGenerator<FetchedChunk, undefined> {
   let index = 0;
   let position = start;
   let bytes: Buffer | undefined;

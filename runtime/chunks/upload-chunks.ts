@@ -59,8 +59,8 @@ export interface ChunkedUpload {
  * @throws what `read` or `recover` throws; GridError UNREACHABLE if the grid makes no progress
  */
 export async function uploadChunks({ url, list, read, send, recover, onProgress }: ChunkedUpload): Promise<void> {
-  let farthest = 0;
-  let wanted = 0;
+  let farthestPosition = 0;
+  let lastRequestedStart = 0;
   let failures = 0;
   let stalledResponses = 0;
   /** The errors of `read`, kept here because `send` wraps them in errors of its own. */
@@ -84,44 +84,44 @@ export async function uploadChunks({ url, list, read, send, recover, onProgress 
     }
   }
 
-  function requestFor(known: Unfinished): UploadRequest {
-    if (known.state === 'unknown') return { method: 'POST', url, body: { size: list.bytes.length, bytes: [list.bytes] } };
-    const ofSession = `${url}&session=${encodeURIComponent(known.session)}`;
-    if (known.state === 'working') return { method: 'GET', url: ofSession };
-    const start = known.start;
-    const end = Math.min(known.end, known.start + MAX_PART_BYTES);
+  function requestFor(lastState: Unfinished): UploadRequest {
+    if (lastState.state === 'unknown') return { method: 'POST', url, body: { size: list.bytes.length, bytes: [list.bytes] } };
+    const ofSession = `${url}&session=${encodeURIComponent(lastState.session)}`;
+    if (lastState.state === 'working') return { method: 'GET', url: ofSession };
+    const start = lastState.start;
+    const end = Math.min(lastState.end, lastState.start + MAX_PART_BYTES);
     return { method: 'PUT', url: `${ofSession}&offset=${start}`, body: { size: end - start, bytes: partOf(start, end) } };
   }
 
-  let known: Unfinished = { state: 'unknown' };
+  let lastState: Unfinished = { state: 'unknown' };
   for (;;) {
     let answer: UploadState;
     try {
-      answer = await send(requestFor(known));
+      answer = await send(requestFor(lastState));
     } catch (error) {
       if (readErrors.length > 0) throw readErrors[0];
       // BUSY only asks the client to wait, so it does not count as a failure.
       await recover(error, error instanceof GridError && error.code === 'BUSY' ? Math.max(1, failures) : (failures += 1));
       // Only the grid knows how much of the part has arrived.
-      if (known.state === 'wants') known = { state: 'working', session: known.session, position: known.start };
+      if (lastState.state === 'wants') lastState = { state: 'working', session: lastState.session, position: lastState.start };
       continue;
     }
     if (answer.state === 'stored') break;
-    known = answer;
-    const position = known.state === 'unknown' ? 0 : known.state === 'wants' ? known.start : known.position;
+    lastState = answer;
+    const position = lastState.state === 'unknown' ? 0 : lastState.state === 'wants' ? lastState.start : lastState.position;
     // A session that fails at the same byte each time must not count as progress.
-    if (position > farthest) {
-      farthest = position;
+    if (position > farthestPosition) {
+      farthestPosition = position;
       failures = 0;
     }
-    if (known.state === 'working') {
+    if (lastState.state === 'working') {
       onProgress?.(position);
       continue;
     }
-    stalledResponses = position > wanted ? 0 : stalledResponses + 1;
-    if (known.state === 'wants') wanted = position;
+    stalledResponses = position > lastRequestedStart ? 0 : stalledResponses + 1;
+    if (lastState.state === 'wants') lastRequestedStart = position;
     if (stalledResponses > MAX_STALLED_RESPONSES) {
-      throw new GridError('UNREACHABLE', `the upload does not get past byte ${farthest}`, {
+      throw new GridError('UNREACHABLE', `the upload does not get past byte ${farthestPosition}`, {
         fix: "try again; if it fails again, check the coordinator's log, and that no proxy limits the size of requests",
       });
     }

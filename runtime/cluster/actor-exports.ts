@@ -60,33 +60,33 @@ export function createActorExports({ system, peers, onFault }: ExportOptions, co
   });
 
   function deliver(from: string, { to, name, body, ask }: Extract<NodeMessage, { type: 'actor' }>): void {
-    const known = exports.get(to);
-    if (known === undefined) {
+    const exported = exports.get(to);
+    if (exported === undefined) {
       peers.send(from, { type: 'ended', to });
       if (ask !== undefined) peers.send(from, refusalOf(ask.question, null, `${to} has ended`));
       return;
     }
     if (ask === undefined) {
       try {
-        tellByName(known.ref, known.protocol, name, codec.decode(body));
+        tellByName(exported.ref, exported.protocol, name, codec.decode(body));
       } catch (error) {
         onFault(from, error);
       }
       return;
     }
-    answerOf(known, name, body, ask)
+    answerOf(exported, name, body, ask)
       .then((value) => peers.send(from, { type: 'answer', question: ask.question, body: codec.encode(value) }))
       // This also covers an ask that cannot be decoded, and a reply that the link cannot carry.
       .catch((error: unknown) => peers.send(from, refusalOf(ask.question, error)));
   }
 
-  async function answerOf({ ref, protocol: of }: Export, name: string, body: Uint8Array, { timeoutMs }: Ask): Promise<unknown> {
-    return askByName(ref, of, name, codec.decode(body), timeoutMs);
+  async function answerOf({ ref, protocol: actorProtocol }: Export, name: string, body: Uint8Array, { timeoutMs }: Ask): Promise<unknown> {
+    return askByName(ref, actorProtocol, name, codec.decode(body), timeoutMs);
   }
 
   return {
-    add(name, ref, of) {
-      exports.set(name, { ref, protocol: of, watchers: new Set() });
+    add(name, ref, actorProtocol) {
+      exports.set(name, { ref, protocol: actorProtocol, watchers: new Set() });
       names.set(ref, name);
       watcher.watch({ name, ref });
     },
@@ -94,9 +94,9 @@ export function createActorExports({ system, peers, onFault }: ExportOptions, co
     refOf: (name) => exports.get(name)?.ref,
     deliver,
     watch(from, name) {
-      const known = exports.get(name);
-      if (known === undefined) peers.send(from, { type: 'ended', to: name });
-      else known.watchers.add(from);
+      const exported = exports.get(name);
+      if (exported === undefined) peers.send(from, { type: 'ended', to: name });
+      else exported.watchers.add(from);
     },
     forget(node) {
       for (const { watchers } of exports.values()) watchers.delete(node);

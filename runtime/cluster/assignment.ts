@@ -10,18 +10,18 @@ export function partitionOfEntity(id: string, partitions: number): number {
 /** One byte of a hash selects the partition, so there cannot be more. */
 const MAX_PARTITIONS = 256;
 const MAX_CACHED_NODES = 256;
-const hashLogsByNode = new Map<string, Float64Array>();
+const logarithmsByNode = new Map<string, Float64Array>();
 
 /** For each partition, ln(u), where u in (0, 1) is a hash of the partition and the node. Cached, because every poll needs them. */
-function hashLogsOf(node: string): Float64Array {
-  let known = hashLogsByNode.get(node);
+function hashLogarithmsOf(node: string): Float64Array {
+  let known = logarithmsByNode.get(node);
   if (known === undefined) {
     known = Float64Array.from({ length: MAX_PARTITIONS }, (_, partition) => {
       const hash = sha256(new TextEncoder().encode(`${partition} ${node}`));
       return Math.log((new DataView(hash.buffer, hash.byteOffset).getUint32(0) + 1) / (2 ** 32 + 1));
     });
-    if (hashLogsByNode.size >= MAX_CACHED_NODES) hashLogsByNode.clear();
-    hashLogsByNode.set(node, known);
+    if (logarithmsByNode.size >= MAX_CACHED_NODES) logarithmsByNode.clear();
+    logarithmsByNode.set(node, known);
   }
   return known;
 }
@@ -61,7 +61,7 @@ export interface Moves {
  */
 export function movesOf(me: string, nodes: readonly NodeRow[], partitions: readonly PartitionRow[]): Moves {
   const alive = new Map(nodes.map((node) => [node.id, node.incarnation]));
-  const candidates = nodes.filter(({ status }) => status === 'up').map(({ id, weight }) => ({ id, weight, logs: hashLogsOf(id) }));
+  const candidates = nodes.filter(({ status }) => status === 'up').map(({ id, weight }) => ({ id, weight, logs: hashLogarithmsOf(id) }));
   const take: number[] = [];
   const give: number[] = [];
   for (const { id, owner } of partitions) {

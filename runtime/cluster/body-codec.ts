@@ -32,31 +32,31 @@ export function createBodyCodec(addresses: {
   // msgpackr's record definitions last only for their message. Objects stay objects, and maps stay maps.
   const packr = new Packr({ useRecords: true, maxSharedStructures: 0, mapsAsObjects: false, copyBuffers: true });
 
-  function outgoing(value: unknown): unknown {
+  function toEncodable(value: unknown): unknown {
     if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return value;
     if (value instanceof ActorRef) return new Map([[ACTOR_REF_TAG, addresses.toAddress(value)]]);
     if (Refusal.is(value)) return new Map([[REFUSAL_TAG, { code: value.code, message: value.message, detail: detailOf(value) }]]);
-    if (Array.isArray(value)) return value.map(outgoing);
-    if (value instanceof Map) return new Map([...value].map(([key, one]) => [key, outgoing(one)]));
-    return fields(Object.getPrototypeOf(value) === Object.prototype ? value : { ...value }, outgoing);
+    if (Array.isArray(value)) return value.map(toEncodable);
+    if (value instanceof Map) return new Map([...value].map(([key, one]) => [key, toEncodable(one)]));
+    return mapFields(Object.getPrototypeOf(value) === Object.prototype ? value : { ...value }, toEncodable);
   }
 
-  function incoming(value: unknown): unknown {
+  function fromDecoded(value: unknown): unknown {
     if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return value;
-    if (Array.isArray(value)) return value.map(incoming);
+    if (Array.isArray(value)) return value.map(fromDecoded);
     if (value instanceof Map) {
       const address: unknown = value.get(ACTOR_REF_TAG);
       if (address !== undefined) return addresses.toRef(address as RemoteAddress);
       const refusal: unknown = value.get(REFUSAL_TAG);
       if (refusal !== undefined) return refusalOf(refusal as { code: string; message: string; detail: RefusalDetail });
-      return new Map([...value].map(([key, one]: [unknown, unknown]) => [key, incoming(one)]));
+      return new Map([...value].map(([key, one]: [unknown, unknown]) => [key, fromDecoded(one)]));
     }
-    return fields(value, incoming);
+    return mapFields(value, fromDecoded);
   }
 
   return {
-    encode: (value) => packr.pack(outgoing(value)),
-    decode: (bytes) => incoming(packr.unpack(bytes)),
+    encode: (value) => packr.pack(toEncodable(value)),
+    decode: (bytes) => fromDecoded(packr.unpack(bytes)),
   };
 }
 
@@ -64,7 +64,7 @@ export function createBodyCodec(addresses: {
  * Maps the fields of an object. If none changes, as in most messages, it returns the object itself, because copying is the largest cost
  * here.
  */
-function fields(object: object, change: (value: unknown) => unknown): object {
+function mapFields(object: object, change: (value: unknown) => unknown): object {
   const before = object as Record<string, unknown>;
   let after = before;
   for (const key of Object.keys(before)) {

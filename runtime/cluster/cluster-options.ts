@@ -51,6 +51,7 @@ export interface ClusterOptions {
   readonly node: Omit<NewNode, 'publicKey' | 'reach'>;
   readonly key: KeyPair;
   readonly partitions: number;
+  /** For each kind of entity, what runs those entities on this node. */
   readonly hosts: ReadonlyMap<string, EntityHost>;
   /** The protocols of the actors whose refs travel inside messages. */
   readonly protocols: readonly Protocol[];

@@ -15,6 +15,7 @@ import { ServingStatus } from './serving-status.ts';
  * another node asks it to or connects. It then records its links, takes and hands over partitions, dials new nodes and declares dead ones.
  */
 export class ClusterView implements NodeObserver {
+  /** The highest known epoch of each partition. */
   readonly epochs = new Map<number, number>();
   readonly failures: FailureDetector;
   readonly messaging: Messaging;
@@ -27,7 +28,7 @@ export class ClusterView implements NodeObserver {
   #polling: Promise<void> | undefined;
   #pollsAgain = false;
   /** Whether the last poll completed. */
-  #isSettled = false;
+  #hasLastPollCompleted = false;
   #timer: Cancellable | undefined;
 
   constructor(options: ClusterOptions, times: ClusterTimes, membership: Membership) {
@@ -45,12 +46,13 @@ export class ClusterView implements NodeObserver {
       log,
       times,
       isAbsent,
-      mayJudge: (one) => membership.isMember && membership.lease === 'held' && this.#lists(one),
+      mayJudge: (one) => membership.isMember && membership.lease === 'held' && this.#isListed(one),
       serving: () => this.#nodes.filter((one) => !isStandby(one)).map(({ id }) => id),
       broadcast: (message) => peers.sendAll(message),
       onSilent: () => this.#schedule(),
       onJudged: () => {
         this.poll();
+        // `look` asks the other nodes to poll the database.
         peers.sendAll({ type: 'look' });
       },
     });
@@ -100,7 +102,7 @@ export class ClusterView implements NodeObserver {
     const { isMember, incarnation } = this.#membership;
     if (!isMember || incarnation === undefined) return;
     if (this.#polling !== undefined) return void (this.#pollsAgain = true);
-    this.#isSettled = false;
+    this.#hasLastPollCompleted = false;
     this.#polling = this.#pollOnce(incarnation)
       .catch((error: unknown) => {
         this.#membership.startGrace();
@@ -124,13 +126,13 @@ export class ClusterView implements NodeObserver {
     this.cancelNextPoll();
     if (!this.#membership.isMember) return;
     const { alonePollMs, pollMs, suspectPollMs } = this.#times;
-    const intervalMs = this.#isSettled && this.messaging.peers.ids.length === 0 ? alonePollMs : pollMs;
+    const intervalMs = this.#hasLastPollCompleted && this.messaging.peers.ids.length === 0 ? alonePollMs : pollMs;
     this.#timer = this.#options.host.scheduler.after(this.failures.hasSilent ? suspectPollMs : intervalMs, () => this.poll());
   }
 
   async #pollOnce(current: NodeIncarnation): Promise<void> {
     const { host, store, node } = this.#options;
-    const asked = host.clock.now();
+    const queriedAt = host.clock.now();
     const before = this.#nodes;
     const [nodes, partitions] = await Promise.all([store.nodes(), store.partitions()]);
     // A node that connected meanwhile may have joined after the query. The next poll then follows at once.
@@ -141,21 +143,21 @@ export class ClusterView implements NodeObserver {
       this.messaging.forget(id);
     }
     this.#setNodes(nodes);
-    this.failures.saw(nodes, asked);
+    this.failures.saw(nodes, queriedAt);
     this.messaging.router.probeAgain();
     for (const { id, epoch, owner } of partitions) if (owner !== null) this.sawEpoch(id, epoch);
     // A node that is no longer listed finds that out from its lease, and takes nothing until then.
-    if (!this.#lists(current)) return;
+    if (!this.#isListed(current)) return;
     this.#reportOutdated(partitions);
     const { rows, candidates } = await this.servingStatus.settle(current, nodes);
     if (this.#membership.incarnation !== current) return;
     this.#nodes = this.#nodes.map((one) => rows.find(({ id }) => id === one.id) ?? one);
     this.servingStatus.review(this.#nodes);
     await this.ownership.reconcile(current, candidates, partitions, this.epochs);
-    this.#isSettled = true;
+    this.#hasLastPollCompleted = true;
   }
 
-  #lists(one: NodeIncarnation): boolean {
+  #isListed(one: NodeIncarnation): boolean {
     return this.#nodes.some(({ id, incarnation }) => id === one.id && incarnation === one.incarnation);
   }
 

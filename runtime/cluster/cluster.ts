@@ -75,6 +75,7 @@ export function createCluster(options: ClusterOptions): Cluster {
   async function handOver(leaving: NodeIncarnation): Promise<void> {
     await view.polling;
     await store.drain(leaving);
+    // `look` asks the other nodes to poll the database.
     peers.sendAll({ type: 'look' });
     await ownership.handOffAll(leaving);
     await messaging.flush();

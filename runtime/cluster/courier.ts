@@ -34,6 +34,7 @@ export interface CourierOptions {
 export interface Envelope extends EntityKey {
   readonly name: string;
   readonly content: { readonly payload: unknown } | { readonly body: Uint8Array };
+  /** Undefined for a tell. `question` is the number by which the sender matches the reply. */
   readonly ask: { readonly question: number; readonly timeoutMs: number } | undefined;
   /** The node that sent the message; undefined for this node. */
   readonly from: string | undefined;

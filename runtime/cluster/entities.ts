@@ -90,14 +90,14 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
           }
         });
 
-        function wake(id: string): ActiveEntity<P> | undefined {
+        function activateEntity(id: string): ActiveEntity<P> | undefined {
           const partition = partitionOfEntity(id, options.partitions);
           const epoch = epochs.get(partition);
           if (epoch === undefined) return undefined;
           const key = { kind, id, partition };
           const args: EntityArgs = { key, epoch, store, timers: options.timersOf(key, epoch) };
           // The definition takes exactly these arguments, but the conditional type of a spec cannot infer that.
-          const ref = context.spawn<P, EntityArgs>({ id: childOf(id), actor, restart: 'transient', args });
+          const ref = context.spawn<P, EntityArgs>({ id: actorIdOf(id), actor, restart: 'transient', args });
           const entity: ActiveEntity<P> = { ref, partition, epoch, usedAt: 0, leaving: undefined };
           live.set(id, entity);
           context.watch(ref, () => {
@@ -111,12 +111,12 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
         function passivate(id: string, entity: ActiveEntity<P>): void {
           if (entity.leaving !== undefined) return;
           entity.leaving = [];
-          void context.stopChild(childOf(id));
+          void context.stopChild(actorIdOf(id));
         }
 
         function deliver(delivery: Delivery): void {
           const { id, name, payload, ask } = delivery;
-          const entity = live.get(id) ?? wake(id);
+          const entity = live.get(id) ?? activateEntity(id);
           if (entity === undefined) return ask?.reject(new ActorClosed(`${kind} ${id}`, name));
           entity.usedAt = context.clock.now();
           if (entity.leaving !== undefined) return void entity.leaving.push(delivery);
@@ -124,18 +124,18 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
           else askByName(entity.ref, actor.protocol, name, payload, ask.timeoutMs).then(ask.resolve, ask.reject);
         }
 
-        function end(handover: Handover): void {
+        function finishHandover(handover: Handover): void {
           const left = [...live].filter(([, { partition, epoch }]) => handover.epochs.get(partition) === epoch);
           const isBusy = left.some(([, { ref, leaving }]) => system.queued(ref) > 0 || (leaving?.length ?? 0) > 0);
-          if (isBusy && context.clock.now() < handover.until) return void context.after(POLL_MS, () => end(handover));
+          if (isBusy && context.clock.now() < handover.until) return void context.after(POLL_MS, () => finishHandover(handover));
           for (const [partition, epoch] of handover.epochs) if (epochs.get(partition) === epoch) epochs.delete(partition);
-          context.pipe(Promise.all(left.map(([id]) => context.stopChild(childOf(id)))), () => {
+          context.pipe(Promise.all(left.map(([id]) => context.stopChild(actorIdOf(id)))), () => {
             handovers.delete(handover);
             handover.done();
           });
         }
 
-        for (const handover of handovers) end(handover);
+        for (const handover of handovers) finishHandover(handover);
 
         return {
           deliver,
@@ -150,7 +150,7 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
               done,
             };
             handovers.add(handover);
-            end(handover);
+            finishHandover(handover);
           },
         };
       },
@@ -181,6 +181,6 @@ export function hostEntities<P extends Protocol>(options: EntityKindOptions<P>):
 }
 
 /** The id of an entity's actor. Entity ids may contain any character, but actor ids may not. */
-function childOf(id: string): string {
+function actorIdOf(id: string): string {
   return `:${id.replaceAll('%', '%25').replaceAll('/', '%2F')}`;
 }

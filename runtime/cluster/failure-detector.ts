@@ -25,8 +25,8 @@ export interface FailureDetector {
   dead(peer: NodeIncarnation): void;
   /** Receives another node's report about a third one. */
   receive(witness: string, message: Extract<NodeMessage, { type: 'silent' | 'heard' }>): void;
-  /** Receives the node list from a database query that started at `asked`. */
-  saw(nodes: readonly NodeRow[], asked: number): void;
+  /** Receives the node list from a database query that started at `queriedAt`. */
+  saw(nodes: readonly NodeRow[], queriedAt: number): void;
   /** The node is not in the list any more. */
   forget(peer: string): void;
 }
@@ -54,7 +54,7 @@ export function createFailureDetector(options: FailureDetectorOptions): FailureD
   const suspicions = createSuspicions({ clock, isAbsent, serving: () => options.serving().length });
   const bothServe = (a: string, b: string): boolean => [a, b].every((id) => options.serving().includes(id));
   const silent = new Set<string>();
-  const declared = new Set<string>();
+  const declaredDead = new Set<string>();
   /** Nodes that were never reached and whose address refuses connections. */
   const refused = new Set<string>();
 
@@ -66,16 +66,16 @@ export function createFailureDetector(options: FailureDetectorOptions): FailureD
   /** With `renewal`, the node is declared dead only if it has not renewed its lease since. */
   function declareDead(dead: NodeIncarnation, renewal?: string): void {
     const name = `${dead.incarnation} ${dead.id}`;
-    if (declared.has(name) || !mayJudge(dead)) return;
-    declared.add(name);
+    if (declaredDead.has(name) || !mayJudge(dead)) return;
+    declaredDead.add(name);
     log.warn({ node: dead.id }, 'declaring a node dead');
     store.expire(dead, renewal).then(
       (isOver) => {
-        if (!isOver) declared.delete(name);
+        if (!isOver) declaredDead.delete(name);
         options.onJudged();
       },
       (error: unknown) => {
-        declared.delete(name);
+        declaredDead.delete(name);
         log.warn({ node: dead.id, error }, 'a node could not be declared dead');
       },
     );
@@ -105,10 +105,10 @@ export function createFailureDetector(options: FailureDetectorOptions): FailureD
       if (type === 'silent') suspect(incarnation, witness);
       else suspicions.heard(incarnation, witness);
     },
-    saw(nodes, asked) {
+    saw(nodes, queriedAt) {
       // A node that was silent a moment ago may be missing from the presence store by now.
       for (const one of nodes) if (silent.has(one.id)) suspect(one, me);
-      renewals.saw(nodes, asked);
+      renewals.saw(nodes, queriedAt);
       for (const one of nodes) {
         // A live node renews its lease even if a wrong address or a firewall makes it unreachable.
         const timeoutMs = refused.has(one.id) ? 1.5 * times.renewMs : times.ttlMs;

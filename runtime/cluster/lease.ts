@@ -39,8 +39,8 @@ export function startLease(options: LeaseOptions): NodeLease {
   const { host, ttlMs, renewMs, marginMs } = options;
   let state: NodeLease['state'] = 'held';
   let deadline = options.since + ttlMs - marginMs;
-  let next: Cancellable = host.scheduler.after(renewMs, renew);
-  let alarm: Cancellable = host.scheduler.after(deadline - host.clock.now(), () => void check());
+  let renewalTimer: Cancellable = host.scheduler.after(renewMs, renew);
+  let deadlineTimer: Cancellable = host.scheduler.after(deadline - host.clock.now(), () => void check());
 
   function check(): boolean {
     if (state === 'held' && host.clock.now() >= deadline) {
@@ -61,9 +61,9 @@ export function startLease(options: LeaseOptions): NodeLease {
           return options.onLost();
         }
         deadline = sent + ttlMs - marginMs;
-        alarm.cancel();
-        alarm = host.scheduler.after(Math.max(0, deadline - host.clock.now()), () => void check());
-        next = host.scheduler.after(renewMs, renew);
+        deadlineTimer.cancel();
+        deadlineTimer = host.scheduler.after(Math.max(0, deadline - host.clock.now()), () => void check());
+        renewalTimer = host.scheduler.after(renewMs, renew);
         // A reply that took too long may confirm a lease that has already expired.
         if (state === 'overdue' && host.clock.now() < deadline) {
           state = 'held';
@@ -73,14 +73,14 @@ export function startLease(options: LeaseOptions): NodeLease {
       (error: unknown) => {
         if (state === 'ended' || state === 'lost') return;
         options.onFailure(error);
-        next = host.scheduler.after(RETRY_MS, renew);
+        renewalTimer = host.scheduler.after(RETRY_MS, renew);
       },
     );
   }
 
   function stopTimers(): void {
-    next.cancel();
-    alarm.cancel();
+    renewalTimer.cancel();
+    deadlineTimer.cancel();
   }
 
   return {

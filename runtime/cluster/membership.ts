@@ -31,7 +31,7 @@ export class Membership {
   #lease: NodeLease | undefined;
   #rejoin: Cancellable | undefined;
   #joining: Promise<void> | undefined;
-  #judgeAfter = 0;
+  #graceEndsAt = 0;
 
   constructor(options: ClusterOptions, times: ClusterTimes, events: MembershipEvents) {
     this.#options = options;
@@ -58,12 +58,12 @@ export class Membership {
 
   /** While this is positive, other nodes are not judged by their leases. */
   get graceLeftMs(): number {
-    return this.#judgeAfter - this.#options.host.clock.now();
+    return this.#graceEndsAt - this.#options.host.clock.now();
   }
 
   /** The database was unreachable, so the other nodes could not renew either. */
   startGrace(): void {
-    this.#judgeAfter = this.#options.host.clock.now() + this.#times.graceMs;
+    this.#graceEndsAt = this.#options.host.clock.now() + this.#times.graceMs;
   }
 
   /** A concurrent `leave` waits for the join, and the node is then no member. */

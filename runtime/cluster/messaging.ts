@@ -145,6 +145,7 @@ export class Messaging {
       case 'owned':
         for (const [partition, epoch] of message.epochs) {
           this.#observer.sawEpoch(partition, epoch);
+          // `life` is the new owner's incarnation.
           this.router.learn(partition, epoch, message.life.id);
         }
         return;

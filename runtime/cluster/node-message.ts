@@ -63,6 +63,7 @@ export const NodeMessage = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('seen'), epochs: z.array(z.tuple([Partition, Epoch])).max(65_536) }),
   /** Asks the receiver to poll the database. */
   z.strictObject({ type: z.literal('look') }),
+  /** The sender's link to the incarnation `life` has fallen silent, or (`heard`) works again. */
   z.strictObject({ type: z.literal('silent'), life: Incarnation }),
   z.strictObject({ type: z.literal('heard'), life: Incarnation }),
 ]);
@@ -74,7 +75,7 @@ export type NodeMessage = z.infer<typeof NodeMessage>;
 export const HELLO = { readsTraces: true };
 
 /** Converts a message for the node that sent this hello, which is undefined if it has sent none yet. */
-export function readableTo(hello: unknown, message: NodeMessage): NodeMessage {
+export function adaptToPeer(hello: unknown, message: NodeMessage): NodeMessage {
   if (typeof hello === 'object' && hello !== null && 'readsTraces' in hello) return message;
   if (message.type === 'bounced') return { ...message, message: untraced(message.message) };
   return message.type === 'entity' || message.type === 'actor' ? untraced(message) : message;

@@ -35,6 +35,7 @@ export interface Ownership {
 
 export interface OwnershipOptions {
   readonly store: ClusterStore;
+  /** For each kind of entity, what runs those entities on this node. */
   readonly hosts: ReadonlyMap<string, EntityHost>;
   readonly router: Pick<Router, 'setLocal' | 'learn'>;
   /** Called when these partitions have become active. */
@@ -117,12 +118,12 @@ export function createOwnership({ store, hosts, router, onOwned, onFreed }: Owne
    * A database that lost its last commits may give us a partition at an epoch below one that was issued since. Peers that have seen the
    * higher epoch would ignore us, so the partition is freed and taken again above both.
    */
-  async function claimAgain(
+  async function releaseOutdated(
     member: NodeIncarnation,
     rows: readonly PartitionRow[],
     seen: ReadonlyMap<number, number>,
   ): Promise<readonly PartitionRow[]> {
-    const behind = rows.filter((row) => row.epoch < (seen.get(row.id) ?? 0) && isOf(member, row));
+    const behind = rows.filter((row) => row.epoch < (seen.get(row.id) ?? 0) && isOwner(member, row));
     if (behind.length === 0) return rows;
     const outdated = new Map(behind.map(({ id, epoch }) => [id, epoch]));
     await store.release(member, outdated);
@@ -133,14 +134,14 @@ export function createOwnership({ store, hosts, router, onOwned, onFreed }: Owne
     active,
     async reconcile(member, nodes, rows, seen) {
       const before = losses;
-      const partitions = await claimAgain(member, rows, seen);
+      const partitions = await releaseOutdated(member, rows, seen);
       const alive = new Map(nodes.map((node) => [node.id, node.incarnation]));
       const kept: number[] = [];
       /** Partitions that were taken earlier, but whose reply was lost or whose activation or handover failed. */
       const forgotten: [number, number][] = [];
       for (const row of partitions) {
         const { id, epoch, owner } = row;
-        if (!isOf(member, row)) router.learn(id, epoch, owner !== null && alive.get(owner.id) === owner.incarnation ? owner.id : null);
+        if (!isOwner(member, row)) router.learn(id, epoch, owner !== null && alive.get(owner.id) === owner.incarnation ? owner.id : null);
         else if (held.get(id) === epoch) kept.push(id);
         else forgotten.push([id, epoch]);
       }
@@ -172,6 +173,6 @@ export function createOwnership({ store, hosts, router, onOwned, onFreed }: Owne
   };
 }
 
-function isOf({ id, incarnation }: NodeIncarnation, { owner }: PartitionRow): boolean {
+function isOwner({ id, incarnation }: NodeIncarnation, { owner }: PartitionRow): boolean {
   return owner?.id === id && owner.incarnation === incarnation;
 }

@@ -9,7 +9,7 @@ import type { LinkSession } from '#runtime/link/session.ts';
 import type { SocketLike } from '#runtime/link/socket.ts';
 
 import type { LinkFailure, NodeRow } from './cluster-store.ts';
-import { HELLO, NodeMessage, readableTo } from './node-message.ts';
+import { HELLO, NodeMessage, adaptToPeer } from './node-message.ts';
 
 /**
  * The links between nodes. Each node dials every other one and sends only on its own link, so they need not agree who dials. Order holds
@@ -97,7 +97,7 @@ const ACCEPTING_SIDE_LIMITS: Partial<LinkLimits> = { ...LIMITS, pingAfterMs: 750
 const QUEUED_TYPES: ReadonlySet<NodeMessage['type']> = new Set(['watch', 'ended', 'answer', 'refusal']);
 const MAX_BACKLOG = 65_536;
 
-interface Dialled {
+interface OutgoingLink {
   /** The incarnation that the link now leads to. A node that starts a new one keeps its link. */
   node: NodeRow;
   status: LinkStatus;
@@ -107,14 +107,14 @@ interface Dialled {
 
 export function createPeers(options: PeersOptions): Peers {
   const { host, id, key } = options;
-  const dialled = new Map<string, Dialled>();
+  const dialled = new Map<string, OutgoingLink>();
   const sessions = new Map<string, { readonly session: LinkSession<NodeMessage, never>; readonly hello: unknown }>();
-  const hangUps = new Set<Promise<void>>();
+  const closingLinks = new Set<Promise<void>>();
   const decode = (raw: unknown): NodeMessage => NodeMessage.parse(raw);
   let closing = false;
   let isolated: readonly string[] = [];
   /** Nothing is queued for an isolated node, because it would be outdated when the link is repaired. */
-  const takesMessages = ({ node, link }: Dialled): boolean => link.state() === 'open' || !isolated.includes(node.id);
+  const takesMessages = ({ node, link }: OutgoingLink): boolean => link.state() === 'open' || !isolated.includes(node.id);
 
   const server = createLinkServer<NodeMessage, never>({
     host,
@@ -137,7 +137,7 @@ export function createPeers(options: PeersOptions): Peers {
     },
   });
 
-  function dial(node: NodeRow): Dialled {
+  function dial(node: NodeRow): OutgoingLink {
     let hasConnected = false;
     function setStatus(failure: LinkFailure | null): void {
       peer.status = { failure, since: host.clock.now() };
@@ -184,19 +184,19 @@ export function createPeers(options: PeersOptions): Peers {
     const backlog = new Backlog<NodeMessage>({ send: (message) => link.send(message), lane: () => 'data', maxMessages: MAX_BACKLOG });
     function flushBacklog(): void {
       try {
-        backlog.room();
+        backlog.flush();
       } finally {
         options.onUp(node.id);
       }
     }
-    const peer: Dialled = { node, link, backlog, status: { failure: 'connection', since: host.clock.now() } };
+    const peer: OutgoingLink = { node, link, backlog, status: { failure: 'connection', since: host.clock.now() } };
     return peer;
   }
 
-  function hangUp({ node, link }: Dialled): void {
+  function disconnect({ node, link }: OutgoingLink): void {
     dialled.delete(node.id);
-    const done = link.close().then(() => void hangUps.delete(done));
-    hangUps.add(done);
+    const done = link.close().then(() => void closingLinks.delete(done));
+    closingLinks.add(done);
     sessions.get(node.id)?.session.close('gone');
   }
 
@@ -208,7 +208,7 @@ export function createPeers(options: PeersOptions): Peers {
       for (const peer of dialled.values()) {
         const now = wanted.get(peer.node.id);
         // A closed link was refused permanently, as that of an ended incarnation. A new incarnation may have followed.
-        if (now === undefined || now.address !== peer.node.address || peer.link.state() === 'closed') hangUp(peer);
+        if (now === undefined || now.address !== peer.node.address || peer.link.state() === 'closed') disconnect(peer);
         else if (now.incarnation !== peer.node.incarnation) peer.node = now;
       }
       for (const node of wanted.values()) if (!dialled.has(node.id)) dialled.set(node.id, dial(node));
@@ -216,7 +216,7 @@ export function createPeers(options: PeersOptions): Peers {
     send(node, message) {
       const peer = dialled.get(node);
       if (peer === undefined || !takesMessages(peer)) return 'closed';
-      return (QUEUED_TYPES.has(message.type) ? peer.backlog : peer.link).send(readableTo(sessions.get(node)?.hello, message));
+      return (QUEUED_TYPES.has(message.type) ? peer.backlog : peer.link).send(adaptToPeer(sessions.get(node)?.hello, message));
     },
     sendAll(message) {
       for (const peer of dialled.values()) if (takesMessages(peer)) peer.link.send(message);
@@ -233,7 +233,7 @@ export function createPeers(options: PeersOptions): Peers {
       for (const node of before) if (!nodes.includes(node)) options.onUp(node);
       const added = nodes.filter((node) => !before.includes(node));
       for (const peer of added.flatMap((node) => dialled.get(node) ?? [])) {
-        hangUp(peer);
+        disconnect(peer);
         dialled.set(peer.node.id, dial(peer.node));
       }
       return added;
@@ -246,8 +246,8 @@ export function createPeers(options: PeersOptions): Peers {
     },
     async close() {
       closing = true;
-      for (const peer of dialled.values()) hangUp(peer);
-      await Promise.all(hangUps);
+      for (const peer of dialled.values()) disconnect(peer);
+      await Promise.all(closingLinks);
       await server.close();
     },
   };

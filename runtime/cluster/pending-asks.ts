@@ -3,6 +3,7 @@ import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 /** Asks that await another node's reply. Each ends with the reply, a refusal, its deadline, or the loss of its node. */
 export interface PendingAsks {
+  /** Registers an ask. `question` is the number that identifies it in the other methods and in the reply. */
   open(timeoutMs: number): { readonly question: number; readonly answer: Promise<unknown> };
   /** Records the node that will reply; undefined if the ask has bounced. */
   sentTo(question: number, node: string | undefined): void;

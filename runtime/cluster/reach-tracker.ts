@@ -40,6 +40,7 @@ export class ReachTracker {
       const { id, incarnation } = peer;
       const tracked = before.get(id) ?? { incarnation, failure: undefined, failures: 0 };
       this.#tracked.set(id, tracked);
+      // For a new incarnation, reached (null) becomes unknown (undefined), and a failure stays.
       if (tracked.incarnation !== incarnation) tracked.failure ??= undefined;
       tracked.incarnation = incarnation;
       advance(tracked, peer, statusOf(id), now);

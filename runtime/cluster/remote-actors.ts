@@ -60,13 +60,13 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
   function toAddress(ref: ActorRef): RemoteAddress {
     const remote = proxies.addressOf(ref);
     if (remote !== undefined) return remote;
-    const of = protocolOf(ref);
+    const actorProtocol = protocolOf(ref);
     let name = exports.nameOf(ref);
     if (name === undefined) {
       name = `${nextNumber()} ${ref.path}`.slice(0, 200);
-      exports.add(name, ref, of);
+      exports.add(name, ref, actorProtocol);
     }
-    return { node: me, name, protocol: of.name };
+    return { node: me, name, protocol: actorProtocol.name };
   }
 
   function protocolOf(ref: ActorRef): Protocol {
@@ -75,22 +75,22 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
   }
 
   function toRef(address: RemoteAddress): ActorRef {
-    const of = protocols.get(address.protocol);
-    if (of === undefined) throw new RangeError(`the protocol '${address.protocol}' is unknown on this node`);
-    if (address.node !== me) return proxies.refTo(address, of);
+    const actorProtocol = protocols.get(address.protocol);
+    if (actorProtocol === undefined) throw new RangeError(`the protocol '${address.protocol}' is unknown on this node`);
+    if (address.node !== me) return proxies.refTo(address, actorProtocol);
     // The actor has ended. A ref to an actor that never existed behaves the same.
-    return exports.refOf(address.name) ?? proxies.ended(of);
+    return exports.refOf(address.name) ?? proxies.ended(actorProtocol);
   }
 
   return {
     codec,
-    publish(name, ref, of) {
-      protocols.set(of.name, of);
-      exports.add(name, ref, of);
+    publish(name, ref, actorProtocol) {
+      protocols.set(actorProtocol.name, actorProtocol);
+      exports.add(name, ref, actorProtocol);
     },
-    on<P extends Protocol>(node: string, name: string, of: P): Ref<P> {
+    on<P extends Protocol>(node: string, name: string, actorProtocol: P): Ref<P> {
       // The proxy was made from this protocol.
-      return proxies.refTo({ node, name, protocol: of.name }, of) as Ref<P>;
+      return proxies.refTo({ node, name, protocol: actorProtocol.name }, actorProtocol) as Ref<P>;
     },
     receive(from, message) {
       if (message.type === 'actor') within(contextOf(message.traceparent), () => exports.deliver(from, message));
@@ -105,9 +105,9 @@ export function createRemoteActors(options: RemoteActorsOptions): RemoteActors {
 }
 
 interface Proxies extends Pick<RemoteActors, 'forget'> {
-  refTo(address: RemoteAddress, of: Protocol): ActorRef;
+  refTo(address: RemoteAddress, actorProtocol: Protocol): ActorRef;
   /** A ref to an actor that has ended. */
-  ended(of: Protocol): ActorRef;
+  ended(actorProtocol: Protocol): ActorRef;
   addressOf(ref: ActorRef): RemoteAddress | undefined;
   end(address: Pick<RemoteAddress, 'node' | 'name'>): void;
 }
@@ -117,19 +117,24 @@ function createProxies({ system, peers, asks, onDropped }: RemoteActorsOptions, 
   const proxies = new Map<string, Proxy>();
   const addresses = new WeakMap<ActorRef, RemoteAddress>();
 
-  function ended(of: Protocol): ActorRef {
-    const ref = system.spawn({ id: `ended-${nextNumber()}`, actor: definitionOf(of), restart: 'temporary', args: NOWHERE });
+  function ended(actorProtocol: Protocol): ActorRef {
+    const ref = system.spawn({
+      id: `ended-${nextNumber()}`,
+      actor: definitionOf(actorProtocol),
+      restart: 'temporary',
+      args: ENDED_ACTOR_ARGS,
+    });
     void system.stop(ref);
     return ref;
   }
 
-  function refTo(address: RemoteAddress, of: Protocol): ActorRef {
+  function refTo(address: RemoteAddress, actorProtocol: Protocol): ActorRef {
     const key = `${address.node} ${address.name}`;
     const known = proxies.get(key);
     if (known !== undefined) return known.ref;
     const ref = system.spawn({
       id: `remote-${nextNumber()}`,
-      actor: definitionOf(of),
+      actor: definitionOf(actorProtocol),
       restart: 'temporary',
       args: {
         tell(name, payload) {
@@ -170,15 +175,15 @@ function createProxies({ system, peers, asks, onDropped }: RemoteActorsOptions, 
     if (admission === 'closed') throw new ActorClosed(`${to} on ${node}`, name);
   }
 
-  function definitionOf(of: Protocol): ActorDefinition<Protocol, ProxyArgs> {
-    let definition = definitions.get(of.name);
+  function definitionOf(actorProtocol: Protocol): ActorDefinition<Protocol, ProxyArgs> {
+    let definition = definitions.get(actorProtocol.name);
     if (definition === undefined) {
       definition = defineActor<Protocol, ProxyArgs>({
-        protocol: of,
+        protocol: actorProtocol,
         mailbox: { capacity: 65_536 },
         start: (context, proxy) =>
           Object.fromEntries(
-            Object.entries(of.messages).map(([name, { kind }]) => [
+            Object.entries(actorProtocol.messages).map(([name, { kind }]) => [
               name,
               // The proxy takes its next message at once, so that asks do not queue behind each other.
               kind === 'ask'
@@ -187,7 +192,7 @@ function createProxies({ system, peers, asks, onDropped }: RemoteActorsOptions, 
             ]),
           ),
       });
-      definitions.set(of.name, definition);
+      definitions.set(actorProtocol.name, definition);
     }
     return definition;
   }
@@ -212,7 +217,7 @@ function createProxies({ system, peers, asks, onDropped }: RemoteActorsOptions, 
   };
 }
 
-const NOWHERE: ProxyArgs = {
+const ENDED_ACTOR_ARGS: ProxyArgs = {
   tell: () => undefined,
   ask: (name, _payload, reply) => reply.reject(new ActorClosed('an actor that has ended', name)),
 };

@@ -35,10 +35,10 @@ export class PartitionRoute {
   /** The node and epoch to which our messages were last sent, while that session lasts. */
   #sentTo: { readonly node: string; readonly epoch: number } | undefined;
   /** A marker sent to the former owner. Messages wait for its reply, which shows that all bounced ones have returned. */
-  #held: { readonly node: string; readonly probe: number } | undefined;
+  #pendingProbe: { readonly node: string; readonly probe: number } | undefined;
   #waiting: Envelope[] = [];
   /** How many of the waiting messages bounced from an earlier owner. The next bounce is queued after them. */
-  #returned = 0;
+  #bouncedCount = 0;
 
   constructor(partition: number, options: RouteOptions, courier: Courier, nextProbe: () => number) {
     this.#partition = partition;
@@ -53,7 +53,7 @@ export class PartitionRoute {
 
   submit(envelope: Envelope): Admission {
     if (this.#waiting.length === 0) {
-      const admission = this.#pass(envelope);
+      const admission = this.#tryDispatch(envelope);
       if (admission !== 'wait') return admission;
     }
     return this.#enqueue(envelope, this.#waiting.length);
@@ -65,8 +65,8 @@ export class PartitionRoute {
     const own = this.#local;
     // Epochs are unique, so a sender with a newer one has read that the partition is ours before our own query returned.
     if (own === null && epoch > this.#epoch) this.#changeOwner(epoch, me);
-    const isComing = own === null && this.#owner === me && this.#epoch === epoch && epoch > this.#lastOwnedEpoch && !isDead();
-    if (!isComing && (own?.epoch !== epoch || own.phase === 'draining')) {
+    const isBecomingLocal = own === null && this.#owner === me && this.#epoch === epoch && epoch > this.#lastOwnedEpoch && !isDead();
+    if (!isBecomingLocal && (own?.epoch !== epoch || own.phase === 'draining')) {
       const owner = own === null ? this.#otherOwner() : own.phase === 'draining' ? null : me;
       if (this.#courier.bounce(from, message, own?.epoch ?? this.#epoch, owner)) return;
       if (!this.#mayForward(message)) return void this.#courier.deadLetter({ ...message, ask, from }, 'lost');
@@ -82,20 +82,20 @@ export class PartitionRoute {
   }
 
   bounced(from: string, { message, epoch, owner }: Extract<NodeMessage, { type: 'bounced' }>): void {
-    if (this.#sentTo?.node !== from && this.#held?.node !== from) return this.#courier.lost(message);
+    if (this.#sentTo?.node !== from && this.#pendingProbe?.node !== from) return this.#courier.lost(message);
     this.#courier.takeBack(message);
-    const at = this.#returned;
-    this.#returned += 1;
+    const at = this.#bouncedCount;
+    this.#bouncedCount += 1;
     this.#enqueue(envelopeOf(message, undefined), at);
     // The node that bounced it does not own the partition at the expected epoch.
     if (this.#owner === from && epoch <= this.#epoch && owner !== from) this.#owner = null;
     this.#changeOwner(epoch, owner);
-    this.#hold();
+    this.#probeFormerOwner();
     this.#flush();
   }
 
   probed(from: string, probe: number): void {
-    if (this.#held?.node === from && this.#held.probe === probe) this.#release();
+    if (this.#pendingProbe?.node === from && this.#pendingProbe.probe === probe) this.#endProbe();
   }
 
   learn(epoch: number, owner: string | null): void {
@@ -118,12 +118,12 @@ export class PartitionRoute {
   }
 
   probeAgain(): void {
-    if (this.#held !== undefined && !this.#sendProbe(this.#held)) this.#release();
+    if (this.#pendingProbe !== undefined && !this.#sendProbe(this.#pendingProbe)) this.#endProbe();
   }
 
   forget(node: string): void {
     if (this.#sentTo?.node === node) this.#sentTo = undefined;
-    if (this.#held?.node === node) this.#release();
+    if (this.#pendingProbe?.node === node) this.#endProbe();
   }
 
   /** Returns waiting messages to their nodes (all, or one), because those number their asks and know the order of their messages. */
@@ -153,8 +153,8 @@ export class PartitionRoute {
   }
 
   /** Delivers or sends the message, or reports that it must wait. It never throws, because other messages are queued behind it. */
-  #pass(envelope: Envelope): Admission | 'wait' {
-    if (this.#held !== undefined) return 'wait';
+  #tryDispatch(envelope: Envelope): Admission | 'wait' {
+    if (this.#pendingProbe !== undefined) return 'wait';
     const { me, peers, isHeld } = this.#options;
     const owner = this.#owner;
     try {
@@ -173,11 +173,11 @@ export class PartitionRoute {
   #flush(): void {
     let done = 0;
     for (const envelope of this.#waiting) {
-      if (this.#pass(envelope) === 'wait') break;
+      if (this.#tryDispatch(envelope) === 'wait') break;
       done += 1;
     }
     if (done > 0) this.#waiting.splice(0, done);
-    this.#returned = Math.max(0, this.#returned - done);
+    this.#bouncedCount = Math.max(0, this.#bouncedCount - done);
   }
 
   #changeOwner(epoch: number, owner: string | null): void {
@@ -186,18 +186,18 @@ export class PartitionRoute {
     const wasMine = this.#owner === me;
     this.#epoch = epoch;
     this.#owner = owner;
-    this.#hold();
+    this.#probeFormerOwner();
     // The partition was coming to this node, but now belongs to another.
     if (wasMine && owner !== me) this.bounceWaiting();
   }
 
-  #hold(): void {
+  #probeFormerOwner(): void {
     const sentTo = this.#sentTo;
-    if (this.#held !== undefined || sentTo === undefined) return;
+    if (this.#pendingProbe !== undefined || sentTo === undefined) return;
     if (sentTo.node === this.#owner && sentTo.epoch === this.#epoch) return;
     this.#sentTo = undefined;
     const held = { node: sentTo.node, probe: this.#nextProbe() };
-    if (this.#sendProbe(held)) this.#held = held;
+    if (this.#sendProbe(held)) this.#pendingProbe = held;
   }
 
   /** False if there is no link. If its window is full now, `probeAgain` retries. */
@@ -205,8 +205,8 @@ export class PartitionRoute {
     return this.#options.peers.send(node, { type: 'probe', partition: this.#partition, probe }) !== 'closed';
   }
 
-  #release(): void {
-    this.#held = undefined;
+  #endProbe(): void {
+    this.#pendingProbe = undefined;
     this.#flush();
   }
 

@@ -21,13 +21,13 @@ export function linkOf(from: ReachRow, to: ReachRow): PeerReach | undefined {
 }
 
 /** Whether one of the two has recorded that it cannot reach the other. */
-export function areCut(a: ReachRow, b: ReachRow): boolean {
+export function haveFailedLink(a: ReachRow, b: ReachRow): boolean {
   return Boolean(linkOf(a, b)?.failure ?? linkOf(b, a)?.failure);
 }
 
 /** Nodes that already serve continue until a failure is recorded. Any other pair needs a working link from each node that records. */
 function canServeTogether(a: ReachRow, b: ReachRow): boolean {
-  if (hasRank(a) && hasRank(b)) return !areCut(a, b);
+  if (hasRank(a) && hasRank(b)) return !haveFailedLink(a, b);
   return (a.reach === undefined || linkOf(a, b)?.failure === null) && (b.reach === undefined || linkOf(b, a)?.failure === null);
 }
 
@@ -62,11 +62,13 @@ function establishedSide(nodes: readonly ReachRow[]): ReachRow[] {
 export function servingSide(all: readonly ReachRow[]): Set<string> {
   const nodes = all.filter((node) => node.status === 'up' || isStandby(node));
   // One failed check makes a node's storage unknown. That must not bring back a node that is known to lack it.
-  const givesWay = (node: ReachRow): boolean => nodes.some(({ reach }) => reach?.storage === 'ok' || (isStandby(node) && !reach?.storage));
-  const side = establishedSide(nodes.filter((node) => !lacksStorage(node) || !givesWay(node)));
+  const hasReplacement = (node: ReachRow): boolean =>
+    nodes.some(({ reach }) => reach?.storage === 'ok' || (isStandby(node) && !reach?.storage));
+  const side = establishedSide(nodes.filter((node) => !lacksStorage(node) || !hasReplacement(node)));
   const others = nodes.filter((node) => !side.includes(node));
-  const isWanted = (node: ReachRow): boolean => node.reach?.contact === 'recent' && side.every((chosen) => linkOf(node, chosen)?.failure);
-  return side.every(hasNoContact) && others.some(isWanted) ? servingSide(others) : new Set(side.map(({ id }) => id));
+  const isContactedButCutOff = (node: ReachRow): boolean =>
+    node.reach?.contact === 'recent' && side.every((chosen) => linkOf(node, chosen)?.failure);
+  return side.every(hasNoContact) && others.some(isContactedButCutOff) ? servingSide(others) : new Set(side.map(({ id }) => id));
 }
 
 const FAILURES: Readonly<Record<LinkFailure, string>> = {

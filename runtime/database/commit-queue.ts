@@ -27,7 +27,7 @@ export interface CommitQueue<Change, Outcome> {
    * Like `submitAll`, but never `BUSY`. For changes that follow from work already accepted, such as ten thousand attempts ending at once.
    * With `soon`, the batch does not wait for further changes.
    */
-  submitOwed(changes: readonly Change[], options?: { readonly soon?: boolean }): Promise<readonly Outcome[]>;
+  submitUnbounded(changes: readonly Change[], options?: { readonly soon?: boolean }): Promise<readonly Outcome[]>;
   /** Resolves when every change submitted before this call has its result. */
   answered(): Promise<void>;
   /** Resolves when nothing is queued or being committed. */
@@ -64,11 +64,11 @@ export function createCommitQueue<Change, Outcome>(options: CommitQueueOptions<C
   let state: 'idle' | 'starting' | 'committing' | 'gathering' = 'idle';
   let timer: Cancellable | undefined;
   let closed = false;
-  let quiet: PromiseWithResolvers<void> | undefined;
+  let becameIdle: PromiseWithResolvers<void> | undefined;
   // Results arrive in order, so when the newest change has its result, all earlier ones do.
   let newest: Promise<unknown> = Promise.resolve();
 
-  const settle = async (entries: Entries): Promise<void> => {
+  const commitOrBisect = async (entries: Entries): Promise<void> => {
     try {
       const changes = entries.flatMap((entry) => entry.changes);
       const outcomes = await withDatabaseRetry(() => commit(changes), options);
@@ -81,8 +81,8 @@ export function createCommitQueue<Change, Outcome>(options: CommitQueueOptions<C
         return;
       }
       const middle = Math.ceil(entries.length / 2);
-      await settle(entries.slice(0, middle));
-      await settle(entries.slice(middle));
+      await commitOrBisect(entries.slice(0, middle));
+      await commitOrBisect(entries.slice(middle));
     }
   };
   /** Takes the entries that fit into one commit, and at least one however large it is. */
@@ -101,26 +101,26 @@ export function createCommitQueue<Change, Outcome>(options: CommitQueueOptions<C
   const commitNext = async (): Promise<void> => {
     state = 'committing';
     timer?.cancel();
-    await settle(takeBatch());
-    next();
+    await commitOrBisect(takeBatch());
+    scheduleNext();
   };
-  const next = (): void => {
+  const scheduleNext = (): void => {
     const oldest = queue[0];
     if (oldest === undefined) {
       state = 'idle';
-      quiet?.resolve();
-      quiet = undefined;
+      becameIdle?.resolve();
+      becameIdle = undefined;
       return;
     }
-    const waits = oldest.arrivedAt + maxDelayMs - host.clock.now();
-    if (closed || isUrgent || waits <= 0 || queued >= maxBatch) {
+    const remainingDelayMs = oldest.arrivedAt + maxDelayMs - host.clock.now();
+    if (closed || isUrgent || remainingDelayMs <= 0 || queued >= maxBatch) {
       void commitNext();
       return;
     }
     state = 'gathering';
-    timer = host.scheduler.after(waits, () => void commitNext());
+    timer = host.scheduler.after(remainingDelayMs, () => void commitNext());
   };
-  const arrived = (): void => {
+  const onSubmitted = (): void => {
     if (state === 'idle') {
       state = 'starting';
       host.scheduler.yieldThen(() => void commitNext());
@@ -130,22 +130,22 @@ export function createCommitQueue<Change, Outcome>(options: CommitQueueOptions<C
   };
   const idle = (): Promise<void> => {
     if (state === 'idle') return Promise.resolve();
-    quiet ??= Promise.withResolvers<void>();
-    return quiet.promise;
+    becameIdle ??= Promise.withResolvers<void>();
+    return becameIdle.promise;
   };
 
   const submitAll = async (changes: readonly Change[]): Promise<readonly Outcome[]> => {
     if (!closed && queued >= maxQueued) throw fullRefusal(maxQueued);
-    return submitOwed(changes);
+    return submitUnbounded(changes);
   };
-  const submitOwed = async (changes: readonly Change[], { soon = false } = {}): Promise<readonly Outcome[]> => {
+  const submitUnbounded = async (changes: readonly Change[], { soon = false } = {}): Promise<readonly Outcome[]> => {
     if (closed) throw closedRefusal();
     const answer = Promise.withResolvers<readonly Outcome[]>();
     newest = answer.promise;
     queue.push({ changes, arrivedAt: host.clock.now(), answer });
     queued += changes.length;
     isUrgent ||= soon;
-    arrived();
+    onSubmitted();
     return answer.promise;
   };
 
@@ -155,7 +155,7 @@ export function createCommitQueue<Change, Outcome>(options: CommitQueueOptions<C
       return outcome as Outcome;
     },
     submitAll,
-    submitOwed,
+    submitUnbounded,
     answered: () =>
       newest.then(
         () => undefined,

@@ -14,6 +14,7 @@ import { GridError, messageOf } from '#runtime/errors.ts';
 /** A write reached a standby: after a failover, the connection leads to the wrong server. */
 export const READ_ONLY = '25006';
 const STATEMENT_TIMEOUT = '57014';
+const DISK_FULL = '53100';
 /** The connection is closed or unusable, or the server accepts no connections right now. */
 const LOST_STATES = new Set([READ_ONLY, '57P01', '57P02', '57P03', '57P05', '25P03', '25P04']);
 const LOST_SYSTEM = new Set([
@@ -62,7 +63,7 @@ export function asRefusal(error: unknown): unknown {
   // If an actor crashed on the error, it restarts from the database, so its caller can retry too.
   const failure = Refusal.is(error) && error.code === 'ACTOR_CRASHED' ? error.cause : error;
   if (!isRetryable(failure)) return error;
-  if (causes(failure).some(({ code }) => code === '53100')) {
+  if (causes(failure).some(({ code }) => code === DISK_FULL)) {
     return new GridError('DATABASE', 'disk full: the PostgreSQL server has no space left', { fix: 'free space on its disk', cause: error });
   }
   return new GridError('DATABASE', 'the database is unavailable', { fix: 'try again in a moment', cause: error });

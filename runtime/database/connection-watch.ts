@@ -48,23 +48,23 @@ export function watchConnection({
   remote = false,
   check = selectOne,
 }: WatchOptions): ConnectionWatch {
-  const lost = new Set<() => void>();
-  const back = new Set<() => void>();
+  const lostListeners = new Set<() => void>();
+  const backListeners = new Set<() => void>();
   let client: SqlClient | undefined;
-  let wait: { cancel(): void } | undefined;
+  let timer: { cancel(): void } | undefined;
   let connecting: Promise<void> = Promise.resolve();
   let closed = false;
   let referenced = true;
 
-  const follow = (next: SqlClient): void => {
+  const watchClient = (next: SqlClient): void => {
     client = next;
     if (!referenced) next.unref();
     next.onEnd(() => {
       if (closed || client !== next) return;
       client = undefined;
-      wait?.cancel();
+      timer?.cancel();
       void next.close();
-      for (const callback of lost) callback();
+      for (const callback of lostListeners) callback();
       retry(1);
     });
     ping(next);
@@ -72,12 +72,12 @@ export function watchConnection({
   const ping = (open: SqlClient): void => {
     // A timer would keep the process from exiting.
     if (!remote || !referenced) return;
-    wait = host.scheduler.after(PING_MS, () => {
-      wait = host.scheduler.after(PONG_MS, () => void open.close());
+    timer = host.scheduler.after(PING_MS, () => {
+      timer = host.scheduler.after(PONG_MS, () => void open.close());
       check(open).then(
         () => {
           if (closed || client !== open) return;
-          wait?.cancel();
+          timer?.cancel();
           ping(open);
         },
         () => open.close(),
@@ -85,34 +85,34 @@ export function watchConnection({
     });
   };
   const retry = (failures: number): void => {
-    wait = host.scheduler.after(
+    timer = host.scheduler.after(
       backoffMs(failures, backoff, () => host.random()),
       () => {
-        connecting = connect().then(arrived, () => {
+        connecting = connect().then(onReconnected, () => {
           if (!closed) retry(failures + 1);
         });
       },
     );
   };
-  const arrived = async (next: SqlClient): Promise<void> => {
+  const onReconnected = async (next: SqlClient): Promise<void> => {
     if (closed) return next.close();
-    follow(next);
-    for (const callback of back) callback();
+    watchClient(next);
+    for (const callback of backListeners) callback();
   };
 
-  follow(first);
+  watchClient(first);
   return {
-    onLost: (callback) => subscribe(lost, callback),
-    onBack: (callback) => subscribe(back, callback),
+    onLost: (callback) => subscribe(lostListeners, callback),
+    onBack: (callback) => subscribe(backListeners, callback),
     unref() {
       referenced = false;
       if (client === undefined) return;
-      wait?.cancel();
+      timer?.cancel();
       client.unref();
     },
     async close() {
       closed = true;
-      wait?.cancel();
+      timer?.cancel();
       await connecting;
       await client?.close();
     },
@@ -120,6 +120,7 @@ export function watchConnection({
 }
 
 function subscribe(callbacks: Set<() => void>, callback: () => void): () => void {
+  // The wrapper lets one function subscribe twice.
   const own = (): void => callback();
   callbacks.add(own);
   return () => void callbacks.delete(own);

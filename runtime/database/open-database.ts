@@ -12,6 +12,7 @@ import type { SqlClient } from './sql-client.ts';
 export interface Database extends Pick<ConnectionWatch, 'onLost' | 'onBack'> {
   /** The URL for `openOrm`. It contains the password, so never log it. It stays valid when the server restarts. */
   readonly url: string;
+  /** `given` is an external server, named by `DATABASE_URL`. */
   readonly kind: 'embedded' | 'given';
   /** Lets the process exit while the database is open. An embedded server exits with it. */
   unref(): void;

@@ -55,7 +55,7 @@ interface PgPool extends ClientPool {
   readonly options: { readonly types: { setTypeParser(oid: number, parse: (text: string) => unknown): void } };
 }
 
-const INT8 = 20;
+const BIGINT_TYPE_OID = 20;
 /** The key of the advisory lock for migrations: "corpgrid" as a big-endian 64-bit integer. */
 const MIGRATION_LOCK = 7_165_071_359_267_203_428n;
 const MIGRATION_WAIT = '120s';
@@ -115,6 +115,7 @@ function preparePool(pool: PgPool, { url, log, timeoutMs = 0, onLost }: OrmOptio
     .join();
   // The process ids differ behind a pooler such as PgBouncer. Nothing is set then, because other clients share the pooler's sessions.
   pool.on('connect', (client) => {
+    // Only a direct connection may use prepared statements, which `prepareMarked` enables.
     const direct = client.query(`select ${settings} where pg_backend_pid() = ${client.processID}`);
     direct.then(({ rows }) => (rows.length > 0 ? prepareMarked(client) : undefined)).catch(() => {});
   });
@@ -137,7 +138,7 @@ function preparePool(pool: PgPool, { url, log, timeoutMs = 0, onLost }: OrmOptio
     for (const { connection } of open) connection.stream.destroy();
   });
   removeLostConnections(pool);
-  pool.options.types.setTypeParser(INT8, parseInt8);
+  pool.options.types.setTypeParser(BIGINT_TYPE_OID, parseInt8);
 }
 
 /**
@@ -145,12 +146,12 @@ function preparePool(pool: PgPool, { url, log, timeoutMs = 0, onLost }: OrmOptio
  * lost connection. The pool would keep that slot occupied and hang when it is closed.
  */
 function removeLostConnections(pool: PgPool): void {
-  const lent = new Set<PgClient>();
-  pool.on('acquire', (client) => void lent.add(client));
-  pool.on('release', (_, client) => void lent.delete(client));
+  const acquired = new Set<PgClient>();
+  pool.on('acquire', (client) => void acquired.add(client));
+  pool.on('release', (_, client) => void acquired.delete(client));
   pool.on('connect', (client) =>
     client.once('end', () => {
-      if (!lent.has(client)) return;
+      if (!acquired.has(client)) return;
       client.release(true);
       // Other callers do release the client, and the pool rejects a second release.
       client.release = () => {};
@@ -179,30 +180,30 @@ export function parseInt8(text: string): number {
  */
 export async function migrate(orm: MikroORM, progress?: ProgressOptions): Promise<readonly string[]> {
   const kysely = orm.em.fork().getKysely();
-  const reported = progress && logProgress(orm, progress);
+  const progressLog = progress && logProgress(orm, progress);
   try {
     return await kysely.transaction().execute(async (transaction) => {
       await sql`select set_config('lock_timeout', ${MIGRATION_WAIT}, true)`.execute(transaction);
-      if (!(await takesLock(transaction))) {
-        reported?.wait();
+      if (!(await tryLock(transaction))) {
+        progressLog?.wait();
         await waitForLock(transaction);
       }
       await refuseNewer(orm);
       // A new database has no rows to migrate, so it gets no warning.
-      if ((await orm.migrator.getExecuted()).length === 0) reported?.end();
-      else reported?.begin((await orm.migrator.getPending()).length);
+      if ((await orm.migrator.getExecuted()).length === 0) progressLog?.end();
+      else progressLog?.begin((await orm.migrator.getPending()).length);
       const applied = await orm.migrator.up();
       return applied.map((migration) => migration.name);
     });
   } catch (error) {
     throw isRetryable(error) ? interrupted(error) : error;
   } finally {
-    reported?.end();
+    progressLog?.end();
   }
 }
 
 /** Takes the migration lock only if it is free. */
-async function takesLock(transaction: Kysely<unknown>): Promise<boolean> {
+async function tryLock(transaction: Kysely<unknown>): Promise<boolean> {
   const tried = sql<{ taken: boolean }>`select pg_try_advisory_xact_lock(${MIGRATION_LOCK.toString()}::bigint) as taken`;
   return (await tried.execute(transaction)).rows[0]?.taken === true;
 }

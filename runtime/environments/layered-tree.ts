@@ -53,7 +53,7 @@ export class LayeredTree {
     checkDecoded(path, 'target' in addition ? addition.target : '');
     const parents = namesOf(path);
     const name = parents.pop();
-    this.#count();
+    this.#countEntry();
     if (name === undefined) {
       if (addition.type !== 'folder') throw entryError(path, 'the root must be a folder');
     } else if (name.startsWith(WHITEOUT)) {
@@ -85,7 +85,7 @@ export class LayeredTree {
     return entries;
   }
 
-  #count(): void {
+  #countEntry(): void {
     if ((this.#added += 1) > MAX_LAYER_ENTRIES) throw new EnvironmentError(`the layers have more than ${MAX_LAYER_ENTRIES} entries`);
   }
 
@@ -111,7 +111,7 @@ export class LayeredTree {
       if (name === '..') folder = above.pop() ?? this.#root;
       if (name === '..' || name === '.' || name === '') continue;
       if (mode === 'create' && !folder.children.has(name)) {
-        this.#count();
+        this.#countEntry();
         folder.children.set(name, { type: 'folder', children: new Map(), layer: this.#layer });
       }
       const next = folder.children.get(name);

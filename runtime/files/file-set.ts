@@ -117,6 +117,7 @@ export async function readFileSet<T>(source: Source, use: (reader: FileSetReader
   async function line(maxBytes: number): Promise<Buffer> {
     const parts: Uint8Array[] = [];
     for (let size = 0; size < maxBytes;) {
+      // Up to the line break, or else all buffered bytes, or else one byte, which reads the next chunk.
       const part = await take(rest.indexOf(0x0a) + 1 || rest.length || 1);
       parts.push(part);
       size += part.length;

@@ -59,6 +59,7 @@ function matches<Item>(tokens: readonly Token<Item>[], items: readonly Item[], s
   return reached[items.length] === true;
 }
 
+/** One element of a pattern: an escaped character, a class with its negation and members, or any other character. */
 const CHARACTER = /\\(.)|\[([!^]?)(\]?[^\]]*)\]|./gsu;
 
 function partToken(part: string): Token<string> {

@@ -49,7 +49,7 @@ export interface SignatureParts {
  * @param signature 64 bytes, or 128 lower-case hex digits
  * @param publicKey 64 lower-case hex digits
  */
-export function admissible(signature: string | Uint8Array, publicKey: string): SignatureParts | null {
+export function parseAdmissibleSignature(signature: string | Uint8Array, publicKey: string): SignatureParts | null {
   const A = publicKeyBytes(publicKey);
   const parts = signatureBytes(signature);
   if (A === null || parts === null) return null;

@@ -2,7 +2,7 @@ import { Point, etc } from '@noble/ed25519';
 import { sha512 } from '@noble/hashes/sha2.js';
 import { bytesToHex, concatBytes } from '@noble/hashes/utils.js';
 
-import { admissible, type SignatureParts } from './signature-rules.ts';
+import { parseAdmissibleSignature, type SignatureParts } from './signature-rules.ts';
 
 /**
  * Ed25519 verification in plain JavaScript, for browsers and wherever the native one is missing; browsers have no WebCrypto on `http://`
@@ -22,7 +22,7 @@ const ORDER = Point.CURVE().n;
  * @param publicKey 64 lower-case hex digits
  */
 export function verifyPure(signature: string | Uint8Array, message: Uint8Array, publicKey: string): boolean {
-  const parts = admissible(signature, publicKey);
+  const parts = parseAdmissibleSignature(signature, publicKey);
   return parts !== null && equationHolds(parts, message);
 }
 

@@ -1,6 +1,6 @@
 import { createPublicKey, type KeyObject, verify as nativeVerify } from 'node:crypto';
 
-import { admissible } from './signature-rules.ts';
+import { parseAdmissibleSignature } from './signature-rules.ts';
 import { verifyPure } from './verify-pure.ts';
 
 /** A fleet reuses the same few thousand keys, so they are imported once. */
@@ -17,7 +17,7 @@ const keys = new Map<string, KeyObject>();
  */
 export function verify(signature: string | Uint8Array, message: Uint8Array, publicKey: string): boolean {
   // The native equation is cofactorless too, but versions differ in which keys and nonces they accept, so those are checked first.
-  const parts = admissible(signature, publicKey);
+  const parts = parseAdmissibleSignature(signature, publicKey);
   if (parts === null) return false;
   try {
     return nativeVerify(null, message, keyObject(publicKey, parts.publicKey), parts.signature);

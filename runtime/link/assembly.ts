@@ -21,11 +21,11 @@ export class Assembly {
   readonly total: number;
   /** The bytes received so far. */
   received = PREFIX_BYTES;
-  #whole: unknown[] | undefined;
+  #wrappedMessage: unknown[] | undefined;
   /** The buffers, which are filled in order: the head, then the bodies. */
   #targets: Uint8Array[];
-  #target = 0;
-  #at = 0;
+  #targetIndex = 0;
+  #targetOffset = 0;
 
   /** Reads the sizes from the first piece, which must then be passed to `add` without its first 8 bytes. Throws `LinkViolation`. */
   constructor(number: number, piece: Uint8Array, limit: number) {
@@ -46,42 +46,42 @@ export class Assembly {
     if (this.received > this.total) throw new LinkViolation(`A message of ${this.total} bytes has received ${this.received} bytes.`);
     let from = 0;
     while (from < piece.length) {
-      const target = this.#targets[this.#target];
+      const target = this.#targets[this.#targetIndex];
       if (target === undefined) throw new LinkViolation('A large message has more bytes than its head declares.');
-      const part = piece.subarray(from, from + target.length - this.#at);
-      target.set(part, this.#at);
-      this.#at += part.length;
+      const part = piece.subarray(from, from + target.length - this.#targetOffset);
+      target.set(part, this.#targetOffset);
+      this.#targetOffset += part.length;
       from += part.length;
-      if (this.#at < target.length) break;
-      if (this.#target === 0) this.#open(target);
-      this.#target += 1;
-      this.#at = 0;
+      if (this.#targetOffset < target.length) break;
+      if (this.#targetIndex === 0) this.#decodeHead(target);
+      this.#targetIndex += 1;
+      this.#targetOffset = 0;
     }
     return this.received === this.total;
   }
 
   /** The message. It must be complete. */
   get message(): unknown {
-    return this.#whole?.[0];
+    return this.#wrappedMessage?.[0];
   }
 
-  #open(bytes: Uint8Array): void {
+  #decodeHead(bytes: Uint8Array): void {
     const head = Head.safeParse(createCodec().decode(bytes));
     if (!head.success) throw new LinkViolation('The head of a large message is malformed.');
     const [message, bodyPositions] = head.data;
     const sum = bodyPositions.reduce((total, [, size]) => total + size, PREFIX_BYTES + bytes.length);
     if (sum !== this.total) throw new LinkViolation(`A large message of ${this.total} bytes declares bodies of ${sum} bytes.`);
-    this.#whole = [message];
+    this.#wrappedMessage = [message];
     for (const [path, size] of bodyPositions) {
       const body = new Uint8Array(size);
-      put(this.#whole, path, body);
+      insertBody(this.#wrappedMessage, path, body);
       this.#targets.push(body);
     }
   }
 }
 
 /** Inserts a body, but only where the head has a null placeholder. */
-function put(root: unknown[], path: readonly (string | number)[], body: Uint8Array): void {
+function insertBody(root: unknown[], path: readonly (string | number)[], body: Uint8Array): void {
   let holder: unknown = root;
   for (const key of path.slice(0, -1)) holder = field(holder, key);
   const last = path.at(-1);

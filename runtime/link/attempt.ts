@@ -11,7 +11,7 @@ import {
   readRefused,
   verifyRefused,
   writePayload,
-  type Asked,
+  type ChallengeAndHello,
   type Entropy,
 } from './handshake.ts';
 import { decodeWelcome, encodeHello, type HelloFields, type WelcomeFields } from './hello.ts';
@@ -54,16 +54,17 @@ export interface ConnectionAttempt {
 
 export function createAttempt(options: AttemptOptions): ConnectionAttempt {
   const { host, limits, versions, key, serverKey, entropy } = options;
-  let over = false;
+  let hasEnded = false;
   let socket: SocketLike | undefined;
-  let asked: (Asked & { readonly version: number }) | undefined;
+  let asked: (ChallengeAndHello & { readonly version: number }) | undefined;
   const deadline = host.scheduler.after(limits.handshakeMs, () => {
     fail(new LinkViolation(`The server sent no welcome within ${limits.handshakeMs} ms.`));
   });
 
+  /** Ends the attempt. Returns false if it had already ended. */
   function finish(): boolean {
-    if (over) return false;
-    over = true;
+    if (hasEnded) return false;
+    hasEnded = true;
     deadline.cancel();
     return true;
   }
@@ -88,7 +89,7 @@ export function createAttempt(options: AttemptOptions): ConnectionAttempt {
     } catch (error) {
       return fail(error);
     }
-    if (over) return drop(dialled);
+    if (hasEnded) return drop(dialled);
     socket = dialled;
     let receiver: Receiver = {
       receive: (data) => (receiver = receive(dialled, data) ?? receiver),
@@ -99,7 +100,7 @@ export function createAttempt(options: AttemptOptions): ConnectionAttempt {
   }
 
   function receive(from: SocketLike, data: Uint8Array): Receiver | undefined {
-    if (over) return undefined;
+    if (hasEnded) return undefined;
     try {
       if (data.length > limits.helloBytes) throw new LinkViolation(`A frame of ${data.length} bytes came in the handshake.`);
       if (asked === undefined) {
@@ -140,13 +141,13 @@ export function createAttempt(options: AttemptOptions): ConnectionAttempt {
     return { challenge, helloFrame, version };
   }
 
-  function readRefusal(data: Uint8Array, to: Asked): void {
+  function readRefusal(data: Uint8Array, to: ChallengeAndHello): void {
     const refusal = readRefused(data);
     if (!verifyRefused(refusal, to, serverKey)) throw new LinkViolation('A refusal is not signed by the server.');
     refused(refusal.reason);
   }
 
-  function acceptWelcome(from: SocketLike, data: Uint8Array, to: Asked & { readonly version: number }): Receiver | undefined {
+  function acceptWelcome(from: SocketLike, data: Uint8Array, to: ChallengeAndHello & { readonly version: number }): Receiver | undefined {
     const welcomeFields = decodeWelcome(to.version, data, to, serverKey);
     if (!finish()) return undefined;
     return options.onWelcome(from, to.version, welcomeFields);

@@ -19,19 +19,19 @@ export const MAX_VALUES = 1_000_000;
 const MAX_BATCH_DEPTH = MAX_DEPTH + 1;
 
 /** Throws `LinkViolation` when the bytes are not exactly one well-formed value within the bounds. Keeps the record table of one connection. */
-export type Audit = (bytes: Uint8Array) => void;
+export type Validator = (bytes: Uint8Array) => void;
 
 const FIRST_RECORD = 0x40;
 const NOTHING = new Uint8Array(0);
 
-// The state of the running audit. All connections share it, because an audit is synchronous.
+// The state of the running validation. All connections share it, because a validation is synchronous.
 let keyCounts: (number | undefined)[] = [];
 let valueLimit = 0;
 let bytes: Uint8Array = NOTHING;
 let position = 0;
 let values = 0;
 
-export function createAudit(maxValues: number): Audit {
+export function createValidator(maxValues: number): Validator {
   const records: (number | undefined)[] = [];
   return (input) => {
     keyCounts = records;
@@ -40,7 +40,7 @@ export function createAudit(maxValues: number): Audit {
     position = 0;
     values = 0;
     try {
-      value(0);
+      checkValue(0);
       if (position !== bytes.length) throw new LinkViolation(`${bytes.length - position} bytes follow the value.`);
     } finally {
       bytes = NOTHING;
@@ -48,7 +48,7 @@ export function createAudit(maxValues: number): Audit {
   };
 }
 
-function unsigned(width: 1 | 2 | 4): number {
+function readUnsigned(width: 1 | 2 | 4): number {
   let value = 0;
   for (let i = 0; i < width; i++) {
     const byte = bytes[position++];
@@ -66,57 +66,58 @@ function skip(count: number): void {
 /** The length of the string whose first byte was `token`; undefined if it is not a string. */
 function textLength(token: number): number | undefined {
   if (token >= 0xa0 && token <= 0xbf) return token - 0xa0;
-  if (token === 0xd9) return unsigned(1);
-  if (token === 0xda) return unsigned(2);
-  return token === 0xdb ? unsigned(4) : undefined;
+  if (token === 0xd9) return readUnsigned(1);
+  if (token === 0xda) return readUnsigned(2);
+  return token === 0xdb ? readUnsigned(4) : undefined;
 }
 
-function key(): number {
-  const length = textLength(unsigned(1));
+function checkKey(): number {
+  const length = textLength(readUnsigned(1));
   if (length === undefined) throw new LinkViolation('A key is not a string.');
   skip(length);
   return length;
 }
 
-function many(count: number, depth: number): void {
+function checkValues(count: number, depth: number): void {
   if (count > bytes.length - position) throw truncated();
-  for (let i = 0; i < count; i++) value(depth + 1);
+  for (let i = 0; i < count; i++) checkValue(depth + 1);
 }
 
-function map(count: number, depth: number): void {
+function checkMap(count: number, depth: number): void {
   if (count * 2 > bytes.length - position) throw truncated();
   for (let i = 0; i < count; i++) {
-    key();
-    value(depth + 1);
+    checkKey();
+    checkValue(depth + 1);
   }
 }
 
-function definition(depth: number): void {
-  const id = unsigned(1);
+function checkRecordDefinition(depth: number): void {
+  const id = readUnsigned(1);
   if (id < FIRST_RECORD || id > 0x7f) throw new LinkViolation(`A record has the id ${id}.`);
-  const token = unsigned(1);
-  const count = token >= 0x90 && token <= 0x9f ? token - 0x90 : token === 0xdc ? unsigned(2) : MAX_RECORD_KEYS + 1;
+  const token = readUnsigned(1);
+  const count = token >= 0x90 && token <= 0x9f ? token - 0x90 : token === 0xdc ? readUnsigned(2) : MAX_RECORD_KEYS + 1;
   if (count > MAX_RECORD_KEYS) throw new LinkViolation('A record has too many keys.');
-  for (let i = 0; i < count; i++) if (key() > MAX_RECORD_KEY_BYTES) throw new LinkViolation('A record has a key that is too long.');
+  for (let i = 0; i < count; i++) if (checkKey() > MAX_RECORD_KEY_BYTES) throw new LinkViolation('A record has a key that is too long.');
   keyCounts[id - FIRST_RECORD] = count;
-  many(count, depth);
+  checkValues(count, depth);
 }
 
-function record(id: number, depth: number): void {
+function checkRecord(id: number, depth: number): void {
   const count = keyCounts[id - FIRST_RECORD];
   if (count === undefined) throw new LinkViolation(`Record ${id} was never defined.`);
-  many(count, depth);
+  checkValues(count, depth);
 }
 
-function value(depth: number): void {
+function checkValue(depth: number): void {
   if (depth > MAX_BATCH_DEPTH) throw new LinkViolation(`A value is nested deeper than ${MAX_BATCH_DEPTH}.`);
   values += 1;
   if (values > valueLimit) throw new LinkViolation(`There are more than ${valueLimit} values.`);
-  const token = unsigned(1);
+  const token = readUnsigned(1);
+  // A small integer is contained in its first byte.
   if (token < 0x40 || token >= 0xe0) return;
-  if (token < 0x80) return record(token, depth);
-  if (token < 0x90) return map(token - 0x80, depth);
-  if (token < 0xa0) return many(token - 0x90, depth);
+  if (token < 0x80) return checkRecord(token, depth);
+  if (token < 0x90) return checkMap(token - 0x80, depth);
+  if (token < 0xa0) return checkValues(token - 0x90, depth);
   const length = textLength(token);
   if (length !== undefined) return skip(length);
   switch (token) {
@@ -125,11 +126,11 @@ function value(depth: number): void {
     case 0xc3: // true
       return;
     case 0xc4:
-      return skip(unsigned(1));
+      return skip(readUnsigned(1));
     case 0xc5:
-      return skip(unsigned(2));
+      return skip(readUnsigned(2));
     case 0xc6:
-      return skip(unsigned(4));
+      return skip(readUnsigned(4));
     case 0xcb:
       return skip(8);
     case 0xcc:
@@ -142,19 +143,19 @@ function value(depth: number): void {
     case 0xd2:
       return skip(4);
     case 0xd4: {
-      const type = unsigned(1);
-      if (type === 0x72) return definition(depth);
+      const type = readUnsigned(1);
+      if (type === 0x72) return checkRecordDefinition(depth);
       if (type === 0) return skip(1); // undefined
       throw new LinkViolation(`Extension ${type} is not allowed.`);
     }
     case 0xdc:
-      return many(unsigned(2), depth);
+      return checkValues(readUnsigned(2), depth);
     case 0xdd:
-      return many(unsigned(4), depth);
+      return checkValues(readUnsigned(4), depth);
     case 0xde:
-      return map(unsigned(2), depth);
+      return checkMap(readUnsigned(2), depth);
     case 0xdf:
-      return map(unsigned(4), depth);
+      return checkMap(readUnsigned(4), depth);
     default:
       throw new LinkViolation(`A value starts with the byte 0x${token.toString(16)}, which is not allowed.`);
   }

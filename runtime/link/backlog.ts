@@ -70,21 +70,21 @@ export class Backlog<Out> {
    * Sends queued messages after the link's window has opened. If the link rejects one, that message is dropped and the error is thrown
    * after the others were sent.
    */
-  room(): void {
+  flush(): void {
     const errors: unknown[] = [];
     for (const queue of [this.#lanes.control, this.#lanes.data]) {
-      let gone = 0;
+      let dequeued = 0;
       for (const { message } of queue) {
         try {
           if (this.#options.send(message) !== 'accepted') break;
         } catch (error) {
           errors.push(error);
         }
-        gone += 1;
+        dequeued += 1;
       }
-      this.#size -= gone;
-      this.#moved += gone;
-      for (const { taken } of queue.splice(0, gone)) taken?.();
+      this.#size -= dequeued;
+      this.#moved += dequeued;
+      for (const { taken } of queue.splice(0, dequeued)) taken?.();
     }
     if (errors.length > 0) throw errors[0];
   }

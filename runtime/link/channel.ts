@@ -3,7 +3,7 @@ import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { createFrameBuffers } from './frame-buffers.ts';
 import { frameLayout, isHandshakeFrame, KIND, MAX_HEADER_BYTES, NO_BODY, type FrameKind, type FrameLayout, type Header } from './frame.ts';
 import type { Inbox } from './inbox.ts';
-import { createLaneReader, type Arrived, type LaneReader } from './lane-reader.ts';
+import { createLaneReader, type ReceivedMessages, type LaneReader } from './lane-reader.ts';
 import { BATCH_SLACK, createLaneWriter, type LaneWriter, type Piece } from './lane-writer.ts';
 import type { Lane, PerLane } from './lane.ts';
 import { DEFAULT_LIMITS, type LinkLimits } from './limits.ts';
@@ -48,7 +48,7 @@ export interface Channel {
 /** `protocol`: the peer's fault. `crashed`: the application's fault. */
 export type FailureReason = 'protocol' | 'crashed';
 
-export type Down =
+export type ChannelEnd =
   | { readonly kind: 'lost'; readonly reason: string }
   | { readonly kind: 'closed'; readonly reason: string }
   | { readonly kind: 'failed'; readonly reason: FailureReason; readonly error: unknown };
@@ -67,9 +67,9 @@ export interface ChannelPort {
   /** The peer has consumed everything up to this number. Throws `LinkViolation` if that is impossible. */
   acknowledged(lane: Lane, seq: number): void;
   /** Delivers received messages, and returns how many were consumed at once. Throws if decoding fails or the numbering is wrong. */
-  arrived(lane: Lane, messages: Arrived): number;
+  arrived(lane: Lane, messages: ReceivedMessages): number;
   /** Called once, unless this side ended it. */
-  down(cause: Down): void;
+  down(cause: ChannelEnd): void;
 }
 
 export interface ChannelOptions {
@@ -78,6 +78,7 @@ export interface ChannelOptions {
   readonly socket: SocketLike;
   /** The protocol version. */
   readonly version: number;
+  /** The number of this connection. Frames with another number are ignored. */
   readonly generation: number;
   readonly port: ChannelPort;
 }
@@ -114,18 +115,18 @@ class OpenChannel implements Channel {
   #isPromptFlushScheduled = false;
 
   /** Frames with data or with pieces of a large message that the peer has not confirmed yet. */
-  #flight: { readonly frame: number; readonly bytes: number }[] = [];
-  #flightBytes = 0;
+  #unconfirmedFrames: { readonly frame: number; readonly bytes: number }[] = [];
+  #unconfirmedBytes = 0;
   /** Everything but small control messages waits for the peer's confirmation. */
-  #held = false;
-  /** When the last frame of `#flight` was sent. */
+  #isAwaitingConfirmation = false;
+  /** When the last frame of `#unconfirmedFrames` was sent. */
   #lastSentAt = Number.NEGATIVE_INFINITY;
   #batchingTimer: Cancellable | undefined;
 
-  #owedMessages = 0;
-  #owedBytes = 0;
+  #messagesToAck = 0;
+  #bytesToAck = 0;
   /** Since when an acknowledgement is owed; undefined if none is. */
-  #owedAt: number | undefined;
+  #ackPendingSince: number | undefined;
   /** Keeps running when a frame carries the acknowledgement, because a new timer costs more than a spurious check. */
   #ackTimer: Cancellable | undefined;
 
@@ -158,9 +159,9 @@ class OpenChannel implements Channel {
 
   #transmit(kind: FrameKind, body: Uint8Array, lane: Lane = 'data', first = 0): void {
     this.#sentFrames += 1;
-    this.#owedMessages = 0;
-    this.#owedBytes = 0;
-    this.#owedAt = undefined;
+    this.#messagesToAck = 0;
+    this.#bytesToAck = 0;
+    this.#ackPendingSince = undefined;
     const header: Header = {
       kind,
       lane,
@@ -180,8 +181,8 @@ class OpenChannel implements Channel {
     this.#transmit(kind, body, lane, first);
     this.#advanceIdleCheck();
     if (!this.#isInFlight({ lane, kind })) return;
-    this.#flight.push({ frame: this.#sentFrames, bytes: body.length });
-    this.#flightBytes += body.length;
+    this.#unconfirmedFrames.push({ frame: this.#sentFrames, bytes: body.length });
+    this.#unconfirmedBytes += body.length;
     this.#lastSentAt = this.#host.clock.now();
   }
 
@@ -193,31 +194,39 @@ class OpenChannel implements Channel {
   /** Sends one frame, if anything may be sent. */
   #transmitNext(): boolean {
     if (this.#ended) return false;
-    this.#held = this.#flightBytes > 0 && this.#flightBytes + this.#limits.frameBytes > this.#limits.flightBytes;
-    const urgent = !this.#confirmsFrames ? undefined : this.#writers.control.next(this.#held);
-    const piece = urgent ?? (this.#held ? undefined : this.#writers.data.next(false));
+    this.#isAwaitingConfirmation =
+      this.#unconfirmedBytes > 0 && this.#unconfirmedBytes + this.#limits.frameBytes > this.#limits.flightBytes;
+    const urgent = !this.#confirmsFrames ? undefined : this.#writers.control.next(this.#isAwaitingConfirmation);
+    const piece = urgent ?? (this.#isAwaitingConfirmation ? undefined : this.#writers.data.next(false));
     if (piece === undefined) return false;
     this.#transmitPiece(urgent === undefined ? 'data' : 'control', piece);
     return true;
   }
 
-  #confirmedBy(peer: number): void {
-    if (peer > this.#sentFrames) throw new LinkViolation(`The peer confirmed frame ${peer}, but only ${this.#sentFrames} were sent.`);
+  #confirmUpTo(lastFrame: number): void {
+    if (lastFrame > this.#sentFrames)
+      throw new LinkViolation(`The peer confirmed frame ${lastFrame}, but only ${this.#sentFrames} were sent.`);
     let count = 0;
-    for (const { frame, bytes } of this.#flight) {
-      if (frame > peer) break;
-      this.#flightBytes -= bytes;
+    for (const { frame, bytes } of this.#unconfirmedFrames) {
+      if (frame > lastFrame) break;
+      this.#unconfirmedBytes -= bytes;
       count += 1;
     }
     if (count === 0) return;
-    this.#flight = this.#flight.slice(count);
-    if (this.#held || (this.#batchingTimer !== undefined && this.#flight.length === 0)) this.requestFlush();
+    this.#unconfirmedFrames = this.#unconfirmedFrames.slice(count);
+    if (this.#isAwaitingConfirmation || (this.#batchingTimer !== undefined && this.#unconfirmedFrames.length === 0)) this.requestFlush();
   }
 
   /** How many milliseconds the queued messages may wait for more; 0 or less means that they go now. */
-  #gatherDelay(): number {
+  #batchingDelayMs(): number {
     const { waiting } = this.#data.outbox;
-    if (this.#held || this.#flight.length === 0 || waiting === 0 || waiting >= this.#limits.gatherMessages || this.#control.outbox.pending)
+    if (
+      this.#isAwaitingConfirmation ||
+      this.#unconfirmedFrames.length === 0 ||
+      waiting === 0 ||
+      waiting >= this.#limits.gatherMessages ||
+      this.#control.outbox.pending
+    )
       return 0;
     return this.#lastSentAt + this.#limits.gatherMs - this.#host.clock.now();
   }
@@ -225,7 +234,7 @@ class OpenChannel implements Channel {
   #flushSoon(): void {
     this.#flushRequested = false;
     if (this.#ended) return;
-    const ms = this.#gatherDelay();
+    const ms = this.#batchingDelayMs();
     if (ms <= 0) return this.#flush();
     this.#batchingTimer ??= this.#host.scheduler.after(ms, () => this.#flush());
     if (this.#ackIsDue()) this.#transmit(KIND.ack, NO_BODY);
@@ -262,24 +271,24 @@ class OpenChannel implements Channel {
   /** An idle application is unlikely to send a message that could carry the acknowledgement. */
   #ackIsDue(): boolean {
     return (
-      this.#owedMessages >= this.#limits.ackAfterMessages ||
-      this.#owedBytes >= this.#limits.ackAfterBytes ||
-      (this.#owedMessages > 0 && this.#port.isResting())
+      this.#messagesToAck >= this.#limits.ackAfterMessages ||
+      this.#bytesToAck >= this.#limits.ackAfterBytes ||
+      (this.#messagesToAck > 0 && this.#port.isResting())
     );
   }
 
-  #owe(messages: number, bytes: number): void {
-    this.#owedMessages += messages;
-    this.#owedBytes += bytes;
+  #scheduleAck(messages: number, bytes: number): void {
+    this.#messagesToAck += messages;
+    this.#bytesToAck += bytes;
     if (this.#ackIsDue()) return this.requestFlush();
-    this.#owedAt ??= this.#host.clock.now();
+    this.#ackPendingSince ??= this.#host.clock.now();
     this.#ackTimer ??= this.#host.scheduler.after(this.#limits.ackAfterMs, () => this.#acknowledgeLate());
   }
 
   #acknowledgeLate(): void {
     this.#ackTimer = undefined;
-    if (this.#owedAt === undefined) return;
-    const left = this.#owedAt + this.#limits.ackAfterMs - this.#host.clock.now();
+    if (this.#ackPendingSince === undefined) return;
+    const left = this.#ackPendingSince + this.#limits.ackAfterMs - this.#host.clock.now();
     if (left > 0) this.#ackTimer = this.#host.scheduler.after(left, () => this.#acknowledgeLate());
     else this.#transmit(KIND.ack, NO_BODY);
   }
@@ -289,7 +298,7 @@ class OpenChannel implements Channel {
     this.#receivedAt = this.#host.clock.now();
     this.#unansweredSince = undefined;
     if (isHandshakeFrame(bytes)) return;
-    if (this.#socket.bufferedBytes > this.#maxBuffered) return this.#lose('the peer does not read the replies to its pings');
+    if (this.#socket.bufferedBytes > this.#maxBuffered) return this.#dropAsLost('the peer does not read the replies to its pings');
     try {
       this.#read(bytes);
     } catch (error) {
@@ -304,7 +313,7 @@ class OpenChannel implements Channel {
     if (header.frame !== this.#receivedFrames + 1)
       throw new LinkViolation(`Frame ${header.frame} came after frame ${this.#receivedFrames}.`);
     this.#receivedFrames = header.frame;
-    this.#confirmedBy(header.heard);
+    this.#confirmUpTo(header.heard);
     this.#port.acknowledged('control', header.controlAck);
     this.#port.acknowledged('data', header.ack);
     if (this.#ended) return;
@@ -316,7 +325,7 @@ class OpenChannel implements Channel {
         // Small control messages need no confirmation, only an acknowledgement once consumed. Consuming a large message frees more than its
         // last piece.
         if (!this.#ended && (consumed > 0 || this.#isInFlight(header)))
-          this.#owe(consumed, consumed > 0 ? (arrived?.bytes ?? 0) : body.length);
+          this.#scheduleAck(consumed, consumed > 0 ? (arrived?.bytes ?? 0) : body.length);
         return;
       }
       case KIND.ping:
@@ -352,7 +361,7 @@ class OpenChannel implements Channel {
     // After such a pause the reply may be waiting in the socket, so let the event loop read it first.
     this.#host.scheduler.yieldThen(() => {
       if (this.#ended) return;
-      if (this.#unansweredSince !== undefined) return this.#lose('silent');
+      if (this.#unansweredSince !== undefined) return this.#dropAsLost('silent');
       this.#watchSilence(this.#limits.pingAfterMs);
     });
   }
@@ -390,7 +399,7 @@ class OpenChannel implements Channel {
     else this.#socket.abort();
   }
 
-  #lose(reason: string): void {
+  #dropAsLost(reason: string): void {
     this.#drop();
     this.#port.down({ kind: 'lost', reason });
   }
@@ -414,7 +423,7 @@ class OpenChannel implements Channel {
   }
 
   consumed(messages: number, bytes: number): void {
-    if (!this.#ended) this.#owe(messages, bytes);
+    if (!this.#ended) this.#scheduleAck(messages, bytes);
   }
 
   socketClosed(): void {

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import type { Admission } from '#runtime/actor/ref.ts';
 
 import { type ConnectionAttempt, type AttemptOptions, createAttempt } from './attempt.ts';
-import type { Down } from './channel.ts';
+import type { ChannelEnd } from './channel.ts';
 import { createConversation, windowsOf } from './conversation.ts';
 import { Dialer, LiveSocket } from './dialer.ts';
 import type { Receiver } from './server-handshake.ts';
@@ -31,7 +31,7 @@ import { LinkViolation } from './violation.ts';
 export interface LinkClient<Out> {
   /** As `LinkSession.send`. It returns 'closed' only in the state closed. */
   send(message: Out): Admission;
-  /** As `LinkSession.rest`. */
+  /** Marks the application as idle or not. An idle link is pinged rarely. */
   rest(on: boolean): void;
   /** Sends the queued messages, ends the session, and resolves when the socket is closed, at the latest after `closeTimeoutMs`. */
   close(): Promise<void>;
@@ -97,7 +97,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
   let closing: Promise<void> | undefined;
   const dialer = new Dialer(host, limits, attempt);
   const live = new LiveSocket();
-  const again = (): void => dialer.again(state !== 'closed');
+  const redial = (): void => dialer.scheduleRetry(state !== 'closed');
 
   const conversation = createConversation<In, Out>({
     host,
@@ -105,11 +105,11 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     decode: options.decode,
     lane: options.lane ?? ((): Lane => 'data'),
     deliver: options.onMessage,
-    onRoom: () => call(() => options.onRoom?.()),
+    onRoom: () => callSafely(() => options.onRoom?.()),
     onDown,
   });
 
-  function call(callback: () => void): void {
+  function callSafely(callback: () => void): void {
     try {
       callback();
     } catch (error) {
@@ -137,8 +137,8 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
       onWelcome,
       onRefused,
       onFailed(error) {
-        call(() => options.onUnreachable?.(error));
-        again();
+        callSafely(() => options.onUnreachable?.(error));
+        redial();
       },
     });
   }
@@ -154,8 +154,8 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     session = { id: welcomeFields.sessionId, version };
     const receiver = live.opened(socket, channel);
     state = 'open';
-    handBack(lost);
-    call(() => options.onOpen({ resumed }));
+    reportLost(lost);
+    callSafely(() => options.onOpen({ resumed }));
     return receiver;
   }
 
@@ -163,37 +163,37 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
   function reject(socket: SocketLike, error: unknown): Receiver {
     if (session !== undefined) session.id = null;
     socket.close();
-    call(() => options.onFault?.(error));
-    again();
+    callSafely(() => options.onFault?.(error));
+    redial();
     return { receive: () => undefined, socketClosed: () => undefined };
   }
 
   function onRefused(reason: string): void {
     if (dialer.refused(reason)) giveUp(reason);
-    else call(() => options.onRefused?.(reason, false));
-    again();
+    else callSafely(() => options.onRefused?.(reason, false));
+    redial();
   }
 
   function giveUp(reason: string): void {
     state = 'closed';
-    call(() => options.onRefused?.(reason, true));
-    handBack(conversation.restart());
+    callSafely(() => options.onRefused?.(reason, true));
+    reportLost(conversation.restart());
   }
 
-  function handBack(messages: readonly Out[]): void {
-    if (messages.length > 0) call(() => options.onLost?.(messages));
+  function reportLost(messages: readonly Out[]): void {
+    if (messages.length > 0) callSafely(() => options.onLost?.(messages));
   }
 
-  function onDown(cause: Down): void {
+  function onDown(cause: ChannelEnd): void {
     dialer.disconnected();
     if (cause.kind !== 'lost' && session !== undefined) session.id = null;
-    if (cause.kind === 'failed') call(() => options.onFault?.(cause.error));
+    if (cause.kind === 'failed') callSafely(() => options.onFault?.(cause.error));
     // `close()` was called, and sending the last queued messages failed: do not reconnect.
     if (state === 'closed') return;
     if (cause.kind === 'closed' && cause.reason === 'superseded') return giveUp('superseded');
     state = 'suspended';
-    call(() => options.onSuspended?.(cause.reason));
-    again();
+    callSafely(() => options.onSuspended?.(cause.reason));
+    redial();
   }
 
   async function closeLink(): Promise<void> {
@@ -203,7 +203,7 @@ export function createLinkClient<In, Out>(options: LinkClientOptions<In, Out>): 
     conversation.close('closed');
     const closed = wasOpen ? live.closed(host, limits.closeTimeoutMs) : undefined;
     if (closed !== undefined) await closed;
-    handBack(conversation.restart());
+    reportLost(conversation.restart());
   }
 
   dialer.dial();

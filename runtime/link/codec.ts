@@ -2,7 +2,7 @@ import { Packr, Unpackr } from 'msgpackr';
 
 import { messageOf } from '#runtime/errors.ts';
 
-import { createAudit, MAX_RECORD_KEY_BYTES, MAX_RECORD_KEYS, MAX_VALUES } from './audit.ts';
+import { createValidator, MAX_RECORD_KEY_BYTES, MAX_RECORD_KEYS, MAX_VALUES } from './audit.ts';
 import { LinkViolation } from './violation.ts';
 
 /**
@@ -54,14 +54,14 @@ function requireData(value: unknown): void {
 export function createCodec(maxValues = MAX_VALUES): Codec {
   const encode = createEncoder();
   const unpackr = new Unpackr({ sequential: true, useRecords: true, mapsAsObjects: true, copyBuffers: true });
-  const audit = createAudit(maxValues);
+  const validate = createValidator(maxValues);
   return {
     encode(value) {
       requireData(value);
       return encode(value);
     },
     decode(bytes) {
-      audit(bytes);
+      validate(bytes);
       try {
         return unpackr.unpack(bytes) as unknown;
       } catch (error) {

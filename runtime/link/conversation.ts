@@ -1,9 +1,9 @@
 import type { Host } from '#runtime/actor/host.ts';
 import type { Admission } from '#runtime/actor/ref.ts';
 
-import { createChannel, type Channel, type ChannelPort, type Down } from './channel.ts';
+import { createChannel, type Channel, type ChannelPort, type ChannelEnd } from './channel.ts';
 import { Inbox } from './inbox.ts';
-import type { Arrived } from './lane-reader.ts';
+import type { ReceivedMessages } from './lane-reader.ts';
 import { LANES, type Lane, type LanePosition, type LaneWindow, type PerLane } from './lane.ts';
 import type { LinkLimits } from './limits.ts';
 import { messageSize } from './message-size.ts';
@@ -26,8 +26,8 @@ export interface Conversation<Out> {
   /** Whether a peer at this position can resume the conversation in that version. */
   canResume(version: number, position: PerLane<LanePosition>): boolean;
   /** Replaces the socket with an authenticated one, and sends everything after the peer's position again, in order. */
-  attach(socket: SocketLike, terms: Terms): Channel;
-  /** As `LinkSession.rest`. */
+  attach(socket: SocketLike, terms: HandshakeResult): Channel;
+  /** Marks the application as idle or not. An idle link is pinged rarely. */
   rest(on: boolean): void;
   /** Tells the peer that the session is over, if there is a socket. */
   close(reason: string): void;
@@ -36,8 +36,9 @@ export interface Conversation<Out> {
 }
 
 /** What the handshake agreed on. */
-export interface Terms {
+export interface HandshakeResult {
   readonly version: number;
+  /** The number of this connection. Frames with another number are ignored. */
   readonly generation: number;
   /** How far the peer has received our messages. */
   readonly position: PerLane<LanePosition>;
@@ -59,7 +60,7 @@ export interface ConversationOptions<In, Out> {
   /** The window has free capacity again after `send` returned 'full'. */
   readonly onRoom: () => void;
   /** The current socket ended, not by this side. */
-  readonly onDown: (cause: Down) => void;
+  readonly onDown: (cause: ChannelEnd) => void;
 }
 
 /** How much this side accepts beyond what it has consumed. */
@@ -77,11 +78,11 @@ interface LaneState<Out> {
 }
 
 export function createConversation<In, Out>(options: ConversationOptions<In, Out>): Conversation<Out> {
-  return new Lanes(options);
+  return new TwoLaneConversation(options);
 }
 
 /** Implements the conversation for its application and the port for its channel. A class needs less memory than closures. */
-class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
+class TwoLaneConversation<In, Out> implements Conversation<Out>, ChannelPort {
   readonly lanes: PerLane<LaneState<Out>>;
   readonly #options: ConversationOptions<In, Out>;
   readonly #windows: PerLane<LaneWindow>;
@@ -119,7 +120,7 @@ class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
     return version === this.#version && this.lanes.control.outbox.canResume(control) && this.lanes.data.outbox.canResume(data);
   }
 
-  attach(socket: SocketLike, { version, generation, position, window }: Terms): Channel {
+  attach(socket: SocketLike, { version, generation, position, window }: HandshakeResult): Channel {
     const { host, limits, onRoom } = this.#options;
     this.#channel?.abandon();
     if (version === FIRST_VERSION && this.#version !== FIRST_VERSION) this.#joinLanes();
@@ -173,13 +174,13 @@ class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
     if (hasCapacityAgain(lane, before)) this.#options.onRoom();
   }
 
-  arrived(name: Lane, { first, messages, bytes }: Arrived): number {
+  arrived(name: Lane, { first, messages, bytes }: ReceivedMessages): number {
     const { decode, deliver } = this.#options;
     // Earlier channels have ended and accept nothing.
     const on = this.#channel;
     const lane = this.lanes[name];
     const { inbox } = lane;
-    const share = bytes / messages.length;
+    const bytesPerMessage = bytes / messages.length;
     const before = inbox.consumed;
     for (let i = inbox.repeated(first, messages.length); i < messages.length; i++) {
       const message = decode(messages[i]);
@@ -191,14 +192,14 @@ class Lanes<In, Out> implements Conversation<Out>, ChannelPort {
         return 0;
       }
       if (consuming === undefined) inbox.advance();
-      else this.#consume(consuming, lane, share);
+      else this.#consume(consuming, lane, bytesPerMessage);
       // The handler may have ended the session: what follows is not delivered, and so not acknowledged.
       if (this.#channel !== on) return 0;
     }
     return inbox.consumed - before;
   }
 
-  down(cause: Down): void {
+  down(cause: ChannelEnd): void {
     this.#channel = undefined;
     this.#options.onDown(cause);
   }

@@ -29,8 +29,8 @@ export class Dialer {
     this.#attempt = this.#start();
   }
 
-  /** The attempt or its connection has ended. */
-  again(isWanted: boolean): void {
+  /** Call it when the attempt or its connection has ended. If `isWanted`, it dials again after the backoff. */
+  scheduleRetry(isWanted: boolean): void {
     this.#attempt = undefined;
     if (!isWanted) return;
     this.#failures += 1;
@@ -39,6 +39,7 @@ export class Dialer {
     this.#retry = this.#host.scheduler.after(pauseMs, () => this.dial());
   }
 
+  /** The server has accepted the handshake. */
   welcomed(): void {
     this.#attempt = undefined;
     this.#refusals = 0;

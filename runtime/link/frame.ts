@@ -34,7 +34,7 @@ export interface Header {
 }
 
 const LAST_KIND = KIND.close;
-const HANDSHAKE_KINDS = 16;
+const FIRST_HANDSHAKE_KIND = 16;
 
 /** How frames are laid out in one version of the wire. */
 export interface FrameLayout {
@@ -45,28 +45,28 @@ export interface FrameLayout {
   read(data: Uint8Array, maxBody: number): { header: Header; body: Uint8Array };
 }
 
-const FIRST_HEADER_BYTES = 21;
-const SECOND_HEADER_BYTES = 32;
-export const MAX_HEADER_BYTES = SECOND_HEADER_BYTES;
+const V1_HEADER_BYTES = 21;
+const V2_HEADER_BYTES = 32;
+export const MAX_HEADER_BYTES = V2_HEADER_BYTES;
 
 export const NO_BODY = new Uint8Array(0);
 
-const fresh = (bytes: number): Buffer => Buffer.allocUnsafe(bytes);
+const allocateBuffer = (bytes: number): Buffer => Buffer.allocUnsafe(bytes);
 
-const first: FrameLayout = {
-  headerBytes: FIRST_HEADER_BYTES,
-  write(header, body, allocate = fresh) {
-    const frame = allocate(FIRST_HEADER_BYTES + body.length);
+const LAYOUT_V1: FrameLayout = {
+  headerBytes: V1_HEADER_BYTES,
+  write(header, body, allocate = allocateBuffer) {
+    const frame = allocate(V1_HEADER_BYTES + body.length);
     frame[0] = header.kind;
     write32(frame, 1, header.generation);
     write32(frame, 5, header.frame);
     write48(frame, 9, header.first);
     write48(frame, 15, header.ack);
-    frame.set(body, FIRST_HEADER_BYTES);
+    frame.set(body, V1_HEADER_BYTES);
     return frame;
   },
   read(data, maxBody) {
-    const kind = kindOf(data, FIRST_HEADER_BYTES, maxBody);
+    const kind = kindOf(data, V1_HEADER_BYTES, maxBody);
     const header: Header = {
       kind,
       lane: 'data',
@@ -77,14 +77,14 @@ const first: FrameLayout = {
       controlAck: 0,
       ack: read48(data, 15),
     };
-    return { header, body: bodyOf(data, FIRST_HEADER_BYTES) };
+    return { header, body: bodyOf(data, V1_HEADER_BYTES) };
   },
 };
 
-const second: FrameLayout = {
-  headerBytes: SECOND_HEADER_BYTES,
-  write(header, body, allocate = fresh) {
-    const frame = allocate(SECOND_HEADER_BYTES + body.length);
+const LAYOUT_V2: FrameLayout = {
+  headerBytes: V2_HEADER_BYTES,
+  write(header, body, allocate = allocateBuffer) {
+    const frame = allocate(V2_HEADER_BYTES + body.length);
     frame[0] = header.kind;
     frame[1] = header.lane === 'control' ? 0 : 1;
     write32(frame, 2, header.generation);
@@ -93,11 +93,11 @@ const second: FrameLayout = {
     write48(frame, 14, header.first);
     write48(frame, 20, header.controlAck);
     write48(frame, 26, header.ack);
-    frame.set(body, SECOND_HEADER_BYTES);
+    frame.set(body, V2_HEADER_BYTES);
     return frame;
   },
   read(data, maxBody) {
-    const kind = kindOf(data, SECOND_HEADER_BYTES, maxBody);
+    const kind = kindOf(data, V2_HEADER_BYTES, maxBody);
     const lane = LANES[read8(data, 1)];
     if (lane === undefined) throw new LinkViolation(`There is no lane ${read8(data, 1)}.`);
     const header: Header = {
@@ -110,13 +110,13 @@ const second: FrameLayout = {
       controlAck: read48(data, 20),
       ack: read48(data, 26),
     };
-    return { header, body: bodyOf(data, SECOND_HEADER_BYTES) };
+    return { header, body: bodyOf(data, V2_HEADER_BYTES) };
   },
 };
 
 /** The layout of that version of the wire. */
 export function frameLayout(version: number): FrameLayout {
-  return version === FIRST_VERSION ? first : second;
+  return version === FIRST_VERSION ? LAYOUT_V1 : LAYOUT_V2;
 }
 
 /** Throws for a frame that is too short or too long. */
@@ -170,7 +170,7 @@ function write48(bytes: Uint8Array, at: number, value: number): void {
 
 /** A late or repeated handshake frame is harmless on an open connection. */
 export function isHandshakeFrame(data: Uint8Array): boolean {
-  return (data[0] ?? 0) >= HANDSHAKE_KINDS;
+  return (data[0] ?? 0) >= FIRST_HANDSHAKE_KIND;
 }
 
 function isKind(kind: number): kind is FrameKind {

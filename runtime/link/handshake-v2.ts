@@ -15,7 +15,7 @@ import {
   Signature,
   transcript,
   writeHandshake,
-  type Asked,
+  type ChallengeAndHello,
   type Challenge,
 } from './handshake.ts';
 import { LinkViolation } from './violation.ts';
@@ -74,13 +74,13 @@ export function readHello(frame: Uint8Array): { hello: HelloBody; provedBy: (pub
   };
 }
 
-export function writeWelcome(welcome: WelcomeBody, asked: Asked, key: KeyPair): Uint8Array {
+export function writeWelcome(welcome: WelcomeBody, asked: ChallengeAndHello, key: KeyPair): Uint8Array {
   const body = createCodec().encode(welcome);
   return writeHandshake(HANDSHAKE.welcome2, { body, signature: key.sign(welcomeTranscript(body, asked)) });
 }
 
 /** Throws `LinkViolation`, also when the pinned key did not sign it. */
-export function readWelcome(frame: Uint8Array, asked: Asked, serverKey: string): WelcomeBody {
+export function readWelcome(frame: Uint8Array, asked: ChallengeAndHello, serverKey: string): WelcomeBody {
   const { body, signature } = readHandshake(HANDSHAKE.welcome2, Signed, frame);
   if (!verify(signature, welcomeTranscript(body, asked), serverKey)) throw new LinkViolation('The welcome is not signed by the server.');
   return readFields(WelcomeBody, body);
@@ -90,6 +90,6 @@ function helloTranscript(body: Uint8Array, challenge: Challenge, publicKey: stri
   return transcript('corpgrid.link.hello.v2', [challenge.protocol, challenge.serverKey, challenge.nonce, publicKey, body]);
 }
 
-function welcomeTranscript(body: Uint8Array, { challenge, helloFrame }: Asked): Uint8Array {
+function welcomeTranscript(body: Uint8Array, { challenge, helloFrame }: ChallengeAndHello): Uint8Array {
   return transcript('corpgrid.link.welcome.v2', [challenge.protocol, challenge.serverKey, challenge.nonce, helloFrame, body]);
 }

@@ -105,20 +105,20 @@ export function readFields<T>(schema: z.ZodType<T>, bytes: Uint8Array): T {
 // Signatures.
 
 /** What the server's reply signs: its own challenge and the exact bytes of the hello. */
-export interface Asked {
+export interface ChallengeAndHello {
   readonly challenge: Challenge;
   readonly helloFrame: Uint8Array;
 }
 
-export function signRefused(reason: RefusalReason, asked: Asked, key: KeyPair): Refused {
+export function signRefused(reason: RefusalReason, asked: ChallengeAndHello, key: KeyPair): Refused {
   return { reason, signature: key.sign(refusedTranscript(reason, asked)) };
 }
 
-export function verifyRefused(refused: Refused, asked: Asked, serverKey: string): boolean {
+export function verifyRefused(refused: Refused, asked: ChallengeAndHello, serverKey: string): boolean {
   return verify(refused.signature, refusedTranscript(refused.reason, asked), serverKey);
 }
 
-function refusedTranscript(reason: string, { challenge, helloFrame }: Asked): Uint8Array {
+function refusedTranscript(reason: string, { challenge, helloFrame }: ChallengeAndHello): Uint8Array {
   return transcript('corpgrid.link.refused.v1', [challenge.protocol, challenge.serverKey, challenge.nonce, helloFrame, reason]);
 }
 

@@ -1,7 +1,7 @@
 import type { KeyPair } from '#runtime/identity/keys.ts';
-import { HANDSHAKE, type Asked, type Challenge } from './handshake.ts';
-import * as first from './legacy/handshake-v1.ts';
-import * as second from './handshake-v2.ts';
+import { HANDSHAKE, type ChallengeAndHello, type Challenge } from './handshake.ts';
+import * as v1 from './legacy/handshake-v1.ts';
+import * as v2 from './handshake-v2.ts';
 import { START, type LanePosition, type LaneWindow, type PerLane } from './lane.ts';
 import { FIRST_VERSION, VERSIONS, type VersionRange } from './version.ts';
 import { LinkViolation } from './violation.ts';
@@ -12,8 +12,10 @@ export interface HelloFields {
   readonly version: number;
   readonly versions: VersionRange;
   readonly peer: string;
+  /** Changes with each start of the client's process. */
   readonly bootId: string;
   readonly sessionId: string | null;
+  /** For the control and the data stream: how far the other end's messages have been received. */
   readonly position: PerLane<LanePosition>;
   /** Undefined in a version without this field; both ends then use the same limits. */
   readonly window: PerLane<LaneWindow> | undefined;
@@ -36,7 +38,7 @@ export function decodeHello(frame: Uint8Array): {
   provedBy: (publicKey: string, challenge: Challenge) => boolean;
 } {
   if (frame[0] === HANDSHAKE.hello) {
-    const hello = first.readHello(frame);
+    const hello = v1.readHello(frame);
     const { protocol, peer, bootId, sessionId, payload } = hello;
     if (protocol > FIRST_VERSION && protocol <= VERSIONS.max)
       throw new LinkViolation(`A hello of version ${protocol} has the format of version 1.`);
@@ -51,10 +53,10 @@ export function decodeHello(frame: Uint8Array): {
         window: undefined,
         payload,
       },
-      provedBy: (publicKey, challenge) => first.verifyHello(hello, challenge, publicKey),
+      provedBy: (publicKey, challenge) => v1.verifyHello(hello, challenge, publicKey),
     };
   }
-  const { hello, provedBy } = second.readHello(frame);
+  const { hello, provedBy } = v2.readHello(frame);
   if (hello.protocol <= FIRST_VERSION) throw new LinkViolation('A hello of version 1 has the format of a later version.');
   return { fields: { ...hello, version: hello.protocol }, provedBy };
 }
@@ -69,25 +71,30 @@ export function encodeHello(
   if (version === FIRST_VERSION || window === undefined) {
     const { peer, bootId, sessionId, payload } = rest;
     const hello = { protocol: FIRST_VERSION, peer, bootId, sessionId, lastSeqSeen: position.data.seen, nonce, payload };
-    return first.writeHello(first.signHello(hello, challenge, key));
+    return v1.writeHello(v1.signHello(hello, challenge, key));
   }
-  return second.writeHello({ ...rest, protocol: version, position, window, nonce }, challenge, key);
+  return v2.writeHello({ ...rest, protocol: version, position, window, nonce }, challenge, key);
 }
 
 /** Parses the reply to our hello. Throws `LinkViolation`, also if the pinned key did not sign it. */
-export function decodeWelcome(version: number, frame: Uint8Array, asked: Asked, serverKey: string): WelcomeFields {
-  if (version !== FIRST_VERSION) return second.readWelcome(frame, asked, serverKey);
-  const welcome = first.readWelcome(frame);
-  if (!first.verifyWelcome(welcome, asked, serverKey)) throw new LinkViolation('The welcome is not signed by the server.');
+export function decodeWelcome(version: number, frame: Uint8Array, asked: ChallengeAndHello, serverKey: string): WelcomeFields {
+  if (version !== FIRST_VERSION) return v2.readWelcome(frame, asked, serverKey);
+  const welcome = v1.readWelcome(frame);
+  if (!v1.verifyWelcome(welcome, asked, serverKey)) throw new LinkViolation('The welcome is not signed by the server.');
   const { sessionId, generation, resumed, lastSeqSeen } = welcome;
   return { sessionId, generation, resumed, position: oneLane(lastSeqSeen), window: undefined };
 }
 
 /** Encodes a welcome in the version of the hello. `window` is required from version 2 on. */
-export function encodeWelcome(version: number, { window, position, ...rest }: WelcomeFields, asked: Asked, key: KeyPair): Uint8Array {
+export function encodeWelcome(
+  version: number,
+  { window, position, ...rest }: WelcomeFields,
+  asked: ChallengeAndHello,
+  key: KeyPair,
+): Uint8Array {
   if (version === FIRST_VERSION || window === undefined)
-    return first.writeWelcome(first.signWelcome({ ...rest, lastSeqSeen: position.data.seen }, asked, key));
-  return second.writeWelcome({ ...rest, position, window }, asked, key);
+    return v1.writeWelcome(v1.signWelcome({ ...rest, lastSeqSeen: position.data.seen }, asked, key));
+  return v2.writeWelcome({ ...rest, position, window }, asked, key);
 }
 
 /** Version 1 has only the data lane, and treats delivered messages as consumed. */

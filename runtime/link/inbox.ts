@@ -19,7 +19,7 @@ export class Inbox {
   #last = 0;
   #consumed = 0;
   /** Delivered and not consumed, from number `#consumed + 1` on; those before `#head` are done. */
-  #held: InboxEntry[] = [];
+  #unconsumed: InboxEntry[] = [];
   #head = 0;
   #heldBytes = 0;
   /** The large message being received. It survives its connection, and the next one continues it. */
@@ -61,7 +61,7 @@ export class Inbox {
    * size.
    */
   admit(messages: number, bytes: number, windows = 1): void {
-    const held = this.#held.length - this.#head;
+    const held = this.#unconsumed.length - this.#head;
     if (held + messages <= 1) return;
     const maxMessages = windows * this.#window.messages;
     const maxBytes = windows * this.#window.bytes;
@@ -72,8 +72,8 @@ export class Inbox {
   /** The next message was delivered and consumed. */
   advance(): void {
     this.#last += 1;
-    if (this.#head === this.#held.length) this.#consumed += 1;
-    else this.#held.push({ bytes: 0, consumed: true });
+    if (this.#head === this.#unconsumed.length) this.#consumed += 1;
+    else this.#unconsumed.push({ bytes: 0, consumed: true });
   }
 
   /**
@@ -83,7 +83,7 @@ export class Inbox {
   hold(bytes: number): () => number {
     this.#last += 1;
     const held = { bytes, consumed: false };
-    this.#held.push(held);
+    this.#unconsumed.push(held);
     this.#heldBytes += bytes;
     return () => {
       held.consumed = true;
@@ -93,13 +93,14 @@ export class Inbox {
 
   #release(): number {
     const before = this.#consumed;
-    for (let held = this.#held[this.#head]; held?.consumed === true; held = this.#held[this.#head]) {
+    for (let held = this.#unconsumed[this.#head]; held?.consumed === true; held = this.#unconsumed[this.#head]) {
       this.#heldBytes -= held.bytes;
       this.#head += 1;
       this.#consumed += 1;
     }
-    if (this.#head === this.#held.length || (this.#head > 32 && this.#head * 2 > this.#held.length)) {
-      this.#held = this.#held.slice(this.#head);
+    // Compacts the array when half of it is unused.
+    if (this.#head === this.#unconsumed.length || (this.#head > 32 && this.#head * 2 > this.#unconsumed.length)) {
+      this.#unconsumed = this.#unconsumed.slice(this.#head);
       this.#head = 0;
     }
     return this.#consumed - before;

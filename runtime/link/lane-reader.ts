@@ -9,7 +9,7 @@ import { FIRST_VERSION } from './version.ts';
 import { LinkViolation } from './violation.ts';
 
 /** Consecutive messages that arrived: the first has the number `first`. */
-export interface Arrived {
+export interface ReceivedMessages {
   readonly first: number;
   readonly messages: readonly unknown[];
   /** The encoded size of the messages. */
@@ -19,11 +19,11 @@ export interface Arrived {
 /** Turns the frames of one connection into messages of one lane. Throws `LinkViolation` for frames that no honest writer sends. */
 export interface LaneReader {
   /** What a `data` or `part` frame completes; undefined when more has to follow. */
-  read(kind: FrameKind, first: number, body: Uint8Array): Arrived | undefined;
+  read(kind: FrameKind, first: number, body: Uint8Array): ReceivedMessages | undefined;
 }
 
 export function createLaneReader(version: number, inbox: Inbox, limits: LinkLimits): LaneReader {
-  return version === FIRST_VERSION ? partsReader(inbox, limits) : new PiecesReader(inbox, limits);
+  return version === FIRST_VERSION ? createV1Reader(inbox, limits) : new V2Reader(inbox, limits);
 }
 
 function listOf(value: unknown): readonly unknown[] {
@@ -34,7 +34,8 @@ function listOf(value: unknown): readonly unknown[] {
 /** An honest peer of version 1 may exceed its window, because each resume treats delivered messages as consumed. */
 const FIRST_VERSION_WINDOWS = 4;
 
-function partsReader(inbox: Inbox, { messageBytes }: LinkLimits): LaneReader {
+/** For version 1, which cuts a large encoded batch into parts. */
+function createV1Reader(inbox: Inbox, { messageBytes }: LinkLimits): LaneReader {
   const codec = createCodec();
   let parts: Uint8Array[] = [];
   let partsBytes = 0;
@@ -67,7 +68,8 @@ function partsReader(inbox: Inbox, { messageBytes }: LinkLimits): LaneReader {
   };
 }
 
-class PiecesReader implements LaneReader {
+/** For version 2, whose large messages can continue on the next connection. */
+class V2Reader implements LaneReader {
   readonly #inbox: Inbox;
   /** Created with the first message: an idle agent never uses its data lane. */
   #codec: Codec | undefined;
@@ -80,7 +82,7 @@ class PiecesReader implements LaneReader {
     this.#maxBytes = limits.messageBytes + limits.frameBytes;
   }
 
-  read(kind: FrameKind, first: number, body: Uint8Array): Arrived | undefined {
+  read(kind: FrameKind, first: number, body: Uint8Array): ReceivedMessages | undefined {
     if (kind === KIND.part) return this.#piece(first, body);
     const inbox = this.#inbox;
     if (inbox.assembly !== undefined) throw new LinkViolation(`Message ${first} came in the middle of message ${inbox.assembly.number}.`);
@@ -89,7 +91,7 @@ class PiecesReader implements LaneReader {
     return { first, messages, bytes: body.length };
   }
 
-  #piece(first: number, body: Uint8Array): Arrived | undefined {
+  #piece(first: number, body: Uint8Array): ReceivedMessages | undefined {
     const inbox = this.#inbox;
     let { assembly } = inbox;
     let bytes = body;

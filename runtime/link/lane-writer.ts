@@ -27,11 +27,11 @@ export interface LaneWriter {
 export const BATCH_SLACK = 64;
 
 export function createLaneWriter(version: number, outbox: Outbox<unknown>, limits: LinkLimits): LaneWriter {
-  return version === FIRST_VERSION ? partsWriter(outbox, limits) : new PiecesWriter(outbox, limits);
+  return version === FIRST_VERSION ? createV1Writer(outbox, limits) : new V2Writer(outbox, limits);
 }
 
 /** Version 1: a batch is encoded as a whole; when it is large, its bytes are cut into parts. */
-function partsWriter(outbox: Outbox<unknown>, { frameBytes, frameMessages }: LinkLimits): LaneWriter {
+function createV1Writer(outbox: Outbox<unknown>, { frameBytes, frameMessages }: LinkLimits): LaneWriter {
   const encode = createEncoder();
   let rest: { readonly first: number; readonly body: Uint8Array } | undefined;
   return {
@@ -54,7 +54,7 @@ interface LargeMessageInProgress {
 }
 
 /** Version 2: messages that fit into a frame are encoded, and larger ones are sent piece by piece. */
-class PiecesWriter implements LaneWriter {
+class V2Writer implements LaneWriter {
   readonly #outbox: Outbox<unknown>;
   readonly #limits: LinkLimits;
   #encode: ReturnType<typeof createEncoder> | undefined;

@@ -8,7 +8,7 @@ import {
   signRefused,
   writeChallenge,
   writeRefused,
-  type Asked,
+  type ChallengeAndHello,
   type Challenge,
   type Entropy,
   type RefusalReason,
@@ -34,7 +34,7 @@ export type Authenticate = (peer: string) => Promise<Authentication>;
 export interface AuthenticatedPeer {
   readonly fields: HelloFields;
   readonly payload: unknown;
-  readonly asked: Asked;
+  readonly asked: ChallengeAndHello;
   /** Rises with each hello that arrives at this server. */
   readonly generation: number;
 }
@@ -86,6 +86,7 @@ export function createServerHandshake(options: ServerHandshakeOptions): ServerHa
   let peer: string | undefined;
   const deadline = host.scheduler.after(limits.handshakeMs, () => fail('the handshake took too long', CLOSE.refused));
 
+  /** Ends the handshake. Returns false if it had already ended. */
   function finish(): boolean {
     if (state === 'over') return false;
     state = 'over';
@@ -99,7 +100,7 @@ export function createServerHandshake(options: ServerHandshakeOptions): ServerHa
     options.onFailed(peer, why);
   }
 
-  function refuse(reason: RefusalReason, asked: Asked, why: string): void {
+  function refuse(reason: RefusalReason, asked: ChallengeAndHello, why: string): void {
     if (!finish()) return;
     sendRefusal(socket, reason, asked, key);
     options.onFailed(peer, why);
@@ -116,13 +117,13 @@ export function createServerHandshake(options: ServerHandshakeOptions): ServerHa
       const { fields, provedBy } = decodeHello(helloFrame);
       peer = fields.peer;
       const asked = { challenge, helloFrame };
-      void ask(fields, asked, (publicKey) => provedBy(publicKey, challenge));
+      void authenticateHello(fields, asked, (publicKey) => provedBy(publicKey, challenge));
     } catch (error) {
       fail(messageOf(error), CLOSE.violation);
     }
   }
 
-  async function ask(fields: HelloFields, asked: Asked, provedBy: (publicKey: string) => boolean): Promise<void> {
+  async function authenticateHello(fields: HelloFields, asked: ChallengeAndHello, provedBy: (publicKey: string) => boolean): Promise<void> {
     const { version } = fields;
     if (version < versions.min || version > versions.max) {
       const reason = noCommonVersion(versions, fields.versions);
@@ -164,7 +165,7 @@ export function createServerHandshake(options: ServerHandshakeOptions): ServerHa
 }
 
 /** Answers the hello with a signed refusal and closes the socket. */
-export function sendRefusal(socket: SocketLike, reason: RefusalReason, asked: Asked, key: KeyPair): void {
+export function sendRefusal(socket: SocketLike, reason: RefusalReason, asked: ChallengeAndHello, key: KeyPair): void {
   socket.send(writeRefused(signRefused(reason, asked, key)));
   socket.close(CLOSE.refused, reason);
 }

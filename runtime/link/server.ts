@@ -69,7 +69,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
   const sockets = new Set<SocketLike>();
   let generation = 0;
   let closing: Promise<void> | undefined;
-  let onQuiet: (() => void) | undefined;
+  let onAllSocketsClosed: (() => void) | undefined;
 
   function accept(socket: SocketLike): void {
     if (closing !== undefined) return socket.close(CLOSE.goingAway, 'shutdown');
@@ -81,7 +81,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
     socket.onClose((_code, reason) => {
       sockets.delete(socket);
       receiver.socketClosed(reason);
-      if (sockets.size === 0) onQuiet?.();
+      if (sockets.size === 0) onAllSocketsClosed?.();
     });
   }
 
@@ -188,7 +188,7 @@ export function createLinkServer<In, Out>(options: LinkServerOptions<In, Out>): 
         for (const socket of sockets) socket.abort?.();
         resolve();
       });
-      onQuiet = () => {
+      onAllSocketsClosed = () => {
         deadline.cancel();
         resolve();
       };

@@ -1,8 +1,8 @@
 import type { Cancellable } from '#runtime/actor/host.ts';
 import type { Admission } from '#runtime/actor/ref.ts';
 
-import type { Channel, Down } from './channel.ts';
-import { type Conversation, type ConversationOptions, createConversation, type Terms } from './conversation.ts';
+import type { Channel, ChannelEnd } from './channel.ts';
+import { type Conversation, type ConversationOptions, createConversation, type HandshakeResult } from './conversation.ts';
 import type { HelloFields } from './hello.ts';
 import type { LanePosition, PerLane } from './lane.ts';
 import { Signal } from './signal.ts';
@@ -54,12 +54,13 @@ export interface LinkSession<In, Out> {
 
 /** The session as the server drives it. */
 export interface ServerSession<In, Out> {
+  /** The same session, as the application sees it. */
   readonly facade: LinkSession<In, Out>;
   /** The generation of the hello that opened the current socket. */
   readonly generation: number;
   position(): PerLane<LanePosition>;
   canResume(fields: HelloFields): boolean;
-  attach(socket: SocketLike, terms: Terms): Channel;
+  attach(socket: SocketLike, terms: HandshakeResult): Channel;
   /** Called after `attach` when the peer has resumed. */
   resumed(payload: unknown): void;
   close(reason: string): void;
@@ -167,7 +168,7 @@ class Session<In, Out> implements ServerSession<In, Out>, LinkSession<In, Out> {
     return sessionId === this.id && bootId === this.#options.bootId && this.#conversation.canResume(version, position);
   }
 
-  attach(socket: SocketLike, terms: Terms): Channel {
+  attach(socket: SocketLike, terms: HandshakeResult): Channel {
     this.#expiry?.cancel();
     this.generation = terms.generation;
     return this.#conversation.attach(socket, terms);
@@ -177,7 +178,7 @@ class Session<In, Out> implements ServerSession<In, Out>, LinkSession<In, Out> {
     this.#resumed.emit(payload);
   }
 
-  #down(cause: Down): void {
+  #down(cause: ChannelEnd): void {
     const { host, limits, onFault } = this.#options;
     if (cause.kind === 'closed') return this.close(`peer: ${cause.reason}`);
     if (cause.kind === 'failed') {

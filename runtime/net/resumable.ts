@@ -45,11 +45,11 @@ export class Try {
 }
 
 /** Repeats `work` from its start until it succeeds. @throws what `policy.recover` throws, or the reason of the policy's signal */
-export async function withRetries<T>(policy: RetryPolicy, work: (one: Try) => Promise<T>): Promise<T> {
+export async function withRetries<T>(policy: RetryPolicy, work: (currentTry: Try) => Promise<T>): Promise<T> {
   for (let failures = 1; ; failures += 1) {
-    const one = new Try(policy);
+    const currentTry = new Try(policy);
     try {
-      return await work(one).finally(() => one.end());
+      return await work(currentTry).finally(() => currentTry.end());
     } catch (error) {
       policy.signal.throwIfAborted();
       await policy.recover(error, failures);
@@ -76,13 +76,14 @@ export type RangeRequest = (range: string, signal: AbortSignal, from: number) =>
  * @throws as `withRetries`
  */
 export async function* download(policy: RetryPolicy, request: RangeRequest, { start, end, size }: Span): AsyncGenerator<Uint8Array> {
+  // A span that ends with the file has no limit, so that the caller notices a file that is too long.
   const limit = end === size ? Infinity : end;
   for (let next = start, failures = 0; next < end;) {
     const from = next;
-    const one = new Try(policy);
+    const currentTry = new Try(policy);
     let response: Response | undefined;
     try {
-      response = await request(`bytes=${from}-${end === size ? '' : end - 1}`, one.signal, from);
+      response = await request(`bytes=${from}-${end === size ? '' : end - 1}`, currentTry.signal, from);
       if (response.status === 416) return;
       let at = firstByteOf(response, from);
       for await (const chunk of response.body ?? []) {
@@ -91,20 +92,20 @@ export async function* download(policy: RetryPolicy, request: RangeRequest, { st
         if (fresh.length > 0) {
           next = next + fresh.length;
           failures = 0;
-          one.suspend();
+          currentTry.suspend();
           yield fresh;
         }
         // A response that ends with the span is read to its end, which keeps the connection open for the next request.
         if (at > limit) return;
-        one.progressed();
+        currentTry.progressed();
       }
       if (next === from) return;
     } catch (error) {
-      one.end();
+      currentTry.end();
       policy.signal.throwIfAborted();
       if (next < end) await policy.recover(error, (failures += 1));
     } finally {
-      one.end();
+      currentTry.end();
       await response?.body?.cancel().catch(() => {});
     }
   }

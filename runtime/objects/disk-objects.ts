@@ -113,7 +113,7 @@ export async function openDiskObjects({
       await replace(file, ref.sha256);
       await syncFolder(folderOf(ref.sha256));
     } catch (error) {
-      throw explained(error, folder);
+      throw asDiskFullError(error, folder);
     }
   }
 
@@ -138,7 +138,7 @@ export async function openDiskObjects({
       await syncFolder(folderOf(ref.sha256));
       return { ref, existed };
     } catch (error) {
-      throw explained(error, folder);
+      throw asDiskFullError(error, folder);
     } finally {
       await rm(temporary, { force: true });
     }
@@ -242,7 +242,7 @@ async function* copied(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8A
   for await (const chunk of source) yield Buffer.from(chunk);
 }
 
-interface Writing {
+interface WriteChecks {
   readonly expected: Partial<ObjectRef>;
   readonly limit: number;
   readonly checkFreeSpace: (bytes: number) => Promise<void>;
@@ -252,7 +252,7 @@ interface Writing {
 async function writeSynced(
   path: string,
   source: AsyncIterable<Uint8Array> | Uint8Array,
-  { expected, limit, checkFreeSpace }: Writing,
+  { expected, limit, checkFreeSpace }: WriteChecks,
 ): Promise<ObjectRef> {
   const hash = createHash('sha256');
   let size = 0;
@@ -293,7 +293,7 @@ async function linkOnce(from: string, to: string): Promise<boolean> {
 }
 
 /** Reports a full disk as an expected failure instead of an internal error. */
-function explained(error: unknown, folder: string): unknown {
+function asDiskFullError(error: unknown, folder: string): unknown {
   const { code } = error as NodeJS.ErrnoException;
   if (code !== 'ENOSPC' && code !== 'EDQUOT') return error;
   return noSpace(folder, error);

@@ -91,10 +91,10 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
   }
 
   async function refuse(request: IncomingMessage, response: ServerResponse, error: unknown): Promise<void> {
-    const gone = request.socket.destroyed || response.destroyed;
+    const isDisconnected = request.socket.destroyed || response.destroyed;
     // A disconnected client is no error and needs no response. A disk failure at the same time is still reported.
-    if (!Refusal.is(error) && !(gone && isDisconnect(error))) onDefect(error);
-    if (gone) return;
+    if (!Refusal.is(error) && !(isDisconnected && isDisconnect(error))) onDefect(error);
+    if (isDisconnected) return;
     if (response.headersSent) {
       response.destroy();
       return;
@@ -102,12 +102,12 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
     const { code, message, path, fix } = Refusal.is(error) ? error : new GridError('INTERNAL', 'the object store failed; its log says why');
     const status = error instanceof RangeNotSatisfiable ? 416 : statusOf(error);
     const body = JSON.stringify({ code, message, ...(path === undefined ? {} : { path }), ...(fix === undefined ? {} : { fix }) });
-    const bodyComes =
+    const hasUnreadBody =
       !request.complete && (request.headers['transfer-encoding'] !== undefined || Number(request.headers['content-length'] ?? 0) > 0);
-    if (bodyComes) response.setHeader('connection', 'close');
+    if (hasUnreadBody) response.setHeader('connection', 'close');
     response.writeHead(status, { ...JSON_HEADERS, 'content-length': Buffer.byteLength(body) }).write(body);
     // Ending the response closes the socket, and closing it while data arrives would discard the response in transit.
-    if (bodyComes) await drained(request);
+    if (hasUnreadBody) await drained(request);
     response.end();
   }
 

@@ -195,8 +195,8 @@ async function put(
   const Key = expected.sha256 === undefined ? temporary : keyOf(expected.sha256);
   const hash = createHash('sha256');
   let size = 0;
-  let held: Uint8Array[] = [];
-  let heldSize = 0;
+  let buffered: Uint8Array[] = [];
+  let bufferedBytes = 0;
   let upload: PartUpload | null = null;
   try {
     for await (const chunk of source instanceof Uint8Array ? piecesOf(source, partBytes) : source) {
@@ -204,23 +204,23 @@ async function put(
       if (size > limit) throw tooLarge(limit);
       hash.update(chunk);
       // Copy the chunk, because the source may reuse its buffer.
-      held.push(Buffer.from(chunk));
-      heldSize += chunk.length;
-      if (heldSize < partBytes) continue;
+      buffered.push(Buffer.from(chunk));
+      bufferedBytes += chunk.length;
+      if (bufferedBytes < partBytes) continue;
       upload ??= await bucket.multipart(Key);
       // R2 requires that all parts but the last have the same size.
-      let rest = Buffer.concat(held);
+      let rest = Buffer.concat(buffered);
       for (; rest.length >= partBytes; rest = rest.subarray(partBytes)) await upload.part(rest.subarray(0, partBytes));
-      held = [rest];
-      heldSize = rest.length;
+      buffered = [rest];
+      bufferedBytes = rest.length;
     }
     const ref = { sha256: hash.digest('hex'), size };
     checkReceived(ref, expected);
     if (upload === null) {
-      await bucket.put(keyOf(ref.sha256), Buffer.concat(held));
+      await bucket.put(keyOf(ref.sha256), Buffer.concat(buffered));
       return ref;
     }
-    if (heldSize > 0) await upload.part(Buffer.concat(held));
+    if (bufferedBytes > 0) await upload.part(Buffer.concat(buffered));
     await upload.finish();
     upload = null;
     if (Key === temporary) await bucket.rename(temporary, keyOf(ref.sha256), size, copyBytes);

@@ -39,22 +39,22 @@ export async function resumeInBucket({ bucket, pieceBytes, put }: PieceStore, ow
   async function* savingPieces(parts: AsyncIterable<UploadPart>): AsyncGenerator<Uint8Array> {
     let start = 0;
     let end = 0;
-    const held: Uint8Array[] = [];
+    const buffered: Uint8Array[] = [];
     let writing: Promise<unknown> | undefined;
     async function flush(): Promise<void> {
       await writing;
       // A piece that is lost is only uploaded again.
-      if (held.length > 0) writing = bucket.put(prefix + start, Buffer.concat(held.splice(0))).catch(() => {});
+      if (buffered.length > 0) writing = bucket.put(prefix + start, Buffer.concat(buffered.splice(0))).catch(() => {});
     }
     try {
       for await (const { bytes, isUploaded } of parts) {
-        if (held.length === 0) start = end;
+        if (buffered.length === 0) start = end;
         end += bytes.length;
-        if (isUploaded) held.push(bytes);
+        if (isUploaded) buffered.push(bytes);
         if (!isUploaded || end - start >= pieceBytes) await flush();
         yield bytes;
       }
-      held.length = 0;
+      buffered.length = 0;
     } finally {
       await flush();
       await writing;

@@ -15,12 +15,12 @@ import type { S3Settings } from './s3-settings.ts';
  * that they honour: AWS and Ceph take the payload hash of the signature; Garage allows only an unsigned payload in a URL, and checks the
  * checksum.
  */
-const BINDINGS: readonly Binding[] = [
+const HASH_HEADERS: readonly HashHeader[] = [
   (sha256) => ({ 'x-amz-content-sha256': sha256 }),
   (sha256) => ({ 'x-amz-checksum-sha256': Buffer.from(sha256, 'hex').toString('base64') }),
 ];
 
-type Binding = (sha256: string) => Record<string, string>;
+type HashHeader = (sha256: string) => Record<string, string>;
 
 const PROBE_TTL_SECONDS = 900;
 const PROBE_MS = 15_000;
@@ -33,11 +33,11 @@ export interface PutSigner {
 
 export function createPutSigner(client: S3Client, settings: S3Settings, clock: Clock): PutSigner {
   const { bucket: Bucket } = settings;
-  let found: Promise<Binding> | undefined;
+  let found: Promise<HashHeader> | undefined;
 
-  async function sign(bind: Binding, Key: string, ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest> {
+  async function sign(hashHeader: HashHeader, Key: string, ref: ObjectRef, ttlSeconds: number): Promise<SignedRequest> {
     const command = new PutObjectCommand({ Bucket, Key, ContentLength: ref.size });
-    const headers = bind(ref.sha256);
+    const headers = hashHeader(ref.sha256);
     command.middlewareStack.add(
       (next) => (args) => {
         Object.assign((args.request as { headers: Record<string, string> }).headers, headers);
@@ -64,18 +64,18 @@ export function createPutSigner(client: S3Client, settings: S3Settings, clock: C
     return response.ok;
   }
 
-  async function probe(): Promise<Binding | undefined> {
+  async function probe(): Promise<HashHeader | undefined> {
     const Key = `uploads/${randomUUID()}`;
     const body = randomBytes(32);
     const ref = { sha256: createHash('sha256').update(body).digest('hex'), size: body.length };
-    let unchecked: Binding | undefined;
+    let unchecked: HashHeader | undefined;
     try {
-      for (const bind of BINDINGS) {
-        const request = await sign(bind, Key, ref, PROBE_TTL_SECONDS);
+      for (const hashHeader of HASH_HEADERS) {
+        const request = await sign(hashHeader, Key, ref, PROBE_TTL_SECONDS);
         if (!(await accepts(request, body))) continue;
-        if (!(await accepts(request, randomBytes(body.length)))) return bind;
+        if (!(await accepts(request, randomBytes(body.length)))) return hashHeader;
         // The release of data format 1 used the first header without a test, so grids on a server that ignores it keep working.
-        if (bind === BINDINGS[0]) unchecked = bind;
+        if (hashHeader === HASH_HEADERS[0]) unchecked = hashHeader;
       }
       return unchecked;
     } finally {
@@ -84,9 +84,9 @@ export function createPutSigner(client: S3Client, settings: S3Settings, clock: C
     }
   }
 
-  async function find(): Promise<Binding> {
-    const bind = await probe().catch((error: unknown) => Promise.reject(unreachable(error, settings)));
-    if (bind !== undefined) return bind;
+  async function find(): Promise<HashHeader> {
+    const hashHeader = await probe().catch((error: unknown) => Promise.reject(unreachable(error, settings)));
+    if (hashHeader !== undefined) return hashHeader;
     throw new GridError(
       'UNREACHABLE',
       `The object store at ${settings.endpoint}, bucket ${Bucket}, accepts no signed upload whose SHA-256 it checks.`,
@@ -97,14 +97,14 @@ export function createPutSigner(client: S3Client, settings: S3Settings, clock: C
     );
   }
 
-  const binding = (): Promise<Binding> =>
+  const supportedHeader = (): Promise<HashHeader> =>
     (found ??= find().catch((error: unknown) => {
       found = undefined;
       throw error;
     }));
 
   return {
-    sign: async (key, ref, ttlSeconds) => sign(await binding(), key, ref, ttlSeconds),
-    check: async () => void (await binding()),
+    sign: async (key, ref, ttlSeconds) => sign(await supportedHeader(), key, ref, ttlSeconds),
+    check: async () => void (await supportedHeader()),
   };
 }

@@ -30,11 +30,12 @@ export async function claimFolder(file: string, inUse: (who: string) => Error): 
   const own = JSON.stringify({ pid: process.pid, startedAt: startedAt(process.pid) });
   await writeFile(temporaryFile, own, { mode: 0o600 });
   try {
-    if (!(await linked(temporaryFile, file))) {
+    if (!(await tryLink(temporaryFile, file))) {
       const found = await textOf(file);
-      const owner = livingOwner(found);
+      const owner = runningOwnerPid(found);
       if (owner !== null) throw inUse(owner === process.pid ? 'this process already' : `another process (${owner})`);
-      if (!(await isRemoved(file, found, `${temporaryFile}.dead`)) || !(await linked(temporaryFile, file))) throw inUse('another process');
+      if (!(await removeStaleLock(file, found, `${temporaryFile}.dead`)) || !(await tryLink(temporaryFile, file)))
+        throw inUse('another process');
     }
   } finally {
     await rm(temporaryFile, { force: true });
@@ -46,11 +47,11 @@ export async function claimFolder(file: string, inUse: (who: string) => Error): 
 
 /** The pid of the live process that owns the folder, or null. */
 export async function folderOwner(file: string): Promise<number | null> {
-  return livingOwner(await textOf(file));
+  return runningOwnerPid(await textOf(file));
 }
 
 /** Uses `link` because it fails if the file exists, and the file appears with its full content. */
-async function linked(temporaryFile: string, file: string): Promise<boolean> {
+async function tryLink(temporaryFile: string, file: string): Promise<boolean> {
   try {
     await link(temporaryFile, file);
     return true;
@@ -61,11 +62,11 @@ async function linked(temporaryFile: string, file: string): Promise<boolean> {
 }
 
 /** Removes a dead owner's lock file. It is moved aside first, and put back if a live process has replaced it in the meantime. */
-async function isRemoved(file: string, found: string, aside: string): Promise<boolean> {
+async function removeStaleLock(file: string, found: string, aside: string): Promise<boolean> {
   await rename(file, aside).catch(nullIfMissing);
   const taken = await textOf(aside);
   const isDead = taken === found || taken === '';
-  if (!isDead) await linked(aside, file);
+  if (!isDead) await tryLink(aside, file);
   await rm(aside, { force: true });
   return isDead;
 }
@@ -75,7 +76,7 @@ async function textOf(file: string): Promise<string> {
   return (await readIfPresent(file)) ?? '';
 }
 
-function livingOwner(text: string): number | null {
+function runningOwnerPid(text: string): number | null {
   const owner = ifPossible(() => OwnerSchema.parse(JSON.parse(text)));
   if (owner === undefined || !isAlive(owner.pid)) return null;
   const began = startedAt(owner.pid);

@@ -15,6 +15,7 @@ import { checkedTtl, type Presence, type PresenceEntry } from './presence.ts';
 export interface InProcessPresenceOptions {
   /** The length of a tick, and so the maximum delay of a notification. */
   readonly tickMs?: number;
+  /** The number of buckets. */
   readonly slots?: number;
   /**
    * A timer this late means that the process stalled or the machine slept, and heartbeats are still waiting in its sockets. All deadlines
@@ -59,7 +60,7 @@ class TimingWheel {
     if (known === undefined) {
       const entry = { id, token, deadline, bucket: null };
       this.#entries.set(id, entry);
-      return this.#place(entry);
+      return this.#assignBucket(entry);
     }
     known.token = token;
     this.setDeadline(known, deadline);
@@ -69,7 +70,7 @@ class TimingWheel {
   setDeadline(entry: Entry, deadline: number): void {
     const sooner = deadline < entry.deadline;
     entry.deadline = deadline;
-    if (sooner) this.#place(entry);
+    if (sooner) this.#assignBucket(entry);
   }
 
   remove(entry: Entry): void {
@@ -103,7 +104,7 @@ class TimingWheel {
       if (bucket.size === 0) continue;
       for (const entry of bucket) {
         if (entry.deadline > now) {
-          this.#place(entry);
+          this.#assignBucket(entry);
           continue;
         }
         this.remove(entry);
@@ -112,7 +113,7 @@ class TimingWheel {
     }
   }
 
-  #place(entry: Entry): void {
+  #assignBucket(entry: Entry): void {
     // Never the cursor's own bucket, which was already checked, nor a full rotation ahead, which is the same bucket.
     const tick = Math.min(Math.max(Math.ceil(entry.deadline / this.#tickMs), this.#cursor + 1), this.#cursor + this.#buckets.length - 1);
     entry.bucket?.delete(entry);
@@ -159,8 +160,8 @@ export function createInProcessPresence(
   function step(planned: number): void {
     timer = null;
     wakesAt = Infinity;
-    const lost = clock.now() - planned;
-    if (lost >= stallMs) wheel.extendAll(lost);
+    const lateMs = clock.now() - planned;
+    if (lateMs >= stallMs) wheel.extendAll(lateMs);
     wheel.advance(clock.now(), due);
     const batch = due;
     const deliver = listener;

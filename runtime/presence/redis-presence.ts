@@ -44,11 +44,12 @@ export async function openRedisPresence(options: RedisPresenceOptions): Promise<
 
     async remove(id, token) {
       if (redis.isClosed) return false;
-      const held = own.drop(id, token);
+      const wasInLocalCopy = own.drop(id, token);
       const inStep = redis.state === 'in step';
       const answer = await redis.send('remove', [id, token]);
-      if (answer === null && held) own.ended.set(id, token);
-      return answer === 1 || (held && (answer === null || !inStep));
+      if (answer === null && wasInLocalCopy) own.ended.set(id, token);
+      // The entry existed if Redis has removed it, or if the local copy had it while Redis was unavailable or out of sync.
+      return answer === 1 || (wasInLocalCopy && (answer === null || !inStep));
     },
 
     onDue: poller.listen,
@@ -124,9 +125,9 @@ async function startPolling(options: RedisPresenceOptions, own: OwnEntries, redi
   }
 
   async function step(planned: number): Promise<void> {
-    const lost = clock.now() - planned;
-    if (lost >= stallMs) {
-      for (const entry of own.live.values()) entry.deadline += lost;
+    const lateMs = clock.now() - planned;
+    if (lateMs >= stallMs) {
+      for (const entry of own.live.values()) entry.deadline += lateMs;
       redis.stalled();
     }
     try {

@@ -20,6 +20,7 @@ export interface RedisSyncOptions {
 }
 
 interface Entry {
+  /** Tells this entry from earlier and later ones with the same id. */
   token: string;
   ttlMs: number;
   /** By our own clock. */

@@ -70,6 +70,7 @@ export function takeLock() {
       }
       if (endReport === undefined) process.stderr.write('Another command is installing the dependencies; waiting for it ...\n');
       endReport ??= reportWait(`waiting for process ${holder}`);
+      // A synchronous sleep.
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
     }
   } finally {

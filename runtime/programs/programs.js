@@ -91,7 +91,7 @@ export function pathOfNode(binary) {
   return folder;
 }
 
-/** programs.d.ts documents it. */
+/** Returns the program's folder, or undefined. It tries conda-forge, the distribution, npm, and then the method `otherwise`. */
 export function installProgram(name, { channel = 'conda-forge', otherwise } = {}) {
   const found = findProgram(name);
   if (found !== undefined) return found;
@@ -160,7 +160,7 @@ function fromDistribution(name) {
   return client && { source: `with ${client}, into CorpGrid’s cache`, install: (place) => unpackPackages(client, packages[client], place) };
 }
 
-/** These packages are not their makers'. A lockfile pins them. */
+/** Third parties publish these npm packages of the programs, so a lockfile pins them. */
 function fromNpm(name) {
   const packed = path.join(ROOT, 'runtime', 'programs', name);
   if (!existsSync(packed)) return undefined;

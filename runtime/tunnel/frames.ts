@@ -34,6 +34,7 @@ export const MAX_FRAME_BYTES = HEADER_BYTES + MAX_DATA_BYTES;
 const FRAME_COST = 4_096;
 /** The cost that may be in transit in one direction, and so ahead of a result on the agent link. */
 const TRANSIT_WINDOW = 512 * 1_024;
+/** A receiver sends `arrived` when this much cost is unconfirmed. */
 export const CONFIRM_AFTER = TRANSIT_WINDOW / 4;
 
 export interface Frame {

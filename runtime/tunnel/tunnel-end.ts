@@ -9,7 +9,7 @@ const CONNECTION_WINDOW = 512 * 1_024;
 const MAX_UNREAD = 128 * CONNECTION_WINDOW;
 /** All tunnels of a process together get this multiple of one tunnel's limits. */
 const PROCESS_FACTOR = 4;
-const inProcess = { connections: 0, unread: 0 };
+const processTotals = { connections: 0, unread: 0 };
 const MAX_QUEUED_FRAMES = 16 * MAX_CONNECTIONS;
 
 export interface TunnelOptions {
@@ -66,12 +66,12 @@ export class TunnelEnd {
   open(socket: Socket, port: number): void {
     if (this.isClosed) return abort(socket);
     const { id } = this.#add((this.#lastId += 1), port, socket);
-    this.#post({ kind: KIND.open, connection: id, value: port });
+    this.#enqueue({ kind: KIND.open, connection: id, value: port });
   }
 
   /** Shows the other end that this one is alive, and whether an earlier frame was lost. The agent answers with a ping. */
   ping(): void {
-    if (this.#queue.length === 0) this.#post({ kind: KIND.ping });
+    if (this.#queue.length === 0) this.#enqueue({ kind: KIND.ping });
   }
 
   /** A frame that is invalid or follows a lost one closes this end. */
@@ -83,7 +83,7 @@ export class TunnelEnd {
     else if (frame.kind === KIND.ping && this.#self === 'agent') this.ping();
     else if (connection !== undefined) this.#apply(connection, frame);
     if (this.#transit[this.#peer] >= CONFIRM_AFTER) this.#send({ kind: KIND.arrived, value: this.#transit[this.#peer] });
-    this.#pump();
+    this.#sendWhileRoom();
   }
 
   close(): void {
@@ -94,21 +94,21 @@ export class TunnelEnd {
   async #accept(id: number, port: number): Promise<void> {
     if (id <= this.#lastId) return this.close();
     this.#lastId = id;
-    if (this.#connections.size + this.#connecting >= MAX_CONNECTIONS || inProcess.connections >= PROCESS_FACTOR * MAX_CONNECTIONS)
-      return this.#post({ kind: KIND.reset, connection: id, value: RESET.overloaded });
+    if (this.#connections.size + this.#connecting >= MAX_CONNECTIONS || processTotals.connections >= PROCESS_FACTOR * MAX_CONNECTIONS)
+      return this.#enqueue({ kind: KIND.reset, connection: id, value: RESET.overloaded });
     this.#connecting += 1;
     const socket = await this.#options.connect?.(port);
     this.#connecting -= 1;
-    if (!socket) return this.#post({ kind: KIND.reset, connection: id, value: RESET.refused });
+    if (!socket) return this.#enqueue({ kind: KIND.reset, connection: id, value: RESET.refused });
     if (this.isClosed) return void socket.destroy();
-    this.#post({ kind: KIND.open, connection: id });
+    this.#enqueue({ kind: KIND.open, connection: id });
     this.#start(this.#add(id, port, socket));
   }
 
   #add(id: number, port: number, socket: Socket): Connection {
     const connection = { id, port, socket, isOpen: false, credit: CONNECTION_WINDOW, taken: 0 };
     this.#connections.set(id, connection);
-    inProcess.connections += 1;
+    processTotals.connections += 1;
     // 'close' follows each error.
     socket.setNoDelay(true).on('error', () => undefined);
     return connection;
@@ -120,9 +120,9 @@ export class TunnelEnd {
     if (socket.destroyed) return this.#reset(connection, RESET.broken);
     socket.on('readable', () => {
       this.#ready.add(connection);
-      this.#pump();
+      this.#sendWhileRoom();
     });
-    socket.once('end', () => this.#post({ kind: KIND.end, connection: id }));
+    socket.once('end', () => this.#enqueue({ kind: KIND.end, connection: id }));
     socket.once('close', () => {
       if (socket.readableEnded && socket.writableEnded) this.#remove(connection);
       else this.#reset(connection, RESET.broken);
@@ -142,39 +142,39 @@ export class TunnelEnd {
 
   #write(connection: Connection, data: Uint8Array): void {
     const cost = costOf({ data });
-    const isFull = this.#unread >= MAX_UNREAD || inProcess.unread >= PROCESS_FACTOR * MAX_UNREAD;
+    const isFull = this.#unread >= MAX_UNREAD || processTotals.unread >= PROCESS_FACTOR * MAX_UNREAD;
     if (isFull && connection.socket.writableLength > 0) return this.#reset(connection, RESET.overloaded);
     this.#unread += cost;
-    inProcess.unread += cost;
+    processTotals.unread += cost;
     connection.socket.write(data, () => {
       this.#unread -= cost;
-      inProcess.unread -= cost;
+      processTotals.unread -= cost;
       connection.taken += cost;
       if (connection.taken < CONNECTION_WINDOW / 4) return;
-      this.#post({ kind: KIND.credit, connection: connection.id, value: connection.taken });
+      this.#enqueue({ kind: KIND.credit, connection: connection.id, value: connection.taken });
       connection.taken = 0;
     });
     this.#options.onData?.(connection.socket, data);
   }
 
   #reset(connection: Connection, value: number): void {
-    if (this.#connections.has(connection.id)) this.#post({ kind: KIND.reset, connection: connection.id, value });
+    if (this.#connections.has(connection.id)) this.#enqueue({ kind: KIND.reset, connection: connection.id, value });
     this.#remove(connection, value);
   }
 
   #remove(connection: Connection, why: number = RESET.broken): void {
-    if (this.#connections.delete(connection.id)) inProcess.connections -= 1;
+    if (this.#connections.delete(connection.id)) processTotals.connections -= 1;
     this.#ready.delete(connection);
     abort(connection.socket.removeAllListeners('readable'));
     if (why !== RESET.broken) this.#options.onProblem?.(why === RESET.refused ? 'refused' : 'overloaded', connection.port);
   }
 
-  #post(frame: Frame): void {
+  #enqueue(frame: Frame): void {
     if (this.#queue.push(frame) > MAX_QUEUED_FRAMES) this.close();
-    this.#pump();
+    this.#sendWhileRoom();
   }
 
-  #pump(): void {
+  #sendWhileRoom(): void {
     while (!this.isClosed && this.#transit.hasRoom(this.#self)) {
       const frame = this.#queue.shift() ?? this.#nextData();
       if (frame === undefined) return;

@@ -47,7 +47,7 @@ export function backUpGrid(options: BackupOptions): Promise<BackupReport | null>
     if (rows.length === 0) return null;
     await openBackupFolder(folder, key.publicKey);
     const copies = await openCopies(folder);
-    async function tidy(): Promise<void> {
+    async function removeExpired(): Promise<void> {
       // This query fails if the lock was lost with its connection.
       await sql`select`.execute(lock);
       await expire(folder, copies, signal);
@@ -55,10 +55,10 @@ export function backUpGrid(options: BackupOptions): Promise<BackupReport | null>
     const report = await addBackup(options, copies).catch(async (error: unknown) => {
       if (!isOutOfSpace(error) && !(error instanceof NoRoom)) throw error;
       // The copies of failed tries, or of backups that the admin has deleted, may fill the disk.
-      await tidy();
+      await removeExpired();
       return addBackup(options, copies);
     });
-    await tidy();
+    await removeExpired();
     return report;
   });
 }
@@ -77,15 +77,16 @@ async function addBackup(options: BackupOptions, copies: Objects): Promise<Backu
   const [previous] = await listBackups(folder);
   const number = (previous?.number ?? 0) + 1;
   const previousAt = previous === undefined ? 0 : (await stat(previous.file)).mtimeMs;
+  // A time in the future means that the clock was set back, so all copies are verified again.
   const verifiedAt = previousAt > Date.now() ? 0 : previousAt;
   let copiedBytes = 0;
 
   async function copy({ sha256, size: recordedSize }: ObjectRef): Promise<ObjectOutcome> {
-    const kept = await stat(objectFile(path.join(folder, BACKUP_OBJECTS), sha256)).catch(nullIfMissing);
-    const isDue = (Number.parseInt(sha256.slice(0, 2), 16) + number) % BACKUPS_PER_RECHECK === 0;
-    const isUnchanged = kept?.size === recordedSize && kept.ctimeMs < verifiedAt;
-    if (kept !== null && ((isUnchanged && !isDue) || (await copies.verify(sha256)))) return kept.size;
-    if (kept !== null) await copies.delete(sha256);
+    const existingCopy = await stat(objectFile(path.join(folder, BACKUP_OBJECTS), sha256)).catch(nullIfMissing);
+    const isRecheckDue = (Number.parseInt(sha256.slice(0, 2), 16) + number) % BACKUPS_PER_RECHECK === 0;
+    const isUnchanged = existingCopy?.size === recordedSize && existingCopy.ctimeMs < verifiedAt;
+    if (existingCopy !== null && ((isUnchanged && !isRecheckDue) || (await copies.verify(sha256)))) return existingCopy.size;
+    if (existingCopy !== null) await copies.delete(sha256);
     let stream: Readable | undefined;
     try {
       const opened = await objects.open(sha256);

@@ -58,12 +58,12 @@ export interface DumpWriter {
 
 /** @throws GridError CONFLICT if the file already exists; the reason of `signal` once it is aborted */
 export async function writeDump(file: string, header: DumpHeader, signal?: AbortSignal): Promise<DumpWriter> {
-  const draft = path.join(path.dirname(file), `.${path.basename(file)}.${randomUUID()}`);
+  const temporaryFile = path.join(path.dirname(file), `.${path.basename(file)}.${randomUUID()}`);
   const gzip = createGzip({ level: 3 });
   const hash = createHash('sha256');
   let lines = 0;
   // The file contains the grid's private key, so only its owner may read it.
-  const written = pipeline(gzip, createWriteStream(draft, { flags: 'wx', mode: 0o600, flush: true }));
+  const written = pipeline(gzip, createWriteStream(temporaryFile, { flags: 'wx', mode: 0o600, flush: true }));
   // `end` reports the error. Until then it must not be an unhandled rejection.
   written.catch(() => {});
 
@@ -83,17 +83,17 @@ export async function writeDump(file: string, header: DumpHeader, signal?: Abort
       await line('E', JSON.stringify(before));
       gzip.end();
       await written;
-      await link(draft, file).catch((error: unknown) => {
+      await link(temporaryFile, file).catch((error: unknown) => {
         if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
         throw new GridError('CONFLICT', `${file} already exists`, { fix: 'choose another name: an export never overwrites a file' });
       });
-      await rm(draft);
+      await rm(temporaryFile);
       await syncFolder(path.dirname(file));
     },
     async abandon() {
       gzip.destroy();
       await written.catch(() => {});
-      await rm(draft, { force: true });
+      await rm(temporaryFile, { force: true });
     },
   };
 }
@@ -126,7 +126,7 @@ export async function checkDump(file: string, signal?: AbortSignal): Promise<Dum
     hash.update(`${text}\n`);
     lines += 1;
   }
-  if (header === null) throw foreign(file);
+  if (header === null) throw notAnExportError(file);
   if (end === null) throw damaged(file, 'its end is missing');
   return header;
 }
@@ -134,7 +134,7 @@ export async function checkDump(file: string, signal?: AbortSignal): Promise<Dum
 /** Reads only the header. @throws GridError BAD_EXPORT */
 export async function readHeader(file: string): Promise<DumpHeader> {
   for await (const text of linesOf(file)) return headerOf(file, text);
-  throw foreign(file);
+  throw notAnExportError(file);
 }
 
 /** The lines between the header and the end of a file that `checkDump` has verified. */
@@ -173,7 +173,7 @@ async function* linesOf(file: string, signal?: AbortSignal): AsyncGenerator<stri
   } catch (error) {
     const { code = '' } = error as NodeJS.ErrnoException;
     if (code === 'Z_BUF_ERROR') throw damaged(file, 'its end is missing');
-    if (code.startsWith('Z_')) throw foreign(file);
+    if (code.startsWith('Z_')) throw notAnExportError(file);
     if (code === 'ENOENT') throw new GridError('NOT_FOUND', `there is no file ${file}`);
     throw error;
   }
@@ -184,13 +184,13 @@ function headerOf(file: string, text: string): DumpHeader {
   const { data } = DumpHeader.safeParse(json);
   if (data !== undefined) return data;
   const version = z.object({ format: z.literal('corpgrid export'), version: z.number() }).safeParse(json).data?.version;
-  if (version === undefined || version === 1) throw foreign(file);
+  if (version === undefined || version === 1) throw notAnExportError(file);
   throw new GridError('BAD_EXPORT', `${file} is an export of version ${version}; this CorpGrid reads version 1`, {
     fix: 'import it with the CorpGrid that wrote it, or a newer one',
   });
 }
 
-function foreign(file: string): GridError {
+function notAnExportError(file: string): GridError {
   return new GridError('BAD_EXPORT', `${file} is not a grid export`, { fix: '`corpgrid db export FILE` writes one' });
 }
 

@@ -6,7 +6,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import { entities } from '../entities.ts';
 import { SINGLE_USER_TIME } from '../objects.ts';
-import { WANTED } from '../postgres/objects.ts';
+import { REFERENCED_OBJECTS } from '../postgres/objects.ts';
 import type { Database, Queryable } from '../postgres/transaction.ts';
 import { parseLine, type DumpLine, type DumpWriter } from './dump-file.ts';
 
@@ -46,13 +46,13 @@ async function tablesOfJobs(tx: Queryable): Promise<string[]> {
 }
 
 async function neededObjects(tx: Queryable): Promise<Snapshot['needed']> {
-  // `WANTED` selects all referenced objects. These CTEs shadow the tables of the same names, which limits it to the exported jobs.
+  // These CTEs shadow the tables of the same names, which limits `REFERENCED_OBJECTS` to the exported jobs.
   const ofJobs = ['shard_attempts', 'shard_chunks', 'attempt_reports']
     .map((name) => sql.table(name))
     .map((table) => sql`${table} as (select * from ${table} where job_id in (select id from jobs))`);
   const wantedWith = (condition: RawBuilder<unknown>) => sql`
     with jobs as not materialized (select * from jobs where id not ${IN_PRIVATE_ID_RANGE} and ${condition}), ${sql.join(ofJobs)}
-    select distinct sha256 from (${WANTED}) w
+    select distinct sha256 from (${REFERENCED_OBJECTS}) w
   `;
   const { rows } = await sql<Snapshot['needed'][number]>`
     with wanted as materialized (${wantedWith(sql`true`)}), lasting as materialized (${wantedWith(sql`deployment is null`)})

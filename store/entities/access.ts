@@ -17,6 +17,7 @@ export const Tenant = defineEntity({
     /** How long machines keep the data of its jobs after its last use; null for the default. */
     cacheSeconds: p.integer().nullable(),
     eraseAfterJob: p.boolean().default(false),
+    /** The recipients of notices about all its jobs. */
     notify: p.json<unknown[]>().nullable(),
     forbidExec: p.boolean().default(false),
     /** The quota of stored bytes; null for no limit. */
@@ -76,7 +77,9 @@ export const ApiKey = defineEntity({
     expiresAt: p.bigint('number').nullable(),
     /** A JSON array of the models that the key may use; null: all. */
     models: p.text().nullable(),
+    /** The key comes from a sign-in. */
     session: p.boolean().default(false),
+    /** The id of the key that created it. */
     issuedBy: p.text().nullable(),
     cli: p.boolean().default(false),
   },

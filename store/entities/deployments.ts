@@ -14,6 +14,7 @@ export const Deployment = defineEntity({
     stamp: p.text(),
     /** Null while it is being deleted. */
     versions: p.json().columnType('json').nullable(),
+    /** The highest number that one of its messages has had. */
     lastNumber: p.bigint('number'),
     turns: p.bigint('number'),
     seconds: p.double(),

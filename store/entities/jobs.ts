@@ -64,7 +64,7 @@ export const Sweep = defineEntity({
     dueAt: p.bigint('number'),
     holder: p.text().nullable(),
     heldUntil: p.bigint('number'),
-    /** This column and the next are the `ClockRecord`. */
+    /** When the wall clock was last checked, and (`jumps`) the jumps that were found in it. */
     checkedAt: p.bigint('number').defaultRaw('0'),
     jumps: p.json().default('[]'),
   },
@@ -120,6 +120,7 @@ export const Job = defineEntity({
     tally: p.json<JobTally>().columnType('json').nullable(),
     /** Copied from the spec for claims. */
     maxParallel: p.integer().nullable(),
+    /** The units of each counted resource, such as licences, that one attempt holds. */
     uses: p.json<Record<string, number>>().nullable(),
     /** From the spec: the job whose votes prove the shards that this one inherited. It cannot be deleted before this one. */
     retryOf: p.uuid().nullable(),
@@ -150,6 +151,7 @@ export const JobShard = defineEntity({
     job: p.uuid().fieldName('job_id'),
     index: p.integer().fieldName('shard_index'),
     state: p.enum(ShardState.options),
+    /** The number of attempts that still have to be leased. */
     wanted: p.smallint(),
     failures: p.integer(),
     outputSha256: p.text().nullable(),
@@ -192,6 +194,7 @@ export const UnbegunShards = defineEntity({
   },
 });
 
+/** The attempts that ended without a counted vote, are copies, or were suspended. */
 const DISTURBED = 'reason is not null or copy_of is not null or suspended_at is not null or suspended_ms is not null';
 
 /** One lease of a shard to a device, and the resulting vote. The primary key is the fence that every message about the attempt carries. */
@@ -289,11 +292,13 @@ export const ChunkAttempt = defineEntity({
   tableName: 'chunk_attempts',
   properties: {
     chunk: p.bigint('number').primary().autoincrement(false),
+    /** The device's position among the chunk's devices, from 0. */
     nth: p.smallint().primary().autoincrement(false),
     device: p.text(),
     state: p.enum(['leased', 'voted']),
     endedAt: p.bigint('number').nullable(),
     signature: p.bigint('number').fieldName('signature_seq').nullable(),
+    /** Each vote's position among those that the signature covers. */
     places: p.array().columnType('smallint[]').nullable(),
     /** 32 bytes each. */
     sha256s: p.blob().fieldName('sha256s').nullable(),

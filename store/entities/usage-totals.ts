@@ -13,6 +13,7 @@ export const UsageEntry = defineEntity({
     job: p.uuid().fieldName('job_id').nullable(),
     shards: p.double().default(0),
     usedMs: p.double().default(0),
+    /** Run time that an interruption has wasted. */
     lostMs: p.double().default(0),
     /** `tenant`, `apiKey` and `model` are null in the entry of a job. */
     tenant: p.text().nullable(),

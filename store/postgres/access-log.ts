@@ -72,6 +72,7 @@ export function accessLogMethods(db: Database): AccessLogMethods {
     },
     async pruneSignIns(at) {
       await sql`delete from sign_in_codes where expires_at <= ${at}`.execute(db);
+      // The key of an expired browser session stays while usage or a batch refers to it.
       await sql`
         delete from api_keys k where session and not cli and expires_at <= ${at}
           and not exists (select from usage u where u.api_key = k.id) and not exists (select from batches b where b.api_key = k.id)

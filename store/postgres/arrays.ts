@@ -11,7 +11,7 @@ export function numbers(values: readonly (number | null)[]): string {
 const WORDS = /^[\w:,.-]*$/;
 
 /** For strings that need no escaping, such as ids, digests and state names. @throws RangeError for any other string */
-export function words(values: readonly (string | null)[]): string {
+export function strings(values: readonly (string | null)[]): string {
   const text = values.map((value) => value ?? 'null').join(',');
   if (!WORDS.test(text)) throw new RangeError('an array element contains a character that needs escaping');
   return `{${text}}`;

@@ -65,6 +65,7 @@ function touchedEntities({ id }: Ownership, { entities, ended, deleted }: Deploy
 }
 
 function writesOf({ entities, messages, removed, cancelled, deleted, ended, calls }: DeploymentCommit): RawBuilder<unknown>[] {
+  // `own` is the deployment's updated row, and is empty if the ownership is lost. `offset 0` forces one index lookup per row.
   const writes = [];
   if (entities.length > 0) writes.push(writeEntities(entities));
   if (messages.length > 0) {

@@ -5,4 +5,4 @@ import { sql } from 'kysely';
  * their sequences back, while agents and readers of logs still hold the lost numbers. The first such statement after it moves both far
  * ahead.
  */
-export const SKIP_LOST_NUMBERS = sql`(select skip_lost_numbers())`;
+export const ADVANCE_SEQUENCES_AFTER_FAILOVER = sql`(select skip_lost_numbers())`;

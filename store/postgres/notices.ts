@@ -15,6 +15,7 @@ export const targetsJson = (targets: readonly StoredTarget[] = []) => sql`${targ
 
 /** Inserts one notice for each distinct recipient of the event and of its tenant. `event` selects at most one row. */
 function insertFor(event: RawBuilder<unknown>): RawBuilder<unknown> {
+  // A recipient with `on: 'end'` gets every event. The others get none for a job that is done or cancelled.
   return sql`
     insert into notices (id, tenant, type, job, name, reason, at, target, attempts, next_at, warning, schedule)
     select distinct on (target ->> 'digest') gen_random_uuid(), e.tenant, e.type, e.job, e.name, e.reason, e.at, target, 0, e.at,

@@ -5,7 +5,7 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import type { ObjectInventoryMethods } from '../object-inventory.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
-import { WANTED } from './objects.ts';
+import { REFERENCED_OBJECTS } from './objects.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import type { Database } from './transaction.ts';
 
@@ -36,7 +36,7 @@ export function objectInventoryMethods(db: Database): ObjectInventoryMethods {
     },
     async objectUsers(hashes) {
       const { rows } = await sql<{ sha256: string; names: string[] }>`
-        with wanted as materialized (select distinct sha256 from (${WANTED}) w where sha256 = any(${[...hashes]}::text[]))
+        with wanted as materialized (select distinct sha256 from (${REFERENCED_OBJECTS}) w where sha256 = any(${[...hashes]}::text[]))
         select w.sha256, array_remove(array_agg(distinct u.name), null) as names
         from wanted w left join (${REFERRERS}) u on u.sha256 = w.sha256 group by w.sha256
       `.execute(db);

@@ -18,7 +18,7 @@ export const KEEPS_CHECKPOINTS = sql`(j.state <> 'done' and (j.state not in ('fa
  * without a change here. Most hashes are whole JSON strings and skip the regular expression, which is many times slower. An accepted output
  * is always the output of a vote.
  */
-export const WANTED = sql`
+export const REFERENCED_OBJECTS = sql`
   select unnest(case when length(word) = 64 then array[word] else array(select (regexp_matches(word, '[0-9a-f]{64}', 'g'))[1]) end) as sha256
   from jobs cross join lateral unnest(string_to_array(spec::text, '"')) word where length(word) >= 64
   union all select sha256 from shard_attempts where state = 'voted' and bytes is null
@@ -81,7 +81,7 @@ function asRows(objects: readonly ObjectRef[]) {
   return sql`unnest(${objects.map((o) => o.sha256)}::text[], ${objects.map((o) => o.size)}::bigint[])`;
 }
 
-function record(objects: readonly ObjectRef[], at: number) {
+function upsertObjects(objects: readonly ObjectRef[], at: number) {
   return sql`
     insert into objects (sha256, size, recorded_at) select *, ${at}::bigint from ${asRows(sorted(objects))}
     on conflict (sha256) do update set recorded_at = greatest(objects.recorded_at, excluded.recorded_at)
@@ -91,12 +91,12 @@ function record(objects: readonly ObjectRef[], at: number) {
 export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoints> & ObjectOwnerMethods {
   return {
     async recordObjects(objects, at) {
-      await record(objects, at).execute(db);
+      await upsertObjects(objects, at).execute(db);
     },
     async grantObjects(tenant, objects, at) {
       // An owner's row is written only under the lock of its object's row, which the sweep also takes.
       await sql`
-        with recorded as (${record(objects, at)} returning sha256)
+        with recorded as (${upsertObjects(objects, at)} returning sha256)
         insert into object_owners (sha256, tenant, size)
         select sha256, ${tenant}, size from recorded join ${asRows(sorted(objects))} given (sha256, size) using (sha256) on conflict do nothing
       `.execute(db);
@@ -120,7 +120,7 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
     },
     async unwantedObjects(before, withReleased) {
       const { rows } = await sql<{ objects: number; bytes: number }>`
-        with wanted as materialized (${WANTED})
+        with wanted as materialized (${REFERENCED_OBJECTS})
         select count(*)::int as objects, coalesce(sum(size), 0)::float8 as bytes from objects o
         where ${isIdle(before, withReleased)} and not exists (select from wanted w where w.sha256 = o.sha256)
       `.execute(db);
@@ -128,7 +128,7 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
     },
     async findUnwanted(before, limit, withReleased) {
       const { rows } = await sql<{ sha256: string }>`
-        with wanted as materialized (${WANTED})
+        with wanted as materialized (${REFERENCED_OBJECTS})
         select sha256 from objects o
         where ${isIdle(before, withReleased)} and not exists (select from wanted w where w.sha256 = o.sha256) limit ${limit}
       `.execute(db);
@@ -170,9 +170,11 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
         return rows.length === 1;
       }),
     async pruneCheckpoints(dryRun) {
-      const over = sql`not exists (select from jobs j where j.id = c.job_id and ${KEEPS_CHECKPOINTS})`;
+      const isObsolete = sql`not exists (select from jobs j where j.id = c.job_id and ${KEEPS_CHECKPOINTS})`;
       const { rows } = await (
-        dryRun ? sql`select c.device from checkpoints c where ${over}` : sql`delete from checkpoints c where ${over} returning c.device`
+        dryRun
+          ? sql`select c.device from checkpoints c where ${isObsolete}`
+          : sql`delete from checkpoints c where ${isObsolete} returning c.device`
       ).execute(db);
       return rows.length;
     },
@@ -192,7 +194,7 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
 async function unwantedAmong(tx: Tx, hashes: readonly string[]): Promise<readonly ObjectRef[]> {
   if (hashes.length === 0) return [];
   const { rows } = await sql<ObjectRef>`
-    with wanted as materialized (select w.sha256 from (${WANTED}) w where w.sha256 = any(${hashes}::text[]))
+    with wanted as materialized (select w.sha256 from (${REFERENCED_OBJECTS}) w where w.sha256 = any(${hashes}::text[]))
     select sha256, size from objects o
     where sha256 = any(${hashes}::text[]) and not exists (select from wanted w where w.sha256 = o.sha256)
   `.execute(tx);

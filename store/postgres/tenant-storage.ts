@@ -15,21 +15,21 @@ const hashesIn = (column: string) =>
   sql`(select word from unnest(string_to_array(${sql.ref(column)}::text, '"')) word where length(word) = 64)`;
 
 /** Deletes upload reservations. It skips locked rows to avoid a deadlock; their lock holder is deleting or renewing them. */
-const release = (where: RawBuilder<unknown>) => sql`
+const deleteReservations = (where: RawBuilder<unknown>) => sql`
   delete from upload_reservations where ctid = any(array(select ctid from upload_reservations r where ${where} for update skip locked))
 `;
 
 /** Deletes the upload reservations of jobs that are about to be deleted, which could otherwise count as storage until they expire. */
 export function releaseUploadsOf(jobs: readonly string[]): RawBuilder<unknown> {
   const ids = sql`any(${[...jobs]}::uuid[])`;
-  return release(sql`(r.tenant, r.sha256) in (
+  return deleteReservations(sql`(r.tenant, r.sha256) in (
     select j.tenant, word from jobs j, lateral ${hashesIn('j.spec')} h where j.id = ${ids}
     union all select j.tenant, a.sha256 from (${APPENDED_OBJECTS}) a join jobs j on j.id = a.job_id where j.id = ${ids}
   )`);
 }
 
 /**
- * Everything that the tenant stores: references to objects (`sha256`, as in `WANTED` of objects.ts), and `bytes` in the database. The array
+ * Everything that the tenant stores: references to objects (`sha256`, as in `REFERENCED_OBJECTS`), and `bytes` in the database. The array
  * of job ids makes each branch use its index.
  */
 function partsOf(tenant: string) {
@@ -114,12 +114,13 @@ export function storageMethods(db: Database): StorageMethods {
         const [measured] = (await measurement(tenant, at).execute(tx)).rows;
         const kinds = Object.fromEntries(STORAGE_KINDS.map((kind) => [kind, measured?.kinds[kind] ?? 0])) as TenantStorage['kinds'];
         const usedBytes = Object.values(kinds).reduce((sum, bytes) => sum + bytes, 0);
+        // The next measurement waits at least ten times as long as this one took.
         const { rows } = await sql<{ quota: number | null }>`
           update tenants set stored_bytes = ${usedBytes - kinds.uploads},
             measure_at = ${at}::bigint + greatest(${MEASURED_MS}::int, 10000 * extract(epoch from clock_timestamp() - now()))::bigint
           where name = ${tenant} returning storage_bytes as quota
         `.execute(tx);
-        tx.send(release(sql`tenant = ${tenant} and sha256 = any(${measured?.named ?? []}::text[])`));
+        tx.send(deleteReservations(sql`tenant = ${tenant} and sha256 = any(${measured?.named ?? []}::text[])`));
         return { tenant, usedBytes, quotaBytes: rows[0]?.quota ?? null, kinds, largest: measured?.largest ?? [] };
       }),
     async storageLevels() {
@@ -141,11 +142,11 @@ export function storageMethods(db: Database): StorageMethods {
           )
           on conflict (tenant, sha256, size) do update set at = excluded.at returning at
         `.execute(tx);
-        tx.send(release(sql`tenant = ${tenant} and at <= ${at - RESERVED_MS}`));
+        tx.send(deleteReservations(sql`tenant = ${tenant} and at <= ${at - RESERVED_MS}`));
         return rows.length === 1;
       }),
     async discardUploads(tenant, sha256) {
-      await release(sql`tenant = ${tenant} and sha256 = coalesce(${sha256 ?? null}::text, sha256)`).execute(db);
+      await deleteReservations(sql`tenant = ${tenant} and sha256 = coalesce(${sha256 ?? null}::text, sha256)`).execute(db);
     },
   };
 }

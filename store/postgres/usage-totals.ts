@@ -9,11 +9,11 @@ import { ADVISORY_LOCKS } from './advisory-locks.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
 import { type Database, inTransaction, type Tx } from './transaction.ts';
 
-const each = (part: (column: RawBuilder<unknown>, field: RawBuilder<unknown>) => RawBuilder<unknown>): RawBuilder<unknown> =>
+const forEachAmount = (part: (column: RawBuilder<unknown>, field: RawBuilder<unknown>) => RawBuilder<unknown>): RawBuilder<unknown> =>
   sql.join(AMOUNTS.map((name) => part(sql.id(name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)), sql.id(name))));
-const COLUMNS = each((column) => column);
-const SUMS = each((column, field) => sql`sum(${column}) as ${field}`);
-const ADD_AMOUNTS = each((column) => sql`${column} = t.${column} + excluded.${column}`);
+const COLUMNS = forEachAmount((column) => column);
+const SUMS = forEachAmount((column, field) => sql`sum(${column}) as ${field}`);
+const ADD_AMOUNTS = forEachAmount((column) => sql`${column} = t.${column} + excluded.${column}`);
 const DAY = sql.lit(DAY_MS);
 /** One row for each pool of a device, or one with the empty name if it has none. */
 const POOL_NAMES = sql`jsonb_array_elements_text(case when pools -> 0 is null or pools = 'null' then '[""]' else pools end)`;
@@ -33,7 +33,7 @@ export function usageTotalsMethods(db: Database): UsageTotalsMethods {
     usageTotals: (query) => usageTotals(db, query),
     async deviceWork(device, { tenant, offset, limit }) {
       const { rows } = await sql<DeviceWorkRow>`
-        select last_at as "lastAt", tenant, key_name as key, job, model, ${each((column, field) => sql`${column} as ${field}`)}
+        select last_at as "lastAt", tenant, key_name as key, job, model, ${forEachAmount((column, field) => sql`${column} as ${field}`)}
         from device_work where device = ${storableText(device)} ${equals('tenant', tenant)}
         order by day desc, last_at desc, job collate "C", model collate "C", tenant collate "C", key_name collate "C"
         offset ${offset} limit ${limit}

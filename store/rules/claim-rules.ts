@@ -97,7 +97,7 @@ interface Admission extends Pick<ClaimRequest, 'devices' | 'classes'> {
  * shard's `wanted` or a quota. It also drops devices that were not offered, because nobody checked whether they are barred. Jobs
  * that accept any machine need no such check.
  */
-export function admissible(
+export function admitAssignments(
   candidates: readonly Candidate[],
   { devices, classes, takeAny, quotas }: Admission,
   assignments: readonly Assignment[],

@@ -45,7 +45,7 @@ type Read =
   | 'listEntities'
   | 'findEntity';
 
-const nameOf = ({ kind, id }: EntityName): string => `${kind}\0${id}`;
+const entityKeyOf = ({ kind, id }: EntityName): string => `${kind}\0${id}`;
 const compare = (a: string, b: string): number => Buffer.compare(Buffer.from(a), Buffer.from(b));
 const sizeOf = (entity: EntityChange | undefined): number => entity?.state?.length ?? 0;
 
@@ -77,12 +77,12 @@ export function deploymentReads(
       read('entityStates', of, ({ entities }) => {
         let bytes = 0;
         return names
-          .map((name) => entities.get(nameOf(name))?.state ?? null)
+          .map((name) => entities.get(entityKeyOf(name))?.state ?? null)
           .filter((state) => (bytes += state?.length ?? 0) - (state?.length ?? 0) < STATE_PAGE_BYTES);
       }),
     entitySizes: (owner, names) =>
       read('entitySizes', owner, ({ entities }) =>
-        names.map(nameOf).map((name) => (entities.has(name) ? sizeOf(entities.get(name)) : null)),
+        names.map(entityKeyOf).map((name) => (entities.has(name) ? sizeOf(entities.get(name)) : null)),
       ),
     sampleEntities: (of, kinds, each) =>
       read('sampleEntities', of, ({ entities }) => {
@@ -92,7 +92,7 @@ export function deploymentReads(
           .map((kind) => all.filter((row) => row.kind === kind))
           .flatMap((rows) => rows.map(({ kind, id }, n) => ({ entity: { kind, id }, rank: Math.min(n, rows.length - 1 - n) })))
           .filter(({ rank }) => rank < each)
-          .sort((a, b) => a.rank - b.rank || compare(nameOf(a.entity), nameOf(b.entity)))
+          .sort((a, b) => a.rank - b.rank || compare(entityKeyOf(a.entity), entityKeyOf(b.entity)))
           .map(({ entity }) => entity);
       }),
     messageNames: (of) =>
@@ -103,16 +103,19 @@ export function deploymentReads(
       }),
     timerNames: (owner, entities) =>
       read('timerNames', owner, ({ messages }) => {
-        const rows = groupBy(messages.values(), nameOf);
+        const rows = groupBy(messages.values(), entityKeyOf);
         return entities.flatMap(({ moreThan, ...entity }) => {
-          const timers = rows.get(nameOf(entity))?.flatMap(({ timer, error }) => (error === null ? (timer ?? []) : [])) ?? [];
+          const timers = rows.get(entityKeyOf(entity))?.flatMap(({ timer, error }) => (error === null ? (timer ?? []) : [])) ?? [];
           return timers.length > Math.max(0, moreThan) ? { ...entity, timers } : [];
         });
       }),
     deploymentMessages: (of, { which, entity, after = 0, limit }) =>
       read('deploymentMessages', of, ({ messages }) =>
         [...messages.values()]
-          .filter((row) => MESSAGE_FILTERS[which](row) && row.number > after && (entity === undefined || nameOf(row) === nameOf(entity)))
+          .filter(
+            (row) =>
+              MESSAGE_FILTERS[which](row) && row.number > after && (entity === undefined || entityKeyOf(row) === entityKeyOf(entity)),
+          )
           .sort((a, b) => (a.dueAt ?? 0) - (b.dueAt ?? 0) || a.number - b.number)
           .slice(0, limit),
       ),
@@ -121,14 +124,17 @@ export function deploymentReads(
       read('listEntities', of, ({ entities }) =>
         [...entities.values()]
           .filter((row) => row.id.startsWith(prefix))
-          .filter((row) => (kind === undefined || row.kind === kind) && (after === undefined || compare(nameOf(row), nameOf(after)) > 0))
-          .sort((a, b) => compare(nameOf(a), nameOf(b)))
+          .filter(
+            (row) =>
+              (kind === undefined || row.kind === kind) && (after === undefined || compare(entityKeyOf(row), entityKeyOf(after)) > 0),
+          )
+          .sort((a, b) => compare(entityKeyOf(a), entityKeyOf(b)))
           .slice(0, limit)
           .map(rowOf),
       ),
     findEntity: (of, name) =>
       read('findEntity', of, ({ entities }) => {
-        const entity = entities.get(nameOf(name));
+        const entity = entities.get(entityKeyOf(name));
         return entity === undefined ? null : { ...rowOf(entity), preview: entity.preview };
       }),
   };
@@ -138,16 +144,16 @@ export function commitTo(writer: Writer, deployment: MemoryDeployment, commit: D
   const { row, entities, messages, calls } = deployment;
   const { stamp, lastNumber, versions = row.versions, limits = row.limits } = commit;
   const size = { entities: row.entities, stateBytes: row.stateBytes };
-  const deleted = new Set(commit.deleted.map(nameOf));
-  const ended = new Set(commit.ended.map(nameOf));
-  const cancelled = new Set(commit.cancelled.map((timer) => `${nameOf(timer)}\0${timer.timer}`));
+  const deleted = new Set(commit.deleted.map(entityKeyOf));
+  const ended = new Set(commit.ended.map(entityKeyOf));
+  const cancelled = new Set(commit.cancelled.map((timer) => `${entityKeyOf(timer)}\0${timer.timer}`));
   for (const name of [...deleted, ...ended]) {
     size.entities -= Number(entities.has(name));
     size.stateBytes -= sizeOf(entities.get(name));
     writer.remove(entities, name);
   }
   for (const message of deleted.size + ended.size + cancelled.size === 0 ? [] : messages.values()) {
-    const name = nameOf(message);
+    const name = entityKeyOf(message);
     const isCancelled = message.dueAt !== null && (ended.has(name) || cancelled.has(`${name}\0${message.timer}`));
     if (isCancelled || deleted.has(name)) writer.remove(messages, message.number);
   }
@@ -158,11 +164,11 @@ export function commitTo(writer: Writer, deployment: MemoryDeployment, commit: D
     writer.put(calls, call.key, call);
   }
   for (const change of commit.entities) {
-    const before = entities.get(nameOf(change));
+    const before = entities.get(entityKeyOf(change));
     if (before === undefined && !change.creates) continue;
     size.entities += Number(before === undefined);
     if (change.state !== null) size.stateBytes += sizeOf(change) - sizeOf(before);
-    writer.put(entities, nameOf(change), {
+    writer.put(entities, entityKeyOf(change), {
       ...change,
       state: change.state === null ? (before?.state ?? null) : new Uint8Array(change.state),
       preview: change.preview ?? before?.preview ?? null,

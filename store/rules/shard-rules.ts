@@ -36,9 +36,11 @@ export interface ShardUnderChange {
   readonly job: string;
   readonly index: number;
   state: ShardState;
+  /** The number of attempts that still have to be leased. */
   wanted: number;
   failures: number;
   output: ObjectRef | null;
+  /** Only a trusted device may run the shard. */
   coreOnly: boolean;
   decided?: Decided | undefined;
   retryAt?: number | undefined;
@@ -67,6 +69,7 @@ export interface WorkingSet {
   attemptsOf(shardId: number): readonly AttemptUnderChange[];
   /** Devices whose votes count for the shard. */
   voters(shardId: number): ReadonlySet<string>;
+  /** Marks the rows as changed. */
   touch(shard: ShardUnderChange, attempt: AttemptUnderChange | null): void;
   /** The device's reputation for the program, to be updated in place. Creates one if there is none. */
   reputation(device: string, app: string, at: number): ReputationUnderChange;
@@ -118,12 +121,13 @@ type AcceptChange = Extract<Change, { type: 'accept' }>;
 
 function applyVote(workingSet: WorkingSet, change: VoteChange): Outcome {
   const { vote, decision } = change;
-  const found = find(workingSet, change.partition, vote.fence);
-  if (!found || !belongs(found, vote)) return UNKNOWN;
+  const found = findAttempt(workingSet, change.partition, vote.fence);
+  if (!found || !matchesVote(found, vote)) return UNKNOWN;
   const { shard, attempt } = found;
   if (attempt.state === 'voted') return outcome(true, shard);
   const voters = workingSet.voters(shard.id);
   if (!mayVote(attempt) || !isOpen(shard) || voters.has(attempt.device)) return outcome(false, shard);
+  // The decision depends on earlier votes that the database has lost.
   if (voters.size < (change.restsOn ?? 0)) return { ...outcome(false, shard), forgotten: true };
 
   const ofShard = workingSet.attemptsOf(shard.id);
@@ -132,17 +136,17 @@ function applyVote(workingSet: WorkingSet, change: VoteChange): Outcome {
   if (needsAdoption && !adopt(workingSet, found, vote.at)) return outcome(false, shard);
   for (const other of othersInGroup(attempt, ofShard).filter(mayVote)) {
     if (other.state === 'leased') other.stop = stopOf(other, vote.at, true);
-    close(other, 'released', NOT_NEEDED, vote.at);
+    endAttempt(other, 'released', NOT_NEEDED, vote.at);
     workingSet.touch(shard, other);
   }
-  close(attempt, 'voted', null, vote.at);
+  endAttempt(attempt, 'voted', null, vote.at);
   attempt.result = { at: vote.at, seconds: change.seconds, shards: 1 };
   if (decision === 'accept') {
     shard.state = 'provisional';
     shard.wanted = 0;
     shard.output = change.accepted ?? vote.output;
     if (shard.coreOnly)
-      workingSet.audit(shard, { wrong: change.reputationUpdates?.updates.flatMap((l) => (isBad(l) ? [l.device] : [])) ?? [] });
+      workingSet.audit(shard, { wrong: change.reputationUpdates?.updates.flatMap((l) => (isPenalty(l) ? [l.device] : [])) ?? [] });
     shard.coreOnly = false;
   } else {
     shard.state = 'voting';
@@ -158,7 +162,7 @@ function applyVote(workingSet: WorkingSet, change: VoteChange): Outcome {
   return { ...outcome(true, shard), reputations: applyUpdates(workingSet, change.reputationUpdates, vote.at) };
 }
 
-function isBad(update: ReputationUpdates['updates'][number]): boolean {
+function isPenalty(update: ReputationUpdates['updates'][number]): boolean {
   return update.kind === 'strike' || update.kind === 'quarantine';
 }
 
@@ -204,9 +208,9 @@ function applyAcceptance(workingSet: WorkingSet, { partition, job, shardId, outp
 
 function applyRefusal(workingSet: WorkingSet, change: RefuseChange): Outcome {
   const vote = { ...change.vote, refusal: storableText(change.vote.refusal ?? 'refused') };
-  const found = find(workingSet, change.partition, vote.fence);
+  const found = findAttempt(workingSet, change.partition, vote.fence);
   // A device can send any fence, so only the attempt's own device can end it.
-  const ends = found !== undefined && belongs(found, vote) && mayVote(found.attempt);
+  const ends = found !== undefined && matchesVote(found, vote) && mayVote(found.attempt);
   if (ends && change.isLate === true && isOpen(found.shard)) return { ...outcome(false, found.shard), forgotten: true };
   workingSet.record(vote);
   if (!found) return { ...UNKNOWN, applied: true };
@@ -214,14 +218,14 @@ function applyRefusal(workingSet: WorkingSet, change: RefuseChange): Outcome {
   if (ends) {
     if (isOpen(shard)) requestReplacement(workingSet, found);
     if (attempt.state === 'leased') attempt.stop = stopOf(attempt, vote.at, false);
-    close(attempt, 'refused', vote.refusal, vote.at);
+    endAttempt(attempt, 'refused', vote.refusal, vote.at);
     workingSet.touch(shard, attempt);
   }
   return outcome(true, shard);
 }
 
 function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
-  const found = find(workingSet, change.partition, change.fence);
+  const found = findAttempt(workingSet, change.partition, change.fence);
   if (!found) return UNKNOWN;
   const { shard, attempt } = found;
   const live = attempt.state === 'leased' || attempt.state === 'suspect';
@@ -232,9 +236,9 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
     if (change.nextLimitMiB !== undefined) shard.memoryMiB = change.nextLimitMiB;
     if (change.state === 'failed') {
       shard.failures += 1;
-      if (change.pause !== undefined) shard.retryAt = change.at + pauseAfter(shard.failures, change.pause);
+      if (change.pause !== undefined) shard.retryAt = change.at + retryDelayMs(shard.failures, change.pause);
       // In the same commit, so that no claim starts a further attempt.
-      if (change.deferShardAt === undefined) failAt(shard, change.failShardAt);
+      if (change.deferShardAt === undefined) failIfAtLimit(shard, change.failShardAt);
       else {
         attempt.doubt = 'doubted';
         if (shard.failures >= change.deferShardAt) shard.retryAt = DEFERRED;
@@ -242,25 +246,27 @@ function applyEnd(workingSet: WorkingSet, change: EndChange): Outcome {
     }
   }
   const { at, seconds, checkpointMs } = change;
+  // A reclaimed attempt was taken back before it started, so it has no usage.
   if (attempt.state === 'leased' && change.reason !== RECLAIMED)
     attempt.stop = { ...stopOf(attempt, at, change.state !== 'failed'), seconds, checkpointMs };
   if (attempt.state === 'leased') attempt.replacedAfter = Math.max(...workingSet.attemptsOf(shard.id).map(({ fence }) => fence.seq));
   if (attempt.state === 'suspect' && change.state === 'failed' && seconds !== undefined) attempt.result = { at, seconds, shards: 0 };
   if (change.state === 'failed' && change.failure !== undefined) attempt.failure = mapTexts(change.failure, storableText);
-  close(attempt, change.state, storableText(change.reason), at);
+  endAttempt(attempt, change.state, storableText(change.reason), at);
   workingSet.touch(shard, attempt);
   return outcome(true, shard, attempt.doubt === 'doubted');
 }
 
+/** For a shard that still waits for more memory after an attempt: changes its memory limit, or uses up its allowed failures. */
 function applyRevision(workingSet: WorkingSet, change: EndChange, maxFailures: number): Outcome {
-  const found = find(workingSet, change.partition, change.fence);
+  const found = findAttempt(workingSet, change.partition, change.fence);
   if (!found) return UNKNOWN;
   const { shard, attempt } = found;
   if (!isOpen(shard) || shard.wanted === 0) return outcome(false, shard);
   shard.memoryMiB = change.nextLimitMiB;
   if (change.state === 'failed') {
     shard.failures = Math.max(shard.failures, maxFailures);
-    failAt(shard, change.failShardAt);
+    failIfAtLimit(shard, change.failShardAt);
     Object.assign(attempt, { state: change.state, reason: change.reason, failure: change.failure });
   }
   workingSet.touch(shard, attempt);
@@ -268,7 +274,7 @@ function applyRevision(workingSet: WorkingSet, change: EndChange, maxFailures: n
 }
 
 function applyRuling(workingSet: WorkingSet, { partition, fence, ruling, failShardAt }: RuleChange): Outcome {
-  const found = find(workingSet, partition, fence);
+  const found = findAttempt(workingSet, partition, fence);
   if (!found) return UNKNOWN;
   const { shard, attempt } = found;
   const hasDoubts = (): boolean => workingSet.attemptsOf(shard.id).some(({ doubt }) => doubt === 'doubted');
@@ -279,24 +285,25 @@ function applyRuling(workingSet: WorkingSet, { partition, fence, ruling, failSha
     shard.failures -= 1;
   }
   if (shard.retryAt === DEFERRED && (ruling === 'check' || !hasDoubts())) shard.retryAt = undefined;
-  if (isOpen(shard) && !hasDoubts()) failAt(shard, failShardAt);
+  if (isOpen(shard) && !hasDoubts()) failIfAtLimit(shard, failShardAt);
   workingSet.touch(shard, attempt);
   return outcome(true, shard, hasDoubts());
 }
 
-function failAt(shard: ShardUnderChange, failures = Number.POSITIVE_INFINITY): void {
+function failIfAtLimit(shard: ShardUnderChange, failures = Number.POSITIVE_INFINITY): void {
   if (shard.failures < failures) return;
   shard.state = 'failed';
   shard.wanted = 0;
 }
 
 /** The attempt is about to end without a counted vote. */
-function requestReplacement(workingSet: WorkingSet, { shard, attempt }: Found): void {
+function requestReplacement(workingSet: WorkingSet, { shard, attempt }: ShardAndAttempt): void {
   if (attempt.state === 'leased' && !isCovered(attempt, workingSet.attemptsOf(shard.id))) shard.wanted += 1;
 }
 
+/** The device reports that it still has the attempt, running or suspended. */
 function applyHold(workingSet: WorkingSet, { partition, fence, isSuspended, isDisplaced, at, ranMs }: HoldChange): Outcome {
-  const found = find(workingSet, partition, fence);
+  const found = findAttempt(workingSet, partition, fence);
   if (!found) return UNKNOWN;
   const { shard, attempt } = found;
   const isHeld = isOpen(shard) && mayVote(attempt) && (attempt.state === 'leased' || adopt(workingSet, found, at, ranMs));
@@ -311,7 +318,7 @@ function applyHold(workingSet: WorkingSet, { partition, fence, isSuspended, isDi
 }
 
 /** Makes a suspect or expired attempt `leased` again, if `adoptionOf` allows it. Time not covered by `ranMs` may count as suspended. */
-function adopt(workingSet: WorkingSet, { shard, attempt }: Found, at: number, ranMs = 0): boolean {
+function adopt(workingSet: WorkingSet, { shard, attempt }: ShardAndAttempt, at: number, ranMs = 0): boolean {
   const adoption = adoptionOf(attempt, workingSet.attemptsOf(shard.id), shard);
   if (adoption === null) return false;
   if (adoption === 'wanted') shard.wanted -= 1;
@@ -334,27 +341,27 @@ export function adoptingJobs(workingSet: WorkingSet, touched: ReadonlySet<Attemp
   return [...touched].flatMap(({ reversed, shardId }) => (reversed && workingSet.shard(shardId)?.job) ?? []);
 }
 
-function pauseAfter(failures: number, { firstMs, maxMs }: { readonly firstMs: number; readonly maxMs: number }): number {
+function retryDelayMs(failures: number, { firstMs, maxMs }: { readonly firstMs: number; readonly maxMs: number }): number {
   return Math.round(backoffMs(failures, { minMs: firstMs, maxMs }));
 }
 
-interface Found {
+interface ShardAndAttempt {
   readonly shard: ShardUnderChange;
   readonly attempt: AttemptUnderChange;
 }
 
 /** The attempt of this fence and its shard. A shard of another partition is not found, because the caller may not change it. */
-function find(workingSet: WorkingSet, partition: number, fence: Fence): Found | undefined {
+function findAttempt(workingSet: WorkingSet, partition: number, fence: Fence): ShardAndAttempt | undefined {
   const attempt = workingSet.attempt(fence);
   const shard = attempt && workingSet.shard(attempt.shardId);
   return shard && partitionOf(shard.job) === partition ? { shard, attempt } : undefined;
 }
 
-function belongs({ shard, attempt }: Found, vote: VoteRow): boolean {
+function matchesVote({ shard, attempt }: ShardAndAttempt, vote: VoteRow): boolean {
   return attempt.device === vote.device && shard.id === vote.shardId && shard.job === vote.job;
 }
 
-function close(attempt: AttemptUnderChange, state: AttemptState, reason: string | null, at: number): void {
+function endAttempt(attempt: AttemptUnderChange, state: AttemptState, reason: string | null, at: number): void {
   setSuspended(attempt, state === 'suspect', at);
   attempt.state = state;
   attempt.reason = reason;

@@ -18,6 +18,7 @@ export interface TimeEntry {
   readonly job: string;
   readonly device: string;
   readonly at: number;
+  /** The number of shards on which the device voted. */
   readonly shards: number;
   readonly usedMs: number;
   /** Negative if it reverses an earlier entry. */

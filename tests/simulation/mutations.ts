@@ -134,7 +134,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     world: 'cluster',
     seed: 21,
     file: 'runtime/cluster/route.ts',
-    find: "    if (this.#held !== undefined) return 'wait';\n",
+    find: "    if (this.#pendingProbe !== undefined) return 'wait';\n",
     replace: '',
   },
   {

@@ -116,7 +116,7 @@ export async function startScriptedAgent(options: ScriptedAgentOptions): Promise
     hello,
     decode: readToAgent,
     lane: laneOfReport,
-    onRoom: () => backlog.room(),
+    onRoom: () => backlog.flush(),
     onOpen: () => opened.resolve(),
     onRefused: (reason) => opened.reject(new Error(`the grid refuses the agent: ${reason}`)),
     onMessage(message) {

@@ -149,7 +149,7 @@ export class FaultReview {
     const limit = continuesOnFailure(spec) && { failShardAt: spec.maxFailures };
     const change = { type: 'rule', partition, epoch: args.epoch, ...limit } as const;
     const changes = rulings.map(({ failure: { fence }, ruling }) => ({ ...change, fence, ruling }));
-    const committed = changes.length === 0 ? [] : args.services.commitQueue.submitOwed(changes, { soon: true });
+    const committed = changes.length === 0 ? [] : args.services.commitQueue.submitUnbounded(changes, { soon: true });
     context.pipe(Promise.all([committed, job.warningsStored]), (result) => {
       if (!result.ok) {
         if (isHandedOver(result.error)) return;

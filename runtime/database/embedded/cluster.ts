@@ -56,27 +56,28 @@ export async function prepareCluster(folder: ClusterFolder, options: ClusterOpti
     options.log?.warn({ file: folder.state }, 'Replacing a damaged state file of the database.');
     return null;
   });
+  // A state's `place` is the folder of a relocated cluster, or null.
   const before = stored ?? newClusterState();
   // Perhaps a disk is not mounted, or the container is new. An empty database in its place would look like total data loss.
-  if (stored !== null && !existsSync(before.place ?? folder.data)) throw gone(before.place ?? folder.data, folder);
+  if (stored !== null && !existsSync(before.place ?? folder.data)) throw missingFilesError(before.place ?? folder.data, folder);
   const state = { ...before, place: await relocatedFolderOf(folder, before, runAs, relocationFolder) };
   const data = state.place ?? folder.data;
-  const moving = state.place !== null && before.place === null && existsSync(folder.data);
+  const isMoving = state.place !== null && before.place === null && existsSync(folder.data);
 
   if (stored === null && state.place !== null && existsSync(data) && !existsSync(folder.secret)) await moveOrphan(data, options.log);
-  if (moving) {
+  if (isMoving) {
     await refuseRunning(folder.data);
     await refuseOtherVersion(folder.data, folder);
     await copyCluster(folder.data, data);
   }
-  const made = !existsSync(data);
-  if (made) await makeCluster({ binaries, runAs, data, secret: folder.secret });
+  const isNew = !existsSync(data);
+  if (isNew) await makeCluster({ binaries, runAs, data, secret: folder.secret });
   await refuseOtherVersion(data, folder);
   await takeOwnership(data, runAs);
-  if (moving) await syncFiles(binaries, runAs, data);
+  if (isMoving) await syncFiles(binaries, runAs, data);
   // Written last: until the state file names the new place, the old one is authoritative.
   if (stored === null || stored.place !== state.place) await writeClusterState(folder.state, state);
-  if (moving) await rm(folder.data, { recursive: true, force: true });
+  if (isMoving) await rm(folder.data, { recursive: true, force: true });
   await removeDamagedLock(data, state.port, options.log);
   const password = await readSecret({ binaries, runAs, data, secret: folder.secret }, options.log);
   return { folder, binaries, runAs, data, password, state };
@@ -118,8 +119,9 @@ async function makeCluster({ binaries, runAs, data, secret }: NewCluster): Promi
     const settings = ['-U', ROLE, '-A', 'scram-sha-256', '--encoding=UTF8', '--no-locale', `--pwfile=${passwordFile}`];
     const result = await runProgram([...runAs.prefix, binaries.initdb, '-D', temporaryFolder, ...settings], runAs.ids);
     if (result.status !== 0) {
-      const lack = process.platform === 'win32' && result.stderr === '' ? visualCppProblem() : undefined;
-      if (lack !== undefined) throw new GridError('DATABASE', `PostgreSQL does not start: ${lack.reason}.`, { fix: lack.fix });
+      const runtimeProblem = process.platform === 'win32' && result.stderr === '' ? visualCppProblem() : undefined;
+      if (runtimeProblem !== undefined)
+        throw new GridError('DATABASE', `PostgreSQL does not start: ${runtimeProblem.reason}.`, { fix: runtimeProblem.fix });
       throw new GridError('DATABASE', `PostgreSQL could not create its files in ${data}: ${result.stderr.trim() || result.code}`, {
         path: data,
         fix: 'Check that the folder can be written and the disk has 100 MB left, or set DATABASE_URL to a PostgreSQL 15 or newer.',
@@ -191,7 +193,7 @@ async function readSecret({ binaries, runAs, data, secret: file }: NewCluster, l
   return password;
 }
 
-function gone(data: string, folder: ClusterFolder): GridError {
+function missingFilesError(data: string, folder: ClusterFolder): GridError {
   return new GridError('DATABASE', `The files of the embedded PostgreSQL are missing: ${data}.`, {
     path: data,
     fix: `Put them back (is their disk mounted?), or delete ${folder.state} to start with an empty database.`,

@@ -54,14 +54,15 @@ export async function startEmbedded(options: EmbeddedOptions): Promise<EmbeddedS
   const folder = clusterFolder(dataFolder);
   await mkdir(folder.root, { recursive: true, mode: 0o700 });
   await adjustReserve(folder.root, 'start');
-  const release = await claimFolder(folder.owner, (who) => inUse(folder.root, who));
+  const release = await claimFolder(folder.owner, (who) => inUseError(folder.root, who));
   try {
     const cluster = await prepareCluster(folder, options);
     if (cluster.data !== folder.data) log.warn({ folder: cluster.data }, 'The database is outside the data folder: keep and back up both.');
     const guard = options.dieWithParent === false ? [] : await parentDeathGuard();
-    const left = await findRunning(cluster, host, log);
-    if (left !== null) log.info({ pid: left.process.pid, port: left.port }, 'PostgreSQL is already running; using that server.');
-    const first = left ?? (await firstStart(cluster, host, guard));
+    const alreadyRunning = await findRunning(cluster, host, log);
+    if (alreadyRunning !== null)
+      log.info({ pid: alreadyRunning.process.pid, port: alreadyRunning.port }, 'PostgreSQL is already running; using that server.');
+    const first = alreadyRunning ?? (await firstStart(cluster, host, guard));
     await storePort(cluster, first.port);
     log.info({ pid: first.process.pid, port: first.port, way: cluster.runAs.way, folder: cluster.data }, 'PostgreSQL is ready.');
     return superviseServer({ cluster, first, guard, host, log, release });
@@ -96,7 +97,7 @@ interface Supervised extends Pick<LaunchOptions, 'cluster' | 'guard' | 'host'> {
 function superviseServer({ cluster, first, guard, host, log, release }: Supervised): EmbeddedServer {
   const { port } = first;
   let current: ServerProcess | undefined;
-  let wait: { cancel(): void } | undefined;
+  let restartTimer: { cancel(): void } | undefined;
   let starting: Promise<void> = Promise.resolve();
   let failures = 0;
   let stopping = false;
@@ -115,7 +116,7 @@ function superviseServer({ cluster, first, guard, host, log, release }: Supervis
     });
   };
   const startLater = (): void => {
-    wait = host.scheduler.after(
+    restartTimer = host.scheduler.after(
       backoffMs(failures, BACKOFF, () => host.random()),
       () => {
         starting = startAgain();
@@ -136,7 +137,7 @@ function superviseServer({ cluster, first, guard, host, log, release }: Supervis
   };
   const stop = async (): Promise<void> => {
     stopping = true;
-    wait?.cancel();
+    restartTimer?.cancel();
     await starting;
     await current?.stop();
     // The children of a killed server may still be exiting.
@@ -157,7 +158,7 @@ function superviseServer({ cluster, first, guard, host, log, release }: Supervis
   };
 }
 
-function inUse(root: string, who: string): GridError {
+function inUseError(root: string, who: string): GridError {
   return new GridError('DATABASE', `The data folder ${root} is in use by ${who}.`, {
     path: root,
     fix: 'Stop that one first, or use another data folder; several coordinators share one database through DATABASE_URL.',

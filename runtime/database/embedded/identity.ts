@@ -31,7 +31,7 @@ export async function connectToOwn(cluster: KnownCluster, port: number): Promise
       "select current_setting('cluster_name') as token, current_setting('data_directory') as folder",
     );
     const same = found?.token === cluster.state.token && (await resolved(found.folder)) === (await resolved(cluster.data));
-    if (!same) throw foreign(cluster, port);
+    if (!same) throw otherServerError(cluster, port);
     return client;
   } catch (error) {
     await client.close();
@@ -55,7 +55,7 @@ function passwordRefused(cluster: KnownCluster, port: number, cause: unknown): G
   });
 }
 
-function foreign(cluster: KnownCluster, port: number): GridError {
+function otherServerError(cluster: KnownCluster, port: number): GridError {
   return new GridError('DATABASE', `The PostgreSQL on 127.0.0.1:${port} does not serve ${cluster.data}.`, {
     path: cluster.data,
     fix: 'Stop the other server, or use another data folder.',

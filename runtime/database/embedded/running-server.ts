@@ -50,7 +50,7 @@ export async function findRunning(cluster: Cluster, host: Host, log: DatabaseLog
     if (lock.port !== null && lock.status !== 'stopping' && (await responds(cluster, lock.port))) {
       return { process: adoptServer(lock.pid, cluster, host), port: lock.port };
     }
-    if (host.clock.now() - begin > (lock.status === 'ready' ? SILENT_MS : SETTLE_MS)) throw silent(cluster, lock.pid);
+    if (host.clock.now() - begin > (lock.status === 'ready' ? SILENT_MS : SETTLE_MS)) throw unresponsiveError(cluster, lock.pid);
     await pause(host, POLL_MS);
   }
   await stopLeftovers(cluster.data, host, log);
@@ -98,7 +98,7 @@ function leftoversError(pids: readonly number[]): GridError {
   });
 }
 
-function silent(cluster: Cluster, pid: number): GridError {
+function unresponsiveError(cluster: Cluster, pid: number): GridError {
   return new GridError('DATABASE', `A PostgreSQL server (process ${pid}) is using ${cluster.data}, but does not respond.`, {
     path: cluster.data,
     fix:

@@ -59,16 +59,16 @@ export async function launchServer({ cluster, port, host, guard }: LaunchOptions
       detached: true,
     });
     const running = childProcess(child, cluster, host);
-    let over: string | undefined;
-    void running.ended.then((how) => (over = how));
+    let exitDescription: string | undefined;
+    void running.ended.then((how) => (exitDescription = how));
     const deadline = host.clock.now() + READY_MS;
     for (;;) {
       const found = await readPostmasterPid(data);
       if (found?.pid === running.pid && found.status === 'ready') return running;
-      if (over !== undefined) throw failed(cluster, over, await log.tail());
+      if (exitDescription !== undefined) throw startError(cluster, exitDescription, await log.tail());
       if (host.clock.now() > deadline) {
         await running.stop();
-        throw failed(cluster, `it was not ready after ${READY_MS / 1_000} s`, await log.tail());
+        throw startError(cluster, `it was not ready after ${READY_MS / 1_000} s`, await log.tail());
       }
       await pause(host, POLL_MS);
     }
@@ -97,10 +97,10 @@ export async function launchWithPgCtl({ cluster, port, host }: Omit<LaunchOption
   const found = await readPostmasterPid(data);
   child.stderr?.destroy();
   if (status === 0 && found !== null) return adoptServer(found.pid, cluster, host);
-  throw failed(cluster, stderr.trim().split(/\r?\n/)[0] || `pg_ctl ended with ${status}`, await log.tail());
+  throw startError(cluster, stderr.trim().split(/\r?\n/)[0] || `pg_ctl ended with ${status}`, await log.tail());
 }
 
-function failed(cluster: Cluster, how: string, tail: string): GridError {
+function startError(cluster: Cluster, how: string, tail: string): GridError {
   return new GridError('DATABASE', `PostgreSQL did not start: ${how}.${tail === '' ? '' : `\n${tail}`}`, {
     path: cluster.folder.log,
     fix: `See the log ${cluster.folder.log} for details, or set DATABASE_URL to a PostgreSQL 15 or newer. If its files are damaged, ${RESTORE_ADVICE}.`,

@@ -13,7 +13,7 @@ import {
   Signature,
   transcript,
   writeHandshake,
-  type Asked,
+  type ChallengeAndHello,
   type Challenge,
 } from '../handshake.ts';
 
@@ -64,12 +64,12 @@ export function verifyHello(hello: Hello, challenge: Challenge, publicKey: strin
 
 export type UnsignedWelcome = Omit<Welcome, 'signature'>;
 
-export function signWelcome(welcome: UnsignedWelcome, asked: Asked, key: KeyPair): Welcome {
+export function signWelcome(welcome: UnsignedWelcome, asked: ChallengeAndHello, key: KeyPair): Welcome {
   return { ...welcome, signature: key.sign(welcomeTranscript(welcome, asked)) };
 }
 
 /** Verifies against the pinned key, and not against the key that the challenge names. */
-export function verifyWelcome(welcome: Welcome, asked: Asked, serverKey: string): boolean {
+export function verifyWelcome(welcome: Welcome, asked: ChallengeAndHello, serverKey: string): boolean {
   return verify(welcome.signature, welcomeTranscript(welcome, asked), serverKey);
 }
 
@@ -89,7 +89,7 @@ function helloTranscript(hello: UnsignedHello, challenge: Challenge, publicKey: 
   ]);
 }
 
-function welcomeTranscript(welcome: UnsignedWelcome, { challenge, helloFrame }: Asked): Uint8Array {
+function welcomeTranscript(welcome: UnsignedWelcome, { challenge, helloFrame }: ChallengeAndHello): Uint8Array {
   return transcript('corpgrid.link.welcome.v1', [
     challenge.protocol,
     challenge.serverKey,

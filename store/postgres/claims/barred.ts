@@ -14,7 +14,7 @@ export type AskingDevices = ReturnType<typeof askingDevices>;
 type Barred = ReadonlyMap<number, readonly string[]>;
 
 /** For jobs that accept any machine: the devices that already have an attempt on the shard. */
-export async function barredOfAnyMachine(tx: Tx, shardIds: readonly number[]): Promise<Barred> {
+export async function barredInUnrestrictedJobs(tx: Tx, shardIds: readonly number[]): Promise<Barred> {
   if (shardIds.length === 0) return new Map();
   const { rows } = await sql<{ id: number; barred: readonly string[] }>`
     select s.id, array(
@@ -26,7 +26,7 @@ export async function barredOfAnyMachine(tx: Tx, shardIds: readonly number[]): P
 }
 
 /** For jobs that restrict devices by reputation or machine class. */
-export async function barredOfChosen(tx: Tx, shardIds: readonly number[], asking: AskingDevices): Promise<Barred> {
+export async function barredInRestrictedJobs(tx: Tx, shardIds: readonly number[], asking: AskingDevices): Promise<Barred> {
   if (shardIds.length === 0) return new Map();
   const { rows } = await sql<{ id: number; barred: readonly string[] }>`
     with asking as materialized (${asking})

@@ -2,10 +2,10 @@ import { sql } from 'kysely';
 
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
 
-import { admissible, anyMayRun, withinParallelCapacity } from '../../rules/claim-rules.ts';
+import { admitAssignments, anyMayRun, withinParallelCapacity } from '../../rules/claim-rules.ts';
 import type { Candidate, ClaimRequest, Lease } from '../../claims.ts';
-import { numbers, words } from '../arrays.ts';
-import { type AskingDevices, askingDevices, barredOfAnyMachine, barredOfChosen } from './barred.ts';
+import { numbers, strings } from '../arrays.ts';
+import { type AskingDevices, askingDevices, barredInUnrestrictedJobs, barredInRestrictedJobs } from './barred.ts';
 import { staleEpoch } from '../hold-epochs.ts';
 import { countQuotas, HAS_QUOTA, type JobWithQuota } from './hold-quotas.ts';
 import { lockClaimable, type RunningJob, type ClaimableShard } from './lock-claimable.ts';
@@ -55,14 +55,14 @@ export async function claim(db: Database, fenceNumbers: FenceNumbers, asked: Cla
       claimable.reduce((sum, { wanted }) => sum + wanted, 0),
     );
     fences.catch(() => {});
-    const jobs = await holdJobs(tx, [...new Set(claimable.map(({ job }) => job))]);
+    const jobs = await lockJobs(tx, [...new Set(claimable.map(({ job }) => job))]);
     const runnable = (await readCandidates(tx, claimable, { jobs, asking })).filter(({ barred }) => anyMayRun(devices, barred));
     const candidates = withinParallelCapacity(runnable, capacities);
-    const takeAny = new Set([...jobs.values()].filter(takesAny).map(({ id }) => id));
+    const takeAny = new Set([...jobs.values()].filter(acceptsAnyMachine).map(({ id }) => id));
     const limited = [...jobs.values()].filter((job) => job.has_quota);
     const quotas = await countQuotas(tx, limited, 'lock');
     const claiming = { ...request, fences: await fences };
-    const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.levels));
+    const leases = admitAssignments(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.levels));
     return leases.length === 0 ? [] : writeLeases(tx, claimable, leases, claiming);
   });
 }
@@ -72,7 +72,7 @@ async function lockRunningWork(
   tx: Tx,
   { epochs, draws }: Pick<ClaimRequest, 'epochs' | 'draws'>,
 ): Promise<ReadonlyMap<string, RunningJob>> {
-  const drawn = draws === undefined ? sql`` : sql`and j.id = any(${words(draws.flatMap(({ jobs }) => jobs.filter(isJobId)))}::uuid[])`;
+  const drawn = draws === undefined ? sql`` : sql`and j.id = any(${strings(draws.flatMap(({ jobs }) => jobs.filter(isJobId)))}::uuid[])`;
   const { rows } = await sql<{ partition: number; epoch: number; id: string | null; any_machine: boolean; is_limited: boolean }>`
     select p.id as partition, p.epoch, j.id, j.app is null and j.class_by is null as any_machine, j.max_parallel is not null as is_limited from (
       select id, epoch from partitions
@@ -92,35 +92,43 @@ async function lockRunningWork(
 interface LockedJob extends JobWithQuota {
   partition: number;
   priority: number;
+  /** The module for which devices earn reputation; null if the job uses a fixed quorum. */
   app: string | null;
   class_by: ClassBy | null;
   has_quota: boolean;
 }
 
 /** Whether the job restricts devices neither by reputation nor by machine class, like `takesAnyMachine` in claim-rules.ts. */
-function takesAny({ app, class_by: classBy }: LockedJob): boolean {
+function acceptsAnyMachine({ app, class_by: classBy }: LockedJob): boolean {
   return app === null && classBy === null;
 }
 
-interface Asked {
+interface CandidateScope {
   readonly jobs: ReadonlyMap<string, LockedJob>;
   readonly asking: AskingDevices;
 }
 
-async function readCandidates(tx: Tx, claimable: readonly ClaimableShard[], { jobs, asking }: Asked): Promise<readonly Candidate[]> {
+async function readCandidates(
+  tx: Tx,
+  claimable: readonly ClaimableShard[],
+  { jobs, asking }: CandidateScope,
+): Promise<readonly Candidate[]> {
   const unrestrictedShards: number[] = [];
   const restrictedShards: number[] = [];
   for (const { id, job, state } of claimable) {
-    const held = jobs.get(job);
-    if (held === undefined) continue;
-    if (!takesAny(held)) restrictedShards.push(id);
+    const lockedJob = jobs.get(job);
+    if (lockedJob === undefined) continue;
+    if (!acceptsAnyMachine(lockedJob)) restrictedShards.push(id);
     else if (state !== 'pending') unrestrictedShards.push(id);
   }
-  const barred = new Map([...(await barredOfAnyMachine(tx, unrestrictedShards)), ...(await barredOfChosen(tx, restrictedShards, asking))]);
+  const barred = new Map([
+    ...(await barredInUnrestrictedJobs(tx, unrestrictedShards)),
+    ...(await barredInRestrictedJobs(tx, restrictedShards, asking)),
+  ]);
   return claimable.flatMap(({ id: shardId, job, index, wanted, state, copyOf, memoryMiB }) => {
-    const held = jobs.get(job);
-    if (held === undefined) return [];
-    const { partition, priority, app, class_by: classBy } = held;
+    const lockedJob = jobs.get(job);
+    if (lockedJob === undefined) return [];
+    const { partition, priority, app, class_by: classBy } = lockedJob;
     const candidate = {
       shardId,
       job,
@@ -132,7 +140,8 @@ async function readCandidates(tx: Tx, claimable: readonly ClaimableShard[], { jo
       ...(copyOf !== undefined && { copyOf }),
       ...(memoryMiB != null && { memoryMiB }),
     };
-    if (takesAny(held)) return candidate;
+    if (acceptsAnyMachine(lockedJob)) return candidate;
+    // `again` makes placement choose the next voter at random.
     const again = app !== null && state === 'voting' ? { again: true } : {};
     return { ...candidate, ...again, ...(classBy === null ? {} : { classBy }) };
   });
@@ -141,10 +150,10 @@ async function readCandidates(tx: Tx, claimable: readonly ClaimableShard[], { jo
 const NOBODY: readonly string[] = [];
 
 /** Locks and returns the jobs that are still running, so that none stops before the leases are written. */
-async function holdJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlyMap<string, LockedJob>> {
+async function lockJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlyMap<string, LockedJob>> {
   const { rows } = await sql<LockedJob>`
     select id, partition, priority, app, class_by, tenant, uses, ${HAS_QUOTA} as has_quota
-    from jobs where id = any(${words(ids)}::uuid[]) and state = 'running' order by id for share
+    from jobs where id = any(${strings(ids)}::uuid[]) and state = 'running' order by id for share
   `.execute(tx);
   return new Map(rows.map((job) => [job.id, job]));
 }

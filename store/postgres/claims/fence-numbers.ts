@@ -1,13 +1,13 @@
 import { sql } from 'kysely';
 
-import { SKIP_LOST_NUMBERS } from '../lost-numbers.ts';
+import { ADVANCE_SEQUENCES_AFTER_FAILOVER } from '../lost-numbers.ts';
 import type { Tx } from '../transaction.ts';
 
 /**
  * Allocates the sequence numbers of one coordinator's fences.
  *
  * A vote under a fence that was issued twice would be refused, and would bar its device from the second lease's shard. A database failover
- * can set the sequence back, so `SKIP_LOST_NUMBERS` advances it. In case a second failover loses that too, the coordinator also skips every
+ * can set the sequence back, so the next query advances it. In case a second failover loses that too, the coordinator also skips every
  * number up to the highest that it has issued.
  */
 export class FenceNumbers {
@@ -26,7 +26,8 @@ export class FenceNumbers {
   async next(tx: Tx, count: number): Promise<readonly number[]> {
     const { highest } = this;
     const { rows } = await sql<{ seqs: string }>`
-      select string_agg(nextval('attempt_fence')::text, ',') as seqs from generate_series(1, ${count}::int) where ${SKIP_LOST_NUMBERS}
+      select string_agg(nextval('attempt_fence')::text, ',') as seqs from generate_series(1, ${count}::int)
+      where ${ADVANCE_SEQUENCES_AFTER_FAILOVER}
     `.execute(tx);
     const seqs = rows[0]?.seqs.split(',').map(Number) ?? [];
     const first = seqs[0] ?? Infinity;

@@ -3,7 +3,7 @@ import { sql } from 'kysely';
 import { type LimitedJob, NO_QUOTAS, Quotas, type TenantLimits } from '../../rules/quota.ts';
 import type { Queryable, Tx } from '../transaction.ts';
 
-/** For a row of `jobs`: `personName` of its submitter. */
+/** For a row of `jobs`: the submitter's name without the suffix of browser sessions, like `personName`. */
 export const PERSON = sql`regexp_replace(submitted_by, '( [(]web UI[)])+$', '')`;
 
 /** For a row of `jobs`: whether a quota limits its attempts. */

@@ -4,7 +4,7 @@ import type { ShardRow } from '../../rows.ts';
 import { BARRING_ATTEMPT_STATES } from '../../rules/attempt-rules.ts';
 import { OPEN_SHARD_STATES } from '../../rules/shard-rules.ts';
 import type { ClaimRequest } from '../../claims.ts';
-import { words } from '../arrays.ts';
+import { strings } from '../arrays.ts';
 import { type AskingDevices, isBarred } from './barred.ts';
 import { type ShardRecord, stateList } from '../rows.ts';
 import type { Tx } from '../transaction.ts';
@@ -53,7 +53,7 @@ export async function lockClaimable(
     for (const jobs of groupByStatement(draw.jobs.flatMap((id) => running.get(id) ?? []))) {
       const capacity = Math.min(until - found.length, scope.capacities.get(jobs[0]?.id ?? '') ?? limit);
       if (capacity <= 0) continue;
-      const ids = words(jobs.map(({ id }) => id));
+      const ids = strings(jobs.map(({ id }) => id));
       const locked =
         jobs[0]?.anyMachine === true ? await lockUnrestricted(tx, ids, capacity, scope) : await lockRestricted(tx, ids, capacity, scope);
       for (const shard of locked) found.push(shard);

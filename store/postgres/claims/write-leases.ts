@@ -3,7 +3,7 @@ import { sql, type RawBuilder } from 'kysely';
 import type { AdmittedCandidate } from '../../rules/claim-rules.ts';
 import type { ClaimRequest, Lease } from '../../claims.ts';
 import { queuedJobs } from '../../rules/usage-rules.ts';
-import { numbers, words } from '../arrays.ts';
+import { numbers, strings } from '../arrays.ts';
 import { inChunks, type LeasedChunk } from './leased-chunks.ts';
 import type { ClaimableShard } from './lock-claimable.ts';
 import type { Tx } from '../transaction.ts';
@@ -31,17 +31,17 @@ export function writeLeases(
   const unbegun = claimable.filter(({ isUnbegun }) => isUnbegun);
   const { chunks, others } = inChunks(written, new Map(unbegun.map((shard) => [shard.id, shard.wanted])));
   const chunked = new Set(chunks.flatMap(({ shards }) => shards.map(({ shardId }) => shardId)));
-  const taken = new Map<number, number>();
-  for (const { shardId, copyOf } of written) if (copyOf === undefined) taken.set(shardId, (taken.get(shardId) ?? 0) + 1);
-  const queued = words([...queuedJobs(leases)]);
+  const leaseCounts = new Map<number, number>();
+  for (const { shardId, copyOf } of written) if (copyOf === undefined) leaseCounts.set(shardId, (leaseCounts.get(shardId) ?? 0) + 1);
+  const queued = strings([...queuedJobs(leases)]);
   const parts = [
     ...newAttempts(others, at, queued),
     ...newChunks(chunks, at, queued),
     ...reduceWanted(
-      claimable.filter(({ id, isUnbegun }) => !isUnbegun && taken.has(id)),
-      taken,
+      claimable.filter(({ id, isUnbegun }) => !isUnbegun && leaseCounts.has(id)),
+      leaseCounts,
     ),
-    ...begun(unbegun, taken, chunked),
+    ...insertShardRows(unbegun, leaseCounts, chunked),
   ];
   tx.send(sql`with ${sql.join(parts)} select`);
   return written;
@@ -56,7 +56,7 @@ function newAttempts(leases: readonly Lease[], at: number, queued: string): RawB
       select *, 'leased', ${at}::bigint, job = any(${queued}::uuid[]) from unnest(
         ${numbers(leases.map(({ fence }) => fence.epoch))}::bigint[],
         ${numbers(leases.map(({ fence }) => fence.seq))}::bigint[],
-        ${words(leases.map(({ job }) => job))}::uuid[],
+        ${strings(leases.map(({ job }) => job))}::uuid[],
         ${numbers(leases.map(({ shardId }) => shardId))}::bigint[],
         ${numbers(leases.map(({ index }) => index))}::int[],
         ${leases.map(({ device }) => device)}::text[],
@@ -90,41 +90,42 @@ function newChunks(chunks: readonly LeasedChunk[], at: number, queued: string): 
   ];
 }
 
-/** For shards that have rows: lowers `wanted`, the number of attempts still needed, by their new leases (`taken`). */
-function reduceWanted(shards: readonly ClaimableShard[], taken: ReadonlyMap<number, number>): RawBuilder<unknown>[] {
+/** For shards that have rows: lowers `wanted`, the number of attempts still needed, by their new leases (`leaseCounts`). */
+function reduceWanted(shards: readonly ClaimableShard[], leaseCounts: ReadonlyMap<number, number>): RawBuilder<unknown>[] {
   if (shards.length === 0) return [];
   return [
     sql`shards as (
       update job_shards s set wanted = s.wanted - l.taken, state = case when s.state = 'pending' then 'leased' else s.state end
-      from unnest(${numbers(shards.map(({ id }) => id))}::bigint[], ${numbers(shards.map(({ id }) => taken.get(id) ?? 0))}::int[]) l (id, taken)
+      from unnest(${numbers(shards.map(({ id }) => id))}::bigint[], ${numbers(shards.map(({ id }) => leaseCounts.get(id) ?? 0))}::int[])
+        l (id, taken)
       where s.id = l.id
     )`,
   ];
 }
 
 /** Inserts rows for unchunked shards that are leased for the first time, and for skipped shards before them. */
-function begun(
+function insertShardRows(
   unbegun: readonly ClaimableShard[],
-  taken: ReadonlyMap<number, number>,
+  leaseCounts: ReadonlyMap<number, number>,
   chunked: ReadonlySet<number>,
 ): RawBuilder<unknown>[] {
   const ends = new Map<string, number>();
-  for (const { id, job, index } of unbegun) if (taken.has(id)) ends.set(job, index + 1);
+  for (const { id, job, index } of unbegun) if (leaseCounts.has(id)) ends.set(job, index + 1);
   if (ends.size === 0) return [];
   const shards = unbegun.filter(({ id, job, index }) => !chunked.has(id) && index < (ends.get(job) ?? 0));
   return [
     sql`begun as (
       insert into job_shards (id, job_id, shard_index, state, wanted, failures) select *, 0 from unnest(
         ${numbers(shards.map(({ id }) => id))}::bigint[],
-        ${words(shards.map(({ job }) => job))}::uuid[],
+        ${strings(shards.map(({ job }) => job))}::uuid[],
         ${numbers(shards.map(({ index }) => index))}::int[],
-        ${words(shards.map(({ id }) => (taken.has(id) ? 'leased' : 'pending')))}::text[],
-        ${numbers(shards.map(({ id, wanted }) => wanted - (taken.get(id) ?? 0)))}::int[]
+        ${strings(shards.map(({ id }) => (leaseCounts.has(id) ? 'leased' : 'pending')))}::text[],
+        ${numbers(shards.map(({ id, wanted }) => wanted - (leaseCounts.get(id) ?? 0)))}::int[]
       )
     )`,
     sql`unbegun as (
       update unbegun_shards u set begun = l.begun
-      from unnest(${words([...ends.keys()])}::uuid[], ${numbers([...ends.values()])}::int[]) l (job_id, begun) where u.job_id = l.job_id
+      from unnest(${strings([...ends.keys()])}::uuid[], ${numbers([...ends.values()])}::int[]) l (job_id, begun) where u.job_id = l.job_id
     )`,
   ];
 }

@@ -20,7 +20,7 @@ export async function enrol(db: Database, tokenHash: string, device: NewDevice, 
     const token = await lockToken(tx, tokenHash);
     if (!token) return null;
     const known = await findByKey(tx, device.publicKey);
-    if (known?.device.state === 'revoked' || (await isFormer(tx, device.publicKey))) return null;
+    if (known?.device.state === 'revoked' || (await isReplacedKey(tx, device.publicKey))) return null;
     if (known?.enrolledWith === tokenHash) return known.device;
     if (token.uses_left === 0 || token.expires_at <= at) return null;
     await sql`update enrolment_tokens set uses_left = uses_left - 1 where hash = ${tokenHash}`.execute(tx);
@@ -45,7 +45,7 @@ async function lockToken(tx: Tx, hash: string): Promise<Token | undefined> {
 }
 
 /** A replaced key may be compromised, so it can never enrol again. */
-async function isFormer(tx: Tx, publicKey: string): Promise<boolean> {
+async function isReplacedKey(tx: Tx, publicKey: string): Promise<boolean> {
   const { rows } = await sql`select 1 from former_keys where public_key = ${publicKey}`.execute(tx);
   return rows.length > 0;
 }

@@ -50,6 +50,7 @@ export function erasureMethods(db: Database): ErasureMethods {
       const chosen = sql`select id, tenant, submitted_at from jobs where id = ${job}::uuid and finished_at is not null for key share`;
       await orderErasures(chosen, 'requested', at).execute(db);
     },
+    /** Records that the device fetches the job's data for its peers, and so must erase it too. False if the job has ended. */
     async noteSeed(job, device) {
       // The lock makes the end of the job wait, so its erasure finds the row.
       const { rows } = await sql`

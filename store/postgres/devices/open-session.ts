@@ -11,7 +11,7 @@ import { chunkedAttempts } from '../shards/chunks.ts';
 import { ATTEMPT_COLUMNS, type AttemptRecord, attemptRow, DEVICE_COLUMNS, type DeviceRecord, deviceRow, stateList } from '../rows.ts';
 import { type Database, inTransaction } from '../transaction.ts';
 
-interface Opening {
+interface SessionRequest {
   readonly device: string;
   readonly capabilities: Capabilities;
   readonly at: number;
@@ -23,26 +23,26 @@ interface Opening {
  * running share the next one.
  */
 export function sessionOpener(db: Database): Store['openSession'] {
-  let waiting: Opening[] = [];
+  let waiting: SessionRequest[] = [];
   let isOpening = false;
 
   async function openWaiting(): Promise<void> {
     isOpening = true;
     while (waiting.length > 0) {
-      const batch = new Map<string, Opening>();
+      const batch = new Map<string, SessionRequest>();
       // A device that connected twice gets two sessions, in separate batches.
-      const again = waiting.filter((opening) => {
+      const deferred = waiting.filter((opening) => {
         if (batch.has(opening.device)) return true;
         batch.set(opening.device, opening);
         return false;
       });
-      waiting = again;
+      waiting = deferred;
       await openTogether([...batch.values()]);
     }
     isOpening = false;
   }
 
-  async function openTogether(batch: readonly Opening[]): Promise<void> {
+  async function openTogether(batch: readonly SessionRequest[]): Promise<void> {
     try {
       const sessions = await openSessions(db, batch);
       for (const { device, answer } of batch) answer.resolve(sessions.get(device) ?? null);
@@ -62,7 +62,7 @@ export function sessionOpener(db: Database): Store['openSession'] {
 }
 
 /** A device that was draining when its session ended keeps draining in the next one. */
-async function openSessions(db: Database, openings: readonly Opening[]): Promise<ReadonlyMap<string, Session>> {
+async function openSessions(db: Database, openings: readonly SessionRequest[]): Promise<ReadonlyMap<string, Session>> {
   const given = JSON.stringify(openings.map(({ device, capabilities, at }) => ({ device, capabilities, at })));
   return inTransaction(db, async (tx) => {
     const opened = await sql<DeviceRecord>`

@@ -10,7 +10,9 @@ import { storableText } from '../../rules/storable-text.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
 interface RulesRecord {
+  /** The tenants that each pool admits. */
   admitted: [string, string[]][];
+  /** The pools to which each tenant is restricted. */
   bound: [string, string[]][];
   limits: [string, MachineLimits][] | null;
   settings: [string, PoolSettings][] | null;
@@ -43,7 +45,7 @@ export function namesColumn(names: readonly string[] | null | undefined): string
 
 export function poolMethods(db: Database): PoolMethods {
   /** Runs a change, and replaces the stamp, the version token that coordinators poll. The stamp's row lock serializes all changes. */
-  function stamped<T>(change: (tx: Tx) => Promise<T>): Promise<T> {
+  function changeWithNewStamp<T>(change: (tx: Tx) => Promise<T>): Promise<T> {
     return inTransaction(db, async (tx) => {
       await sql`
         insert into pool_stamp (id, stamp) values ('grid', gen_random_uuid()::text) on conflict (id) do update set stamp = excluded.stamp
@@ -53,7 +55,7 @@ export function poolMethods(db: Database): PoolMethods {
   }
 
   function changeColumn(column: 'limits' | 'settings', name: string, change: object): Promise<boolean> {
-    return stamped(async (tx) => {
+    return changeWithNewStamp(async (tx) => {
       const { rows } = await sql<{ old: object | null }>`select ${sql.ref(column)} as old from pools where name = ${name}`.execute(tx);
       const json = JSON.stringify(settingsAfter(rows[0]?.old ?? {}, change));
       await sql`update pools set ${sql.ref(column)} = nullif(${json}::jsonb, '{}') where name = ${name}`.execute(tx);
@@ -85,7 +87,7 @@ export function poolMethods(db: Database): PoolMethods {
       return { stamp: record.stamp, rules: rulesOf(record), devices };
     },
     createPool: (name, tenants, at) =>
-      stamped(async (tx) => {
+      changeWithNewStamp(async (tx) => {
         const { rows } = await sql`
           insert into pools (name, tenants, created_at) values (${name}, ${namesColumn(tenants) ?? '[]'}::jsonb, ${at})
           on conflict do nothing returning name
@@ -93,7 +95,7 @@ export function poolMethods(db: Database): PoolMethods {
         return rows.length === 1;
       }),
     setPoolTenants: (name, tenants) =>
-      stamped(async (tx) => {
+      changeWithNewStamp(async (tx) => {
         const { rows } = await sql`
           update pools set tenants = ${namesColumn(tenants) ?? '[]'}::jsonb where name = ${name} returning name
         `.execute(tx);
@@ -102,15 +104,15 @@ export function poolMethods(db: Database): PoolMethods {
     changePoolLimits: (name, change) => changeColumn('limits', name, change),
     changePoolSettings: (name, change) => changeColumn('settings', name, change),
     deletePool: (name) =>
-      stamped(async (tx) => (await sql`delete from pools where name = ${name} returning name`.execute(tx)).rows.length === 1),
+      changeWithNewStamp(async (tx) => (await sql`delete from pools where name = ${name} returning name`.execute(tx)).rows.length === 1),
     bindTenant: (tenant, pools) =>
-      stamped(async (tx) => {
+      changeWithNewStamp(async (tx) => {
         await sql`delete from pool_bindings where tenant = ${tenant}`.execute(tx);
         if (pools.length > 0)
           await sql`insert into pool_bindings (tenant, pools) values (${tenant}, ${namesColumn(pools)}::jsonb)`.execute(tx);
       }),
     changeDevices: (ids, change) =>
-      stamped(async (tx) => {
+      changeWithNewStamp(async (tx) => {
         const { rows } = await sql<{ id: string; pools: string[] | null }>`
           select id, pools from devices where id = any(${ids}::text[]) order by id for no key update
         `.execute(tx);

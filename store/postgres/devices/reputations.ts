@@ -6,6 +6,7 @@ import type { Change } from '../../changes.ts';
 import type { Store } from '../../store.ts';
 import type { Database, Tx } from '../transaction.ts';
 
+/** `app` is a module's hash. `a` and `b` are the evidence for and against the device. */
 const COLUMNS = sql`r.app, r.device, r.a, r.b, r.results, r.strikes, r.quarantine, r.updated_at as "updatedAt"`;
 
 export function reputationMethods(db: Database): Pick<Store, 'reputations' | 'pardon'> {

@@ -7,6 +7,7 @@ import type { Database } from '../transaction.ts';
 
 export function trustQueries(db: Database): TrustQueries {
   return {
+    /** The worst first. `a / (a + b)` is the probability that the device's results are right. */
     async listReputations(apps, limit) {
       const { rows } = await sql<ReputationRow & { total: number; quarantines: number }>`
         select app, device, a, b, results, strikes, quarantine, updated_at as "updatedAt",
@@ -19,6 +20,7 @@ export function trustQueries(db: Database): TrustQueries {
     },
 
     async listDifferingVotes(jobs, limit) {
+      // `c` is a row that consecutive shards share, `d` one device's attempts on them, and `i` a shard's offset in it.
       const inDifferingChunks = sql`c.job_id = j.id and d.state = 'voted'
         and exists (select from chunk_attempts other where other.chunk = d.chunk and other.sha256s <> d.sha256s)`;
       const inChunk = sql`c.job_id = f.id and c.first_index between f.shard_index - ${MAX_CHUNK_SHARDS}::int and f.shard_index

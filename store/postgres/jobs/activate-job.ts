@@ -39,6 +39,7 @@ export async function activateJob(db: Database, id: string, epoch: number): Prom
       if (!job) return null;
       const states = await shardStates(tx, id);
       const startedInChunks = sql`c.job_id = ${id} and c.state in (${stateList(STARTED_SHARD_STATES)})`;
+      // The undecided shards that differ from a new one in the attempts that they need.
       const touched = await sql<ShardRecord>`
       select ${shardColumns()} from job_shards s
       where s.job_id = ${id} and s.state in (${stateList([...OPEN_SHARD_STATES, 'blocked'])})

@@ -15,9 +15,9 @@ import {
   type StoredAttemptReport,
 } from '../../attempt-reports.ts';
 import { ADVISORY_LOCKS } from '../advisory-locks.ts';
-import { numbers, words } from '../arrays.ts';
+import { numbers, strings } from '../arrays.ts';
 import { isJobId } from '../rows.ts';
-import { SKIP_LOST_NUMBERS } from '../lost-numbers.ts';
+import { ADVANCE_SEQUENCES_AFTER_FAILOVER } from '../lost-numbers.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 import { mergeRecords } from './watch-records.ts';
 
@@ -41,7 +41,7 @@ export function attemptReportMethods(db: Database): AttemptReportMethods {
 
 export async function writeReports(tx: Tx, reports: readonly NewAttemptReport[]): Promise<void> {
   if (reports.length === 0) return;
-  const jobs = await holdJobs(tx, [...new Set(reports.map(({ job }) => job))].filter(isJobId));
+  const jobs = await lockJobs(tx, [...new Set(reports.map(({ job }) => job))].filter(isJobId));
   const kept = reports.filter(({ job }) => jobs.has(job));
   if (kept.some(hasUsage)) tx.send(upsertUsage(kept));
   writeLogs(tx, kept);
@@ -51,10 +51,10 @@ export async function writeReports(tx: Tx, reports: readonly NewAttemptReport[])
  * Returns the jobs that exist, and keeps them from being deleted. The advisory lock makes the writers of one job commit in the order of
  * their log rows' ids, so a reader that follows the ids misses nothing.
  */
-async function holdJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlySet<string>> {
+async function lockJobs(tx: Tx, ids: readonly string[]): Promise<ReadonlySet<string>> {
   const { rows } = await sql<{ id: string }>`
     select id, pg_advisory_xact_lock(${sql.lit(ADVISORY_LOCKS.logs)}, hashtext(id::text))
-    from (select id from jobs where id = any(${words(ids)}::uuid[]) order by id for key share) held
+    from (select id from jobs where id = any(${strings(ids)}::uuid[]) order by id for key share) held
   `.execute(tx);
   return new Set(rows.map(({ id }) => id));
 }
@@ -90,17 +90,19 @@ function writeLogs(tx: Tx, reports: readonly NewAttemptReport[]): void {
   let next = 1;
   const bufferPositions = chunks.map(({ bytes }) => (next += bytes.length) - bytes.length);
   const rows = sql`unnest(
-    ${words(chunks.map(({ job }) => job))}::uuid[], ${numbers(chunks.map(({ index }) => index))}::int[],
+    ${strings(chunks.map(({ job }) => job))}::uuid[], ${numbers(chunks.map(({ index }) => index))}::int[],
     ${numbers(chunks.map(({ attempt }) => attempt))}::bigint[], ${chunks.map(({ device }) => device)}::text[],
-    ${words(chunks.map(({ stream }) => stream))}::text[], ${numbers(chunks.map(({ offset }) => offset))}::bigint[],
+    ${strings(chunks.map(({ stream }) => stream))}::text[], ${numbers(chunks.map(({ offset }) => offset))}::bigint[],
     ${numbers(bufferPositions)}::int[], ${numbers(chunks.map(({ bytes }) => bytes.length))}::int[]
   ) n (job, index, attempt, device, stream, start, place, size)`;
+  // The condition is always true. After a failover, it moves the sequence of log ids past those that were lost.
   // One binary parameter holds all bytes: an array of bytea would travel as hexadecimal text.
   tx.send(sql`
     insert into attempt_logs (job_id, shard_index, attempt, device, stream, start, bytes)
     select job, index, attempt, device, stream, start, substring(${Buffer.concat(chunks.map(({ bytes }) => bytes))}::bytea from place for size)
-    from ${rows} where ${SKIP_LOST_NUMBERS} on conflict do nothing
+    from ${rows} where ${ADVANCE_SEQUENCES_AFTER_FAILOVER} on conflict do nothing
   `);
+  // Of a long stream, only the head and the tail are kept.
   if (chunks.every(({ offset, bytes }) => offset + bytes.length <= LOG_HEAD_BYTES + LOG_TAIL_BYTES)) return;
   tx.send(sql`
     delete from attempt_logs l using ${rows}
@@ -120,7 +122,7 @@ async function readLogs(db: Database, job: string, { index, streams, after }: Lo
     select id, shard_index as index, attempt, device, stream, start as "offset", bytes from (
       select *, sum(octet_length(bytes)) over (order by ${order}) - octet_length(bytes) as before from (
         select * from attempt_logs
-        where job_id = ${job} and stream = any(${words(streams)}::text[]) ${index === null ? sql`` : sql`and shard_index = ${index}::int`}
+        where job_id = ${job} and stream = any(${strings(streams)}::text[]) ${index === null ? sql`` : sql`and shard_index = ${index}::int`}
           ${cursor === null ? sql`` : sql`and (${order}) > (${cursor})`}
         order by ${order} limit ${LOG_PAGE.chunks}
       ) page

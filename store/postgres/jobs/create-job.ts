@@ -12,7 +12,7 @@ import { programOf } from '../../program.ts';
 import { idOfDeleted } from '../../retention.ts';
 import { commandHashOf } from '../../reused-shards.ts';
 import type { InheritedShard, JobRow, NewJob } from '../../rows.ts';
-import { numbers, words } from '../arrays.ts';
+import { numbers, strings } from '../arrays.ts';
 import { holdEpochs } from '../hold-epochs.ts';
 import { targetsJson } from '../notices.ts';
 import { JOB_COLUMNS, type JobRecord, jobRow } from '../rows.ts';
@@ -83,9 +83,9 @@ export async function acceptInherited(tx: Tx, id: string, inherited: readonly In
     set state = 'provisional', wanted = 0, output_sha256 = n.sha256, output_size = n.size, decided_by = n.decided_by, belief = n.belief
     from unnest(
       ${numbers(inherited.map(({ index }) => index))}::int[],
-      ${words(inherited.map(({ output }) => output.sha256))}::text[],
+      ${strings(inherited.map(({ output }) => output.sha256))}::text[],
       ${numbers(inherited.map(({ output }) => output.size))}::bigint[],
-      ${words(inherited.map(({ decided }) => decided?.by ?? null))}::text[],
+      ${strings(inherited.map(({ decided }) => decided?.by ?? null))}::text[],
       ${numbers(inherited.map(({ decided }) => decided?.belief ?? null))}::float8[]
     ) n (index, sha256, size, decided_by, belief)
     where s.job_id = ${id} and s.shard_index = n.index

@@ -4,7 +4,7 @@ import type { UnfinishedJob } from '../../open-work.ts';
 import type { JobRow } from '../../rows.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import type { Store } from '../../store.ts';
-import { words } from '../arrays.ts';
+import { strings } from '../arrays.ts';
 import { isJobId, JOB_COLUMNS, type JobRecord, jobRow } from '../rows.ts';
 import type { Database } from '../transaction.ts';
 
@@ -23,7 +23,7 @@ export function jobRowMethods(db: Database): Methods {
     async jobNames(ids, tenant) {
       const { rows } = await sql<{ id: string; name: string }>`
         select id, coalesce(outline ->> 'name', spec ->> 'name') as name from jobs
-        where id = any(${words(ids.filter(isJobId))}::uuid[]) ${tenant === null ? sql`` : sql`and tenant = ${tenant}`}
+        where id = any(${strings(ids.filter(isJobId))}::uuid[]) ${tenant === null ? sql`` : sql`and tenant = ${tenant}`}
       `.execute(db);
       return new Map(rows.map(({ id, name }) => [id, name]));
     },

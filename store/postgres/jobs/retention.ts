@@ -11,20 +11,22 @@ import { type Database, inTransaction } from '../transaction.ts';
 import { sumEntries } from '../usage-totals.ts';
 
 /** The states of unfinished jobs, as in the predicate of the index `jobs_open`. */
-const OPEN = sql`('queued', 'running', 'paused', 'sealing')`;
+const UNFINISHED = sql`('queued', 'running', 'paused', 'sealing')`;
 const FINISHED = sql`('done', 'failed', 'cancelled')`;
 
 /** The jobs that unfinished jobs need or that retries inherited from, as text, each with the job that refers to it. */
-const NEEDED = sql`
-  select needed, j.id as by from jobs j, json_array_elements_text(j.spec -> 'needs') needed where j.state in ${OPEN}
+const JOB_DEPENDENCIES = sql`
+  select needed, j.id as by from jobs j, json_array_elements_text(j.spec -> 'needs') needed where j.state in ${UNFINISHED}
   union all
-  select j.spec -> 'shards' ->> 'outputsOf', j.id from jobs j where j.state in ${OPEN} and j.spec -> 'shards' ->> 'outputsOf' is not null
+  select j.spec -> 'shards' ->> 'outputsOf', j.id from jobs j
+  where j.state in ${UNFINISHED} and j.spec -> 'shards' ->> 'outputsOf' is not null
   union all
-  select source, j.id from jobs j, json_array_elements_text(j.spec -> 'from') source where j.state in ${OPEN} and j.spec -> 'received' is null
+  select source, j.id from jobs j, json_array_elements_text(j.spec -> 'from') source
+  where j.state in ${UNFINISHED} and j.spec -> 'received' is null
   union all
   select j.retry_of::text, j.id from jobs j where j.retry_of is not null
 `;
-const NOT_NEEDED = sql`not exists (select from needs n where n.needed = j.id::text)`;
+const HAS_NO_DEPENDENTS = sql`not exists (select from needs n where n.needed = j.id::text)`;
 
 /** The number of deleted jobs that are cleared together. */
 const MAX_JOBS_PER_PASS = 100;
@@ -41,14 +43,14 @@ export function retentionMethods(db: Database): RetentionMethods {
     deleteJobs: (which, at) => deleteJobs(db, which, at),
     async finishedJobs(before) {
       const { rows } = await sql<{ n: number }>`
-        with needs as materialized (${NEEDED})
-        select count(*)::int as n from jobs j where j.state in ${FINISHED} and j.finished_at < ${before} and ${NOT_NEEDED}
+        with needs as materialized (${JOB_DEPENDENCIES})
+        select count(*)::int as n from jobs j where j.state in ${FINISHED} and j.finished_at < ${before} and ${HAS_NO_DEPENDENTS}
       `.execute(db);
       return rows[0]?.n ?? 0;
     },
     async neededBy(job) {
       const { rows } = await sql<{ by: string }>`
-        select by from (${NEEDED}) needs (needed, by) where needed = ${job} order by by limit 1
+        select by from (${JOB_DEPENDENCIES}) needs (needed, by) where needed = ${job} order by by limit 1
       `.execute(db);
       return rows[0]?.by ?? null;
     },
@@ -68,17 +70,19 @@ function deleteJobs(db: Database, which: FinishedJobs, at: number): Promise<read
       : [sql`j.finished_at < ${which.finishedBefore}`, which.limit];
   return inTransaction(db, async (tx) => {
     const locked = await sql<{ id: string }>`
-      with needs as materialized (${NEEDED})
-      select j.id from jobs j where j.state in ${FINISHED} and ${chosen} and ${NOT_NEEDED} limit ${limit} for update of j skip locked
+      with needs as materialized (${JOB_DEPENDENCIES})
+      select j.id from jobs j where j.state in ${FINISHED} and ${chosen} and ${HAS_NO_DEPENDENTS} limit ${limit} for update of j skip locked
     `.execute(tx);
     if (locked.rows.length === 0) return [];
+    // Summing usage reads the jobs' rows, so it must finish before they are deleted.
     while (await sumEntries(tx));
     tx.send(releaseUploadsOf(locked.rows.map(({ id }) => id)));
     tx.send(releaseObjectsOf(locked.rows.map(({ id }) => id)));
     // A new statement sees the jobs that were created before the locks were granted.
     const { rows } = await sql<{ id: string; tenant: string; submitted_at: number }>`
-      with needs as materialized (${NEEDED}),
-        gone as (delete from jobs j where j.id = any(${locked.rows.map(({ id }) => id)}::uuid[]) and ${NOT_NEEDED} returning j.id, j.tenant, j.submitted_at),
+      with needs as materialized (${JOB_DEPENDENCIES}),
+        gone as (delete from jobs j where j.id = any(${locked.rows.map(({ id }) => id)}::uuid[]) and ${HAS_NO_DEPENDENTS}
+          returning j.id, j.tenant, j.submitted_at),
         noted as (insert into deleted_jobs (job_id) select id from gone),
         unsealed as (delete from manifests m using gone where m.job_id = gone.id)
       select * from gone order by id

@@ -73,6 +73,7 @@ async function appendToLog(tx: Tx, manifest: ManifestRow): Promise<void> {
   `.execute(tx);
 }
 
+/** Locks the job's shards. Returns whether all have one of these states, and the job is neither done nor failed. */
 async function lockAllFinished(tx: Tx, job: string, states: readonly ShardState[]): Promise<boolean> {
   const chunks = await sql<{ ready: boolean | null }>`
     select bool_and(state = 'provisional') as ready

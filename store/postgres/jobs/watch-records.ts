@@ -3,7 +3,7 @@ import { type RawBuilder, sql } from 'kysely';
 import { type JobWatchRecord, NO_RECORD } from '#contract/agent/watch-record.ts';
 
 import { EXPENDABLE_KINDS, type RecordBounds, type RecordCopy } from '../../attempt-reports.ts';
-import { numbers, words } from '../arrays.ts';
+import { numbers, strings } from '../arrays.ts';
 import { chunkedShards } from '../shards/chunks.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
@@ -15,7 +15,7 @@ export function copyRecords(tx: Tx, job: string, copies: readonly RecordCopy[]):
     select ${job}::uuid, n.index, r.attempt, r.device, r.record || '{"seconds": 0}'
     from unnest(
       ${numbers(copies.map(({ index }) => index))}::int[],
-      ${words(copies.map(({ from }) => from.job))}::uuid[],
+      ${strings(copies.map(({ from }) => from.job))}::uuid[],
       ${numbers(copies.map(({ from }) => from.index))}::int[]
     ) n (index, from_job, from_index)
     cross join lateral (select * from attempt_reports where job_id = n.from_job and shard_index = n.from_index offset 0) r
@@ -40,6 +40,7 @@ function reportsOf(job: string): RawBuilder<unknown> {
   `;
 }
 
+/** Merges the job's records without duplicates, those of failed attempts first. An `incomplete` observation marks an exceeded bound. */
 export function mergeRecords(db: Database, job: string, bounds: RecordBounds): Promise<JobWatchRecord> {
   const merge = sql<JobWatchRecord>`
     with reports as materialized (${reportsOf(job)}), records as materialized (
@@ -54,7 +55,7 @@ export function mergeRecords(db: Database, job: string, bounds: RecordBounds): P
       select *, row_number() over w <= ${bounds.observations}::int
         and sum(octet_length(kind || subject || detail)) over w <= ${bounds.bytes}::int as fits
       from merged window w as (
-        order by array_position(${words(EXPENDABLE_KINDS)}::text[], kind) nulls first, failed desc, shard, kind, subject, detail
+        order by array_position(${strings(EXPENDABLE_KINDS)}::text[], kind) nulls first, failed desc, shard, kind, subject, detail
       )
     ), kept as (
       select kind, subject, detail, shard, failed from ranked where fits

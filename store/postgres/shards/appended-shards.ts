@@ -8,7 +8,7 @@ import type { AppendedShard, AppendMethods, SingleAppend } from '../../appended-
 import type { Lease } from '../../claims.ts';
 import { partitionOf } from '../../rules/partition.ts';
 import { numbers } from '../arrays.ts';
-import { SKIP_LOST_NUMBERS } from '../lost-numbers.ts';
+import { ADVANCE_SEQUENCES_AFTER_FAILOVER } from '../lost-numbers.ts';
 import type { FenceNumbers } from '../claims/fence-numbers.ts';
 import { HAS_QUOTA } from '../claims/hold-quotas.ts';
 import { inEpoch, staleEpoch } from '../hold-epochs.ts';
@@ -101,6 +101,7 @@ async function appendLeased(db: Database, fences: FenceNumbers, append: SingleAp
   const { job, epoch, shard } = append;
   const { index, input, bytes, bundles, digest } = shard;
   const partition = partitionOf(job);
+  // The condition on `nextval` is always true. After a failover, it moves the sequence past the fence numbers that were lost.
   const { rows } = await sql<{ id: number; seq: number }>`
     ${PREPARED}
     with owner as materialized (
@@ -114,7 +115,7 @@ async function appendLeased(db: Database, fences: FenceNumbers, append: SingleAp
         and spec -> 'shards' -> 'appended' is not null and not ${HAS_QUOTA}
       for share
     ), lease as materialized (
-      select * from (select id, nextval('attempt_fence') as seq from held, running where ${SKIP_LOST_NUMBERS}) drawn
+      select * from (select id, nextval('attempt_fence') as seq from held, running where ${ADVANCE_SEQUENCES_AFTER_FAILOVER}) drawn
       where seq > ${fences.highest}::bigint
     ), grown as (
       update unbegun_shards set total = total + 1, begun = begun + 1 from lease where job_id = ${job}::uuid

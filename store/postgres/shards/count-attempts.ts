@@ -13,7 +13,7 @@ import {
   type Stop,
   type TimeEntry,
 } from '../../rules/usage-rules.ts';
-import { numbers, words } from '../arrays.ts';
+import { numbers, strings } from '../arrays.ts';
 import type { PostgresWorkingSet } from './read-working-set.ts';
 import type { Tx } from '../transaction.ts';
 import { type AttemptRecord, interruptionsOf } from '../rows.ts';
@@ -67,7 +67,7 @@ async function countStops(tx: Tx, where: RawBuilder<unknown>, stopOfRow: (row: S
   if (attempts.rows.length === 0) return;
   const ofJob = Map.groupBy(attempts.rows, ({ job }) => job);
   const jobs = await sql<{ id: string; limits: JobSpec['limits']; worker: JobSpec['worker'] | null }>`
-    select id, spec -> 'limits' as limits, spec -> 'worker' as worker from jobs where id = any(${words([...ofJob.keys()])}::uuid[])
+    select id, spec -> 'limits' as limits, spec -> 'worker' as worker from jobs where id = any(${strings([...ofJob.keys()])}::uuid[])
   `.execute(tx);
   const counted = jobs.rows.flatMap((job) =>
     (ofJob.get(job.id) ?? []).flatMap((attempt) => {

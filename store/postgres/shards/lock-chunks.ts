@@ -18,6 +18,7 @@ export interface ChunkUnderChange {
 
 /** One device's part of a chunk. The arrays have one element per shard. */
 export interface ChunkDevice {
+  /** The device's position among the chunk's devices, from 0. */
   readonly nth: number;
   readonly device: string;
   readonly attempts: readonly AttemptUnderChange[];

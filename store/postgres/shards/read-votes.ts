@@ -26,6 +26,7 @@ interface VoteRecord extends Pick<AttemptRecord, 'epoch' | 'seq' | 'job_id' | 's
   bytes: Uint8Array | null;
   at: number;
   signature_seq: number;
+  /** The vote's position among those that its signature covers. */
   place: number | null;
 }
 
@@ -59,6 +60,7 @@ export async function readVotes(db: Queryable, { attempts, chunked }: VotedAttem
 interface SignatureRecord {
   seq: number;
   signature: string;
+  /** The hashes of all votes of a signed batch. A vote that arrived without its batch has its Merkle `path` instead. */
   leaves: Uint8Array | null;
   path: VoteBatch | null;
 }

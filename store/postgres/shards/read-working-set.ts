@@ -7,7 +7,7 @@ import type { AttemptUnderChange, WorkingSet, ShardUnderChange } from '../../rul
 import type { ReputationUnderChange } from '../../rules/reputation-rules.ts';
 import type { VoteRow } from '../../rows.ts';
 import type { Change } from '../../changes.ts';
-import { numbers, words } from '../arrays.ts';
+import { numbers, strings } from '../arrays.ts';
 import { type ChunkUnderChange, lockChunks } from './lock-chunks.ts';
 import { type AttemptRecord, interruptionsOf, shardColumns, type ShardRecord, shardRow } from '../rows.ts';
 import { type AuditChange, lockReputations } from '../devices/reputations.ts';
@@ -128,7 +128,7 @@ async function markSealed(tx: Tx, shards: Map<number, ShardUnderChange>): Promis
   const accepted = [...shards.values()].filter(({ state }) => state === 'provisional');
   if (accepted.length === 0) return;
   const { rows } = await sql<{ id: string; state: JobState }>`
-    select id, state from jobs where id = any(${words([...new Set(accepted.map(({ job }) => job))])}::uuid[])
+    select id, state from jobs where id = any(${strings([...new Set(accepted.map(({ job }) => job))])}::uuid[])
   `.execute(tx);
   const states = new Map(rows.map(({ id, state }) => [id, state]));
   for (const shard of accepted) {

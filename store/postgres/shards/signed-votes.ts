@@ -3,7 +3,7 @@ import { sql } from 'kysely';
 import type { BatchPlace } from '#contract/receipts/vote-batch.ts';
 
 import type { VoteRow } from '../../rows.ts';
-import { byteas, numbers, words } from '../arrays.ts';
+import { byteas, numbers, strings } from '../arrays.ts';
 
 /** A counted vote and the row of its signature. */
 export interface SignedVote {
@@ -34,7 +34,7 @@ export function insertSignatures(votes: Iterable<SignedVote>) {
   return sql`
     insert into vote_signatures (seq, signature, leaves, path) select * from unnest(
       ${numbers(firsts.map(({ seq }) => seq))}::bigint[],
-      ${words(firsts.map(({ vote }) => vote.signature))}::text[],
+      ${strings(firsts.map(({ vote }) => vote.signature))}::text[],
       ${byteas(firsts.map(({ place }) => place?.leaves ?? null))}::bytea[],
       ${firsts.map(({ vote: { batch } }) => (batch === undefined || 'leaves' in batch ? null : JSON.stringify(batch)))}::json[]
     )

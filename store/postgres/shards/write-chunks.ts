@@ -25,10 +25,10 @@ interface DeviceVotes {
 }
 
 /** The update to write for the chunk; null if its shards now differ. */
-export function fold({ id, shards, devices }: ChunkUnderChange, signed: ReadonlyMap<number, SignedVote>): ChunkUpdate | null {
+export function chunkUpdateOf({ id, shards, devices }: ChunkUnderChange, signed: ReadonlyMap<number, SignedVote>): ChunkUpdate | null {
   const state = shards[0]?.state;
   if (state !== 'leased' && state !== 'voting' && state !== 'provisional') return null;
-  if (!shards.every((shard) => shard.state === state && isPlain(shard))) return null;
+  if (!shards.every((shard) => shard.state === state && fitsInChunk(shard))) return null;
   const votes: DeviceVotes[] = [];
   for (const device of devices) {
     const [first] = device.attempts;
@@ -36,9 +36,9 @@ export function fold({ id, shards, devices }: ChunkUnderChange, signed: Readonly
       return null;
     if (device.attempts.some(({ suspendedAt, suspendedMs }) => (suspendedAt ?? suspendedMs) !== undefined)) return null;
     if (first.state === 'leased' || device.voted !== null) continue;
-    const cast = first.state === 'voted' ? votesTogether(device, signed) : null;
-    if (cast === null) return null;
-    votes.push({ nth: device.nth, endedAt: first.endedAt, votes: cast });
+    const newVotes = first.state === 'voted' ? votesTogether(device, signed) : null;
+    if (newVotes === null) return null;
+    votes.push({ nth: device.nth, endedAt: first.endedAt, votes: newVotes });
   }
   if (state !== 'provisional') return { id, state, accepted: null, votes };
   const accepted = devices.find(({ nth, voted }) => {
@@ -49,7 +49,7 @@ export function fold({ id, shards, devices }: ChunkUnderChange, signed: Readonly
 }
 
 /** Whether the shard has had only leases and votes. */
-function isPlain({ wanted, failures, coreOnly, retryAt }: ShardUnderChange): boolean {
+function fitsInChunk({ wanted, failures, coreOnly, retryAt }: ShardUnderChange): boolean {
   return wanted === 0 && failures === 0 && !coreOnly && retryAt === undefined;
 }
 

@@ -5,13 +5,13 @@ import { sha256 } from '#runtime/identity/digest.ts';
 
 import type { AttemptUnderChange, ShardUnderChange } from '../../rules/shard-rules.ts';
 import type { VoteRow } from '../../rows.ts';
-import { byteas, numbers, words } from '../arrays.ts';
+import { byteas, numbers, strings } from '../arrays.ts';
 import { unfold } from './chunks.ts';
 import type { PostgresWorkingSet } from './read-working-set.ts';
 import { insertSignatures, type SignedVote, signedVotes } from './signed-votes.ts';
 import { writeAudits, writeReputations } from '../devices/reputations.ts';
 import type { Tx } from '../transaction.ts';
-import { fold, writeChunks } from './write-chunks.ts';
+import { chunkUpdateOf, writeChunks } from './write-chunks.ts';
 
 /** A chunk (consecutive shards that share one row) has the id of its first shard, so none has this one. */
 const NO_CHUNK = -1;
@@ -21,14 +21,14 @@ export async function writeWorkingSet(tx: Tx, workingSet: PostgresWorkingSet): P
   const signed = signedVotes(workingSet.recorded.filter((vote) => vote.refusal === null));
   const refused = workingSet.recorded.filter((vote) => vote.refusal !== null);
   const touched = workingSet.touchedChunks();
-  const folded = touched.flatMap((chunk) => fold(chunk, signed) ?? []);
-  writeChunks(tx, folded, signed.size === 0 ? null : insertSignatures(signed.values()));
-  const staying = new Set(folded.map(({ id }) => id));
+  const chunkUpdates = touched.flatMap((chunk) => chunkUpdateOf(chunk, signed) ?? []);
+  writeChunks(tx, chunkUpdates, signed.size === 0 ? null : insertSignatures(signed.values()));
+  const intactChunks = new Set(chunkUpdates.map(({ id }) => id));
   unfold(
     tx,
-    touched.flatMap(({ id }) => (staying.has(id) ? [] : id)),
+    touched.flatMap(({ id }) => (intactChunks.has(id) ? [] : id)),
   );
-  const hasRow = (shardId: number): boolean => !staying.has(workingSet.chunkOf(shardId)?.id ?? NO_CHUNK);
+  const hasRow = (shardId: number): boolean => !intactChunks.has(workingSet.chunkOf(shardId)?.id ?? NO_CHUNK);
   writeShards(
     tx,
     [...workingSet.touchedShards].filter(({ id }) => hasRow(id)),
@@ -51,12 +51,12 @@ function writeShards(tx: Tx, shards: readonly ShardUnderChange[]): void {
       core_only = c.core_only, retry_at = c.retry_at, memory_mib = coalesce(c.memory_mib, s.memory_mib)
     from unnest(
       ${numbers(shards.map((s) => s.id))}::bigint[],
-      ${words(shards.map((s) => s.state))}::text[],
+      ${strings(shards.map((s) => s.state))}::text[],
       ${numbers(shards.map((s) => s.wanted))}::int[],
       ${numbers(shards.map((s) => s.failures))}::int[],
-      ${words(shards.map((s) => s.output?.sha256 ?? null))}::text[],
+      ${strings(shards.map((s) => s.output?.sha256 ?? null))}::text[],
       ${numbers(shards.map((s) => s.output?.size ?? null))}::bigint[],
-      ${words(shards.map((s) => String(s.coreOnly)))}::boolean[],
+      ${strings(shards.map((s) => String(s.coreOnly)))}::boolean[],
       ${numbers(shards.map((s) => s.retryAt ?? null))}::bigint[],
       ${numbers(shards.map((s) => s.memoryMiB ?? null))}::int[]
     ) c (id, state, wanted, failures, sha256, size, core_only, retry_at, memory_mib)
@@ -68,6 +68,7 @@ function writeShards(tx: Tx, shards: readonly ShardUnderChange[]): void {
 function writeAttempts(tx: Tx, attempts: readonly AttemptUnderChange[], signed: ReadonlyMap<number, SignedVote>): void {
   if (attempts.length === 0) return;
   const rows = attempts.map((attempt) => ({ attempt, signed: signed.get(attempt.fence.seq) }));
+  // An array of only nulls needs no escaping, so it is sent as a literal, which is faster.
   const texts = (all: (string | null)[]) => (all.some((text) => text !== null) ? all : numbers(all.map(() => null)));
   tx.send(sql`
     update shard_attempts a
@@ -78,21 +79,21 @@ function writeAttempts(tx: Tx, attempts: readonly AttemptUnderChange[], signed: 
     from unnest(
       ${numbers(attempts.map(({ fence }) => fence.epoch))}::bigint[],
       ${numbers(attempts.map(({ fence }) => fence.seq))}::bigint[],
-      ${words(attempts.map(({ state }) => state))}::text[],
+      ${strings(attempts.map(({ state }) => state))}::text[],
       ${numbers(attempts.map(({ endedAt }) => endedAt))}::bigint[],
       ${texts(attempts.map(({ reason }) => reason))}::text[],
       ${texts(attempts.map(({ failure }) => (failure ? JSON.stringify(failure) : null)))}::text[],
       ${numbers(rows.map((row) => row.signed?.seq ?? null))}::bigint[],
       ${numbers(rows.map((row) => row.signed?.place?.index ?? null))}::smallint[],
-      ${words(rows.map((row) => row.signed?.vote.output.sha256 ?? null))}::text[],
+      ${strings(rows.map((row) => row.signed?.vote.output.sha256 ?? null))}::text[],
       ${numbers(rows.map((row) => row.signed?.vote.output.size ?? null))}::bigint[],
       ${byteas(rows.map((row) => row.signed?.vote.bytes ?? null))}::bytea[],
       ${numbers(attempts.map(({ copyOf }) => copyOf ?? null))}::bigint[],
       ${numbers(attempts.map(({ suspendedAt }) => suspendedAt ?? null))}::bigint[],
       ${numbers(attempts.map(({ suspendedMs }) => suspendedMs ?? null))}::bigint[],
       ${numbers(attempts.map(({ replacedAfter }) => replacedAfter ?? null))}::bigint[],
-      ${words(attempts.map(({ doubt }) => doubt ?? null))}::text[],
-      ${words(attempts.map(({ reversed }) => String(reversed !== undefined)))}::boolean[]
+      ${strings(attempts.map(({ doubt }) => doubt ?? null))}::text[],
+      ${strings(attempts.map(({ reversed }) => String(reversed !== undefined)))}::boolean[]
     ) c (epoch, seq, state, ended_at, reason, failure, signature, place, sha256, size, bytes,
       copy_of, suspended_at, suspended_ms, replaced_after, doubt, is_reversed)
     where a.epoch = c.epoch and a.seq = c.seq

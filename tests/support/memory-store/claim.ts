@@ -5,7 +5,7 @@ import { usesCountedResources } from '#contract/jobs/requirements.ts';
 import { fenceText } from '#contract/primitives.ts';
 
 import {
-  admissible,
+  admitAssignments,
   anyMayRun,
   barredFrom,
   boundClass,
@@ -51,7 +51,7 @@ export async function claim(connection: Connection, tables: Tables, request: Cla
     const candidates = withinParallelCapacity(runnable.map(asCopy), capacities);
     const takeAny = new Set(candidates.flatMap(({ job }) => (takesAny(tables, job) ? job : [])));
     const quotas = await holdQuotas(tx, tables, new Set(locked.map(({ job }) => job)));
-    const leases = admissible(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.levels));
+    const leases = admitAssignments(candidates, { devices, classes, takeAny, quotas }, request.place(candidates, quotas.levels));
     return leases.length === 0 ? [] : write(tx, tables, leases, { epochs: partitions, at });
   });
 }
@@ -95,7 +95,7 @@ function takesAny(tables: Tables, job: string): boolean {
   return row !== undefined && takesAnyMachine(row.spec);
 }
 
-type Leases = ReturnType<typeof admissible>;
+type Leases = ReturnType<typeof admitAssignments>;
 
 /** `epochs[n]` is the epoch of `partitions[n]`. */
 interface KnownEpochs {

@@ -1,7 +1,7 @@
 import { array, assert, constantFrom, integer, nat, property, record, uniqueArray } from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import { admissible, anyMayRun } from '#store/rules/claim-rules.ts';
+import { admitAssignments, anyMayRun } from '#store/rules/claim-rules.ts';
 import { NO_QUOTAS } from '#store/rules/quota.ts';
 
 const DEVICES = ['a', 'b', 'c', 'd'];
@@ -25,7 +25,7 @@ describe('admissible', () => {
     assert(
       property(candidates, uniqueArray(device), assignments, (open, offered, asked) => {
         const rows = open.map((row) => ({ ...row, job: 'job', partition: 0, index: row.shardId, priority: 0 }));
-        const taken = admissible(rows, { devices: offered, takeAny: new Set<string>(any), quotas: NO_QUOTAS }, asked);
+        const taken = admitAssignments(rows, { devices: offered, takeAny: new Set<string>(any), quotas: NO_QUOTAS }, asked);
         for (const row of rows) {
           const devices = taken.filter(({ candidate }) => candidate.shardId === row.shardId).map((each) => each.device);
           const may = new Set(asked.filter(({ shardId }) => shardId === row.shardId).map((each) => each.device));

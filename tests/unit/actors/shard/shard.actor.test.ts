@@ -12,7 +12,7 @@ it('releases the attempts whose commands could not be made', async () => {
       services: {
         log: { warn() {} },
         commitQueue: {
-          submitOwed: async ([change]: readonly unknown[]) => {
+          submitUnbounded: async ([change]: readonly unknown[]) => {
             changes.push(change);
             return [{ applied: false, failures: 0 }];
           },
@@ -35,7 +35,7 @@ it('releases the attempts whose commands could not be made', async () => {
 it('discards the checkpoint state of an expired attempt once its shard is accepted', async () => {
   await withSystem(async (stage) => {
     const args = {
-      services: { commitQueue: { submitOwed: async () => [{ applied: true, shardState: 'leased', failures: 0 }] } },
+      services: { commitQueue: { submitUnbounded: async () => [{ applied: true, shardState: 'leased', failures: 0 }] } },
       job: { id: 'job', partition: 0, spec: { shards: { count: 5 }, limits: { timeoutSeconds: 1 }, checkpoint: { everySeconds: 30 } } },
       epoch: 1,
       commandsOf: async () => [],
@@ -63,13 +63,13 @@ it('discards the checkpoint state of an expired attempt once its shard is accept
 it('replaces an attempt with effects only when its session has ended, not when its socket is lost', async () => {
   await withSystem(async (stage) => {
     const states: string[] = [];
-    const submitOwed = async (changes: readonly { state: string }[]) => {
+    const submitUnbounded = async (changes: readonly { state: string }[]) => {
       states.push(...changes.map(({ state }) => state));
       return [];
     };
     const job = { id: 'job', partition: 0, spec: { shards: { count: 5 }, limits: { timeoutSeconds: 1 }, secrets: ['TOKEN'] } };
     const args = {
-      services: { commitQueue: { submitOwed } },
+      services: { commitQueue: { submitUnbounded } },
       job,
       epoch: 1,
       owner: { disturbed() {} },

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { type LinkFailure, type Reach, statusWith } from '#runtime/cluster/cluster-store.ts';
-import { areCut, failuresOf, isStandby, type ReachRow, servingSide } from '#runtime/cluster/serving-side.ts';
+import { haveFailedLink, failuresOf, isStandby, type ReachRow, servingSide } from '#runtime/cluster/serving-side.ts';
 
 type Role = number | 'standby' | 'released';
 
@@ -77,14 +77,14 @@ describe('the serving side', () => {
   it('ignores a leaving node, and what was recorded about an earlier incarnation', () => {
     const [a, b] = rowsOf({ a: 1, b: 2 }, { ba: 'connection' }) as [ReachRow, ReachRow];
     expect(sideOf([{ ...a, status: 'draining' }, b])).toBe('b');
-    expect(areCut({ ...a, incarnation: 2 }, b)).toBe(false);
+    expect(haveFailedLink({ ...a, incarnation: 2 }, b)).toBe(false);
   });
 
   it('is never empty, has no failed link, and does not depend on the order of the rows', () =>
     holds((rows) => {
       const side = rows.filter(({ id }) => servingSide(rows).has(id));
       expect(side.length).toBeGreaterThan(0);
-      expect(side.filter((a) => side.some((b) => areCut(a, b)))).toEqual([]);
+      expect(side.filter((a) => side.some((b) => haveFailedLink(a, b)))).toEqual([]);
       expect(sideOf(rows.toReversed())).toBe(sideOf(rows));
     }));
 
@@ -92,7 +92,9 @@ describe('the serving side', () => {
     holds((rows) => {
       const serving = ranked(rows);
       const subsets = Array.from({ length: 2 ** serving.length }, (_, bits) => serving.filter((_row, n) => bits & (1 << n)));
-      const most = Math.max(...subsets.filter((set) => !set.some((a) => set.some((b) => areCut(a, b)))).map(({ length }) => length));
+      const most = Math.max(
+        ...subsets.filter((set) => !set.some((a) => set.some((b) => haveFailedLink(a, b)))).map(({ length }) => length),
+      );
       const kept = serving.flatMap(({ id }) => (servingSide(rows).has(id) ? id : []));
       expect(kept).toHaveLength(most);
       expect(kept.join('')).toBe(sideOf(serving));

@@ -134,7 +134,7 @@ describe('batches', () => {
     await host.advance(COMMIT_MS - 1);
     answers.push(commitQueue.submit(2));
     await host.advance(2);
-    answers.push(commitQueue.submitOwed([3], { soon: true }).then(([answer = 0]) => answer));
+    answers.push(commitQueue.submitUnbounded([3], { soon: true }).then(([answer = 0]) => answer));
     await host.advance(COMMIT_MS - 1);
     answers.push(commitQueue.submit(4));
     await host.advance(100);
@@ -258,10 +258,10 @@ describe('limits and closing', () => {
     expect(await again).toBe(50);
   });
 
-  it('accepts submitOwed even when it is full, in order, and includes it in `answered`', async () => {
+  it('accepts submitUnbounded even when it is full, in order, and includes it in `answered`', async () => {
     const { host, commitQueue } = commitQueueUnderTest({ maxQueued: 2 });
     const taken = [commitQueue.submit(1), commitQueue.submit(2)];
-    const owed = commitQueue.submitOwed([3, 4]);
+    const owed = commitQueue.submitUnbounded([3, 4]);
     let answered = false;
     void commitQueue.answered().then(() => (answered = true));
     await expect(commitQueue.submit(5)).rejects.toMatchObject({ code: 'BUSY' });

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { afterEach, describe, expect, it } from 'vitest';
 
-import type { Channel, Down } from '#runtime/link/channel.ts';
+import type { Channel, ChannelEnd } from '#runtime/link/channel.ts';
 import { createCodec, type Codec } from '#runtime/link/codec.ts';
 import { createConversation, type Conversation } from '#runtime/link/conversation.ts';
 import { frameLayout, KIND, type FrameKind, type Header } from '#runtime/link/frame.ts';
@@ -17,7 +17,7 @@ interface Victim {
   readonly conversation: Conversation<unknown>;
   readonly channel: Channel;
   readonly codec: Codec;
-  readonly downs: Down[];
+  readonly downs: ChannelEnd[];
   readonly received: unknown[];
   readonly replies: Uint8Array[];
   /** The socket's `bufferedBytes`. */
@@ -41,7 +41,7 @@ let victims: Victim[] = [];
 
 function victim({ limits, stuck = false, position, version = 2, before }: VictimOptions = {}): Victim {
   const host = virtualHost(1);
-  const downs: Down[] = [];
+  const downs: ChannelEnd[] = [];
   const received: unknown[] = [];
   const replies: Uint8Array[] = [];
   const consuming: (() => void)[] = [];

@@ -29,14 +29,14 @@ describe('messages that wait for the window', () => {
     expect(sent).toEqual(['d1', 'c1']);
     expect(backlog.size).toBe(3);
     Object.assign(capacity, { data: 1 });
-    backlog.room();
+    backlog.flush();
     expect(sent).toEqual(['d1', 'c1', 'd2']);
     // Capacity that became free meanwhile goes to the oldest messages.
     Object.assign(capacity, { data: 1 });
     backlog.send('d4');
     expect(sent).not.toContain('d4');
     Object.assign(capacity, { control: 5, data: 5 });
-    backlog.room();
+    backlog.flush();
     expect(sent).toEqual(['d1', 'c1', 'd2', 'c2', 'd3', 'd4']);
     expect(backlog).toMatchObject({ size: 0, moved: 4 });
   });
@@ -47,7 +47,7 @@ describe('messages that wait for the window', () => {
     for (const message of ['c1', 'c2']) backlog.send(message, () => taken.push(message));
     expect(taken).toEqual(['c1']);
     capacity.control = 1;
-    backlog.room();
+    backlog.flush();
     expect(taken).toEqual(['c1', 'c2']);
   });
 
@@ -56,8 +56,8 @@ describe('messages that wait for the window', () => {
     const taken: string[] = [];
     for (const message of ['d1', 'd2!', 'd3', 'c1']) backlog.send(message, () => taken.push(message));
     Object.assign(capacity, { control: 9, data: 9 });
-    expect(() => backlog.room()).toThrow('d2! is too large');
-    backlog.room();
+    expect(() => backlog.flush()).toThrow('d2! is too large');
+    backlog.flush();
     expect(sent).toEqual(['c1', 'd1', 'd3']);
     expect(taken).toEqual(['c1', 'd1', 'd2!', 'd3']);
     expect(backlog.size).toBe(0);
@@ -70,7 +70,7 @@ describe('messages that wait for the window', () => {
     expect(backlog.remove((message) => message === 'c1')).toBe(false);
     capacity.control = 9;
     state.closed = true;
-    backlog.room();
+    backlog.flush();
     expect(sent).toEqual([]);
     backlog.clear();
     expect(backlog.size).toBe(0);

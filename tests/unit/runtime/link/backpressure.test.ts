@@ -23,7 +23,7 @@ describe('a sender that found the window full is notified when it opens', () => 
     const backlog: Backlog<Note> = new Backlog({ send: (note) => pair.client.send(note), lane: () => 'data', maxMessages: 10 });
     const pair = open({
       limits: { windowMessages: 3 },
-      client: { onRoom: () => backlog.room() },
+      client: { onRoom: () => backlog.flush() },
       onServerMessage: () => new Promise<void>((resolve) => consuming.push(resolve)),
     });
     await pair.host.advance(10);

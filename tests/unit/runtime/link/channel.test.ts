@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest';
 import * as fc from 'fast-check';
 
-import { createChannel, type Channel, type Down } from '#runtime/link/channel.ts';
+import { createChannel, type Channel, type ChannelEnd } from '#runtime/link/channel.ts';
 import { createCodec } from '#runtime/link/codec.ts';
 import { frameLayout, KIND, type FrameKind, type Header } from '#runtime/link/frame.ts';
 import { Inbox } from '#runtime/link/inbox.ts';
@@ -22,7 +22,7 @@ interface Bench {
   /** Sends on the data lane by default. */
   readonly send: (message: string, lane?: Lane) => void;
   readonly arrived: { first: number; messages: readonly unknown[] }[];
-  readonly downs: Down[];
+  readonly downs: ChannelEnd[];
   /** Makes the clock of the channel jump, as after a pause of the process. */
   readonly pauseProcess: (ms: number) => void;
   /** Bytes waiting in the socket. They are read in the next iteration of the event loop, before deferred callbacks. */
@@ -42,7 +42,7 @@ function setUp(changes: Partial<LinkLimits> = {}, version = 1): Bench {
   let jumped = 0;
   const wire = createWire({ host });
   const arrived: Bench['arrived'] = [];
-  const downs: Down[] = [];
+  const downs: ChannelEnd[] = [];
   const unread: Uint8Array[] = [];
   const channel: Channel = createChannel({
     host: {
@@ -114,7 +114,7 @@ function frame(number: number, kind: FrameKind, header: Partial<Header> = {}, bo
 }
 
 const batch = (...messages: unknown[]): Uint8Array => createCodec().encode(messages);
-const reasons = (downs: readonly Down[]): unknown[] => downs.map((down) => (down.kind === 'failed' ? String(down.error) : down.kind));
+const reasons = (downs: readonly ChannelEnd[]): unknown[] => downs.map((down) => (down.kind === 'failed' ? String(down.error) : down.kind));
 
 describe('a channel', () => {
   it('accepts a frame once, and only from its own generation', () => {

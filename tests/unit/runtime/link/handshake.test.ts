@@ -2,7 +2,15 @@ import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { generateKeyPair } from '#runtime/identity/keys.ts';
-import { readPayload, readRefused, signRefused, verifyRefused, writePayload, type Asked, type Challenge } from '#runtime/link/handshake.ts';
+import {
+  readPayload,
+  readRefused,
+  signRefused,
+  verifyRefused,
+  writePayload,
+  type ChallengeAndHello,
+  type Challenge,
+} from '#runtime/link/handshake.ts';
 import {
   readHello,
   readWelcome,
@@ -30,7 +38,7 @@ const hello: UnsignedHello = {
   nonce: nonce(2),
   payload: writePayload({ slots: 4 }),
 };
-const asked: Asked = { challenge, helloFrame: Uint8Array.of(17, 1, 2, 3) };
+const asked: ChallengeAndHello = { challenge, helloFrame: Uint8Array.of(17, 1, 2, 3) };
 const welcome: UnsignedWelcome = { sessionId: 'cd'.repeat(16), generation: 3, lastSeqSeen: 9, resumed: true };
 
 describe('signatures of the handshake', () => {
@@ -64,7 +72,7 @@ describe('signatures of the handshake', () => {
     const signed = signWelcome(welcome, asked, serverKey);
     const changes: Partial<UnsignedWelcome>[] = [{ sessionId: 'ce'.repeat(16) }, { generation: 4 }, { lastSeqSeen: 8 }, { resumed: false }];
     for (const change of changes) expect(verifyWelcome({ ...signed, ...change }, asked, serverKey.publicKey)).toBe(false);
-    const others: Asked[] = [
+    const others: ChallengeAndHello[] = [
       { challenge, helloFrame: Uint8Array.of(17, 1, 2, 4) },
       { challenge: { ...challenge, nonce: nonce(9) }, helloFrame: asked.helloFrame },
     ];
