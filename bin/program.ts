@@ -88,7 +88,7 @@ async function loadCompletion(table: CommandTable): Promise<(program: Command) =
 }
 
 /** npm runs scripts in the root of the clone, but the user's paths are relative to the user's directory. */
-function goToCaller(): void {
+function changeToCallerDirectory(): void {
   const { INIT_CWD: folder, npm_lifecycle_script: script } = process.env;
   if (folder === undefined || script?.startsWith('node bin/launcher/with-node.js bin/corpgrid.ts') !== true) return;
   process.chdir(folder);
@@ -110,7 +110,7 @@ export async function createProgram(first?: string, table = COMMANDS): Promise<C
     .enablePositionalOptions()
     .configureOutput({ outputError: (text, write) => write(withMeantCommand(text, program)) })
     .hook('preAction', (_program, command) => refuseNoun(command))
-    .hook('preAction', goToCaller)
+    .hook('preAction', changeToCallerDirectory)
     .hook('preAction', (_program, command) => refuseUrls(command))
     .hook('preAction', (_, called) => warnOfSettings(called))
     .exitOverride();

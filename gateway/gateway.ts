@@ -30,7 +30,7 @@ import { holdLargeBodies } from './http/hold-large-bodies.ts';
 import { limitBodies, MAX_BUFFERED_BODY_BYTES, MAX_JSON_BYTES, MAX_UNAUTHENTICATED_BYTES } from './http/limits.ts';
 import { listenRefusal } from './http/listen-refusal.ts';
 import { checkProtocol, refuseUnparsed } from './http/protocol-errors.ts';
-import { readOn } from './http/read-on.ts';
+import { drainRefusedBody } from './http/read-on.ts';
 import { recheckKeyOnWrites } from './http/recheck-key.ts';
 import { authenticate, bearerOf, causeOf, sendProblem } from './http/requests.ts';
 import { createRouter, routeOf, type Serve } from './http/router.ts';
@@ -71,7 +71,9 @@ import { uploadRoutes } from './uploads/upload-routes.ts';
 
 export interface Gateway {
   readonly port: number;
+  /** Passes changes of jobs and devices on to the clients that watch them. */
   readonly audience: Audience;
+  /** Resumes a completion that an agent still has from a coordinator that is gone. */
   readonly revive: Revive;
   listen(host: string, port: number): Promise<number>;
   /** New connections get the certificate that `GatewayArgs.tls` has now. */
@@ -108,12 +110,12 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   });
   checkProtocol(app);
   limitBodies(app);
-  const hold = holdLargeBodies(MAX_BUFFERED_BODY_BYTES);
+  const reserveBodyMemory = holdLargeBodies(MAX_BUFFERED_BODY_BYTES);
   // The hook uses a callback, because a promise for each request would cost more than the hook itself.
   app.addHook('onRequest', (request, reply, done) => {
     if (isSmall(request) || routeOf(request)?.streamed) return done();
     authenticate(args.tenants, bearerOf(request))
-      .then(() => hold(request, reply))
+      .then(() => reserveBodyMemory(request, reply))
       .then(() => done(), done);
   });
 
@@ -123,7 +125,7 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   app.addHook('onSend', (request, reply, _payload, done) => {
     void reply.header('x-request-id', request.id);
     addSecurityHeaders(request, reply, tls);
-    if (reply.statusCode === 413) readOn(request, reply);
+    if (reply.statusCode === 413) drainRefusedBody(request, reply);
     done();
   });
 

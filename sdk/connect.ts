@@ -172,7 +172,7 @@ export interface Client extends Fleet, Deployments {
  */
 export async function connect(options: ConnectOptions = {}): Promise<Client> {
   const { transport, ...given } = checkOptions(options);
-  const reach = async () => {
+  const openClient = async () => {
     const { url, key, pin } = connectionOf(given);
     if (key === undefined) {
       const fix = 'pass `key` to connect, set CORPGRID_KEY, or run `corpgrid login URL`';
@@ -181,7 +181,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     const client = createGridClient({ url, key, pin });
     return { client, key, ...(await client.whoami()) };
   };
-  const { client, key, name, tenant, role, gridKey } = await reach().catch((error: unknown) => {
+  const { client, key, name, tenant, role, gridKey } = await openClient().catch((error: unknown) => {
     throw namingOption(error);
   });
   const submit: typeof client.submit = (submission) =>
@@ -213,10 +213,10 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
       list: client.schedules,
       get: client.schedule,
       set: client.changeSchedule,
-      run: async (schedule, of) =>
-        (await client.controlSchedule(schedule, 'run', of)).lastRun?.jobs.map((id) => jobHandle(client, gridKey, id)) ?? [],
-      pause: (schedule, of) => client.controlSchedule(schedule, 'pause', of),
-      resume: (schedule, of) => client.controlSchedule(schedule, 'resume', of),
+      run: async (schedule, tenantName) =>
+        (await client.controlSchedule(schedule, 'run', tenantName)).lastRun?.jobs.map((id) => jobHandle(client, gridKey, id)) ?? [],
+      pause: (schedule, tenantName) => client.controlSchedule(schedule, 'pause', tenantName),
+      resume: (schedule, tenantName) => client.controlSchedule(schedule, 'resume', tenantName),
       delete: client.deleteSchedule,
     },
     usage: usageOf(client),

@@ -165,7 +165,7 @@ function listOfParts(): PartSink {
 }
 
 /** Gives each call of a handler its own `told`. */
-function inTurns<H>(handlers: H, { kinds }: Protocol, sender: Sender): H {
+function withTellTracking<H>(handlers: H, { kinds }: Protocol, sender: Sender): H {
   const given = handlers as Readonly<Record<string, unknown>> | undefined;
   const end = (): void => void (sender.told = null);
   const wrap = (handler: unknown): unknown => {
@@ -236,7 +236,7 @@ function withEntity<P extends Protocol, State>(
           },
           get: (protocol, id) => refOf(directory, protocol, id, sender),
         });
-        const handlers = inTurns(started, actor.protocol, sender) as Handlers;
+        const handlers = withTellTracking(started, actor.protocol, sender) as Handlers;
         if (!isDeleted) current = handlers;
         return handlers;
       }
@@ -247,6 +247,7 @@ function withEntity<P extends Protocol, State>(
       async function timerDue(due: TimerDue): Promise<unknown> {
         const fired = allTimers.get(key.id)?.get(due.timer);
         const reply = await handle('timerDue', due);
+        // The handler may have cancelled or replaced the timer.
         if (fired === undefined || fired !== allTimers.get(key.id)?.get(due.timer)) return reply;
         await (fired.everyMs === null ? cancelTimer(due.timer) : timers.set(due.timer, fired.everyMs, NO_BYTES));
         return reply;

@@ -36,17 +36,17 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
     return reports;
   }
 
-  let hasCompared = false;
+  let hasCheckedMissed = false;
   const missed: Job['missed'] = async ({ signal } = {}) => {
     const { missedBy } = await import('./client/missed/job-misses.ts');
     const { withFieldsOfFlags } = await import('./client/run-flags/job-of-flags.ts');
     const found = await missedBy(client, await untilOver(signal), signal);
-    hasCompared = true;
+    hasCheckedMissed = true;
     return { warnings: found.warnings.map(withFieldsOfFlags), notes: found.notes.map(withFieldsOfFlags) };
   };
 
   async function warnOfMissed(signal: AbortSignal | undefined): Promise<void> {
-    if (hasCompared) return;
+    if (hasCheckedMissed) return;
     for (const text of (await missed(signal && { signal })).warnings) process.emitWarning(text, 'CorpGridWarning');
   }
 
@@ -123,12 +123,12 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
     setPriority: (priority) => client.setPriority(id, priority),
     restartShard: async (shard) => void (await client.restartShard(id, shard)),
     resources: (shard) => client.shardResources(id, shard),
-    async retry({ failed = false, update = false, cwd = '.', id: again = randomUUID(), limits, resources, out, workdir } = {}) {
+    async retry({ failed = false, update = false, cwd = '.', id: retryId = randomUUID(), limits, resources, out, workdir } = {}) {
       refuseUrl(cwd, 'cwd');
       refuseUrl(workdir, 'workdir');
       const { retryJob } = await import('./client/retry/retry-job.ts');
       const place = { folder: cwd, workdir, outFolders: [path.resolve(cwd, 'results')] };
-      const { job, notes } = await retryJob(client, id, { id: again, failed, update, limits, resources, out, ...place });
+      const { job, notes } = await retryJob(client, id, { id: retryId, failed, update, limits, resources, out, ...place });
       return jobHandle(client, reportedKey, job.id, notes);
     },
     erase: () => client.eraseJob(id),
@@ -183,10 +183,10 @@ async function* iterate<T>(
   signal: AbortSignal | undefined,
   produce: (emit: (value: T) => Promise<void>, signal: AbortSignal) => Promise<unknown>,
 ): AsyncGenerator<T> {
-  const left = new AbortController();
+  const consumerLeft = new AbortController();
   const { readable, writable } = new TransformStream<T, T>();
   const writer = writable.getWriter();
-  produce((value) => writer.write(value), signal === undefined ? left.signal : AbortSignal.any([signal, left.signal]))
+  produce((value) => writer.write(value), signal === undefined ? consumerLeft.signal : AbortSignal.any([signal, consumerLeft.signal]))
     .then(
       () => writer.close(),
       (error: unknown) => writer.abort(error),
@@ -196,6 +196,6 @@ async function* iterate<T>(
   try {
     yield* readable;
   } finally {
-    left.abort();
+    consumerLeft.abort();
   }
 }

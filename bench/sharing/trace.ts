@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 
 import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 import { GridError } from '#runtime/errors.ts';
-import { columnNameOf, extentOf } from '#sdk/client/pack/csv-layout.ts';
+import { columnNameOf, usedWidthOf } from '#sdk/client/pack/csv-layout.ts';
 import { readRecords } from '#sdk/client/pack/csv-table.ts';
 import { lineError, type TextSource } from '#sdk/client/pack/read-lines.ts';
 
@@ -54,12 +54,12 @@ export async function parseTrace(source: TextSource): Promise<Job[]> {
   const { name } = source;
   const batches = [];
   for await (const batch of readRecords(source, COLUMNS)) batches.push(batch);
-  const [header, ...rows] = batches.flat().filter(({ cells }) => extentOf(cells) > 0);
+  const [header, ...rows] = batches.flat().filter(({ cells }) => usedWidthOf(cells) > 0);
   if (header === undefined || rows.length === 0)
     throw new GridError('BAD_SPEC', `${name} has no jobs`, { fix: `write the header ${REQUIRED.join()}, and one row for each job` });
   const columns = columnsOf(header.cells, header.line, source);
   const jobs = rows.map(({ line, cells }) => {
-    if (extentOf(cells) > columns.length || cells.length < columns.length)
+    if (usedWidthOf(cells) > columns.length || cells.length < columns.length)
       throw lineError(
         name,
         line,
@@ -78,7 +78,7 @@ export async function parseTrace(source: TextSource): Promise<Job[]> {
 }
 
 function columnsOf(cells: readonly string[], line: number, { name, warn }: TextSource): string[] {
-  const columns = cells.slice(0, extentOf(cells)).map((cell) => columnNameOf(cell).toLowerCase().replaceAll(/[ -]/g, '_'));
+  const columns = cells.slice(0, usedWidthOf(cells)).map((cell) => columnNameOf(cell).toLowerCase().replaceAll(/[ -]/g, '_'));
   const missing = REQUIRED.find((column) => !columns.includes(column));
   if (missing !== undefined) throw lineError(name, line, `has no column ${missing}`, `name the columns ${REQUIRED.join(', ')} in a header`);
   const repeated = COLUMNS.find((column) => columns.indexOf(column) !== columns.lastIndexOf(column));

@@ -43,7 +43,7 @@ function read(file: string): string | null {
 /** All inputs of the build with their hashes. */
 export function uiInputs(root: string = ROOT): Inputs {
   const inputs = new Map<string, string>();
-  const take = (relative: string): void => {
+  const addInput = (relative: string): void => {
     inputs.set(
       relative,
       createHash('sha256')
@@ -53,12 +53,12 @@ export function uiInputs(root: string = ROOT): Inputs {
   };
   for (const source of SOURCES) {
     if (path.extname(source) !== '') {
-      take(source);
+      addInput(source);
       continue;
     }
     for (const entry of readdirSync(path.join(root, source), { recursive: true, withFileTypes: true })) {
       const relative = path.relative(root, path.join(entry.parentPath, entry.name)).replaceAll(path.sep, '/');
-      if (entry.isFile() && !BUILT.test(relative)) take(relative);
+      if (entry.isFile() && !BUILT.test(relative)) addInput(relative);
     }
   }
   return inputs;

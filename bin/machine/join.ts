@@ -93,6 +93,7 @@ export async function join(args: readonly string[], options: JoinOptions): Promi
     return;
   }
   if (hasService) await uninstallService(manager, 'agent', serviceFolder(folder));
+  // This file tells the join script which command to run in the foreground.
   await writeFile(path.join(options.staging, 'foreground'), commandFile(folder));
 }
 

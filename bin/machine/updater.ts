@@ -49,7 +49,7 @@ export async function openUpdater(folder: string, log: Log, stop: () => void): P
     .then(() => repairCommand(folder))
     .catch((error: unknown) => log.warn({ error }, 'old releases were not removed'));
   let staged: { order: UpdateMessage; release: StagedRelease } | undefined;
-  let ordered: typeof staged;
+  let restartingFor: typeof staged;
 
   async function stage(order: UpdateMessage, transfer: Omit<Transfer, 'signal'>, current: Machine): Promise<void> {
     staged = undefined;
@@ -69,7 +69,7 @@ export async function openUpdater(folder: string, log: Log, stop: () => void): P
         const done = (): void => report({ type: 'updateState', id: order.id, state: 'staged' });
         work = work.then(() => stage(order, transfer, machine).then(done, fail));
       } else if (staged?.order.id === order.id) {
-        ordered = staged;
+        restartingFor = staged;
         stop();
       } else fail('the agent has not staged this update');
     },
@@ -77,7 +77,8 @@ export async function openUpdater(folder: string, log: Log, stop: () => void): P
     async stopped(isForUpdate) {
       closed.abort();
       await work;
-      if (isForUpdate && ordered !== undefined && (await switchRelease(folder, ordered.order, ordered.release, log))) await restart(folder);
+      if (isForUpdate && restartingFor !== undefined && (await switchRelease(folder, restartingFor.order, restartingFor.release, log)))
+        await restart(folder);
     },
   };
 }
@@ -112,11 +113,11 @@ async function restart(folder: string): Promise<void> {
 }
 
 /** Installs the new release's engine versions, throttled like the update's download, while the old release is still working. */
-async function installEngines(release: string, paced: Transfer): Promise<void> {
+async function installEngines(release: string, download: Transfer): Promise<void> {
   // Downloads are slowed on a machine with a user (`isWatched`), so there a large engine waits for the first model that needs it.
-  const early: readonly EngineName[] = paced.pace?.bulk.isWatched === true ? ['cpu', 'libstdcxx', 'webgpu'] : ENGINES;
-  for (const engine of early.filter(isEngineInstalled))
-    if (existsSync(pinsOf(engine, release))) await installEngine(engine, { ...paced, release });
+  const preinstalled: readonly EngineName[] = download.pace?.bulk.isWatched === true ? ['cpu', 'libstdcxx', 'webgpu'] : ENGINES;
+  for (const engine of preinstalled.filter(isEngineInstalled))
+    if (existsSync(pinsOf(engine, release))) await installEngine(engine, { ...download, release });
 }
 
 async function prune(folder: string, { release }: Machine, log: Log): Promise<void> {

@@ -22,34 +22,34 @@ export function createProgress(
   now: () => number = () => performance.now(),
 ): Progress {
   let last = '';
-  let open = false;
+  let isLineUnfinished = false;
   let writtenAt = Number.NEGATIVE_INFINITY;
   const line = (): void => {
     stream.write(`${last}\n`);
-    open = false;
+    isLineUnfinished = false;
     writtenAt = now();
   };
   return {
     update(given) {
       const text = onOneLine(shown(given));
       // A line that came too early to be written is written when it is repeated.
-      if (text === last && (stream.isTTY || !open)) return;
+      if (text === last && (stream.isTTY || !isLineUnfinished)) return;
       last = text;
-      open = true;
+      isLineUnfinished = true;
       if (stream.isTTY) stream.write(`\r\x1b[2K${text.slice(0, Math.max(20, (stream.columns || 80) - 1))}`);
       else if (now() - writtenAt >= LINE_EVERY_MS) line();
     },
     clear() {
-      if (!open || !stream.isTTY) return;
+      if (!isLineUnfinished || !stream.isTTY) return;
       stream.write('\r\x1b[2K');
-      open = false;
+      isLineUnfinished = false;
       last = '';
     },
     end() {
-      if (!open) return;
+      if (!isLineUnfinished) return;
       if (!stream.isTTY) return line();
       stream.write('\n');
-      open = false;
+      isLineUnfinished = false;
     },
   };
 }

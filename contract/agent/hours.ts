@@ -88,6 +88,7 @@ export function nextClosing(hours: readonly string[], now: number): { readonly a
   const all = hours.map(periodsOf);
   const date = new Date(now);
   const minute = date.getDay() * DAY_MINUTES + date.getHours() * 60 + date.getMinutes();
+  // Whole weeks are added so that the remainder is never negative.
   const isOpenIn = (wait: number): boolean =>
     all.every((periods) => periods.some(({ start, length }) => (minute + wait - start + 2 * WEEK_MINUTES) % WEEK_MINUTES < length));
   const edges = all.flat().flatMap(({ start, length }) => [start, start + length]);

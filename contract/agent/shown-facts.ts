@@ -16,7 +16,7 @@ export const ShownCapabilities = z.object({
   site: Label.optional(),
   /** The sandbox grade that its self-test found; absent if it runs no jobs, or its agent is too old to report a grade. */
   sandbox: SandboxGrade.optional(),
-  /** The agent runs programs in the grade `own`. `sandbox` is then `weak`, because that list is closed in version 0.1.0. */
+  /** The agent runs programs in the grade `own`. `sandbox` is then `weak`, because version 0.1.0 refuses any new grade there. */
   ownSandbox: OwnSandbox.optional(),
 });
 

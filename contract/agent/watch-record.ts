@@ -66,6 +66,7 @@ export type WatchRecord = z.infer<typeof WatchRecord>;
 
 /** About the most that a record takes in a message or in memory. */
 export function recordBytes(record: WatchRecord | undefined): number {
+  // A UTF-16 unit takes at most three bytes in UTF-8, and each observation has a fixed overhead.
   return record === undefined ? 0 : 3 * recordCharacters(record.observations) + 64 * record.observations.length;
 }
 

@@ -30,7 +30,7 @@ export const JobInterruptions = z.strictObject({
   restarts: z.number().int(),
   /** The run time of interrupted and needless attempts after their last checkpoints. */
   lostSeconds: z.number(),
-  /** The sum of the suspensions that have ended, including the silences of devices. */
+  /** The sum of the suspensions that have ended, including the times in which devices were disconnected. */
   suspendedSeconds: z.number(),
 });
 export type JobInterruptions = z.infer<typeof JobInterruptions>;
@@ -228,7 +228,7 @@ export const GpuSummary = z.strictObject({
 });
 export type GpuSummary = z.infer<typeof GpuSummary>;
 
-/** The overruled failures of a device in one job. Times are in ms since 1970. */
+/** A device's failures in one job that other devices did not reproduce. Times are in ms since 1970. */
 const DeviceFault = z.strictObject({
   /** Null for a job that the caller may not see. */
   job: JobId.nullable(),
@@ -283,7 +283,7 @@ export const DeviceSummary = z.strictObject({
   pools: z.array(z.string()).optional(),
   /** The device's results are accepted without a check, and it can receive secrets. Coordinators up to data format 2 omit it. */
   trusted: z.boolean().optional(),
-  /** The name of a grade that the closed list of `sandbox` lacks, and reports as `weak`. So far that is only `own`. */
+  /** The real grade if the enum of `sandbox`, which cannot be extended, lacks it and says `weak`. So far that is only `own`. */
   sandboxGrade: z.string().optional(),
   /** In the list of a grid whose only device has another system than Linux: the system of commands that name none. */
   defaultSystem: z.string().optional(),

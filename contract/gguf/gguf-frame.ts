@@ -68,7 +68,7 @@ export interface GgufArray {
 
 export type GgufValue = string | number | bigint | boolean | GgufArray;
 
-function scalar(bytes: GgufBytes, type: number): GgufValue {
+function readScalar(bytes: GgufBytes, type: number): GgufValue {
   const width = SCALAR_BYTES[type] ?? bytes.refuse(`value type ${type} does not exist`);
   const raw = bytes.view(width);
   if (type === GGUF_TYPE.u8) return raw.getUint8(0);
@@ -85,7 +85,7 @@ function scalar(bytes: GgufBytes, type: number): GgufValue {
   return flag <= 1 ? flag === 1 : bytes.refuse(`a boolean is ${flag}`);
 }
 
-function array(bytes: GgufBytes, key: string): GgufArray {
+function readArray(bytes: GgufBytes, key: string): GgufArray {
   const of = bytes.u32();
   const length = bytes.u64(GGUF_LIMITS.array, 'the length of an array');
   if (of === GGUF_TYPE.string) {
@@ -94,7 +94,7 @@ function array(bytes: GgufBytes, key: string): GgufArray {
     const width =
       SCALAR_BYTES[of] ?? bytes.refuse(of === GGUF_TYPE.array ? 'an array of arrays is not supported' : `value type ${of} does not exist`);
     if (length <= MAX_LAYERS && /\.(?:attention\.|\w*feed_forward_length$|expert_used_count$)/.test(key))
-      return { length, of, values: Array.from({ length }, () => Number(scalar(bytes, of))) };
+      return { length, of, values: Array.from({ length }, () => Number(readScalar(bytes, of))) };
     bytes.skip(length * width);
   }
   return { length, of };
@@ -102,10 +102,10 @@ function array(bytes: GgufBytes, key: string): GgufArray {
 
 export function readGgufValue(bytes: GgufBytes, type: number, key: string): GgufValue {
   if (type === GGUF_TYPE.string) return bytes.string(GGUF_LIMITS.string, 'a string');
-  return type === GGUF_TYPE.array ? array(bytes, key) : scalar(bytes, type);
+  return type === GGUF_TYPE.array ? readArray(bytes, key) : readScalar(bytes, type);
 }
 
-function metadata(bytes: GgufBytes, count: number, ranges: Map<string, EntryRange>): Map<string, GgufValue> {
+function readMetadata(bytes: GgufBytes, count: number, ranges: Map<string, EntryRange>): Map<string, GgufValue> {
   const entries = new Map<string, GgufValue>();
   for (let i = 0; i < count; i++) {
     bytes.where = `metadata entry ${i}`;
@@ -140,8 +140,8 @@ function tensorSize(bytes: GgufBytes, dimensions: readonly number[], typeNumber:
   return Number.isSafeInteger(size) ? size : bytes.refuse('its size overflows');
 }
 
-function tensors(bytes: GgufBytes, count: number): GgufTensor[] {
-  const places: GgufTensor[] = [];
+function readTensorInfos(bytes: GgufBytes, count: number): GgufTensor[] {
+  const infos: GgufTensor[] = [];
   const names = new Set<string>();
   for (let i = 0; i < count; i++) {
     bytes.where = `tensor ${i}`;
@@ -155,17 +155,17 @@ function tensors(bytes: GgufBytes, count: number): GgufTensor[] {
     if (dimensions.includes(0)) bytes.refuse('a dimension is 0');
     const type = bytes.u32();
     const size = tensorSize(bytes, dimensions, type);
-    places.push({ name, dimensions, type, size, offset: bytes.u64(Number.MAX_SAFE_INTEGER, 'its offset') });
+    infos.push({ name, dimensions, type, size, offset: bytes.u64(Number.MAX_SAFE_INTEGER, 'its offset') });
   }
-  return places;
+  return infos;
 }
 
 /** The engine requires contiguous tensors too, so this check refuses no usable file. */
-function checkPlaces(bytes: GgufBytes, places: readonly GgufTensor[], alignment: number, fileSize: number): void {
+function checkTensorOffsets(bytes: GgufBytes, infos: readonly GgufTensor[], alignment: number, fileSize: number): void {
   const padded = (length: number): number => Math.ceil(length / alignment) * alignment;
   const start = padded(bytes.position);
   let expected = 0;
-  for (const { name, offset, size } of places) {
+  for (const { name, offset, size } of infos) {
     bytes.where = `tensors.${name}`;
     if (offset !== expected) bytes.refuse(`it is at offset ${offset}, expected at ${expected}`);
     if (start + offset + size > fileSize)
@@ -187,18 +187,18 @@ export function readGgufFrame(source: ByteSource): GgufFrame {
   if (version !== 2 && version !== 3) bytes.refuse(`version ${version} is not supported, 2 and 3 are`);
   const tensorCount = bytes.u64(GGUF_LIMITS.tensors, 'the number of tensors');
   const entryRanges = new Map<string, EntryRange>();
-  const entries = metadata(bytes, bytes.u64(GGUF_LIMITS.metadata, 'the number of metadata entries'), entryRanges);
+  const entries = readMetadata(bytes, bytes.u64(GGUF_LIMITS.metadata, 'the number of metadata entries'), entryRanges);
 
   bytes.where = 'metadata.general.alignment';
   const alignment = entries.get('general.alignment') ?? 32;
   if (typeof alignment !== 'number' || alignment < 8 || alignment > GGUF_LIMITS.alignment || (alignment & (alignment - 1)) !== 0) {
     return bytes.refuse(`it must be a power of two between 8 and ${GGUF_LIMITS.alignment}`);
   }
-  const places = tensors(bytes, tensorCount);
-  checkPlaces(bytes, places, alignment, source.size);
+  const infos = readTensorInfos(bytes, tensorCount);
+  checkTensorOffsets(bytes, infos, alignment, source.size);
   const dataOffset = Math.ceil(bytes.position / alignment) * alignment;
-  const weightBytes = places.reduce((sum, { size }) => sum + size, 0);
-  return { version, entries, entryRanges, alignment, dataOffset, tensors: places, weightBytes };
+  const weightBytes = infos.reduce((sum, { size }) => sum + size, 0);
+  return { version, entries, entryRanges, alignment, dataOffset, tensors: infos, weightBytes };
 }
 
 export function textOf({ entries }: GgufFrame, key: string): string | null {

@@ -84,24 +84,25 @@ export function parseGgufHeader(source: ByteSource): GgufHeader {
   const { version, entries, tensors, weightBytes } = frame;
   const architecture = architectureOf(frame);
   checkKind(frame);
+  // Called only to validate the sizes.
   if (architecture === WHISPER) whisperSizesOf(frame);
   const parts = entries.get('split.count');
   if (parts !== undefined && parts !== 0 && parts !== 1)
     throw new BadGguf('metadata.split.count', 'the model is split over several files; merge them into one');
 
-  const whole = (key: string): number | null => {
+  const positiveInteger = (key: string): number | null => {
     const value = entries.get(`${architecture}.${key}`);
     return typeof value === 'number' && Number.isInteger(value) && value > 0 ? value : null;
   };
-  const layers = whole('block_count');
-  const heads = whole('attention.head_count');
-  const width = whole('embedding_length');
+  const layers = positiveInteger('block_count');
+  const heads = positiveInteger('attention.head_count');
+  const width = positiveInteger('embedding_length');
   return {
     version,
     architecture,
     name: textOf(frame, 'general.name'),
-    contextLength: whole('context_length'),
-    vocabularySize: (architecture === ONNX ? whole('vocab_size') : null) ?? checkVocabulary(frame),
+    contextLength: positiveInteger('context_length'),
+    vocabularySize: (architecture === ONNX ? positiveInteger('vocab_size') : null) ?? checkVocabulary(frame),
     hasChatTemplate: (textOf(frame, 'tokenizer.chat_template') ?? '') !== '',
     purpose: purposeOf(frame),
     ...(hasEncoderSettings(frame) && { hasEncoderSettings: true }),
@@ -117,10 +118,10 @@ export function parseGgufHeader(source: ByteSource): GgufHeader {
             layers,
             heads,
             // The entry is missing without grouped heads, and is a list if the number differs between layers.
-            keyValueHeads: whole('attention.head_count_kv') ?? heads,
+            keyValueHeads: positiveInteger('attention.head_count_kv') ?? heads,
             width,
-            keyLength: whole('attention.key_length') ?? Math.ceil(width / heads),
-            valueLength: whole('attention.value_length') ?? Math.ceil(width / heads),
+            keyLength: positiveInteger('attention.key_length') ?? Math.ceil(width / heads),
+            valueLength: positiveInteger('attention.value_length') ?? Math.ceil(width / heads),
           },
   };
 }

@@ -78,12 +78,12 @@ const CACHE_BLOCK = 32;
 const MAX_HYPERPARAMETER = 2 ** 32;
 
 /** Reads a hyperparameter of the architecture, for one layer if it is a list. Undefined if it is missing or not a count. */
-type Read = (key: string, layer?: number) => number | undefined;
+type ReadHyperparameter = (key: string, layer?: number) => number | undefined;
 
 /** Null if the file gives no usable number of layers or embedding length. */
 export function layoutOf(frame: GgufFrame): ModelLayout | null {
   const architecture = architectureOf(frame);
-  const read: Read = (key, layer = 0) => {
+  const read: ReadHyperparameter = (key, layer = 0) => {
     const entry = frame.entries.get(`${architecture}.${key}`);
     const value = Number(typeof entry === 'object' ? entry.values?.[layer] : typeof entry === 'string' ? undefined : entry);
     return Number.isInteger(value) && value >= 0 && value < MAX_HYPERPARAMETER ? value : undefined;
@@ -105,6 +105,7 @@ export function layoutOf(frame: GgufFrame): ModelLayout | null {
     const window = windowOf(architecture, read, layer, hasPatternList);
     const head = headOf(read, layer, window > 0);
     const stateValues = layer < computed ? stateOf(architecture, read, layer, head) : 0;
+    // A layer of Falcon-H1 has both attention and recurrent state.
     const attends = layer < caching && (stateValues === 0 || architecture === 'falcon-h1');
     const cachedValues = attends ? head.keyValueHeads * (head.keyLength + head.cachedValueLength) + head.indexLength : 0;
     if (cachedValues > 0 && (head.keyLength % CACHE_BLOCK !== 0 || head.cachedValueLength % CACHE_BLOCK !== 0)) canQuantizeCache = false;
@@ -142,7 +143,7 @@ function weightsOf(
   return { layers, inputBytes, outputBytes };
 }
 
-function windowOf(architecture: string, read: Read, layer: number, hasPatternList: boolean): number {
+function windowOf(architecture: string, read: ReadHyperparameter, layer: number, hasPatternList: boolean): number {
   const pattern = WINDOW_PATTERNS.get(architecture);
   const window = read('attention.sliding_window') ?? pattern?.window ?? 0;
   const given = read('attention.sliding_window_pattern', layer);
@@ -163,7 +164,7 @@ interface Head {
   readonly indexLength: number;
 }
 
-function headOf(read: Read, layer: number, isWindowed: boolean): Head {
+function headOf(read: ReadHyperparameter, layer: number, isWindowed: boolean): Head {
   const heads = read('attention.head_count', layer) ?? 0;
   const usual = heads === 0 ? 0 : Math.ceil((read('embedding_length') ?? 0) / heads);
   const lengthOf = (key: string): number => (isWindowed ? read(`${key}_swa`) : undefined) ?? read(key) ?? usual;
@@ -178,21 +179,21 @@ function headOf(read: Read, layer: number, isWindowed: boolean): Head {
 }
 
 /** Floats of recurrent state of a layer; 0 if it is not recurrent. */
-function stateOf(architecture: string, read: Read, layer: number, { heads, keyValueHeads, keyLength }: Head): number {
-  const of = (key: string): number => read(key, layer) ?? 0;
-  const width = of('embedding_length');
-  if (of('wkv.head_size') > 0) return width * (of('wkv.head_size') + (read('token_shift_count') ?? 2));
+function stateOf(architecture: string, read: ReadHyperparameter, layer: number, { heads, keyValueHeads, keyLength }: Head): number {
+  const readOrZero = (key: string): number => read(key, layer) ?? 0;
+  const width = readOrZero('embedding_length');
+  if (readOrZero('wkv.head_size') > 0) return width * (readOrZero('wkv.head_size') + (read('token_shift_count') ?? 2));
   if (!isRecurrent(architecture, read, layer, keyValueHeads)) return 0;
-  if (of('shortconv.l_cache') > 0) return width * (of('shortconv.l_cache') - 1);
+  if (readOrZero('shortconv.l_cache') > 0) return width * (readOrZero('shortconv.l_cache') - 1);
   if (architecture === 'minimax-01') return heads * keyLength ** 2;
   const history = Math.max(0, (read('ssm.conv_kernel') ?? 4) - 1);
-  if (of('kda.head_dim') > 0) return heads * of('kda.head_dim') * (3 * history + of('kda.head_dim'));
-  const inner = of('ssm.inner_size');
-  const state = of('ssm.state_size');
-  return history * (inner + 2 * of('ssm.group_count') * state) + state * inner;
+  if (readOrZero('kda.head_dim') > 0) return heads * readOrZero('kda.head_dim') * (3 * history + readOrZero('kda.head_dim'));
+  const inner = readOrZero('ssm.inner_size');
+  const state = readOrZero('ssm.state_size');
+  return history * (inner + 2 * readOrZero('ssm.group_count') * state) + state * inner;
 }
 
-function isRecurrent(architecture: string, read: Read, layer: number, keyValueHeads: number): boolean {
+function isRecurrent(architecture: string, read: ReadHyperparameter, layer: number, keyValueHeads: number): boolean {
   const listed = read('attention.recurrent_layers', layer);
   if (listed !== undefined) return listed === 1;
   const interval = read('full_attention_interval') ?? ATTENTION_INTERVALS.get(architecture);
@@ -203,11 +204,12 @@ function isRecurrent(architecture: string, read: Read, layer: number, keyValueHe
 }
 
 /** The factors count the tensors that are alive at once in the engine's graph. */
-function activationsOf(read: Read, layer: number, { heads, keyLength }: Head, isRecurrent: boolean): number {
-  const of = (key: string): number => read(key, layer) ?? 0;
-  const width = of('embedding_length');
-  const dense = 3 * of('feed_forward_length');
-  const experts = of('expert_used_count') * (3 * (of('expert_feed_forward_length') || of('feed_forward_length')) + width);
-  const mixing = isRecurrent ? 8 * of('ssm.inner_size') : 3 * heads * keyLength;
+function activationsOf(read: ReadHyperparameter, layer: number, { heads, keyLength }: Head, isRecurrent: boolean): number {
+  const readOrZero = (key: string): number => read(key, layer) ?? 0;
+  const width = readOrZero('embedding_length');
+  const dense = 3 * readOrZero('feed_forward_length');
+  const experts =
+    readOrZero('expert_used_count') * (3 * (readOrZero('expert_feed_forward_length') || readOrZero('feed_forward_length')) + width);
+  const mixing = isRecurrent ? 8 * readOrZero('ssm.inner_size') : 3 * heads * keyLength;
   return 3 * width + Math.max(dense, experts, mixing);
 }

@@ -44,7 +44,7 @@ interface Entry {
 }
 
 /** The architecture's hyperparameter of this name, if it is a number. */
-type Read = (name: string) => number | undefined;
+type ReadHyperparameter = (name: string) => number | undefined;
 
 /**
  * Plans the file of a slice. Whether the model may be cut there is for `allowsSlice` to say.
@@ -54,7 +54,7 @@ type Read = (name: string) => number | undefined;
 export function planSlice(table: RangeTable, layers: LayerRange): SlicePlan {
   const { architecture, alignment } = table;
   const entries = new Map(Object.entries(table.hyperparameters).map(([key, hex]) => [key, entryOf(hex)]));
-  const read: Read = (name) => {
+  const read: ReadHyperparameter = (name) => {
     const value = entries.get(`${architecture}.${name}`)?.value;
     return typeof value === 'number' ? value : undefined;
   };
@@ -90,7 +90,7 @@ export function planSlice(table: RangeTable, layers: LayerRange): SlicePlan {
   return { parts, size: parts.reduce((sum, { size }) => sum + size, 0), modelLayers };
 }
 
-function layerCounts(read: Read, { from, to }: LayerRange): Record<string, number> {
+function layerCounts(read: ReadHyperparameter, { from, to }: LayerRange): Record<string, number> {
   const dense = read('leading_dense_block_count');
   return {
     block_count: to - from,
@@ -101,7 +101,7 @@ function layerCounts(read: Read, { from, to }: LayerRange): Record<string, numbe
 }
 
 /** What the engine infers from the whole model's number of layers and tokens (`src/models/deepseek2.cpp`), which a slice must state. */
-function inferredValues({ architecture, vocabularySize }: RangeTable, read: Read, layers: number): Record<string, number> {
+function inferredValues({ architecture, vocabularySize }: RangeTable, read: ReadHyperparameter, layers: number): Record<string, number> {
   if (architecture !== 'deepseek2' && architecture !== 'mistral4') return {};
   const isLite = layers === 26 || layers === 27 || (layers === 48 && vocabularySize === 128_256);
   const isGlm = (layers === 47 || layers === 48) && vocabularySize === 154_880;

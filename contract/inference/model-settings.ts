@@ -33,7 +33,7 @@ interface LimitedDevice {
   readonly pools?: readonly string[] | undefined;
 }
 
-/** Whether the model may be on the device. Whose prompts the device may have is decided by `mayHave`. */
+/** Whether the model may be on the device. Whose prompts the device may have is a separate check (`mayHave`). */
 export function permits({ trustedOnly, sites, pools, baseLimits }: DeviceLimits, device: LimitedDevice): boolean {
   if (baseLimits?.some((limits) => !permits(limits, device)) === true) return false;
   if (trustedOnly === true && device.trusted !== true) return false;

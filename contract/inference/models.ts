@@ -28,7 +28,7 @@ export const ModelName = z
 export const ContextSize = z.number().int().min(64).max(1_048_576);
 
 /** For an adapter: the stored model that it applies to, and its scale. */
-const Adapting = { base: ModelName.optional(), scale: AdapterScale.optional() };
+const AdapterFields = { base: ModelName.optional(), scale: AdapterScale.optional() };
 
 /** The file is no model: it becomes the projector of the stored model `name`, in place of any earlier one. */
 const AsProjector = { asProjector: z.boolean().optional() };
@@ -42,7 +42,7 @@ export const PullModel = z.strictObject({
   name: ModelName.optional(),
   sha256: Sha256.optional(),
   contextSize: ContextSize.optional(),
-  ...Adapting,
+  ...AdapterFields,
   ...AsProjector,
   /** False: do not download the projector that the repository has for the model. */
   withProjector: z.boolean().optional(),
@@ -60,7 +60,7 @@ export const AddModel = z.strictObject({
   name: ModelName,
   file: ObjectRef,
   contextSize: ContextSize.optional(),
-  ...Adapting,
+  ...AdapterFields,
   ...AsProjector,
 });
 export type AddModel = z.infer<typeof AddModel>;

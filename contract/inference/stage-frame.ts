@@ -123,7 +123,7 @@ export class FrameReader {
   readonly #shape: FrameShape;
   #index = 0;
   /** The batch whose rows are not complete yet. */
-  #open: RowBatch | undefined;
+  #incompleteBatch: RowBatch | undefined;
   #filledBytes = 0;
 
   constructor(route: number, shape: FrameShape) {
@@ -140,18 +140,18 @@ export class FrameReader {
     const index = view.getUint32(8, true);
     if (index !== this.#index) throw new BadFrame(`it is frame ${index} of its route, expected ${this.#index}`);
     this.#index = (index + 1) >>> 0;
-    if (count === 0 && this.#open === undefined) throw new BadFrame('it begins a batch and has no segment');
-    if (count > 0 && this.#open !== undefined) throw new BadFrame('it begins a batch before the previous one is complete');
+    if (count === 0 && this.#incompleteBatch === undefined) throw new BadFrame('it begins a batch and has no segment');
+    if (count > 0 && this.#incompleteBatch !== undefined) throw new BadFrame('it begins a batch before the previous one is complete');
     const start = HEADER_BYTES + count * SEGMENT_BYTES;
     const size = frame.length - start;
     if (size <= 0 || size % (width * FLOAT_BYTES) !== 0)
       throw new BadFrame(`its ${frame.length} bytes do not hold whole rows of ${width} floats`);
-    const batch = this.#open ?? this.#begin(view, count);
+    const batch = this.#incompleteBatch ?? this.#begin(view, count);
     if (this.#filledBytes + size > batch.rows.byteLength) throw new BadFrame('it has more rows than its segments');
     new Uint8Array(batch.rows.buffer).set(frame.subarray(start), this.#filledBytes);
     this.#filledBytes += size;
-    this.#open = this.#filledBytes < batch.rows.byteLength ? batch : undefined;
-    if (this.#open !== undefined) return undefined;
+    this.#incompleteBatch = this.#filledBytes < batch.rows.byteLength ? batch : undefined;
+    if (this.#incompleteBatch !== undefined) return undefined;
     this.#filledBytes = 0;
     // A NaN would pass through all layers and stay in the cache.
     for (const value of batch.rows) if (!Number.isFinite(value)) throw new BadFrame(`its rows contain ${value}`);

@@ -25,7 +25,7 @@ const SECOND_PASS = /(?<![^\s&|(@"\\])(call|for|cmd(\.exe)?|start|%comspec%)(?![
 /** cmd.exe reads 8,191 characters, including its own path and the quotes. */
 const MAX_LINE_LENGTH = 7900;
 /** Stands for a value. No job spec contains this character. */
-const VALUE = '\0';
+const VALUE_MARKER = '\0';
 /** A word, or else one separator. */
 const TOKEN = /(?:"[^"]*"?|\^.?|[^\s"^&|<>()])+|./gs;
 
@@ -75,14 +75,15 @@ class Line {
 
 /** Takes one of `values` for each marker of the word. `quoted`: the agent puts quotes around the word. */
 function fillWord(line: Line, word: string, values: string[], place: 'argument' | 'echo' | 'quoted'): string {
-  const parts = word.split(VALUE);
+  const parts = word.split(VALUE_MARKER);
   let quotes = 0;
   const own = values.splice(0, parts.length - 1).map((value, n) => {
     quotes += (parts[n] ?? '').replaceAll('^"', '').split('"').length - 1;
     return { value, isBare: quotes % 2 === 0 };
   });
   // The quotes go around the whole word: in dir\"a b", a program would take the first one for text.
-  const wraps = place === 'argument' && own.some(({ value, isBare }) => isBare && (!PLAIN.test(value) || (word === VALUE && value === '')));
+  const wraps =
+    place === 'argument' && own.some(({ value, isBare }) => isBare && (!PLAIN.test(value) || (word === VALUE_MARKER && value === '')));
   const [start = '', ...rests] = wraps ? parts.map((part) => part.replaceAll(/\^(.)|"/g, '$1')) : parts;
   const filled = own.map(({ value, isBare }, n) => {
     const rest = rests[n] ?? '';
@@ -110,7 +111,7 @@ function fillWords(line: Line, words: readonly string[], values: string[]): stri
       else isEcho ||= /^([&|(]|do|else)$/i.test(previous) && /^@?echo(?![-\w]|\.\w)/i.test(token);
       previous = token;
       // In `echo 1>file` and `echo a,1>file` the digit would name a stream.
-      const isRedirected = token.endsWith(VALUE) && /[<>]/.test(word[at + token.length] ?? '');
+      const isRedirected = token.endsWith(VALUE_MARKER) && /[<>]/.test(word[at + token.length] ?? '');
       return isRedirected ? filled.replace(/(?<=^|[,;=])\d$/, '^$&') : filled;
     });
   });
@@ -137,13 +138,14 @@ export function fillCmd(templates: readonly string[], valueOf: (written: string)
   const special = values.find((value) => /[%!^&|<>]/.test(value));
   if (special !== undefined && isParsedTwice)
     line.refuse(special, 'has one of %!^&|<>, and the command has a batch file, a pipe, call, for, start, cmd or /v');
-  const marked = words.map((word) => fillPlaceholders(word, (written) => (valueOf(written) === undefined ? undefined : VALUE)));
+  const marked = words.map((word) => fillPlaceholders(word, (written) => (valueOf(written) === undefined ? undefined : VALUE_MARKER)));
   // A YAML block ends in a line break.
   const filled =
     call === null
-      ? texts.with(0, program.replaceAll('/', '\\')).map((text) => fillWord(line, VALUE, [text], 'argument'))
+      ? texts.with(0, program.replaceAll('/', '\\')).map((text) => fillWord(line, VALUE_MARKER, [text], 'argument'))
       : fillWords(line, marked.length === 1 ? marked.map((text) => text.replace(/\r?\n$/, '')) : marked, values);
   if (filled.some((word) => /[\r\n]/.test(word))) line.refusal ??= 'cmd.exe reads only one line: join the commands with &&';
+  // Each word may get two quotes and a space.
   if (texts.join('"" ').length > MAX_LINE_LENGTH) line.refusal ??= `cmd.exe reads at most ${MAX_LINE_LENGTH} characters`;
   if (special !== undefined) line.env[CMD_HAS_SPECIAL] = '1';
   return { argv: [...head, ...filled], env: line.env, refusal: line.refusal };

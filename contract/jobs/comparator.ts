@@ -27,7 +27,7 @@ export const Comparator = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('ulp'), tolerance: z.number().int().min(1).max(1_048_576), ...NUMBERS }),
 ]);
 export type Comparator = z.infer<typeof Comparator>;
-type Nearness = Extract<Comparator, { tolerance: number }>;
+type ToleranceComparator = Extract<Comparator, { tolerance: number }>;
 
 /** Larger outputs are equal only when their bytes are. */
 export const COMPARABLE_BYTES = 1_048_576;
@@ -71,7 +71,7 @@ export function isSame(comparator: Comparator, a: Comparable | null, b: Comparab
   return a.floats.every((x, i) => isNear(comparator, x, floats[i] ?? Number.NaN, a.floats instanceof Float32Array));
 }
 
-function sameJson(comparator: Nearness, a: unknown, b: unknown, depth: number): boolean {
+function sameJson(comparator: ToleranceComparator, a: unknown, b: unknown, depth: number): boolean {
   if (typeof a === 'number' && typeof b === 'number') return isNear(comparator, a, b, false);
   if (typeof a !== 'object' || typeof b !== 'object' || a === null || b === null) return a === b;
   if (depth >= MAX_DEPTH || Array.isArray(a) !== Array.isArray(b)) return false;
@@ -82,22 +82,22 @@ function sameJson(comparator: Nearness, a: unknown, b: unknown, depth: number): 
   return names.every((name) => Object.hasOwn(right, name) && sameJson(comparator, left[name], right[name], depth + 1));
 }
 
-function isNear({ type, tolerance }: Nearness, a: number, b: number, single: boolean): boolean {
+function isNear({ type, tolerance }: ToleranceComparator, a: number, b: number, isFloat32: boolean): boolean {
   if (a === b || (Number.isNaN(a) && Number.isNaN(b))) return true;
   if (!Number.isFinite(a) || !Number.isFinite(b)) return false;
   if (type === 'absolute') return Math.abs(a - b) <= tolerance;
   if (type === 'relative') return Math.abs(a - b) <= tolerance * Math.max(Math.abs(a), Math.abs(b));
-  const distance = rank(a, single) - rank(b, single);
+  const distance = rank(a, isFloat32) - rank(b, isFloat32);
   return distance <= BigInt(tolerance) && -distance <= BigInt(tolerance);
 }
 
 const scratch = new DataView(new ArrayBuffer(8));
 
 /** The rank of a number among all representable floats, so that neighbours differ by one. Both zeros have rank 0. */
-function rank(x: number, single: boolean): bigint {
-  if (single) scratch.setFloat32(0, Math.abs(x));
+function rank(x: number, isFloat32: boolean): bigint {
+  if (isFloat32) scratch.setFloat32(0, Math.abs(x));
   else scratch.setFloat64(0, Math.abs(x));
-  const place = single ? BigInt(scratch.getUint32(0)) : scratch.getBigUint64(0);
+  const place = isFloat32 ? BigInt(scratch.getUint32(0)) : scratch.getBigUint64(0);
   return x < 0 ? -place : place;
 }
 

@@ -271,9 +271,9 @@ export function inputOf(spec: JobSpec, index: number): ObjectRef | undefined {
  */
 export function argumentsOf(spec: JobSpec, index: number): string[] {
   const shards = mapShardCount(spec);
-  if (index === shards && spec.merge) return spec.merge.args.map((arg) => filled(arg, shards, index));
+  if (index === shards && spec.merge) return spec.merge.args.map((arg) => fillArgument(arg, shards, index));
   const combination = 'grid' in spec.shards ? combinationOf(spec.shards.grid, index) : new Map<string, string>();
-  return spec.args.map((arg) => filled(arg, shards, index, combination));
+  return spec.args.map((arg) => fillArgument(arg, shards, index, combination));
 }
 
 const PLACEHOLDER = /\{([A-Za-z][A-Za-z0-9_-]*)\}/g;
@@ -286,7 +286,7 @@ function filledLength(template: string, longest: ReadonlyMap<string, number>): n
 }
 
 /** Substitutes in one pass, so a value that looks like a placeholder stays unchanged. */
-function filled(template: string, shards: number, index: number, values: ReadonlyMap<string, string> = new Map()): string {
+function fillArgument(template: string, shards: number, index: number, values: ReadonlyMap<string, string> = new Map()): string {
   return template.replaceAll(PLACEHOLDER, (whole, name: string) => {
     if (name === 'shard') return String(index);
     if (name === 'shards') return String(shards);

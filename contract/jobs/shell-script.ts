@@ -50,9 +50,9 @@ const CLOSER: Readonly<Partial<Record<Context, string>>> = {
   single: "'",
   ansi: "'",
 };
-const IS_COMMAND: ReadonlySet<Context> = new Set<Context>(['plain', 'subshell', 'backtick']);
-const IS_QUOTE: ReadonlySet<Context> = new Set<Context>(['double', 'single', 'ansi']);
-const IS_ARITHMETIC: ReadonlySet<Context> = new Set<Context>(['arithmetic', 'subscript', 'offset']);
+const COMMAND_CONTEXTS: ReadonlySet<Context> = new Set<Context>(['plain', 'subshell', 'backtick']);
+const QUOTE_CONTEXTS: ReadonlySet<Context> = new Set<Context>(['double', 'single', 'ansi']);
+const ARITHMETIC_CONTEXTS: ReadonlySet<Context> = new Set<Context>(['arithmetic', 'subscript', 'offset']);
 /** The bracket that nests in an arithmetic context. */
 const OPENER: Readonly<Partial<Record<Context, string>>> = { arithmetic: '(', subscript: '[', offset: '{' };
 /** Each level quotes the one inside it again, which multiplies its length. */
@@ -82,13 +82,13 @@ interface Opened {
 }
 
 /** The contexts that the text at this position opens, and the length of that text. */
-function opened(script: string, at: number, context: Context): Opened | null {
+function contextsOpenedAt(script: string, at: number, context: Context): Opened | null {
   const starts = (text: string): boolean => script.startsWith(text, at);
   if (starts('$((')) return { contexts: ['arithmetic', 'arithmetic'], length: 3 };
   if (starts('$(')) return { contexts: ['subshell'], length: 2 };
   if (starts('`')) return { contexts: ['backtick'], length: 1 };
   if (script[at] === OPENER[context]) return { contexts: [context], length: 1 };
-  if (!IS_COMMAND.has(context) && context !== 'test') return null;
+  if (!COMMAND_CONTEXTS.has(context) && context !== 'test') return null;
   if (starts("$'")) return { contexts: ['ansi'], length: 2 };
   if (starts('"')) return { contexts: ['double'], length: 1 };
   if (starts("'")) return { contexts: ['single'], length: 1 };
@@ -98,8 +98,8 @@ function opened(script: string, at: number, context: Context): Opened | null {
 }
 
 /** Recognises the other places where Bash evaluates arithmetic. The key of an associative array is text. */
-function openedInBash(script: string, at: number, context: Context, associative: ReadonlySet<string>): Opened | null {
-  const startsWord = IS_COMMAND.has(context) && matchAt(WORD_START, script, at) !== null;
+function bashContextsOpenedAt(script: string, at: number, context: Context, associative: ReadonlySet<string>): Opened | null {
+  const startsWord = COMMAND_CONTEXTS.has(context) && matchAt(WORD_START, script, at) !== null;
   if (script.startsWith('$[', at)) return { contexts: ['subscript'], length: 2 };
   if (startsWord && matchAt(TEST_START, script, at) !== null) return { contexts: ['test'], length: 2 };
   const [offset] = matchAt(OFFSET, script, at) ?? [];
@@ -135,11 +135,11 @@ function fill(script: string, scope: Scope, outermost: Context): string {
   };
 
   function isArithmetic(context: Context, length: number): boolean {
-    if ((IS_QUOTE.has(context) ? stack.at(-2) : context) !== 'test') return IS_ARITHMETIC.has(context);
+    if ((QUOTE_CONTEXTS.has(context) ? stack.at(-2) : context) !== 'test') return ARITHMETIC_CONTEXTS.has(context);
     return matchAt(AFTER_COMPARISON, script, at) !== null || matchAt(BEFORE_COMPARISON, script, at + length) !== null;
   }
 
-  function placeholder(context: Context): boolean {
+  function consumePlaceholder(context: Context): boolean {
     const [whole, written] = (script[at - 1] === '$' ? null : matchAt(PLACEHOLDER, script, at)) ?? [];
     if (whole === undefined || written === undefined) return false;
     const variable = variableOf(written, isArithmetic(context, whole.length));
@@ -149,7 +149,7 @@ function fill(script: string, scope: Scope, outermost: Context): string {
     return true;
   }
 
-  function heredocBodies(): void {
+  function consumeHeredocBodies(): void {
     for (const { outputIndex, ...heredoc } of pending.splice(0)) {
       const { body, length } = readHeredoc(script.slice(at), heredoc);
       const filled = heredoc.isQuoted ? fillQuotedHeredoc(body, variableOf) : fill(body, scope, 'heredoc');
@@ -161,7 +161,7 @@ function fill(script: string, scope: Scope, outermost: Context): string {
   }
 
   /** A nested shell parses its script again, so it must be the one that expands the references. */
-  function nestedShell(): boolean {
+  function consumeNestedShell(): boolean {
     const nested = depth < MAX_NESTED_SHELLS && matchAt(WORD_START, script, at) !== null ? nestedScriptAt(script, at) : null;
     // Backticks change the meaning of a backslash.
     if (nested === null || (stack.includes('backtick') && /[\\`]/.test(script.slice(at, nested.end)))) return false;
@@ -175,7 +175,7 @@ function fill(script: string, scope: Scope, outermost: Context): string {
   }
 
   /** Handles comments, here-documents and nested shells, which exist only where commands do. */
-  function commandSyntax(): boolean {
+  function consumeCommandSyntax(): boolean {
     const [operator, dash, word] = (script[at - 1] === '<' ? null : matchAt(HEREDOC, script, at)) ?? [];
     if (operator !== undefined && word !== undefined) {
       const delimiter = word.replaceAll(/['"\\]/g, '');
@@ -186,22 +186,22 @@ function fill(script: string, scope: Scope, outermost: Context): string {
       copy((end < 0 ? script.length : end) - at);
     } else if (script[at] === '\n') {
       copy(1);
-      heredocBodies();
-    } else return nestedShell();
+      consumeHeredocBodies();
+    } else return consumeNestedShell();
     return true;
   }
 
   while (at < script.length) {
     const context = stack.at(-1) ?? outermost;
-    if (placeholder(context)) continue;
+    if (consumePlaceholder(context)) continue;
     if (script[at] === '\\' && context !== 'single') copy(2);
     else if (script[at] === CLOSER[context] || (context === 'test' && matchAt(TEST_END, script, at) !== null)) {
       stack.pop();
       copy(1);
     } else if (context === 'single' || context === 'ansi') copy(1);
-    else if (!(IS_COMMAND.has(context) && commandSyntax())) {
-      const { contexts, length } = opened(script, at, context) ??
-        openedInBash(script, at, context, associative) ?? { contexts: [], length: 1 };
+    else if (!(COMMAND_CONTEXTS.has(context) && consumeCommandSyntax())) {
+      const { contexts, length } = contextsOpenedAt(script, at, context) ??
+        bashContextsOpenedAt(script, at, context, associative) ?? { contexts: [], length: 1 };
       stack.push(...contexts);
       copy(length);
     }

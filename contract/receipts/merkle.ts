@@ -122,13 +122,13 @@ export class ProvingTree {
 
   /** @throws RangeError if the tree is not complete */
   root(): Uint8Array {
-    this.#checkWhole();
+    this.#checkComplete();
     return this.#levels.at(-1) ?? this.#sha256(EMPTY);
   }
 
   /** The audit path of one leaf, from the bottom up. @throws RangeError if there is no such leaf, or the tree is not complete */
   proof(index: number): Uint8Array[] {
-    this.#checkWhole();
+    this.#checkComplete();
     if (!Number.isInteger(index) || index < 0 || index >= this.#size)
       throw new RangeError(`the Merkle tree has ${this.#size} leaves, so it has no leaf ${index}`);
     return this.#levels.flatMap((level, height) => {
@@ -137,7 +137,7 @@ export class ProvingTree {
     });
   }
 
-  #checkWhole(): void {
+  #checkComplete(): void {
     if (this.#count < this.#size) throw new RangeError(`the tree has ${this.#count} of its ${this.#size} leaves`);
   }
 }

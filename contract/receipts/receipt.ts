@@ -206,11 +206,12 @@ function outputText({ sha256, size }: ObjectRef): string {
 }
 
 function voteText({ batch, device, fence, inputDigest, machineClass, output, publicKey, signature }: SealedVote): string {
-  const place = batch === undefined ? '' : `"batch":{"index":${batch.index},"proof":${JSON.stringify(batch.proof)},"size":${batch.size}},`;
-  const alike = machineClass === undefined ? '' : `"machineClass":${JSON.stringify(machineClass)},`;
+  const batchField =
+    batch === undefined ? '' : `"batch":{"index":${batch.index},"proof":${JSON.stringify(batch.proof)},"size":${batch.size}},`;
+  const classField = machineClass === undefined ? '' : `"machineClass":${JSON.stringify(machineClass)},`;
   return (
-    `{${place}"device":${JSON.stringify(device)},"fence":{"epoch":${fence.epoch},"seq":${fence.seq}},"inputDigest":${JSON.stringify(inputDigest)},` +
-    `${alike}${output === undefined ? '' : `"output":${outputText(output)},`}"publicKey":${JSON.stringify(publicKey)},"signature":${JSON.stringify(signature)}}`
+    `{${batchField}"device":${JSON.stringify(device)},"fence":{"epoch":${fence.epoch},"seq":${fence.seq}},"inputDigest":${JSON.stringify(inputDigest)},` +
+    `${classField}${output === undefined ? '' : `"output":${outputText(output)},`}"publicKey":${JSON.stringify(publicKey)},"signature":${JSON.stringify(signature)}}`
   );
 }
 

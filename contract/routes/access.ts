@@ -39,7 +39,7 @@ const NewKey = z.strictObject({
   pool: PoolName.optional().describe('The pool of a key with the role autoscaler.'),
 });
 const BySecret = z.object({ name: StoredSecretName });
-const Whole = z.coerce.number().int().min(0).max(Number.MAX_SAFE_INTEGER);
+const WholeNumber = z.coerce.number().int().min(0).max(Number.MAX_SAFE_INTEGER);
 const EventQuery = z.strictObject({
   tenant: z.string().max(120).optional(),
   key: z.string().max(120).optional(),
@@ -49,10 +49,10 @@ const EventQuery = z.strictObject({
   /** `true`: only requests that were refused or failed. */
   failed: z.enum(['true', 'false']).optional(),
   /** Milliseconds since 1970. */
-  from: Whole.optional(),
+  from: WholeNumber.optional(),
   /** The id of the oldest event of the previous page. */
-  before: Whole.optional(),
-  limit: Whole.min(1).max(1_000).default(100),
+  before: WholeNumber.optional(),
+  limit: WholeNumber.min(1).max(1_000).default(100),
 });
 const ActsQuery = EventQuery.extend({
   kind: z.enum(ACT_KINDS).optional(),
@@ -80,6 +80,7 @@ const Limits = z.strictObject({
   monthlyTokens: Limit,
 });
 
+/** `audit` has the category of the audit log's entry and its phrase, whose verb is given as `infinitive/past`. */
 export const ACCESS_ROUTES = {
   'GET /api/whoami': {
     id: 'whoami',

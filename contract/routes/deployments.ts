@@ -46,6 +46,7 @@ const Listing = OfTenant.extend({
   limit: PageSize,
 });
 
+/** `audit` has the category of the audit log's entry and its phrase, whose verb is given as `infinitive/past`. */
 export const DEPLOYMENT_ROUTES = {
   'GET /api/deployments': {
     id: 'listDeployments',

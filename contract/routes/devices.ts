@@ -21,6 +21,7 @@ const UpdateOrder = z.strictObject({
 });
 const OfApp = z.strictObject({ app: Sha256 });
 
+/** `audit` has the category of the audit log's entry and its phrase, whose verb is given as `infinitive/past`. */
 export const DEVICE_ROUTES = {
   'GET /api/cluster': { id: 'getCluster', summary: 'Get the capacity and load of the grid', roles: VIEWERS, response: ClusterReport },
   'GET /api/maintenance': {

@@ -35,6 +35,7 @@ export interface CreatedToken extends Partial<GridPins> {
   readonly shortened?: true;
 }
 
+/** `audit` has the category of the audit log's entry and its phrase, whose verb is given as `infinitive/past`. */
 export const ENROLMENT_ROUTES = {
   'POST /api/tokens': {
     id: 'createToken',

@@ -67,6 +67,7 @@ const Logs = z.object({
   after: z.string().max(100).default(''),
 });
 const ArchiveFormat = z.object({ format: z.enum(['tar.gz', 'zip']).default('tar.gz') });
+/** `e` is the link's expiry in seconds since 1970, and `sig` its signature. */
 const SignedLink = ArchiveFormat.extend({ e: z.string().max(20).default(''), sig: z.string().max(100).default('') });
 /** A session's id starts with that of its device, so the coordinator keeps nothing of it. */
 const BySession = z.object({ session: z.string().regex(/^[\w-]{1,64}\.[\w-]{1,64}$/, 'expected the id of an exec session') });
@@ -78,6 +79,7 @@ const TableQuery = z.object({
 const SUBMIT_DESCRIPTION =
   'The caller chooses `id`, so repeating a request creates one job. The defaults shown are those of a spec with `module`; docs/reference/job-spec.md has those of a spec with `run`.';
 
+/** `audit` has the category of the audit log's entry and its phrase, whose verb is given as `infinitive/past`. */
 export const JOB_ROUTES = {
   'POST /api/jobs': {
     id: 'submitJob',

@@ -26,6 +26,7 @@ const UsageQuery = z.strictObject({
   to: z.coerce.number().int().min(0).max(Number.MAX_SAFE_INTEGER).default(Number.MAX_SAFE_INTEGER),
 });
 
+/** `audit` has the category of the audit log's entry and its phrase, whose verb is given as `infinitive/past`. */
 export const MODEL_MANAGEMENT_ROUTES = {
   'GET /api/models': {
     id: 'listModelReports',

@@ -73,7 +73,7 @@ const IMMEDIATES: readonly (string | undefined)[] = (() => {
 /** Opcodes with the prefix 0xFC: saturating conversions, bulk memory, tables. */
 const BULK = ['', '', '', '', '', '', '', '', 'uz', 'u', 'zz', 'z', 'uu', 'u', 'uu', 'u', 'u', 'u'];
 
-const FAMILIES: ReadonlyMap<number, string> = new Map([
+const REFUSED_FEATURES: ReadonlyMap<number, string> = new Map([
   [0x06, 'exceptions'],
   [0x07, 'exceptions'],
   [0x08, 'exceptions'],
@@ -89,7 +89,7 @@ const FAMILIES: ReadonlyMap<number, string> = new Map([
 function skipInstruction(body: WasmReader): void {
   const at = body.at;
   const opcode = body.byte();
-  if (opcode === 0xfd) return skipVector(body, at);
+  if (opcode === 0xfd) return skipSimdInstruction(body, at);
   if (opcode === 0xfc) {
     const sub = body.u32();
     const immediates = BULK[sub];
@@ -98,7 +98,7 @@ function skipInstruction(body: WasmReader): void {
   }
   const immediates = IMMEDIATES[opcode];
   if (immediates === undefined) {
-    const family = FAMILIES.get(opcode);
+    const family = REFUSED_FEATURES.get(opcode);
     throw new ModuleRefused(
       family === undefined
         ? `instruction ${hex(opcode)} at byte ${at} is not in WebAssembly 2.0`
@@ -108,11 +108,12 @@ function skipInstruction(body: WasmReader): void {
   if (immediates !== '') skipImmediates(body, immediates);
 }
 
-function skipVector(body: WasmReader, at: number): void {
+function skipSimdInstruction(body: WasmReader, at: number): void {
   const sub = body.u32();
   if (sub >= 0x100) {
     throw new ModuleRefused(`it uses relaxed SIMD (instruction 0xfd ${hex(sub)} at byte ${at}), whose results differ between processors`);
   }
+  // Loads and stores have a memory argument; those of one lane (84 to 91) also have a lane index.
   if (sub <= 11 || sub === 92 || sub === 93) skipImmediates(body, 'm');
   else if (sub <= 13) body.skip(16); // v128.const, i8x16.shuffle
   else if (sub >= 21 && sub <= 34) body.skip(1); // lanes

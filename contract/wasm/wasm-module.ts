@@ -36,6 +36,7 @@ const STEP_TYPES = new Map([
 
 /** Section ids in their required order. 12 (data count) precedes the code; 13 (exceptions) is refused. */
 const SECTION_ORDER = [1, 2, 3, 4, 5, 6, 7, 8, 9, 12, 10, 11];
+const EXTERNAL_KIND = { function: 0, memory: 2 } as const;
 const SECTION = { custom: 0, type: 1, import: 2, function: 3, table: 4, memory: 5, export: 7, start: 8, code: 10 } as const;
 
 /** Checks a module and bounds its memory. Pure; takes about 10 ms for each MiB of module. Never throws on hostile bytes. */
@@ -52,7 +53,7 @@ export function validateModule(bytes: Uint8Array, limits: { memoryMiB: number })
 }
 
 /** What earlier sections declared, against which later ones are checked. */
-interface Seen {
+interface Declarations {
   /** Where each function type begins. */
   types: number[];
   /** Type index of each function, the imported ones first. */
@@ -66,7 +67,7 @@ function inspect(bytes: Uint8Array, memoryMiB: number): Uint8Array<ArrayBuffer> 
   for (const expected of [0x00, 0x61, 0x73, 0x6d, 0x01, 0x00, 0x00, 0x00]) {
     if (reader.done || reader.byte() !== expected) throw new ModuleRefused('this is not a core WebAssembly module (version 1)');
   }
-  const seen: Seen = { types: [], functions: [], memories: 0 };
+  const declared: Declarations = { types: [], functions: [], memories: 0 };
   const exported = { start: false, memory: false };
   const parts: Uint8Array[] = [bytes.subarray(0, 8)];
   let last = -1;
@@ -84,7 +85,7 @@ function inspect(bytes: Uint8Array, memoryMiB: number): Uint8Array<ArrayBuffer> 
     if (place < 0) throw new ModuleRefused(`section ${id} is not in WebAssembly 2.0`);
     if (place <= last) throw new ModuleRefused(`section ${id} comes twice or too late`);
     last = place;
-    parts.push(inspectSection(id, section, { seen, exported, memoryMiB }) ?? original);
+    parts.push(inspectSection(id, section, { seen: declared, exported, memoryMiB }) ?? original);
   }
   if (!exported.start) throw new ModuleRefused('it exports no function `_start`, the entry point of a job');
   if (!exported.memory) throw new ModuleRefused('it exports no memory named `memory`');
@@ -95,27 +96,27 @@ function inspect(bytes: Uint8Array, memoryMiB: number): Uint8Array<ArrayBuffer> 
 function inspectSection(
   id: number,
   section: WasmReader,
-  { seen, exported, memoryMiB }: { seen: Seen; exported: { start: boolean; memory: boolean }; memoryMiB: number },
+  { seen: declared, exported, memoryMiB }: { seen: Declarations; exported: { start: boolean; memory: boolean }; memoryMiB: number },
 ): Uint8Array | undefined {
   let replacement: Uint8Array | undefined;
   switch (id) {
     case SECTION.type:
-      readTypes(section, seen);
+      readTypes(section, declared);
       break;
     case SECTION.import:
-      readImports(section, seen);
+      readImports(section, declared);
       break;
     case SECTION.function:
-      readFunctions(section, seen);
+      readFunctions(section, declared);
       break;
     case SECTION.table:
       replacement = boundTables(section);
       break;
     case SECTION.memory:
-      replacement = boundMemory(section, seen, memoryMiB * PAGES_PER_MIB);
+      replacement = boundMemory(section, declared, memoryMiB * PAGES_PER_MIB);
       break;
     case SECTION.export:
-      readExports(section, seen, exported);
+      readExports(section, declared, exported);
       break;
     case SECTION.start:
       throw new ModuleRefused(
@@ -137,10 +138,10 @@ function countOf(section: WasmReader, limit: number, what: string): number {
   return count;
 }
 
-function readTypes(section: WasmReader, seen: Seen): void {
+function readTypes(section: WasmReader, declared: Declarations): void {
   const count = countOf(section, MAX_TYPES, 'types');
   for (let i = 0; i < count; i++) {
-    seen.types.push(section.at);
+    declared.types.push(section.at);
     readType(section);
   }
 }
@@ -157,28 +158,28 @@ function readType(section: WasmReader): string {
   return typeText(parameters, list());
 }
 
-function typeOf(section: WasmReader, seen: Seen, type: number | undefined): string {
-  const at = type === undefined ? undefined : seen.types[type];
+function typeOf(section: WasmReader, declared: Declarations, type: number | undefined): string {
+  const at = type === undefined ? undefined : declared.types[type];
   if (at === undefined) throw new ModuleRefused('a function has a type that does not exist');
   return readType(new WasmReader(section.bytes, at));
 }
 
-function readImports(section: WasmReader, seen: Seen): void {
+function readImports(section: WasmReader, declared: Declarations): void {
   const unknown: string[] = [];
   for (let n = countOf(section, MAX_IMPORTS, 'imports'); n > 0; n--) {
     const module = section.name();
     const name = section.name();
     const kind = section.byte();
     const wanted = module === WASI_MODULE ? WASI_TYPES.get(name) : undefined;
-    if (kind !== 0)
+    if (kind !== EXTERNAL_KIND.function)
       throw new ModuleRefused(`it imports ${module}.${name}, which is not a function; only functions of ${WASI_MODULE} are offered`);
     const type = section.u32();
-    seen.functions.push(type);
+    declared.functions.push(type);
     if (wanted === undefined) {
       unknown.push(`${module}.${name}`);
       continue;
     }
-    const actual = typeOf(section, seen, type);
+    const actual = typeOf(section, declared, type);
     if (actual !== wanted) throw new ModuleRefused(`it imports ${name} as ${actual}; WASI preview 1 has ${wanted}`);
   }
   if (unknown.length > 0) {
@@ -187,8 +188,8 @@ function readImports(section: WasmReader, seen: Seen): void {
   }
 }
 
-function readFunctions(section: WasmReader, seen: Seen): void {
-  for (let n = countOf(section, MAX_FUNCTIONS, 'functions'); n > 0; n--) seen.functions.push(section.u32());
+function readFunctions(section: WasmReader, declared: Declarations): void {
+  for (let n = countOf(section, MAX_FUNCTIONS, 'functions'); n > 0; n--) declared.functions.push(section.u32());
 }
 
 function readLimits(section: WasmReader, what: string): { min: number; max: number } {
@@ -205,6 +206,7 @@ function boundTables(section: WasmReader): Uint8Array {
   const body = leb(count);
   for (let i = 0; i < count; i++) {
     const type = section.byte();
+    // The element types funcref and externref.
     if (type !== 0x70 && type !== 0x6f) throw new ModuleRefused('it has a table of a kind that is not in WebAssembly 2.0');
     const { min, max } = readLimits(section, 'table');
     if (min > MAX_TABLE_ELEMENTS) throw new ModuleRefused(`its table has ${min} elements; the limit is ${MAX_TABLE_ELEMENTS}`);
@@ -213,31 +215,32 @@ function boundTables(section: WasmReader): Uint8Array {
   return sectionOf(SECTION.table, body);
 }
 
-function boundMemory(section: WasmReader, seen: Seen, maxPages: number): Uint8Array {
+function boundMemory(section: WasmReader, declared: Declarations, maxPages: number): Uint8Array {
   const count = section.u32();
   if (count !== 1) throw new ModuleRefused(`it has ${count} memories; exactly one is needed`);
-  seen.memories = count;
+  declared.memories = count;
   const { min, max } = readLimits(section, 'memory');
   if (min > maxPages) {
     const wanted = Math.ceil(min / PAGES_PER_MIB);
     throw new ModuleRefused(`it requires ${wanted} MiB of initial memory; limits.memoryMiB is ${maxPages / PAGES_PER_MIB}`);
   }
+  // One memory, with the flag that a maximum follows the minimum.
   return sectionOf(SECTION.memory, [1, 1, ...leb(min), ...leb(Math.min(max, maxPages))]);
 }
 
-function readExports(section: WasmReader, seen: Seen, exported: { start: boolean; memory: boolean }): void {
+function readExports(section: WasmReader, declared: Declarations, exported: { start: boolean; memory: boolean }): void {
   for (let n = countOf(section, MAX_EXPORTS, 'exports'); n > 0; n--) {
     const name = section.name();
     const kind = section.byte();
     const index = section.u32();
-    if (name === 'memory' && kind === 2 && seen.memories === 1) exported.memory = true;
-    if (name === '_start' && kind === 0) {
-      const actual = typeOf(section, seen, seen.functions[index]);
+    if (name === 'memory' && kind === EXTERNAL_KIND.memory && declared.memories === 1) exported.memory = true;
+    if (name === '_start' && kind === EXTERNAL_KIND.function) {
+      const actual = typeOf(section, declared, declared.functions[index]);
       if (actual !== typeText([], [])) throw new ModuleRefused(`its _start is ${actual}; it must have no parameters and no results`);
       exported.start = true;
     }
-    const wanted = kind === 0 ? STEP_TYPES.get(name) : undefined;
-    const actual = wanted === undefined ? undefined : typeOf(section, seen, seen.functions[index]);
+    const wanted = kind === EXTERNAL_KIND.function ? STEP_TYPES.get(name) : undefined;
+    const actual = wanted === undefined ? undefined : typeOf(section, declared, declared.functions[index]);
     if (actual !== wanted) throw new ModuleRefused(`its ${name} is ${actual}; it must be ${wanted}`);
   }
 }

@@ -85,11 +85,11 @@ export function auditEntry(answered: AnsweredRequest): Omit<NewAuditEvent, 'at'>
   const [body, response] = status < 400 ? [fieldsOf(answered.body), fieldsOf(answered.response)] : [{}, {}];
   const target = [parameter, response['id'], response['device'], response['name'], body['sha256']].find((id) => typeof id === 'string');
   const settings: (readonly [string, unknown])[] = RECORDED_FIELDS.flatMap((field) =>
-    isSetting(body[field]) ? [[field, cleaned(body[field])] as const] : [],
+    isSetting(body[field]) ? [[field, redactValue(body[field])] as const] : [],
   );
   // The limits of a pool are recorded as settings of their own.
   for (const [field, value] of Object.entries(action === 'PUT /api/pools/:name' ? fieldsOf(body['limits']) : {}))
-    settings.push([field, cleaned(value)]);
+    settings.push([field, redactValue(value)]);
   if (action === 'POST /api/jobs/:id/publish' && status < 400) settings.push(['ports', String(body['ports'])]);
   if (/^POST \/api\/jobs\/:id\/(exec|publish)$/.test(action) && status < 400)
     settings.push(['shard', response['shard']], ['device', response['deviceName']]);
@@ -100,15 +100,15 @@ export function auditEntry(answered: AnsweredRequest): Omit<NewAuditEvent, 'at'>
     actor: by?.name ?? identity?.name ?? null,
     role: by?.role ?? null,
     action,
-    target: target === undefined ? null : clean(target),
+    target: target === undefined ? null : redactText(target),
     status,
     address: answered.address ?? null,
     requestId,
     details: {
       ...Object.fromEntries(settings),
-      ...(typeof release === 'string' && { release: clean(release) }),
-      ...(typeof response['id'] === 'string' && response['id'] !== target && { created: clean(response['id']) }),
-      ...(identity?.subject !== undefined && { subject: clean(identity.subject) }),
+      ...(typeof release === 'string' && { release: redactText(release) }),
+      ...(typeof response['id'] === 'string' && response['id'] !== target && { created: redactText(response['id']) }),
+      ...(identity?.subject !== undefined && { subject: redactText(identity.subject) }),
     },
   };
 }
@@ -130,11 +130,11 @@ function isSetting(value: unknown): boolean {
   return value === null || ['string', 'number', 'boolean'].includes(typeof value);
 }
 
-function cleaned(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(cleaned);
-  return typeof value === 'string' ? clean(value) : value;
+function redactValue(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(redactValue);
+  return typeof value === 'string' ? redactText(value) : value;
 }
 
-function clean(text: string): string {
+function redactText(text: string): string {
   return text.replaceAll(SECRET, '$1…').slice(0, MAX_TEXT_LENGTH);
 }

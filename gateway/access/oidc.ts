@@ -65,12 +65,16 @@ export function createOidc(settings: OidcSettings, log: Pick<Log, 'warn'>): Oidc
         const tokens = await redeem(client, configs, Object.assign(new URL(redirectUrl), { search: query }), checks);
         const claims = tokens.claims();
         if (claims === undefined) throw new Error('the response has no ID token');
-        const asksMore = needsUserInfo(claims, claim) && configs[0].serverMetadata().userinfo_endpoint !== undefined;
-        return userOf(claims, claim, asksMore ? await client.fetchUserInfo(configs[0], tokens.access_token, claims.sub) : {});
+        const fetchesUserInfo = needsUserInfo(claims, claim) && configs[0].serverMetadata().userinfo_endpoint !== undefined;
+        return userOf(claims, claim, fetchesUserInfo ? await client.fetchUserInfo(configs[0], tokens.access_token, claims.sub) : {});
       } catch (error) {
         if (isNetworkFailure(error)) throw unreachable(error);
-        const isAnswer = error instanceof client.AuthorizationResponseError || error instanceof client.ResponseBodyError;
-        const reason = isAnswer ? error.error : error instanceof client.WWWAuthenticateChallengeError ? 'invalid_client' : messageOf(error);
+        const isProviderError = error instanceof client.AuthorizationResponseError || error instanceof client.ResponseBodyError;
+        const reason = isProviderError
+          ? error.error
+          : error instanceof client.WWWAuthenticateChallengeError
+            ? 'invalid_client'
+            : messageOf(error);
         throw new GridError('UNAUTHENTICATED', `the sign-in at ${issuer.host} failed: ${reason.slice(0, 200)}`, {
           fix: isClientRefused(client, error) ? 'an administrator has to check the client id and secret' : 'start the sign-in again',
         });

@@ -39,7 +39,7 @@ const StreamQuery = z.strictObject({
 
 const EVENTS = 'text/event-stream';
 const streamable = { response: [JSON_TYPE, EVENTS] };
-const inLines = { response: [JSON_TYPE, 'application/x-ndjson'] };
+const streamableAsNdjson = { response: [JSON_TYPE, 'application/x-ndjson'] };
 const FILE_FORM = {
   type: 'object',
   properties: { file: { type: 'string', contentMediaType: BINARY }, purpose: { enum: PURPOSES } },
@@ -276,7 +276,7 @@ export const DIALECT_ROUTES = {
       summary: 'Complete a conversation',
       roles: MODEL_USERS,
       body: ollama.ChatBody,
-      ...inLines,
+      ...streamableAsNdjson,
       unparsed: true,
       audit: false,
     },
@@ -285,7 +285,7 @@ export const DIALECT_ROUTES = {
       summary: 'Answer or continue a prompt',
       roles: MODEL_USERS,
       body: ollama.GenerateBody,
-      ...inLines,
+      ...streamableAsNdjson,
       unparsed: true,
       audit: false,
     },

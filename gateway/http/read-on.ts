@@ -7,7 +7,7 @@ const MAX_BYTES = 256 * 1024 * 1024;
  * Drains the body of a refused request. Most clients read the response only after sending everything, so if the connection were closed
  * earlier they would report a broken connection instead of the reason.
  */
-export function readOn({ raw, headers }: FastifyRequest, reply: FastifyReply): void {
+export function drainRefusedBody({ raw, headers }: FastifyRequest, reply: FastifyReply): void {
   if (raw.complete || Number(headers['content-length'] ?? 0) > MAX_BYTES) return;
   // Fastify would close the connection to skip the rest. Keep it open; the next request follows the drained body.
   void reply.removeHeader('connection');

@@ -20,12 +20,12 @@ import { shardsWait } from './shards-wait.ts';
 const CallHeaders = z.object({ 'idempotency-key': IdempotencyKey.optional(), 'last-event-id': z.string().optional() });
 
 /** A name means the deployment of the key's tenant. An admin names another tenant with `tenant`. */
-function addressed({ by, params, query }: Pick<Checked<'GET /api/deployments/:name'>, 'by' | 'params' | 'query'>): Named {
+function deploymentNameOf({ by, params, query }: Pick<Checked<'GET /api/deployments/:name'>, 'by' | 'params' | 'query'>): Named {
   return { tenant: tenantOf(by, query.tenant), name: params.name };
 }
 
-function detailOf(args: GatewayArgs, of: Named): Promise<DeploymentDetail> {
-  return readDeployment(args, of, async (job) => {
+function detailOf(args: GatewayArgs, named: Named): Promise<DeploymentDetail> {
+  return readDeployment(args, named, async (job) => {
     // The job may not exist yet.
     const wait = await shardsWait(args, job).catch(() => undefined);
     const text = wait && [wait, ...(wait.lacks ?? []), ...(wait.queue?.obstacles ?? [])].map((part) => part.text).join('; ');
@@ -43,53 +43,54 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
   });
 
   serve('PUT /api/deployments/:name', async ({ params, query, body: version, by }) => {
-    const of = addressed({ by, params, query });
+    const named = deploymentNameOf({ by, params, query });
     const full = await args.diskFull();
     if (full !== null) throw full;
-    await admitBytes(services, of.tenant, 0, args.host.clock.wall());
-    return deployments.deploy(of, version, by);
+    // Admitting zero bytes only checks that the storage quota is not used up.
+    await admitBytes(services, named.tenant, 0, args.host.clock.wall());
+    return deployments.deploy(named, version, by);
   });
 
-  serve('GET /api/deployments/:name', (checked) => detailOf(args, addressed(checked)));
+  serve('GET /api/deployments/:name', (checked) => detailOf(args, deploymentNameOf(checked)));
 
   serve('DELETE /api/deployments/:name', async ({ params, query, by }) => {
-    const of = addressed({ by, params, query });
-    const row = await deployments.find(of).catch(nullIfNotFound);
-    await deployments.remove(of);
-    return { ...of, deleted: true, ...(row && previousOwner(by, currentVersion(row)?.createdBy)) };
+    const named = deploymentNameOf({ by, params, query });
+    const row = await deployments.find(named).catch(nullIfNotFound);
+    await deployments.remove(named);
+    return { ...named, deleted: true, ...(row && previousOwner(by, currentVersion(row)?.createdBy)) };
   });
 
   serve('POST /api/deployments/:name/rollback', ({ params, query, body: { id = args.randomId(), version }, by }) => {
-    const of = addressed({ by, params, query });
-    return deployments.rollback(of, { id, version }, by);
+    const named = deploymentNameOf({ by, params, query });
+    return deployments.rollback(named, { id, version }, by);
   });
 
   serve('GET /api/deployments/:name/logs', ({ params, query, by }) => {
-    const of = addressed({ by, params, query });
+    const named = deploymentNameOf({ by, params, query });
     const { after, kind, id } = query;
-    if (kind !== undefined && id !== undefined) return readLogs(args, of, after, { kind, id });
-    if (kind === id) return readLogs(args, of, after);
+    if (kind !== undefined && id !== undefined) return readLogs(args, named, after, { kind, id });
+    if (kind === undefined && id === undefined) return readLogs(args, named, after);
     throw new GridError('BAD_REQUEST', 'is missing', { path: id === undefined ? 'id' : 'kind', fix: 'name an entity by its kind and id' });
   });
 
-  serve('GET /api/deployments/:name/set-aside', (checked) => listSetAside(args, addressed(checked), checked.query.after ?? 0));
+  serve('GET /api/deployments/:name/set-aside', (checked) => listSetAside(args, deploymentNameOf(checked), checked.query.after ?? 0));
 
   serve('PUT /api/deployments/:name/limits', async ({ params, query, body: change, by }) => {
-    const of = addressed({ by, params, query });
-    await deployments.routes((await deployments.find(of)).id).setLimits(change, ASK);
-    return (await deployments.find(of)).limits;
+    const named = deploymentNameOf({ by, params, query });
+    await deployments.routes((await deployments.find(named)).id).setLimits(change, ASK);
+    return (await deployments.find(named)).limits;
   });
 
-  serve('PUT /api/deployments/:name/retry', (checked) => deployments.retryAll(addressed(checked)));
+  serve('PUT /api/deployments/:name/retry', (checked) => deployments.retryAll(deploymentNameOf(checked)));
 
-  async function resolve(checked: Checked<'PUT /api/deployments/:name/retry/:number'>, action: 'retry' | 'discard') {
-    const of = addressed(checked);
+  async function resolveSetAside(checked: Checked<'PUT /api/deployments/:name/retry/:number'>, action: 'retry' | 'discard') {
+    const named = deploymentNameOf(checked);
     const { number } = checked.params;
-    await deployments.routes((await deployments.find(of)).id).resolve({ number, action }, ASK);
-    return { ...of, number };
+    await deployments.routes((await deployments.find(named)).id).resolve({ number, action }, ASK);
+    return { ...named, number };
   }
-  serve('PUT /api/deployments/:name/retry/:number', (checked) => resolve(checked, 'retry'));
-  serve('DELETE /api/deployments/:name/set-aside/:number', (checked) => resolve(checked, 'discard'));
+  serve('PUT /api/deployments/:name/retry/:number', (checked) => resolveSetAside(checked, 'retry'));
+  serve('DELETE /api/deployments/:name/set-aside/:number', (checked) => resolveSetAside(checked, 'discard'));
 
   entityRoutes(serve, args);
   void app.register(async (scope) => callRoutes(scope, args));
@@ -99,18 +100,23 @@ function entityRoutes(serve: Serve, args: GatewayArgs): void {
   const { deployments } = args;
 
   serve('GET /api/deployments/:name/entities', ({ params, query, by }) => {
-    const of = addressed({ by, params, query });
+    const named = deploymentNameOf({ by, params, query });
     const { kind, prefix, afterKind, afterId = '', limit } = query;
-    return listEntities(args, of, { kind, prefix, after: afterKind === undefined ? undefined : { kind: afterKind, id: afterId }, limit });
+    return listEntities(args, named, {
+      kind,
+      prefix,
+      after: afterKind === undefined ? undefined : { kind: afterKind, id: afterId },
+      limit,
+    });
   });
 
-  serve('GET /api/deployments/:name/entities/:kind/:id', (checked) => readEntity(args, addressed(checked), checked.params));
+  serve('GET /api/deployments/:name/entities/:kind/:id', (checked) => readEntity(args, deploymentNameOf(checked), checked.params));
 
   serve('DELETE /api/deployments/:name/entities/:kind/:id', async ({ params, query, by }) => {
-    const of = addressed({ by, params, query });
-    const { deployment, entity } = await deployments.locate(of, params);
+    const named = deploymentNameOf({ by, params, query });
+    const { deployment, entity } = await deployments.locate(named, params);
     await deployments.routes(deployment).removeEntity(entity, ASK);
-    return { ...of, ...entity, deleted: true };
+    return { ...named, ...entity, deleted: true };
   });
 }
 
@@ -126,32 +132,32 @@ function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
   }
 
   serve('POST /api/deployments/:name/:kind/:id', async ({ params, query, body: { calls, timeoutMs }, by }) => {
-    const of = addressed({ by, params, query });
-    await admit(of);
-    return deployments.call(of, params, calls, timeoutMs, by.keyId);
+    const named = deploymentNameOf({ by, params, query });
+    await admit(named);
+    return deployments.call(named, params, calls, timeoutMs, by.keyId);
   });
 
   serve('POST /api/deployments/:name/:kind/:id/:message', async ({ params, query, body, by, request, reply }) => {
     const { payload, key: inBody, timeoutMs } = body;
-    const of = addressed({ by, params, query });
+    const named = deploymentNameOf({ by, params, query });
     const { 'idempotency-key': given = inBody, 'last-event-id': position } = parse(CallHeaders, request.headers);
-    await admit(of);
+    await admit(named);
     let why = '';
     async function send(key?: string): Promise<CallOutcomes> {
-      const answer = await deployments.call(of, params, [{ message: params.message, payload, key }], timeoutMs, by.keyId);
-      const detail = answer.outcomes.length === 0 ? await detailOf(args, of).catch(() => undefined) : undefined;
+      const answer = await deployments.call(named, params, [{ message: params.message, payload, key }], timeoutMs, by.keyId);
+      const detail = answer.outcomes.length === 0 ? await detailOf(args, named).catch(() => undefined) : undefined;
       if (detail?.waiting !== undefined) why = `: ${detail.waiting}`;
       return answer;
     }
     const outcomeOf = ({ outcomes: [first] }: CallOutcomes): CallOutcomes['outcomes'][number] => {
       if (first !== undefined) return first;
       throw new GridError('ENTITY_TIMEOUT', `${params.kind}/${params.id} did not answer '${params.message}' within ${timeoutMs} ms${why}`, {
-        fix: `repeat the call with the same Idempotency-Key; \`corpgrid deployments show ${of.name}\` says what it waits for`,
+        fix: `repeat the call with the same Idempotency-Key; \`corpgrid deployments show ${named.name}\` says what it waits for`,
       });
     };
     if (/^(?!.*application\/json).*text\/event-stream/.test(request.headers.accept ?? '')) {
       const key = given ?? args.randomId();
-      return streamCall(args, reply, of, { kind: params.kind, id: params.id, key, position, send: () => send(key) }, outcomeOf);
+      return streamCall(args, reply, named, { kind: params.kind, id: params.id, key, position, send: () => send(key) }, outcomeOf);
     }
     const outcome = outcomeOf(await send(given));
     if (outcome.error === undefined) return { reply: outcome.reply ?? null };

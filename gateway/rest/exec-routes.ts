@@ -74,17 +74,17 @@ export function execRoutes(serve: Serve, { jobs, deviceService, services: { stor
 
   /** The first attempt whose agent would allow an exec, running ones first. This check keeps a refused exec from being recorded. */
   async function findRunning(job: string, shards: readonly number[], published: Published): Promise<AttemptRow> {
-    let first: keyof typeof REFUSALS = 'not-running';
+    let firstRefusal: keyof typeof REFUSALS = 'not-running';
     for (const index of shards) {
       const live = (await store.attemptsOf(job, index)).filter(({ state }) => VOTING_ATTEMPT_STATES.includes(state));
       for (const attempt of live.sort((a, b) => (a.suspendedAt ?? a.endedAt ?? 0) - (b.suspendedAt ?? b.endedAt ?? 0))) {
         const answer = await deviceService.exec(attempt.device, { fence: attempt.fence, ...published });
         if (answer !== null && answer.refusal === undefined && answer.pending !== true) return attempt;
-        if (answer === null && attempt.state === 'leased' && published.ports !== undefined) first = 'offline';
-        if (first === 'not-running') first = attempt.reason === DISPLACED ? 'displaced' : (answer?.refusal ?? first);
+        if (answer === null && attempt.state === 'leased' && published.ports !== undefined) firstRefusal = 'offline';
+        if (firstRefusal === 'not-running') firstRefusal = attempt.reason === DISPLACED ? 'displaced' : (answer?.refusal ?? firstRefusal);
       }
     }
-    return refuse(first);
+    return refuse(firstRefusal);
   }
 
   async function enter(

@@ -29,7 +29,7 @@ const approvalHash = (request: string, code: string): string =>
 /** Each permitted try at entering the CLI's code is a database row, which only one caller can consume, on any coordinator. */
 const tryHashes = (request: string): string[] => Array.from({ length: CLI_CODE_TRIES }, (_, n) => `cli-try:${request}:${n}`);
 
-function linkEnded(): GridError {
+function invalidLinkError(): GridError {
   return new GridError('UNAUTHENTICATED', 'the sign-in link is invalid, has expired or was already used', {
     fix: 'an administrator gets a new one with `corpgrid keys link`',
   });
@@ -57,6 +57,7 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
   /** How long a session from this key's link may last. */
   async function secondsLeft(issuer: string): Promise<number> {
     const key = await services.store.findApiKey(issuer);
+    // The key is unknown or revoked.
     if (key?.revokedAt !== null) return 0;
     return Math.min(SESSION_SECONDS, Math.floor(((key.expiresAt ?? Infinity) - host.clock.wall()) / 1_000));
   }
@@ -68,13 +69,13 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
     // A revocation of the issuer at the same moment may not have seen this session.
     if (user.issuedBy !== undefined && (await secondsLeft(user.issuedBy)) <= 0) {
       await tenants.revokeKey(row.id, ASK);
-      throw linkEnded();
+      throw invalidLinkError();
     }
     identify(request, { by: { keyId: row.id, tenant, name, role } });
     return reply.header('cache-control', 'no-store').send({ ...row, key });
   }
 
-  async function takeTry(request: string): Promise<boolean> {
+  async function consumeTry(request: string): Promise<boolean> {
     for (const hash of tryHashes(request)) if ((await services.store.takeSignInCode(hash, host.clock.wall())) !== null) return true;
     return false;
   }
@@ -87,10 +88,10 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
 
   serve('POST /api/sign-in', async ({ body: { code }, request, reply }) => {
     const user = await services.store.takeSignInCode(secretHash(code, sha256), host.clock.wall());
-    if (user === null) throw linkEnded();
+    if (user === null) throw invalidLinkError();
     const { tenant, role, issuedBy } = user;
     const issued = issuedBy === null ? undefined : { issuedBy, ttlSeconds: await secondsLeft(issuedBy) };
-    if (issued !== undefined && issued.ttlSeconds <= 0) throw linkEnded();
+    if (issued !== undefined && issued.ttlSeconds <= 0) throw invalidLinkError();
     return startSession(request, reply, { tenant, role, name: `${user.name.slice(0, 110)}${LINK_SESSION}`, ...issued });
   });
 
@@ -118,13 +119,13 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
 
   serve('POST /api/sign-in/cli', async ({ body: { secret, code }, request, reply }) => {
     const ttlSeconds = oidc().keySeconds;
-    const asked = secretHash(secret, sha256);
-    if (!(await takeTry(asked))) {
+    const requestHash = secretHash(secret, sha256);
+    if (!(await consumeTry(requestHash))) {
       throw new GridError('NOT_FOUND', `this sign-in is not approved, has expired, or has used its ${CLI_CODE_TRIES} tries`, {
         fix: 'run `corpgrid login URL --sso` again',
       });
     }
-    const user = await services.store.takeSignInCode(approvalHash(asked, code), host.clock.wall());
+    const user = await services.store.takeSignInCode(approvalHash(requestHash, code), host.clock.wall());
     if (user === null)
       throw new GridError('UNAUTHENTICATED', 'this is not the code that the browser shows', {
         fix: 'run `corpgrid login URL --sso` again',

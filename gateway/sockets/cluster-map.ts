@@ -13,7 +13,7 @@ import type { DeviceSummary } from '#contract/api/live.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
 const DELTA_MS = 1_000;
-/** The feed does not report reputations, or changes of devices without a session, so everything is read again this often. */
+/** The feed (the calls of `update`) lacks reputations and changes of disconnected devices, so everything is read again this often. */
 const RELOAD_MS = 30_000;
 
 /** Reputations are earned with all tenants' modules, so only `admin` has them. */
@@ -95,6 +95,7 @@ function openWatchPeriod(options: ClusterMapOptions, onClosed: () => void): Watc
     let index = 0;
     for (const device of latest.values()) {
       const { id, name, site = null } = device;
+      // Lists a device that is new at this index, or whose site has changed.
       if (devices[index]?.[2] !== site) listed.push([index, (devices[index] = [id, name, site])]);
       const cell = cellOf(device, undefined);
       const reputation = reputations.get(id);

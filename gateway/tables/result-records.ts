@@ -123,15 +123,15 @@ function isHeader(first: readonly string[], others: readonly (readonly string[])
   const numbers = first.filter(isNumber);
   if (numbers.length === 0) return true;
   if (others.length === 0 || numbers.length === first.length) return false;
-  const isAbove = (n: number, test: (cell: string) => boolean): boolean => others.every((row) => test(row[n] ?? ''));
+  const isWholeColumn = (n: number, test: (cell: string) => boolean): boolean => others.every((row) => test(row[n] ?? ''));
   const isYear = (cell: string): boolean => /^(19|20)\d\d$/.test(cell);
   const step = Number(numbers[1]) - Number(numbers[0]);
   const isSeries = [1, 5, 10].includes(Math.abs(step)) && numbers.every((cell, n) => Number(cell) === Number(numbers[0]) + n * step);
   // pandas numbers unnamed columns from 0, after an empty cell for the index.
   if (isSeries && first[0] === '' && first[1] === '0') return true;
   if (isSeries && numbers.every(isYear) && (Math.abs(step) === 1 || numbers.length > 2))
-    return first.some((cell, n) => isYear(cell) && !isAbove(n, isYear));
-  return isSeries && /^(?!(n\/?a|nan|inf|null|none)$)\p{L}/iu.test(first[0] ?? '') && isAbove(0, isNumber);
+    return first.some((cell, n) => isYear(cell) && !isWholeColumn(n, isYear));
+  return isSeries && /^(?!(n\/?a|nan|inf|null|none)$)\p{L}/iu.test(first[0] ?? '') && isWholeColumn(0, isNumber);
 }
 
 /** `isNamed`: the file's name says that it is a table. Other text must look like one: several lines with equal columns, or of numbers. */

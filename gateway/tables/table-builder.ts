@@ -60,6 +60,7 @@ export interface TableOptions {
 /** The table of a job. Its columns depend on every shard, so the rows wait in a spool until `close`. */
 export class TableBuilder {
   rows = 0;
+  /** The number of shards whose results are missing from the table, wholly or in part. */
   unread = 0;
   /** False once a row was left out for the limit. */
   complete = true;

@@ -38,7 +38,7 @@ export class PrivateJobClient {
       append: (append) => args.jobs.append(id, append, by),
       results: (query) => args.jobs.results(id, query, null),
       store: (bytes) => this.store(bytes),
-      repeat: (request) => this.#repeated(request),
+      repeat: (request) => this.#withRetries(request),
     });
   }
 
@@ -52,14 +52,14 @@ export class PrivateJobClient {
     const { services, host } = this.#args;
     const ref = await services.objects.put(bytes);
     this.stored.push(ref.sha256);
-    await this.#repeated(() => services.store.grantObjects(this.#by.tenant, [ref], host.clock.wall()));
+    await this.#withRetries(() => services.store.grantObjects(this.#by.tenant, [ref], host.clock.wall()));
     return ref;
   }
 
   async submit(spec: JobSpec): Promise<void> {
     this.#signal.throwIfAborted();
     this.#isSubmitted = true;
-    await this.#repeated(() => this.#args.jobs.submit({ id: this.id, spec }, this.#by));
+    await this.#withRetries(() => this.#args.jobs.submit({ id: this.id, spec }, this.#by));
   }
 
   append(inputs: readonly ObjectRef[]): Promise<void> {
@@ -89,7 +89,7 @@ export class PrivateJobClient {
     }
     if (page.ended || page.isLost) throw failure(page.reason ?? 'the grid has lost a part of it');
     if (!waits || page.results.length > 0) return null;
-    const wait = await this.#repeated(() => shardsWait(this.#args, this.id));
+    const wait = await this.#withRetries(() => shardsWait(this.#args, this.id));
     if (wait === undefined) return null;
     const { status, text, build, lacks = [] } = wait;
     if (status === 'unplaceable') {
@@ -110,7 +110,7 @@ export class PrivateJobClient {
     if (this.#isSubmitted) await this.#args.jobs.control(this.id, 'cancel', null).catch(() => undefined);
   }
 
-  async #repeated<T>(request: () => Promise<T>): Promise<T> {
+  async #withRetries<T>(request: () => Promise<T>): Promise<T> {
     for (let tries = 1; ; tries++) {
       try {
         return await request();

@@ -31,6 +31,7 @@ const Split = z.union([
     samples: Sample,
     pieces: z.array(z.tuple([Sample, Sample])),
     isCut: z.boolean(),
+    /** The index of the audio track that was read, and the number of skipped tracks. */
     track: z.tuple([Sample, Sample]),
   }),
 ]) satisfies z.ZodType<SplitReply>;
@@ -78,14 +79,14 @@ export async function readSplit(
   if ('problem' in value)
     throw new GridError(value.isTooLong === true ? 'TOO_LARGE' : 'BAD_REQUEST', `The file ${value.problem}.`, { path: 'file' });
   let offset = end;
-  let reached = 0;
+  let previousEnd = 0;
   const pieces = value.pieces.map(([from, to], n): Piece => {
     const isSecondChannel = String(value.pieces[n - 1]) === String([from, to]) && value.pieces[n - 2]?.[0] !== from;
-    if ((from < reached && !isSecondChannel) || to <= from || to > value.samples || to - from > MAX_PIECE_SECONDS * SAMPLE_RATE)
+    if ((from < previousEnd && !isSecondChannel) || to <= from || to > value.samples || to - from > MAX_PIECE_SECONDS * SAMPLE_RATE)
       throw invalid();
     const audio = sliceFile(output, offset, (to - from) * SAMPLE_BYTES);
     offset = offset + audio.size;
-    reached = to;
+    previousEnd = to;
     return { span: [from, to], audio };
   });
   if (offset !== output.size) throw invalid();
@@ -104,15 +105,15 @@ export interface TranscriptPart {
 
 /** Converts the times of a piece's segments and words into times in the whole recording. */
 export function placePiece(segments: PieceReply['segments'], [from, to]: Span, firstId: number, temperature: number): TranscriptPart {
-  const placed = (seconds: number): number => Math.round(Math.min(from / SAMPLE_RATE + seconds, to / SAMPLE_RATE) * 1_000) / 1_000;
+  const recordingTimeOf = (seconds: number): number => Math.round(Math.min(from / SAMPLE_RATE + seconds, to / SAMPLE_RATE) * 1_000) / 1_000;
   const all = Buffer.from(segments.map(({ text }) => text).join(''));
   const ratio = all.length / deflateSync(all).length;
   return {
     segments: segments.map(({ start, end, text, tokens, averageLogprob, noSpeechProbability }, n) => ({
       id: firstId + n,
       seek: Math.round((100 * from) / SAMPLE_RATE),
-      start: placed(start),
-      end: placed(end),
+      start: recordingTimeOf(start),
+      end: recordingTimeOf(end),
       text,
       tokens,
       temperature,
@@ -120,6 +121,8 @@ export function placePiece(segments: PieceReply['segments'], [from, to]: Span, f
       compression_ratio: ratio,
       no_speech_prob: noSpeechProbability,
     })),
-    words: segments.flatMap(({ words }) => words.map(({ word, start, end }) => ({ word, start: placed(start), end: placed(end) }))),
+    words: segments.flatMap(({ words }) =>
+      words.map(({ word, start, end }) => ({ word, start: recordingTimeOf(start), end: recordingTimeOf(end) })),
+    ),
   };
 }

@@ -64,7 +64,7 @@ export async function transcribePieces(
     samples,
     pieces,
     isCut,
-    track: [track, unread],
+    track: [track, skippedTracks],
   } = await readSplit(await run(recording));
   const duration = samples / SAMPLE_RATE;
   await listener.decoded(duration, (waiting) => {
@@ -76,28 +76,28 @@ export async function transcribePieces(
   const { language, replies } = await findLanguage(pieces, given.language, async (piece) =>
     readPiece(await run(await store(orderOf(null), piece))),
   );
-  const open = pieces.filter((piece) => !replies.has(piece));
+  const remaining = pieces.filter((piece) => !replies.has(piece));
   const firstShard = job.shards;
-  let taken = 0;
+  let received = 0;
   let segments = 0;
   async function nextReply(): Promise<PieceReply> {
     for (;;) {
-      const output = job.take(firstShard + taken);
-      if (output !== undefined) return readPiece(output).finally(() => taken++);
+      const output = job.take(firstShard + received);
+      if (output !== undefined) return readPiece(output).finally(() => received++);
       const sent = job.shards - firstShard;
-      const more = sent - taken >= MAX_PIECES_AHEAD ? [] : open.slice(sent, sent + Math.min(MAX_PIECES_PER_APPEND, sent + 2));
+      const more = sent - received >= MAX_PIECES_AHEAD ? [] : remaining.slice(sent, sent + Math.min(MAX_PIECES_PER_APPEND, sent + 2));
       if (more.length > 0) await job.append(await storeAll(more, (piece) => store(orderOf(language), piece)));
       report({ waiting: await job.receive(more.length === 0) });
     }
   }
-  const ofSpan: PieceSegment[] = [];
+  const spanSegments: PieceSegment[] = [];
   for (const [index, piece] of pieces.entries()) {
     const { span } = piece;
-    ofSpan.push(...(replies.get(piece) ?? (await nextReply())).segments);
+    spanSegments.push(...(replies.get(piece) ?? (await nextReply())).segments);
     // Two channels of the same span are separate pieces, whose segments are merged.
     if (pieces[index + 1]?.span[0] === span[0]) continue;
     const part = placePiece(
-      ofSpan.splice(0).sort((a, b) => a.start - b.start),
+      spanSegments.splice(0).sort((a, b) => a.start - b.start),
       span,
       segments,
       given.temperature,
@@ -108,7 +108,7 @@ export async function transcribePieces(
   }
   const warnings = [
     ...(isCut ? [CUT_WARNING] : []),
-    ...(unread > 0
+    ...(skippedTracks > 0
       ? [`Only audio track ${track + 1} was transcribed. Extract another with ffmpeg -i FILE -map 0:a:N track.ogg, where N counts from 0.`]
       : []),
     ...(segments > 0
@@ -132,17 +132,17 @@ async function findLanguage(
 ): Promise<{ readonly language: string | null; readonly replies: ReadonlyMap<Piece, PieceReply> }> {
   const replies: [Piece, PieceReply][] = [];
   let language = given;
-  let most = 0;
+  let longestTokens = 0;
   let texts = 0;
   for (const piece of given === null ? pieces : []) {
     const reply = await transcribe(piece);
     replies.push([piece, reply]);
     const tokens = reply.segments.reduce((sum, segment) => sum + segment.tokens.length, 0);
-    if (tokens > most) {
+    if (tokens > longestTokens) {
       language = reply.language;
-      most = tokens;
+      longestTokens = tokens;
     }
-    if (most >= SENTENCE_TOKENS || (tokens > 0 && ++texts === DETECTION_CANDIDATES)) break;
+    if (longestTokens >= SENTENCE_TOKENS || (tokens > 0 && ++texts === DETECTION_CANDIDATES)) break;
   }
   return { language, replies: new Map(replies.filter(([, reply]) => reply.segments.length === 0 || reply.language === language)) };
 }

@@ -115,11 +115,12 @@ export class Transcriber {
     job: PrivateJobClient,
     by: Principal,
     signal: AbortSignal,
-    ofUpload: ReadonlySet<string>,
+    uploadWarnings: ReadonlySet<string>,
     ...[recording, model, given, listener]: Parameters<Transcription['run']>
   ): Promise<TranscriptionResult> {
     const { args, admission } = this.#context;
     await this.#submit(job, by, model, recording.size);
+    // A Whisper model with one language is English-only.
     const settings = model.languages.length === 1 ? { ...given, language: 'en' } : given;
     const segments: TranscriptSegment[] = [];
     const words: TranscriptWord[] = [];
@@ -155,7 +156,7 @@ export class Transcriber {
         text: textOf(segments).trim(),
         segments,
         ...(given.hasWords && { words }),
-        ...(ofUpload.size + warnings.length > 0 && { warnings: [...new Set([...ofUpload, ...warnings])] }),
+        ...(uploadWarnings.size + warnings.length > 0 && { warnings: [...new Set([...uploadWarnings, ...warnings])] }),
       };
       return { transcript, inputTokens: tokensOf(duration), outputTokens };
     } finally {

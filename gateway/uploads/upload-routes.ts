@@ -11,7 +11,7 @@ import { pinnedAgent } from '#runtime/net/pinned.ts';
 import { framingHeaders, relayRequest } from '#runtime/net/relay-request.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { readOn } from '../http/read-on.ts';
+import { drainRefusedBody } from '../http/read-on.ts';
 import type { Checked, Serve } from '../http/router.ts';
 import { UploadSessions } from './upload-sessions.ts';
 
@@ -49,7 +49,7 @@ export function uploadRoutes(app: FastifyInstance, serve: Serve, args: GatewayAr
   }
 
   function onError(request: FastifyRequest, reply: FastifyReply, _error: unknown, done: () => void): void {
-    readOn(request, reply);
+    drainRefusedBody(request, reply);
     done();
   }
   for (const method of ['GET', 'POST', 'PUT'] as const) serve(`${method} /uploads/:sha256`, answer, { onError });

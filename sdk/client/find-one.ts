@@ -69,7 +69,7 @@ type JobChooser = (jobs: readonly JobSummary[]) => JobSummary | undefined;
 export const newest: JobChooser = ([job]) => job;
 export const newestDone: JobChooser = (jobs) => jobs.find(({ state }) => state === 'done');
 /** The newest job that failed or was cancelled. It may have partial results, and can be retried. */
-export const newestCutShort: JobChooser = (jobs) => jobs.find(({ state }) => state === 'failed' || state === 'cancelled');
+export const newestFailedOrCancelled: JobChooser = (jobs) => jobs.find(({ state }) => state === 'failed' || state === 'cancelled');
 const onlyOneIn =
   (...states: readonly JobState[]): JobChooser =>
   (jobs) => {
@@ -77,7 +77,7 @@ const onlyOneIn =
     return others.length === 0 ? one : undefined;
   };
 /** For these commands, a name selects the only job whose state allows the action. */
-export const CONTROLLED = {
+export const CHOOSER_BY_ACTION = {
   cancel: onlyOneIn('queued', 'running', 'paused', 'sealing'),
   pause: onlyOneIn('queued', 'running'),
   resume: onlyOneIn('paused'),

@@ -36,7 +36,7 @@ const BUSY_MS = 1_000;
 const SMALL_BYTES = 256 * 1024;
 
 /** Whether `fetch` failed because it received nothing for five minutes. */
-function isSilence(error: unknown): boolean {
+function isFetchTimeout(error: unknown): boolean {
   return ['UND_ERR_HEADERS_TIMEOUT', 'UND_ERR_BODY_TIMEOUT'].includes(textAt(error, 'cause', 'code') ?? '');
 }
 
@@ -111,8 +111,8 @@ function wasNotDelivered(error: unknown): boolean {
   return NOT_DELIVERED.has(textAt(code, 'code') ?? '') && !['read', 'write'].includes(textAt(code, 'syscall') ?? '');
 }
 
-export function brokenOff(cause: unknown): GridError {
-  const what = isSilence(cause) ? 'the grid sent nothing for five minutes' : 'the connection broke before the response was complete';
+export function interruptedResponseError(cause: unknown): GridError {
+  const what = isFetchTimeout(cause) ? 'the grid sent nothing for five minutes' : 'the connection broke before the response was complete';
   return new GridError('UNREACHABLE', what, { fix: 'run the command again', cause });
 }
 
@@ -124,7 +124,7 @@ export async function* bytesOf(response: Response, signal?: AbortSignal): AsyncG
       yield chunk;
     }
   } catch (error) {
-    throw brokenOff(error);
+    throw interruptedResponseError(error);
   }
   signal?.throwIfAborted();
 }
@@ -227,11 +227,11 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
       hasAnswered ||= response.ok;
       if (!isText) return response;
       timer.cancel();
-      return await response.text().then((text) => Object.assign(response, { text: async () => text }), brokenOff);
+      return await response.text().then((text) => Object.assign(response, { text: async () => text }), interruptedResponseError);
     } catch (error) {
-      const late: unknown = timeout.signal.reason;
-      if (late instanceof GridError) return late;
-      if (isSilence(error)) throw brokenOff(error);
+      const timeoutReason: unknown = timeout.signal.reason;
+      if (timeoutReason instanceof GridError) return timeoutReason;
+      if (isFetchTimeout(error)) throw interruptedResponseError(error);
       // A request body that could not be read is the caller's failure, not the grid's.
       if (error instanceof Error && error.cause instanceof GridError) throw error.cause;
       const fix = 'check the address, including http or https, and that `corpgrid up` or `npm start` runs there';

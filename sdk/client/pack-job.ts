@@ -113,9 +113,9 @@ export async function packJobs(
   const ids = new Map(Object.keys(parsed.jobs).map((key) => [key, newId()]));
   const idOf = (other: string, at: string): string => ids.get(other) ?? jobIdAt(other, at);
   const packed: PackedJob[] = [];
-  const keys = inOrder(parsed);
+  const keys = inDependencyOrder(parsed);
   const optionsOf = await optionsOfSteps(file, parsed, warnings);
-  const used = new Set(Object.values(parsed.jobs).flatMap((work) => namedBy(work).filter((key) => !outlivesFailure(work, key))));
+  const used = new Set(Object.values(parsed.jobs).flatMap((work) => dependenciesOf(work).filter((key) => !outlivesFailure(work, key))));
   const last = keys.flatMap((key) => (used.has(key) ? [] : { id: key, name: parsed.jobs[key]?.name ?? key }));
   const folders = lastStepFolders(last);
   const outs = separatePrefixes(
@@ -191,24 +191,24 @@ function jobIdAt(text: string, at: string): string {
   });
 }
 
-function namedBy({ needs = [], from = [], shards }: FileWork): string[] {
+function dependenciesOf({ needs = [], from = [], shards }: FileWork): string[] {
   return [...needs, ...from, ...('outputsOf' in shards ? [shards.outputsOf] : [])];
 }
 
 /** The keys of the jobs, each after those that it needs. */
-function inOrder({ jobs }: JobsFile): string[] {
+function inDependencyOrder({ jobs }: JobsFile): string[] {
   const done = new Set<string>();
-  const visit = (key: string, above: readonly string[]): void => {
+  const visit = (key: string, dependents: readonly string[]): void => {
     const work = Object.hasOwn(jobs, key) ? jobs[key] : undefined;
     if (work === undefined || done.has(key)) return;
-    if (above.includes(key)) {
-      const circle = [...above.slice(above.indexOf(key)), key].join(' needs ');
-      throw new GridError('BAD_SPEC', `${circle}: these jobs depend on each other, so none can start`, {
-        path: `jobs.${key}.${work.from?.includes(above[above.indexOf(key) + 1] ?? key) === true ? 'from' : 'needs'}`,
+    if (dependents.includes(key)) {
+      const cycle = [...dependents.slice(dependents.indexOf(key)), key].join(' needs ');
+      throw new GridError('BAD_SPEC', `${cycle}: these jobs depend on each other, so none can start`, {
+        path: `jobs.${key}.${work.from?.includes(dependents[dependents.indexOf(key) + 1] ?? key) === true ? 'from' : 'needs'}`,
         fix: 'remove one of these dependencies',
       });
     }
-    for (const other of namedBy(work)) visit(other, [...above, key]);
+    for (const other of dependenciesOf(work)) visit(other, [...dependents, key]);
     done.add(key);
   };
   for (const key of Object.keys(jobs)) visit(key, []);
@@ -248,7 +248,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       // A YAML block scalar ends in a line break, and the name is printed on one line.
       name: (overrides.name ?? job.name).replaceAll(/\s*[\p{Cc}\u2028\u2029]+\s*/gu, ' ').trim() || 'job',
       quorum: overrides.quorum ?? job.quorum,
-      trust: overrides.quorum === undefined ? job.trust : countedTrust(job.trust, overrides.quorum),
+      trust: overrides.quorum === undefined ? job.trust : trustWithQuorum(job.trust, overrides.quorum),
       environment: environment?.request,
       ...(Object.keys(env).length > 0 && { env }),
       ...(environment?.built && { builtEnvironment: environment.built }),
@@ -265,7 +265,8 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
       ...bucketsOf(job, overrides),
     };
     const spec = checked(JobSpec, options.withEarlier?.(packed as Partial<JobSpec>) ?? packed);
-    const doubts = options.withEarlier === undefined ? reviewCommand(packing, { ...job, ...environment?.changes }, source.files) : [];
+    const commandWarnings =
+      options.withEarlier === undefined ? reviewCommand(packing, { ...job, ...environment?.changes }, source.files) : [];
     const objects = new Map(packing.parts.flatMap((part) => part.objects).map((object) => [object.ref.sha256, object]));
     return {
       id,
@@ -283,7 +284,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
         ...packing.warnings,
         ...placeholderWarnings(spec, fields, options),
         ...(options.isScheduled ? fixedCopyWarnings(job) : []),
-        ...doubts,
+        ...commandWarnings,
       ],
       timeReader: packing.times.size > 0 ? packing.timeReader : undefined,
       origin: job.run === undefined ? undefined : originOf(packing, job, source.files, spec),
@@ -318,22 +319,24 @@ function fixedCopyWarnings({ shards, from, inputs = [], stdin = '' }: JobFile): 
 }
 
 function placeholderWarnings(spec: JobSpec, fields: readonly string[], { isScheduled = false }: PackOptions): string[] {
-  const stays = (name: string): boolean => !isScheduled || name.toLowerCase() !== 'date';
+  const isUnfilled = (name: string): boolean => !isScheduled || name.toLowerCase() !== 'date';
   const { unknown, known } = unknownPlaceholders(spec);
   const braced = (names: readonly string[]): string[] => [...new Set(names)].map((name) => `{${name}}`);
   const available = listed(braced([...known, ...fields, ...(isScheduled ? ['date'] : [])]), 12);
   const { inputs = [], each = [], out = '' } = spec.buckets ?? {};
   const inUrls = [...inputs, ...each, out].flatMap(placeholdersIn).filter((name) => !/,|\.\./.test(name));
   return [
-    ...braced(unknown.filter(stays)).map((name) => `${name} is not a placeholder of this job and stays as typed. The job has ${available}`),
-    ...braced(inUrls.filter(stays)).map(
+    ...braced(unknown.filter(isUnfilled)).map(
+      (name) => `${name} is not a placeholder of this job and stays as typed. The job has ${available}`,
+    ),
+    ...braced(inUrls.filter(isUnfilled)).map(
       (name) => `${name} stays as typed in an s3:// URL. Only a schedule fills in a placeholder there: {date}`,
     ),
   ];
 }
 
 /** An overriding quorum counts votes, and still compares results as the job says. */
-function countedTrust({ comparator, homogeneous }: Partial<Trust> = {}, quorum: number): Trust | undefined {
+function trustWithQuorum({ comparator, homogeneous }: Partial<Trust> = {}, quorum: number): Trust | undefined {
   if (comparator === undefined && homogeneous === undefined) return undefined;
   return { quorum, ...(comparator && { comparator }), ...(homogeneous && { homogeneous }) };
 }

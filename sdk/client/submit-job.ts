@@ -58,6 +58,7 @@ export async function submitPacked(client: SubmitClient, jobs: readonly PackedJo
     const submitted: JobSummary[] = [];
     for (const { id, spec, step, notify, timeReader } of jobs) {
       const sent = sendWithFileTimes(spec, (fields) => {
+        // `fields` is another object if the file times had to be removed.
         const warning = fields === spec ? null : equalTimesWarning(fields);
         if (warning !== null) listener.onWarning?.(warning);
         return client.submit({ id, spec: fields, ...(notify && { notify }) });

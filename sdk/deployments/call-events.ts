@@ -4,7 +4,7 @@ import type { CallOutcomes, PartListener } from '#contract/api/deployments.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { brokenOff, bytesOf } from '../client/grid-client.ts';
+import { interruptedResponseError, bytesOf } from '../client/grid-client.ts';
 import { errorOfProblem } from '../client/problem.ts';
 
 /** A stream that is silent for this long is aborted. The coordinator sends a keep-alive comment every ten seconds. */
@@ -23,10 +23,10 @@ async function readEvents(response: Response, listener: PartListener, onBytes: (
       if (event === 'part') listener.part(JSON.parse(data), id);
       else if (event === 'restart') listener.restart();
       else if (event === 'reply') return { outcomes: [JSON.parse(data) as { reply?: unknown }] };
-      else if (event === 'error') throw errorOfProblem(JSON.parse(data), new URL(response.url).origin) ?? brokenOff(data);
+      else if (event === 'error') throw errorOfProblem(JSON.parse(data), new URL(response.url).origin) ?? interruptedResponseError(data);
     }
   }
-  throw brokenOff(undefined);
+  throw interruptedResponseError(undefined);
 }
 
 /** Makes one request for a streamed call, and passes on its events. @throws GridError unless the turn has ended */

@@ -22,6 +22,8 @@ const Hosted = protocol('entity', { turn: ask<{ readonly name: string; readonly 
 /** An entity begins no further turn in a shard once it has this much to report. */
 const REPORTED_LENGTH = 1024 * 1024;
 const MAX_REPORTED_TELLS = 2_000;
+/** The allowance in a report for one tell or timer, besides its payload. */
+const EFFECT_OVERHEAD_BYTES = 700;
 
 export interface Worker {
   readonly host: Host;
@@ -39,15 +41,15 @@ export interface Worker {
 /** The frames of this program would bury those of the user's module. */
 const OWN_FRAME = /\n +at .*(?:\/\.corpgrid-worker\/|node:async_hooks|node:internal\/async_local_storage).*/g;
 
-const cut = (text: unknown): string => String(text).slice(0, MAX_ERROR_LENGTH);
+const truncateError = (text: unknown): string => String(text).slice(0, MAX_ERROR_LENGTH);
 
 /** This error does not depend on the entity's id or state. */
 export class MissingHandler extends TypeError {}
 
 export function crashOf(error: unknown): Outcome & { readonly type: 'crash' } {
   if (error instanceof Error)
-    return { type: 'crash', message: cut(error.message), stack: cut(error.stack ?? '').replaceAll(OWN_FRAME, '') };
-  return { type: 'crash', message: cut(inspect(error)), stack: '' };
+    return { type: 'crash', message: truncateError(error.message), stack: truncateError(error.stack ?? '').replaceAll(OWN_FRAME, '') };
+  return { type: 'crash', message: truncateError(inspect(error)), stack: '' };
 }
 
 /** The copy of one entity in a worker: its actor, what it has saved, and the turns that it has not reported yet. */
@@ -64,11 +66,11 @@ export class HostedEntity {
   #stopsAfterTurn = false;
   #queue: Delivery[] = [];
   #isRunning = false;
-  #ended: Turn[] = [];
+  #endedTurns: Turn[] = [];
   #hasSaved = false;
   #isDeleted = false;
-  #length = 0;
-  #tells = 0;
+  #unreportedLength = 0;
+  #unreportedTells = 0;
 
   constructor(worker: Worker, { kind, id }: Pick<Step, 'kind' | 'id'>, saved: Uint8Array | null) {
     this.#worker = worker;
@@ -88,7 +90,9 @@ export class HostedEntity {
 
   /** About the size of its next report. */
   get reportLength(): number {
-    return this.#length + (this.#turn?.bytes ?? 0) + (this.#turn?.parts.bytes ?? 0) + (this.#hasSaved ? (this.saved?.length ?? 0) : 0);
+    return (
+      this.#unreportedLength + (this.#turn?.bytes ?? 0) + (this.#turn?.parts.bytes ?? 0) + (this.#hasSaved ? (this.saved?.length ?? 0) : 0)
+    );
   }
 
   /** @param until after this time it begins no further message. Monotonic, ms. */
@@ -101,8 +105,7 @@ export class HostedEntity {
 
   /**
    * Returns the entity's progress since the last report. Messages that it has not begun are dropped, and the coordinator sends them again.
-   * With `isDeferred`, its turns wait for a later
-   * report.
+   * With `isDeferred`, its turns wait for a later report.
    */
   report(isDeferred: boolean): Omit<Progress, 'tag'> {
     this.#queue = [];
@@ -112,12 +115,12 @@ export class HostedEntity {
     const open = turn !== null && {
       open: { requests: turn.takeRequests(), waits: turn.waits && !turn.parts.isFull, ...turn.parts.take() },
     };
-    const progress = { turns: this.#ended, ...state, ...(this.#isDeleted && { deleted: true as const }), ...open };
-    this.#ended = [];
+    const progress = { turns: this.#endedTurns, ...state, ...(this.#isDeleted && { deleted: true as const }), ...open };
+    this.#endedTurns = [];
     this.#hasSaved = false;
     this.#isDeleted = false;
-    this.#length = 0;
-    this.#tells = 0;
+    this.#unreportedLength = 0;
+    this.#unreportedTells = 0;
     return progress;
   }
 
@@ -125,6 +128,7 @@ export class HostedEntity {
   async tryStart(kind: LoadedKind, turn: OpenTurn, timeoutMs: number): Promise<{ readonly error: unknown } | null> {
     this.#turn = turn;
     const ref = (this.#ref = this.#spawn(kind));
+    // No handler has the empty name, so this ask only waits for the start.
     const started = ref.turn({ name: '', payload: undefined }, { timeoutMs }).then(
       () => null,
       () => null,
@@ -158,7 +162,7 @@ export class HostedEntity {
       const outcome = await Promise.race([failed, this.#handle(message, turn, turnMs).catch(crashOf)]);
       limit.cancel();
       this.#end(message, turn, outcome);
-      const isFull = this.#length > REPORTED_LENGTH || this.#tells > MAX_REPORTED_TELLS;
+      const isFull = this.#unreportedLength > REPORTED_LENGTH || this.#unreportedTells > MAX_REPORTED_TELLS;
       if (outcome.type === 'crash' || turn.isDeleted || isFull || host.clock.now() > until) this.#queue = [];
       this.#isRunning = this.#queue.length > 0;
       progressed();
@@ -186,7 +190,7 @@ export class HostedEntity {
         if (error instanceof ActorCrashed) throw error.cause;
         // Nobody could be told of the refusal of a tell or a timer.
         if (!Refusal.is(error) || error instanceof ActorClosed || !isAsk || name === 'timerDue') throw error;
-        return { type: 'refusal', code: cut(error.code), message: cut(error.message) };
+        return { type: 'refusal', code: truncateError(error.code), message: truncateError(error.message) };
       },
     );
     await turn.answered();
@@ -196,14 +200,14 @@ export class HostedEntity {
   #end({ name }: Delivery, { state, tells, timers, bytes, parts, isDeleted }: OpenTurn, outcome: Outcome): void {
     this.#turn = null;
     if (outcome.type === 'crash' || isDeleted || this.#stopsAfterTurn) this.#stop();
-    this.#length += JSON.stringify(outcome).length + parts.bytes;
+    this.#unreportedLength += JSON.stringify(outcome).length + parts.bytes;
     if (outcome.type === 'crash') {
       this.#worker.as(this.name, () => this.#worker.log(`crashed while it handled '${name}': ${outcome.stack || outcome.message}`));
-      return void this.#ended.push({ outcome, tells: [], timers: [], ...parts.end() });
+      return void this.#endedTurns.push({ outcome, tells: [], timers: [], ...parts.end() });
     }
-    this.#ended.push({ outcome, tells, timers: [...timers.values()], ...parts.end() });
-    this.#length += bytes + 700 * (tells.length + timers.size);
-    this.#tells += tells.length;
+    this.#endedTurns.push({ outcome, tells, timers: [...timers.values()], ...parts.end() });
+    this.#unreportedLength += bytes + EFFECT_OVERHEAD_BYTES * (tells.length + timers.size);
+    this.#unreportedTells += tells.length;
     if (isDeleted) {
       this.saved = null;
       this.#hasSaved = false;

@@ -23,7 +23,7 @@ export class OpenTurn {
   readonly #onRequest: () => void;
   readonly #answers = new Map<string, Outcome>();
   readonly #awaited = new Map<string, (outcome: Outcome) => void>();
-  readonly #counts = new Map<string, number>();
+  readonly #askCounts = new Map<string, number>();
   #requests: Request[] = [];
   #onAnswered: (() => void) | undefined;
 
@@ -34,17 +34,18 @@ export class OpenTurn {
     this.failure = new Promise((resolve) => void (this.fail = (error) => resolve({ error })));
   }
 
+  /** Whether an ask of this turn has no answer yet. */
   get waits(): boolean {
     return this.#awaited.size > 0;
   }
 
   tell(send: Send): void {
-    this.#makeRoom(send.payload.length);
+    this.#reserveEffect(send.payload.length);
     this.tells.push(send);
   }
 
   setTimer(name: string, inMs: number | null, repeat = false): void {
-    if (!this.timers.has(name)) this.#makeRoom(0);
+    if (!this.timers.has(name)) this.#reserveEffect(0);
     this.timers.set(name, { name, inMs, ...(repeat && { repeat }) });
   }
 
@@ -58,16 +59,16 @@ export class OpenTurn {
   async ask(send: Send, timeoutMs: number): Promise<unknown> {
     const target = `${send.kind}/${send.id}`;
     if (this.tells.some(({ kind, id }) => kind === send.kind && id === send.id)) throw askAfterTell(target, send.message);
-    const late = {
+    const timeoutRefusal = {
       type: 'refusal',
       code: 'ASK_TIMEOUT',
       message: `${target} did not answer '${send.message}' within ${timeoutMs} ms`,
     } as const;
-    if (!(timeoutMs > 0)) throw new Refusal(late.code, late.message);
+    if (!(timeoutMs > 0)) throw new Refusal(timeoutRefusal.code, timeoutRefusal.message);
     if (this.#awaited.size >= MAX_OPEN_ASKS) throw new RangeError(`a turn has at most ${MAX_OPEN_ASKS} open asks`);
-    this.#makeRoom(send.payload.length);
+    this.#reserveEffect(send.payload.length);
     const outcome = await new Promise<Outcome>((resolve) => {
-      const timer = this.#host.scheduler.after(timeoutMs, () => this.answer([[key, late]]));
+      const timer = this.#host.scheduler.after(timeoutMs, () => this.answer([[key, timeoutRefusal]]));
       const key = this.#request(send, (answer) => {
         timer.cancel();
         resolve(answer);
@@ -105,9 +106,9 @@ export class OpenTurn {
 
   #request(send: Send, settle: (outcome: Outcome) => void): string {
     const name = `${send.kind}\n${send.id}\n${send.message}`;
-    const count = (this.#counts.get(name) ?? 0) + 1;
+    const count = (this.#askCounts.get(name) ?? 0) + 1;
     const key = `${name}\n${count}`;
-    this.#counts.set(name, count);
+    this.#askCounts.set(name, count);
     const known = this.#answers.get(key);
     if (known === undefined) {
       this.#awaited.set(key, settle);
@@ -120,7 +121,7 @@ export class OpenTurn {
     return key;
   }
 
-  #makeRoom(bytes: number): void {
+  #reserveEffect(bytes: number): void {
     if (this.tells.length + this.timers.size + this.#requests.length >= MAX_TURN_EFFECTS || this.bytes + bytes > MAX_TURN_BYTES) {
       const limit = `${MAX_TURN_EFFECTS} messages and timers, with ${MAX_TURN_BYTES / 1024 / 1024} MiB of payloads`;
       throw new RangeError(`a turn has at most ${limit}: continue in another turn, with a tell to the entity itself`);

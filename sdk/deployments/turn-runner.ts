@@ -19,7 +19,7 @@ const REPORT_BYTES = 4 * 1024 * 1024;
 const WARM_BYTES = 64 * 1024 * 1024;
 const IDLE_MS = 60_000;
 
-type Begun = HostedEntity | 'unknown' | 'skipped';
+type StepTarget = HostedEntity | 'unknown' | 'skipped';
 
 /** Runs the turns of a deployment's entities in one worker, a batch at a time, and keeps the entities between batches. */
 export class TurnRunner {
@@ -47,22 +47,22 @@ export class TurnRunner {
       return { worker: this.#id, kinds: Array.from(kinds.values(), ({ description }) => description), ...tried, steps: [] };
     }
     const startedAt = host.clock.now();
-    const begun: Begun[] = [];
+    const targets: StepTarget[] = [];
     let hasBegunTurn = false;
     for (const step of steps) {
       // Lets the earlier turns run, so that their time counts.
-      if (begun.length > 0) await new Promise<void>((resolve) => host.scheduler.yieldThen(resolve));
+      if (targets.length > 0) await new Promise<void>((resolve) => host.scheduler.yieldThen(resolve));
       const isLate = hasBegunTurn && step.messages.length > 0 && host.clock.now() - startedAt > BEGIN_MS;
       const entity = isLate ? 'skipped' : this.#entityOf(step);
       if (typeof entity === 'object') entity.continue(step, turnMs, startedAt + BEGIN_MS);
       hasBegunTurn ||= step.messages.length > 0;
-      begun.push(entity);
+      targets.push(entity);
     }
-    await this.#settled(
-      begun.filter((entity) => typeof entity === 'object'),
+    await this.#untilReportIsDue(
+      targets.filter((entity) => typeof entity === 'object'),
       runsToEnd ? Infinity : startedAt + HOLD_MS,
     );
-    const report = this.#reportOf(begun);
+    const report = this.#reportOf(targets);
     this.#evict();
     return report;
   }
@@ -89,9 +89,9 @@ export class TurnRunner {
     return entity;
   }
 
-  #settled(entities: readonly HostedEntity[], deadline: number): Promise<void> {
+  #untilReportIsDue(entities: readonly HostedEntity[], deadline: number): Promise<void> {
     const { clock, scheduler } = this.#worker.host;
-    const hasNews = (): boolean => entities.some(({ isSettled, reportLength }) => isSettled || reportLength > 0);
+    const hasAnythingToReport = (): boolean => entities.some(({ isSettled, reportLength }) => isSettled || reportLength > 0);
     return new Promise((resolve) => {
       let timer: { cancel(): void } | undefined;
       const finish = (): void => {
@@ -104,15 +104,15 @@ export class TurnRunner {
         if (entities.every(({ isSettled }) => isSettled)) return finish();
         timer?.cancel();
         if (deadline < Infinity)
-          timer = scheduler.after(Math.max(0, Math.min(hasNews() ? QUIET_MS : Infinity, deadline - clock.now())), finish);
+          timer = scheduler.after(Math.max(0, Math.min(hasAnythingToReport() ? QUIET_MS : Infinity, deadline - clock.now())), finish);
       };
       this.#onProgress();
     });
   }
 
-  #reportOf(begun: readonly Begun[]): Report {
+  #reportOf(targets: readonly StepTarget[]): Report {
     let bytes = 0;
-    const steps = begun.map((entity) => {
+    const steps = targets.map((entity) => {
       if (typeof entity === 'string') return entity;
       const { state, ...progress } = entity.report(bytes > REPORT_BYTES);
       const preview = state !== undefined && entity.saved !== null && { preview: previewOf(decode(entity.saved), STATE_PREVIEW_LENGTH) };

@@ -28,6 +28,7 @@ const HEADER_BYTES = 64 * 1024 ** 2;
 const ROWS_AT_ONCE = 512;
 const NO_TOKEN = 0xffff_ffff;
 const UNUSED_TOKEN = 5;
+/** The misspelling is llama.cpp's. */
 const SEPARATOR = 'tokenizer.ggml.seperator_token_id';
 
 /** The content of a GGUF file, by key and by name. */

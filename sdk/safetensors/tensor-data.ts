@@ -56,6 +56,8 @@ export type ValueType = 'F32' | 'F16' | 'Q8_0';
 const GROUP_VALUES = 32;
 const GROUP_BYTES: Readonly<Record<ValueType, number>> = { F32: 4 * GROUP_VALUES, F16: 2 * GROUP_VALUES, Q8_0: 2 + GROUP_VALUES };
 const BLOCK_GROUPS = 8_192;
+/** From this magnitude on, a value rounds to infinity in F16. */
+const F16_OVERFLOW = 65_520;
 
 /** A tensor in another type. The number of its values is a multiple of 32. Reading it throws as `finiteValues`, and beyond the range of F16. */
 export function convertValues(tensor: StoredTensor, to: ValueType): ByteFile {
@@ -65,7 +67,7 @@ export function convertValues(tensor: StoredTensor, to: ValueType): ByteFile {
   const toBytes = GROUP_BYTES[to];
   const groups = source.size / fromBytes;
   const half = (value: number): number => {
-    if (Math.abs(value) < 65_520) return toHalf(value);
+    if (Math.abs(value) < F16_OVERFLOW) return toHalf(value);
     throw damaged(tensor.file, `the tensor ${tensor.name} has a value that is too large for F16`);
   };
   return {

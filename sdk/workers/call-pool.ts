@@ -39,8 +39,8 @@ const FAILED_STARTS = { rounds: 3, shards: 4 };
  * `marked`: its worker failed at this call, but may have used its time or memory on other calls.
  */
 const REPEATS = { innocent: 3, marked: 1 };
-/** A crash has another signal. */
-const KILLED: ReadonlySet<string | undefined> = new Set(['SIGKILL', 'SIGTERM', 'SIGHUP']);
+/** The signals with which somebody ends a worker, as opposed to those of a crash. */
+const KILL_SIGNALS: ReadonlySet<string | undefined> = new Set(['SIGKILL', 'SIGTERM', 'SIGHUP']);
 const MALFORMED = 'its machine sent a malformed result';
 
 export interface Call {
@@ -72,13 +72,13 @@ export class CallPool {
   readonly #sizes = new Map<string, BatchSize>();
   /** Calls that were sent before go first, because a map waits for its oldest call. */
   #queued: Call[] = [];
-  #again: Call[] = [];
+  #retryQueue: Call[] = [];
   readonly #sent = new Set<readonly Call[]>();
   #job: { readonly stream: JobStream; readonly log: WorkerOutput };
   #window = WINDOW.first;
   /** Set from a failed start until the next reply. */
   #failedStart: { readonly reason: string; rounds: number } | null = null;
-  #lastWait = '';
+  #lastWaitText = '';
   #warnings: Promise<void> | undefined;
   #isFlushPlanned = false;
   #isChangingJob = false;
@@ -100,7 +100,7 @@ export class CallPool {
 
   /** How many calls of this function keep the grid busy. */
   capacity(name: string): number {
-    return 2 * this.#window * this.#sizeOf(name).calls;
+    return 2 * this.#window * this.#batchSizeOf(name).calls;
   }
 
   /** @throws if the pool takes no more calls */
@@ -139,7 +139,7 @@ export class CallPool {
   #follow(id: string): { stream: JobStream; log: WorkerOutput } {
     const { client, output, durable } = this.#options;
     const waiting = (text: string): void => {
-      if (text !== this.#lastWait) output('stderr', `corpgrid: ${printable((this.#lastWait = text))}\n`);
+      if (text !== this.#lastWaitText) output('stderr', `corpgrid: ${printable((this.#lastWaitText = text))}\n`);
     };
     return {
       stream: new (durable ? ShardStream : CallStream)(client, id, { waiting, failed: (error) => this.#fail(error) }),
@@ -147,7 +147,7 @@ export class CallPool {
     };
   }
 
-  #sizeOf(name: string): BatchSize {
+  #batchSizeOf(name: string): BatchSize {
     const size = this.#sizes.get(name) ?? new BatchSize();
     this.#sizes.set(name, size);
     return size;
@@ -170,7 +170,7 @@ export class CallPool {
     if (failed !== null && (failed.rounds += 1) >= FAILED_STARTS.rounds) return this.#fail(this.#workerError(failed.reason));
     const window = failed === null ? this.#window : FAILED_STARTS.shards;
     const hasRoom = (): boolean => this.#sent.size < window && this.#job.stream.hasRoom(shardsPerJob);
-    for (const queue of [this.#again, this.#queued]) {
+    for (const queue of [this.#retryQueue, this.#queued]) {
       const most = Math.ceil(queue.length / MIN_SPREAD);
       let taken = 0;
       while (taken < queue.length && hasRoom()) {
@@ -184,7 +184,7 @@ export class CallPool {
     if (this.#sent.size > 0) return void (this.#ticker ??= setInterval(() => void this.#tick(), TICK_MS).unref());
     clearInterval(this.#ticker);
     this.#ticker = undefined;
-    if (this.#again.length + this.#queued.length === 0) this.#onDrained?.();
+    if (this.#retryQueue.length + this.#queued.length === 0) this.#onDrained?.();
     else this.#changeJob().catch((error: unknown) => this.#fail(error));
   }
 
@@ -195,7 +195,7 @@ export class CallPool {
     let limit = most;
     for (let call = queue[end]; call !== undefined; call = queue[end]) {
       bytes += call.argument.length + 2 * call.name.length + BYTES_PER_CALL;
-      limit = Math.min(limit, call.repeats !== undefined ? 1 : this.#sizeOf(call.name).calls);
+      limit = Math.min(limit, call.repeats !== undefined ? 1 : this.#batchSizeOf(call.name).calls);
       if (end > start && (end - start >= limit || bytes > MAX_INLINE_INPUT_BYTES)) break;
       end += 1;
     }
@@ -216,12 +216,12 @@ export class CallPool {
     else if (reply.hasPrinted) this.#job.log.showSoon();
     if (!this.#sent.delete(calls)) return;
     this.#planFlush();
-    if ('reason' in outcome) return this.#repeat(calls, outcome.reason, shardFailureOf(outcome));
-    if (reply === null) return this.#repeat(calls, MALFORMED, { cause: 'other', message: MALFORMED });
+    if ('reason' in outcome) return this.#retryOrReject(calls, outcome.reason, shardFailureOf(outcome));
+    if (reply === null) return this.#retryOrReject(calls, MALFORMED, { cause: 'other', message: MALFORMED });
     this.#failedStart = null;
     for (const [n, [hasReturned, bytes, ms]] of reply.outcomes.entries()) {
       const call = calls[n] as Call;
-      this.#sizeOf(call.name).measured(ms, bytes.length);
+      this.#batchSizeOf(call.name).measured(ms, bytes.length);
       try {
         if (hasReturned) call.resolve(decode(bytes));
         else call.reject(rebuildThrown(decode(bytes)));
@@ -236,14 +236,14 @@ export class CallPool {
     for (const line of job?.warning?.split('\n') ?? []) this.#options.output('stderr', `corpgrid: warning: ${printable(line)}\n`);
   }
 
-  #repeat(calls: readonly Call[], reason: string, failure: ShardFailure): void {
+  #retryOrReject(calls: readonly Call[], reason: string, failure: ShardFailure): void {
     const { worker, item, signal, message } = failure;
     const marked = item === undefined ? undefined : calls[item];
-    const most = marked === undefined || KILLED.has(signal) ? REPEATS.innocent : REPEATS.marked;
+    const most = marked === undefined || KILL_SIGNALS.has(signal) ? REPEATS.innocent : REPEATS.marked;
     for (const call of calls) {
       const isBlamed = worker !== 'start' && (marked ?? call) === call;
       const runs = (call.repeats ?? 0) + 1;
-      if (!isBlamed || runs <= most) this.#again.push(isBlamed ? Object.assign(call, { repeats: runs }) : call);
+      if (!isBlamed || runs <= most) this.#retryQueue.push(isBlamed ? Object.assign(call, { repeats: runs }) : call);
       else call.reject(this.#workerError(`the call failed ${runs === 2 ? 'twice' : `${runs} times`}: ${message}${quoteNote(failure)}`));
     }
     if (worker === 'start') this.#failedStart ??= { reason, rounds: 0 };
@@ -284,9 +284,9 @@ export class CallPool {
     if (this.#failure !== undefined) return;
     this.#failure = { error, cancelled: this.#cancel(error instanceof GridError && error.code === 'UNREACHABLE') };
     clearInterval(this.#ticker);
-    for (const call of [...this.#sent, this.#again, this.#queued].flat()) call.reject(error);
+    for (const call of [...this.#sent, this.#retryQueue, this.#queued].flat()) call.reject(error);
     this.#sent.clear();
-    this.#again = [];
+    this.#retryQueue = [];
     this.#queued = [];
     this.#onDrained?.();
   }

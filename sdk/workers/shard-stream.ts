@@ -71,6 +71,7 @@ export abstract class JobStream {
   }
 
   protected retrying<T>(request: () => Promise<T>): Promise<T> {
+    // `follow` retries only outages, so a busy grid is reported to it as unreachable.
     const withRetry = (): Promise<T> =>
       request().catch((error: unknown) => {
         throw error instanceof GridError && error.code === 'BUSY' ? new GridError('UNREACHABLE', error.message, { cause: error }) : error;

@@ -28,9 +28,9 @@ const BACKOFF = { minMs: 5_000, maxMs: 900_000 };
 const MIN_HEALTHY_RUN_MS = 60_000;
 const OUTPUT_BYTES = 4_096;
 /** Trying again does not help with these errors. */
-const FINAL_CODES = new Set(['UNAUTHENTICATED', 'FORBIDDEN', 'NOT_FOUND', 'BAD_REQUEST']);
+const PERMANENT_ERROR_CODES = new Set(['UNAUTHENTICATED', 'FORBIDDEN', 'NOT_FOUND', 'BAD_REQUEST']);
 
-const say = (text: string): void => note(`${new Date().toISOString()} ${text}`);
+const logLine = (text: string): void => note(`${new Date().toISOString()} ${text}`);
 
 /**
  * The command may last as long as its machine, as `sbatch --wait` does. It outlives the autoscaler, so it writes to a file instead of a
@@ -42,6 +42,7 @@ async function runCommand(
 ): Promise<{ failure?: string; output: string }> {
   const name = path.join(tmpdir(), `corpgrid-autoscale-${randomUUID()}.log`);
   await using log = await open(name, 'ax+', 0o600);
+  // The open descriptor keeps the file usable, and nothing is left behind.
   await rm(name);
   const child = spawn(program, args, { env, stdio: ['ignore', log.fd, log.fd], detached: true, windowsHide: true });
   child.unref();
@@ -69,34 +70,34 @@ export async function autoscale(pool: string, command: readonly string[], option
   const { url, key } = connectionOf(options);
   const run = randomUUID();
   let scale = await client.autoscalePool(pool, { run, max, isFailing: false });
-  const inherited = Object.fromEntries(Object.entries(process.env).filter(([, value]) => key === undefined || !value?.includes(key)));
+  const envWithoutKey = Object.fromEntries(Object.entries(process.env).filter(([, value]) => key === undefined || !value?.includes(key)));
   /** The tokens of failed commands, with the times of their requests. They count against `--max` until the grid has revoked them. */
   const failed = new Map<string, number>();
   let failures = 0;
   let failedAt = 0;
   let retryAt = 0;
   let shown = '';
-  const show = (text: string): void => void (text !== shown && say((shown = text)));
+  const logIfChanged = (text: string): void => void (text !== shown && logLine((shown = text)));
 
   async function request(): Promise<void> {
     const { id, token, ...pins } = await client.createPoolToken(pool, { max, ttlSeconds });
     const { reachable, pin } = await addressForOthers(options, url, pins);
-    if (reachable === null) say('only this machine can reach the grid; for other machines, start it with --listen 0.0.0.0 --tls auto');
+    if (reachable === null) logLine('only this machine can reach the grid; for other machines, start it with --listen 0.0.0.0 --tls auto');
     const requestedAt = performance.now();
     const grid = { CORPGRID_URL: reachable ?? url, CORPGRID_PIN: pin ?? '', CORPGRID_TOKEN: token };
-    say(`requesting a machine with the token ${id}`);
-    const ended = runCommand(command, { ...inherited, ...grid, CORPGRID_CREDENTIALS: 'none' })
+    logLine(`requesting a machine with the token ${id}`);
+    const ended = runCommand(command, { ...envWithoutKey, ...grid, CORPGRID_CREDENTIALS: 'none' })
       .catch((error: unknown) => ({ failure: `it cannot be started; check its name and PATH (${messageOf(error)})`, output: '' }))
       .then(({ failure, output }) => {
         if (failure === undefined) failures = 0;
-        else say(`the command for the token ${id} failed: ${failure}`);
+        else logLine(`the command for the token ${id} failed: ${failure}`);
         if (failure !== undefined) failed.set(id, requestedAt);
         if (output !== '') note(output.replaceAll(token, '(the token)'));
       });
     await Promise.race([ended, sleep(POLL_MS)]);
   }
 
-  async function withdrawFailed(): Promise<void> {
+  async function revokeFailedTokens(): Promise<void> {
     for (const [id, requestedAt] of failed) {
       const isBroken = (await client.revokePoolToken(pool, id)).revoked || performance.now() - requestedAt < MIN_HEALTHY_RUN_MS;
       // Machines that fail together, as when their queue is cancelled, count once.
@@ -104,18 +105,18 @@ export async function autoscale(pool: string, command: readonly string[], option
         failedAt = performance.now();
         const waitMs = backoffMs(++failures, BACKOFF);
         retryAt = failedAt + waitMs;
-        say(`the next machine is requested in ${waitMs / 1_000} s at the earliest`);
+        logLine(`the next machine is requested in ${waitMs / 1_000} s at the earliest`);
       }
       failed.delete(id);
     }
   }
 
   async function step(): Promise<boolean> {
-    await withdrawFailed();
+    await revokeFailedTokens();
     const { machines } = scale;
     scale = await client.autoscalePool(pool, { run, max, isFailing: failures > 0 });
     if (scale.machines > machines) failures = 0;
-    show(scaleText(scale));
+    logIfChanged(scaleText(scale));
     if (scale.wanted === 0 || performance.now() < retryAt) return false;
     await request();
     return true;
@@ -125,12 +126,12 @@ export async function autoscale(pool: string, command: readonly string[], option
   void untilStopped().stopped.then((by) => (signal = by));
   for (let isStopped = false; !isStopped; isStopped = signal !== undefined) {
     const hasRequested = await step().catch((error: unknown) => {
-      if (error instanceof GridError && FINAL_CODES.has(error.code)) throw error;
-      show(`${messageOf(error)}; trying again`);
+      if (error instanceof GridError && PERMANENT_ERROR_CODES.has(error.code)) throw error;
+      logIfChanged(`${messageOf(error)}; trying again`);
     });
     if (hasRequested !== true) await sleep(POLL_MS);
   }
-  await withdrawFailed();
+  await revokeFailedTokens();
   if (options.json) printJson(scale);
   process.exitCode = signal === 'SIGINT' ? EXIT.interrupted : EXIT.done;
 }

@@ -27,7 +27,7 @@ import { parseNames } from '../name-lists.ts';
 import { clientOf, parseWhole, type GridOptions } from '../settings.ts';
 import type { HistoryOptions } from './usage-totals.ts';
 
-const DEVICE = 'id, id prefix or name of a device';
+const DEVICE_HELP = 'id, id prefix or name of a device';
 const MAX_FAULTS = 10;
 
 const size = (bytes: number | null): string | null => (bytes === null ? null : gib(bytes));
@@ -48,18 +48,18 @@ function printDevices(devices: readonly DeviceSummary[]): void {
     POOLS: (d) => d.pools?.join(','),
     TRUSTED: (d) => (d.trusted === undefined ? null : d.trusted ? 'yes' : 'no'),
   });
-  for (const [text, alike] of groupBy(devices, (d) => d.state !== 'revoked' && d.ownSandbox && ownSandboxText(d.ownSandbox))) {
-    const subject = alike.length === 1 ? `${alike[0]?.name} has` : `${alike.length} devices have`;
+  for (const [text, group] of groupBy(devices, (d) => d.state !== 'revoked' && d.ownSandbox && ownSandboxText(d.ownSandbox))) {
+    const subject = group.length === 1 ? `${group[0]?.name} has` : `${group.length} devices have`;
     if (text) print(onOneLine(`${subject} the sandbox grade ${text}; ${FULL_SANDBOX_HINT}`));
   }
   for (const { name, cannotWrite } of devices) if (cannotWrite !== undefined) print(onOneLine(`${name}: ${cannotWriteText(cannotWrite)}`));
   printFaults(devices);
-  for (const [why, alike] of groupBy(devices, (d) => d.whyNotWoken)) {
-    const names = alike
+  for (const [why, group] of groupBy(devices, (d) => d.whyNotWoken)) {
+    const names = group
       .slice(0, 5)
       .map(({ name }) => name)
       .join(', ');
-    if (why) print(onOneLine(`cannot wake ${names}${alike.length > 5 ? ` and ${alike.length - 5} more` : ''}: ${why}`));
+    if (why) print(onOneLine(`cannot wake ${names}${group.length > 5 ? ` and ${group.length - 5} more` : ''}: ${why}`));
   }
 }
 
@@ -150,7 +150,7 @@ function parseSwitch(text: string, flag: string): boolean {
 }
 
 function setCommand(devices: Command): void {
-  withGrid(devices.command('set').argument('<id>', DEVICE))
+  withGrid(devices.command('set').argument('<id>', DEVICE_HELP))
     .description('rename a device, or change its pools or its trust; omitted settings are unchanged')
     .option('--name <name>', 'its new name')
     .option('--pools <names>', 'all its pools, separated by commas, or none')
@@ -173,12 +173,12 @@ function setCommand(devices: Command): void {
 export function deviceCommands(program: Command): void {
   const devices = program.command('devices');
   setCommand(devices);
-  withGrid(devices.command('history').argument('<id>', DEVICE).description('show what ran on a device, by day'))
+  withGrid(devices.command('history').argument('<id>', DEVICE_HELP).description('show what ran on a device, by day'))
     .option('--limit <n>', 'the number of rows to show', '50')
     .action(async (given: string, _options: unknown, command: Command) =>
       (await import('./usage-totals.ts')).showDeviceHistory(given, command.optsWithGlobals<HistoryOptions>()),
     );
-  withGrid(devices.argument('[id]', DEVICE).description('list devices, or show one')).action(
+  withGrid(devices.argument('[id]', DEVICE_HELP).description('list devices, or show one')).action(
     async (given: string | undefined, options: GridOptions) => {
       const client = clientOf(options);
       if (given !== undefined) {
@@ -234,7 +234,7 @@ export function deviceCommands(program: Command): void {
   withGrid(
     program
       .command('pardon')
-      .argument('<id>', DEVICE)
+      .argument('<id>', DEVICE_HELP)
       .argument('<module>', 'SHA-256 of the module')
       .description('end a device’s quarantine and its backoff after failures'),
   ).action(async (id: string, app: string, options: GridOptions) => {
@@ -242,7 +242,7 @@ export function deviceCommands(program: Command): void {
     printResult(options, await client.pardon(await findDevice(client, id), app), printTrust);
   });
 
-  withGrid(program.command('drain').argument('<id>', DEVICE).description('let a device finish its running work and assign it no more'))
+  withGrid(program.command('drain').argument('<id>', DEVICE_HELP).description('let a device finish its running work and assign it no more'))
     .option(
       '--grace <seconds>',
       'time allowed for running work; after that, other devices resume it from checkpoints',
@@ -260,7 +260,7 @@ export function deviceCommands(program: Command): void {
     revoke: 'revoke a device: its key is no longer accepted',
   };
   for (const action of ['undrain', 'revoke'] as const) {
-    withGrid(program.command(action).argument('<id>', DEVICE).description(about[action])).action(
+    withGrid(program.command(action).argument('<id>', DEVICE_HELP).description(about[action])).action(
       async (id: string, options: GridOptions) => {
         const client = clientOf(options);
         const device = await client.deviceAction(await findDevice(client, id), action);

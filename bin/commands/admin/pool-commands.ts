@@ -17,7 +17,7 @@ import { changeOf, withSettings } from '../setting-options.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 import type { AutoscaleOptions } from './autoscale.ts';
 
-const TENANTS = 'the tenants whose work its devices get, separated by commas; * for all, or none';
+const TENANTS_HELP = 'the tenants whose work its devices get, separated by commas; * for all, or none';
 
 function printPools(pools: readonly PoolSummary[]): void {
   printColumns(pools, {
@@ -78,7 +78,7 @@ export function poolCommands(program: Command): void {
   });
 
   withGrid(pools.command('create').argument('<name>').description('create a pool'))
-    .option('--tenants <names>', TENANTS, 'none')
+    .option('--tenants <names>', TENANTS_HELP, 'none')
     .option('--restore', 'take back the devices and enrolment tokens of a deleted pool of this name')
     .action(async (name: string, options: GridOptions & { tenants: string; restore?: true }) => {
       const client = clientOf(options);
@@ -90,7 +90,7 @@ export function poolCommands(program: Command): void {
   const set = pools
     .command('set <name>')
     .description('change a pool, or the limits of each of its devices; omitted settings are unchanged');
-  withSettings(withGrid(set), MACHINE_SETTINGS).option('--tenants <names>', TENANTS);
+  withSettings(withGrid(set), MACHINE_SETTINGS).option('--tenants <names>', TENANTS_HELP);
   withSettings(set, POOL_SETTINGS).action(async (name: string, options: GridOptions & { tenants?: string }) => {
     const limits = changeOf(MACHINE_SETTINGS, options);
     const client = clientOf(options);

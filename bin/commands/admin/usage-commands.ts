@@ -95,7 +95,7 @@ export function usageCommand(program: Command): void {
       const isTotals = (options.jobs ?? options.by ?? options.pool ?? options.device) !== undefined;
       // With only an end, the totals cover the month of its last day.
       const from =
-        startOf(options) ?? monthBegan(new Date(isTotals && to !== undefined ? Math.max(0, Math.min(to - 1, Date.now())) : Date.now()));
+        startOf(options) ?? startOfMonth(new Date(isTotals && to !== undefined ? Math.max(0, Math.min(to - 1, Date.now())) : Date.now()));
       if (isTotals) return (await import('./usage-totals.ts')).showTotals(options, { from, to });
       const all = await clientOf(options).usage({ from, to, tenant });
       // Only administrators may resolve a key by name, and a revoked key still has usage records.
@@ -123,7 +123,7 @@ function startOf({ since, from }: UsageOptions): number | undefined {
   });
 }
 
-function monthBegan(now: Date): number {
+function startOfMonth(now: Date): number {
   return Date.UTC(now.getUTCFullYear(), now.getUTCMonth(), 1);
 }
 

@@ -54,11 +54,14 @@ export interface AgentOptions extends AccessOptions, EndingOptions {
   readonly whileInUse?: boolean;
   readonly ownerAny?: string;
   readonly dedicated?: boolean;
+  /** Exit when the parent process closes this one's standard input. */
   readonly tied?: boolean;
   readonly check?: boolean;
   readonly localAgent?: boolean;
   readonly sandbox?: 'own';
+  /** Use the sandbox grade `own` if the full sandbox is not available. */
   readonly sandboxFallback?: boolean;
+  /** The parent process has already told the user that the full sandbox is missing. */
   readonly sandboxReported?: boolean;
   readonly log: string;
 }
@@ -94,7 +97,7 @@ function parseGpuSelection(text: string): GpuSelection {
 }
 
 /** Readable messages for the link's reason codes. */
-const REFUSED: Readonly<Record<string, string>> = {
+const REFUSAL_MESSAGES: Readonly<Record<string, string>> = {
   unauthenticated:
     'its device key is unknown or was revoked, or its temporary device has retired. Otherwise keys/device.key or grid.json in its state folder is damaged',
   superseded: 'another agent runs with the same key',
@@ -194,7 +197,7 @@ async function runUntilStopped(options: AgentOptions): Promise<void> {
     isLocal: options.localAgent,
     log,
     onRefused(reason) {
-      process.stderr.write(`corpgrid: the grid refuses this machine: ${REFUSED[reason] ?? reason}\n  fix: ${ENROL_AGAIN}\n`);
+      process.stderr.write(`corpgrid: the grid refuses this machine: ${REFUSAL_MESSAGES[reason] ?? reason}\n  fix: ${ENROL_AGAIN}\n`);
       refused = true;
       stopping.stop();
     },

@@ -59,22 +59,22 @@ function createCheck(bytes: Buffer): (device: DeviceSummary) => string | null {
   };
 }
 
-type End = readonly [outcome: Result['outcome'], reason?: string];
+type UpdateEnd = readonly [outcome: Result['outcome'], reason?: string];
 
 /** Skips a device whose download is paused (only then is `reason` set), so that it does not delay the other devices. */
-function postponed({ update }: DeviceSummary): End | null {
+function skipIfDownloadPaused({ update }: DeviceSummary): UpdateEnd | null {
   if (update?.state !== 'downloading' || update.reason === undefined) return null;
   return ['skipped', `${update.reason}; its download continues afterwards, so run this command again then`];
 }
 
 /** Waits for the end of an update. */
-async function follow(client: GridClient, started: DeviceSummary, release: string, timeoutSeconds: number): Promise<End> {
+async function follow(client: GridClient, started: DeviceSummary, release: string, timeoutSeconds: number): Promise<UpdateEnd> {
   let lastProgressAt = performance.now();
   let shown: string | undefined;
   for (let device = started; ; device = await client.device(started.id)) {
     if (device.release === release && isConnected(device)) return ['updated'];
-    const later = postponed(device);
-    if (later !== null) return later;
+    const skipped = skipIfDownloadPaused(device);
+    if (skipped !== null) return skipped;
     const update = device.update?.id === started.update?.id ? device.update : undefined;
     if (update?.state === 'failed' && isConnected(device)) return ['failed', update.reason ?? 'unknown'];
     if (update?.state === 'downloading' || update?.state === 'draining') lastProgressAt = performance.now();
@@ -124,13 +124,14 @@ export async function runUpdate(file: string, named: readonly string[], options:
     // The device may have been switched off since the list was read.
     const current = await client.device(device.id);
     if (ids.size === 0 && !isConnected(current)) return finish(device, 'skipped', 'it is not connected');
-    const later = postponed(current);
-    if (later !== null) return finish(device, ...later);
+    const skipped = skipIfDownloadPaused(current);
+    if (skipped !== null) return finish(device, ...skipped);
     const started = await client.updateDevice(device.id, { package: ref, graceSeconds, connectSeconds }).catch((error: unknown) => {
       if (error instanceof GridError && error.code === 'CONFLICT') return error;
       throw error;
     });
-    const end: End = started instanceof GridError ? ['failed', started.message] : await follow(client, started, ref.sha256, connectSeconds);
+    const end: UpdateEnd =
+      started instanceof GridError ? ['failed', started.message] : await follow(client, started, ref.sha256, connectSeconds);
     hasFailed ||= end[0] === 'failed';
     finish(device, ...end);
   }

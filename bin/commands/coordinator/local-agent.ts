@@ -59,7 +59,7 @@ export interface LocalSandbox {
   readonly notice?: string;
 }
 
-/** Installs and tests the sandbox that the agent will use. Never rejects. */
+/** Installs and tests the sandbox that the agent will use. Never rejects. `isPrivate`: only this machine can reach the grid. */
 export async function findLocalSandbox(isOwnAsked: boolean, isPrivate: boolean): Promise<LocalSandbox> {
   // Other systems leave the test to the agent, which logs its result. On Windows the test changes access control lists.
   if (process.platform !== 'linux') return { isOwn: false, args: [] };

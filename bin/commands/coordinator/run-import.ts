@@ -55,6 +55,7 @@ export async function runImport(name: string, options: DbOptions, signal: AbortS
   const progress = createProgress();
   try {
     const { pem, secrets, ...report } = await load(file, { dataFolder, header, copies, progress, signal });
+    // The PKCS #8 form of an Ed25519 key ends with its seed, from which the same key is created again.
     const seed = createPrivateKey(pem).export({ format: 'der', type: 'pkcs8' }).subarray(-32);
     loadOrCreateKey(keys, 'grid', { random: () => seed });
     await folder.keep();

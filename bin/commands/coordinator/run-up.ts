@@ -60,10 +60,10 @@ export async function runUp(options: UpOptions): Promise<void> {
   const proxies = options.trustProxy ?? process.env['CORPGRID_TRUST_PROXY'];
   const trustedProxies = proxies ? parseTrustedProxies(proxies, '--trust-proxy') : undefined;
   const auditShare = auditShareOf(process.env['CORPGRID_AUDIT_SHARE']);
-  const keepMs = msOf(KEEP_DAYS, options.keepDays);
-  const keepAnswersMs = msOf(KEEP_ANSWERS, options.keepAnswers);
+  const keepMs = retentionMsOf(KEEP_DAYS, options.keepDays);
+  const keepAnswersMs = retentionMsOf(KEEP_ANSWERS, options.keepAnswers);
   const tls = tlsOptionOf(options, process.env);
-  const keepEventsMs = msOf(KEEP_EVENTS, options.keepEvents);
+  const keepEventsMs = retentionMsOf(KEEP_EVENTS, options.keepEvents);
   const oidc = oidcSettingsOf(process.env);
   const access = [...accessArguments(options), ...(await softwareArguments(options, options.data))];
   if (options.sandbox !== undefined && options.withAgent !== true)
@@ -81,7 +81,7 @@ export async function runUp(options: UpOptions): Promise<void> {
     throw await startFailure(error, dataFolder);
   });
   const isPrivate = URL.canParse(listenUrl(options.listen, 1)) && !isExposed(options.listen) && trustedProxies === undefined;
-  const searching = options.withAgent === true ? findLocalSandbox(options.sandbox === 'own', isPrivate) : undefined;
+  const sandboxSearch = options.withAgent === true ? findLocalSandbox(options.sandbox === 'own', isPrivate) : undefined;
   const system = SYSTEMS.find((name) => name === process.platform) ?? 'linux';
   const start = async (): Promise<Coordinator> => {
     // The installed package contains the built UI.
@@ -102,7 +102,7 @@ export async function runUp(options: UpOptions): Promise<void> {
       secretsKey: process.env['CORPGRID_SECRETS_KEY'],
       bucketHosts,
       smtp,
-      localAgent: searching && { system, isPrivate, hasOwnSandbox: searching.then(({ isOwn }) => isOwn) },
+      localAgent: sandboxSearch && { system, isPrivate, hasOwnSandbox: sandboxSearch.then(({ isOwn }) => isOwn) },
       publicUrl,
       s3,
       advertise: options.advertise === undefined ? undefined : checkGridUrl(options.advertise),
@@ -126,7 +126,7 @@ export async function runUp(options: UpOptions): Promise<void> {
       throw failure;
     });
   await folder.keep();
-  const sandbox = await searching;
+  const sandbox = await sandboxSearch;
   if (sandbox?.notice !== undefined) note(sandbox.notice);
   if (backupFolder !== undefined) note(secretsKeyAdvice(dataFolder));
   const url = listenUrl(options.listen, coordinator.port, undefined, tls === undefined ? 'http' : 'https');
@@ -138,7 +138,7 @@ export async function runUp(options: UpOptions): Promise<void> {
   } else {
     // The sign-in link is printed only to a terminal, because other output ends up in logs.
     const link = options.ui && process.stdout.isTTY ? await coordinator.operator.signInLink(operatorName()).catch(() => null) : null;
-    announce(coordinator, { url, publicUrl: publicUrl ?? url, dataFolder, stored, firstKey, link: link?.path });
+    printStartBanner(coordinator, { url, publicUrl: publicUrl ?? url, dataFolder, stored, firstKey, link: link?.path });
   }
   const agent = sandbox && startLocalAgent({ coordinator, url, dataFolder, level: options.log, args: [...access, ...sandbox.args] });
 
@@ -181,7 +181,7 @@ const KEEP_EVENTS = { ...KEEP_DAYS, flag: '--keep-events', variable: 'CORPGRID_K
 const KEEP_ANSWERS = { flag: '--keep-answers', variable: 'CORPGRID_KEEP_ANSWERS', unitMs: 60_000, most: 1_440 };
 
 /** Undefined if neither the flag nor the variable is set. @throws GridError BAD_CONFIGURATION */
-function msOf({ flag, variable, unitMs, most }: typeof KEEP_DAYS, given: string | undefined): number | undefined {
+function retentionMsOf({ flag, variable, unitMs, most }: typeof KEEP_DAYS, given: string | undefined): number | undefined {
   if (given !== undefined) return parseWhole(given, flag, 1, most) * unitMs;
   const text = process.env[variable];
   return text === undefined || text === '' ? undefined : parseWhole(text, variable, 1, most) * unitMs;
@@ -221,7 +221,10 @@ async function storeKey(coordinator: Coordinator, url: string, dataFolder: strin
   }
 }
 
-function announce({ database, gridKey, tls }: Coordinator, { url, publicUrl, dataFolder, stored, firstKey, link }: Announcement): void {
+function printStartBanner(
+  { database, gridKey, tls }: Coordinator,
+  { url, publicUrl, dataFolder, stored, firstKey, link }: Announcement,
+): void {
   const lines: [what: string, text: string][] = [
     ['submit a job', IS_CLONE ? `${CLI} submit examples/render/job.yaml` : `${CLI} run --no-workdir -- echo hello`],
     ['join a machine', `${CLI} tokens create`],

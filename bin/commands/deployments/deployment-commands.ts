@@ -26,7 +26,7 @@ const MAX_STORAGE_MIB = 1024 ** 3;
 const handleOf = (name: string, options: Options): Deployment =>
   deploymentHandle(clientOf(options), { name, tenant: options.tenant }, note);
 
-const done = (options: Options, json: object, text: string): void => (options.json ? printJson(json) : print(text));
+const printOutcome = (options: Options, json: object, text: string): void => (options.json ? printJson(json) : print(text));
 
 function payloadOf(text: string | undefined): unknown {
   try {
@@ -109,10 +109,10 @@ async function retry(name: string, given: string | undefined, options: Options<{
   if (given !== undefined) {
     const number = parseWhole(given, 'number', 1, Number.MAX_SAFE_INTEGER);
     await handleOf(name, options).retry(number);
-    return done(options, { name, number }, `message ${number} was queued again`);
+    return printOutcome(options, { name, number }, `message ${number} was queued again`);
   }
   const { retried, left } = await handleOf(name, options).retryAll();
-  done(options, { name, retried, left }, `${retried === 1 ? '1 message was' : `${retried} messages were`} queued again`);
+  printOutcome(options, { name, retried, left }, `${retried === 1 ? '1 message was' : `${retried} messages were`} queued again`);
   if (left === 0) return;
   note(`${left} found a full mailbox and stayed set aside: run this command again later`);
   process.exitCode = EXIT.failed;
@@ -128,7 +128,7 @@ async function setLimits(name: string, options: Options<{ entities?: string; sto
     throw new GridError('BAD_REQUEST', 'expected --entities or --storage', { fix });
   }
   const limits = await handleOf(name, options).setLimits({ entities, bytes });
-  done(options, { name, limits }, `limits of ${name}: ${limitsText(limits)}`);
+  printOutcome(options, { name, limits }, `limits of ${name}: ${limitsText(limits)}`);
 }
 
 export function deploymentCommands(program: Command): void {
@@ -151,13 +151,13 @@ export function deploymentCommands(program: Command): void {
     },
   );
 
-  const calling = add(
+  const callCommand = add(
     'call <name> <kind> <id> <message> [json]',
     'send a message to an entity, and print its reply, or the parts that it streams',
   )
     .option('--idempotency-key <key>', 'calls with the same key take effect once')
     .option('--timeout <duration>', 'how long to wait for the reply', '60s')
-    .action(() => call(calling.args, calling.opts()));
+    .action(() => call(callCommand.args, callCommand.opts()));
 
   add('entities <name> [kind] [id]', 'list its entities, or show the state, mailbox and timers of one')
     .option('--prefix <text>', 'list only ids that begin with this')
@@ -197,7 +197,7 @@ export function deploymentCommands(program: Command): void {
   add('discard <name> <number>', 'delete a message that was set aside').action(async (name: string, given: string, options: Options) => {
     const number = parseWhole(given, 'number', 1, Number.MAX_SAFE_INTEGER);
     await handleOf(name, options).discard(number);
-    done(options, { name, number }, `message ${number} was discarded`);
+    printOutcome(options, { name, number }, `message ${number} was discarded`);
   });
 
   add('limit <name>', 'with an admin key: change how much a deployment may store')
@@ -207,13 +207,13 @@ export function deploymentCommands(program: Command): void {
 
   add('delete <name>', 'delete a deployment with the state of all its entities').action(async (name: string, options: Options) => {
     notePreviousOwner(`the deployment ${name}`, await clientOf(options).deleteDeployment({ name, tenant: options.tenant }));
-    done(options, { name, deleted: true }, `deleted ${name}`);
+    printOutcome(options, { name, deleted: true }, `deleted ${name}`);
   });
 
   add('delete-entity <name> <kind> <id>', 'delete the state, messages and timers of one entity').action(
     async (name: string, kind: string, id: string, options: Options) => {
       await handleOf(name, options).deleteEntity(kind, id);
-      done(options, { name, kind, id, deleted: true }, `deleted ${kind}/${id}`);
+      printOutcome(options, { name, kind, id, deleted: true }, `deleted ${kind}/${id}`);
     },
   );
 }

@@ -25,7 +25,7 @@ interface RunOptions extends GridOptions {
 
 const OUT_HELP = 'folder for output.jsonl and, if requests failed, errors.jsonl; existing files with these names are replaced';
 
-function answersIn(folder: string): { readonly output: string; readonly errors: string } {
+function responseFilesIn(folder: string): { readonly output: string; readonly errors: string } {
   return { output: path.join(folder, 'output.jsonl'), errors: path.join(folder, 'errors.jsonl') };
 }
 
@@ -78,7 +78,7 @@ async function run(file: string, options: RunOptions): Promise<void> {
   }
   const client = clientOf(options);
   const isFile = await stat(file).then(
-    (there) => there.isFile(),
+    (stats) => stats.isFile(),
     () => false,
   );
   if (!isFile) throw new GridError('BAD_REQUEST', `there is no file ${file}`, { path: 'file' });
@@ -112,9 +112,9 @@ async function endpointOf(file: string): Promise<string> {
 
 /** @throws GridError BAD_REQUEST if the responses saved in this folder would overwrite the request file */
 async function refuseOverwritingRequests(requests: string, folder: string): Promise<void> {
-  const kept = await realpath(requests);
-  for (const file of Object.values(answersIn(folder))) {
-    if ((await realpath(file).catch(() => null)) !== kept) continue;
+  const requestsPath = await realpath(requests);
+  for (const file of Object.values(responseFilesIn(folder))) {
+    if ((await realpath(file).catch(() => null)) !== requestsPath) continue;
     throw new GridError('BAD_REQUEST', `the responses would overwrite the request file ${requests}`, {
       path: '--out',
       fix: 'name another folder',
@@ -130,7 +130,7 @@ async function finish(client: GridClient, batch: Batch, options: GridOptions & {
 }
 
 async function saveAnswers(client: GridClient, { output_file_id: output, error_file_id: errors }: Batch, folder: string): Promise<void> {
-  const files = answersIn(folder);
+  const files = responseFilesIn(folder);
   const save = async (file: string, id: string): Promise<void> => saveFile(file, bytesOf(await client.openFile(id)), '--out');
   if (output !== null) await save(files.output, output);
   if (errors !== null) await save(files.errors, errors);

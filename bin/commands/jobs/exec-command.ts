@@ -5,7 +5,7 @@ import { note, onOneLine, printJson } from '#bin/terminal/print.ts';
 import { MAX_SHARDS } from '#contract/primitives.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { openExec } from '#sdk/client/exec-session.ts';
-import { CONTROLLED, findJob, newest } from '#sdk/client/find-one.ts';
+import { CHOOSER_BY_ACTION, findJob, newest } from '#sdk/client/find-one.ts';
 
 import { repeated, withGrid } from './job-commands.ts';
 import { interruptible } from '../interruptible.ts';
@@ -38,7 +38,7 @@ async function exec(given: string, words: string[], options: ExecOptions): Promi
   const shard = options.shard === undefined ? undefined : parseWhole(options.shard, '--shard', 0, MAX_SHARDS);
   // `fetch` keeps its connection between keystrokes.
   const client = clientOf(options, pinnedFetch);
-  const job = await findJob(client, given, (jobs) => CONTROLLED.cancel(jobs) ?? newest(jobs), note);
+  const job = await findJob(client, given, (jobs) => CHOOSER_BY_ACTION.cancel(jobs) ?? newest(jobs), note);
   if (options.publish !== undefined) return (await import('./exec-publish.ts')).execPublish(client, job, options.publish, shard, options);
   const terminal = options.json === true ? undefined : terminalSize();
   await interruptible(async (signal) => {

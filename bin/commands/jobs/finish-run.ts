@@ -56,8 +56,8 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
   const prefix = prefixOf(options);
   const prints = isStdout && prefix === undefined && options.table !== TO_STDOUT;
   const staging = prefix === undefined && (!isStdout || options.out !== undefined) ? new Staging(folder) : undefined;
-  const attend = submitted.session && options.cancels ? (await import('./run/run-session.ts')).whileInSession : whileFollowing;
-  await attend(client, submitted, options, async (signal) => {
+  const whileAttached = submitted.session && options.cancels ? (await import('./run/run-session.ts')).whileInSession : whileFollowing;
+  await whileAttached(client, submitted, options, async (signal) => {
     const open = outputOpener(client, submitted.id, signal);
     const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
     const printer = prints ? new OutputPrinter(outputOpener(client, submitted.id, signal, untilOver), signal) : undefined;

@@ -9,7 +9,7 @@ import { isGrowing, jobStatus, jobStatusNote, queueLines } from '#contract/api/j
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import { GridError } from '#runtime/errors.ts';
-import { CONTROLLED, findJob, findJobs, type JobFilter, newest } from '#sdk/client/find-one.ts';
+import { CHOOSER_BY_ACTION, findJob, findJobs, type JobFilter, newest } from '#sdk/client/find-one.ts';
 import { isOver } from '#sdk/client/follow-job.ts';
 import { durationText } from '#sdk/client/run-flags/units.ts';
 
@@ -75,7 +75,7 @@ export function jobCommands(program: Command): void {
         if (id === undefined)
           throw new GridError('BAD_REQUEST', '--priority needs a job’s id or name', { path: 'ID', fix: 'corpgrid jobs ID --priority N' });
         const priority = (await import('#sdk/client/run-flags/units.ts')).parsePriority(options.priority);
-        const job = await client.setPriority(await findJob(client, id, CONTROLLED.cancel, note), priority);
+        const job = await client.setPriority(await findJob(client, id, CHOOSER_BY_ACTION.cancel, note), priority);
         return options.json ? printJson(job) : print(`${onOneLine(job.name)} (${job.id}) has priority ${priority}`);
       }
       if (options.why === true || options.shard !== undefined) {
@@ -162,7 +162,7 @@ export function jobCommands(program: Command): void {
     withGrid(command).action(async (ids: string[], options: GridOptions & { now?: true }) => {
       const client = clientOf(options);
       await forEachJob(ids, options.json, async (id) => {
-        const found = await findJob(client, id, CONTROLLED[options.now ? 'cancel' : action], note);
+        const found = await findJob(client, id, CHOOSER_BY_ACTION[options.now ? 'cancel' : action], note);
         const suspended = options.now && (await client.suspendJob(found));
         let job = suspended ?? (await client.control(found, action));
         if (action === 'cancel' && job.session !== undefined && job.finishedAt === null) {

@@ -4,7 +4,7 @@ import { exportLine, resultsLines } from '#bin/terminal/job-summary.ts';
 import { showMissed } from '#bin/terminal/missed-lines.ts';
 import { EXIT, note, print, printJson } from '#bin/terminal/print.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
-import { findJob, newest, newestCutShort, newestDone } from '#sdk/client/find-one.ts';
+import { findJob, newest, newestFailedOrCancelled, newestDone } from '#sdk/client/find-one.ts';
 import { isOver } from '#sdk/client/follow-job.ts';
 import { notFinalError } from '#sdk/client/results/fetch-results.ts';
 
@@ -33,7 +33,7 @@ export async function fetchJobResults(given: string, options: ResultsOptions): P
     if (partial && process.exitCode === EXIT.failed) process.exitCode = EXIT.done;
     return;
   }
-  const completed = partial ? newestCutShort : newestDone;
+  const completed = partial ? newestFailedOrCancelled : newestDone;
   const id = await findJob(client, given, out === undefined ? newest : (jobs) => completed(jobs) ?? newest(jobs), note);
   if (table !== undefined) checkWritable(options, false);
   await interruptible(async (signal) => {

@@ -8,7 +8,7 @@ import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
-import { CONTROLLED, findJob, newestCutShort } from '#sdk/client/find-one.ts';
+import { CHOOSER_BY_ACTION, findJob, newestFailedOrCancelled } from '#sdk/client/find-one.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
 import { retryJob } from '#sdk/client/retry/retry-job.ts';
@@ -60,7 +60,7 @@ export async function retryCommand(ids: readonly string[], options: RetryOptions
 async function restartShard(ids: readonly string[], shard: number, options: RetryOptions): Promise<void> {
   const client = clientOf(options);
   await forEachJob(ids, options.json, async (given) => {
-    const restarted = await client.restartShard(await findJob(client, given, CONTROLLED.cancel, note), shard);
+    const restarted = await client.restartShard(await findJob(client, given, CHOOSER_BY_ACTION.cancel, note), shard);
     if (!options.json) print(`restarted shard ${shard} of job ${shortId(restarted.id)}`);
     return restarted;
   });
@@ -73,7 +73,7 @@ async function submitAgain(
   options: RetryOptions,
 ): Promise<JobSummary> {
   const { failed = false, update = false, workdir } = options;
-  const id = await findJob(client, given, newestCutShort, note);
+  const id = await findJob(client, given, newestFailedOrCancelled, note);
   const { job: submitted, notes } = await step((show) =>
     retryJob(client, id, {
       id: randomUUID(),

@@ -80,12 +80,12 @@ export async function runLocally(job: PackedJob, options: LocalRun, grid: GridOp
       });
       signal.throwIfAborted();
       const file = result.ok ? place.outputPath : place.failedPath;
-      const made = existsSync(file) ? { sha256: await hashFile(file), size: (await stat(file)).size } : null;
-      const report = reportOf(job, shard, result, made);
+      const outputRef = existsSync(file) ? { sha256: await hashFile(file), size: (await stat(file)).size } : null;
+      const report = reportOf(job, shard, result, outputRef);
       const open = (): Promise<AsyncIterable<Uint8Array>> => Promise.resolve(createReadStream(file));
       const prints = job.spec.outputs === undefined && json !== true;
       if (prints && table !== TO_STDOUT) await new OutputPrinter(open, signal).print([report]);
-      if (made !== null && (!prints || out !== undefined)) {
+      if (outputRef !== null && (!prints || out !== undefined)) {
         const target = targetOf(options);
         await protectInputs(job.locations, [job.id]);
         const { files, failedFiles } = await saveResults(target, { job: job.id, mergeShard: null, pages: [[report]], open });
@@ -255,7 +255,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
   }
 }
 
-function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, made: ObjectRef | null): ShardReport {
+function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, outputRef: ObjectRef | null): ShardReport {
   const outputPatterns = shardCommandOf(spec, index, row).outputs;
   return {
     shard: index,
@@ -266,8 +266,8 @@ function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResu
     ...usageOf(result),
     progress: null,
     reason: result.ok ? null : result.reason,
-    output: result.ok ? made : null,
-    ...(!result.ok && made && { failedOutput: made }),
+    output: result.ok ? outputRef : null,
+    ...(!result.ok && outputRef && { failedOutput: outputRef }),
     ...(outputPatterns && { outputPatterns }),
   };
 }

@@ -102,7 +102,7 @@ export function verifyCommand(program: Command): void {
         });
       }
       const isFolder = await stat(given).then(
-        (there) => there.isDirectory(),
+        (stats) => stats.isDirectory(),
         () => false,
       );
       const files = isFolder ? await ResultsCheck.of(given) : null;
@@ -127,7 +127,7 @@ export function verifyCommand(program: Command): void {
       }
       const unproven = (await files?.unproven()) ?? [];
       if (imported?.state === 'invalid') unproven.push(imported.file);
-      const bad = verdicts.filter((v) => !v.ok).length;
+      const invalidCount = verdicts.filter((v) => !v.ok).length;
       const warnings = [...new Set(verdicts.flatMap((v) => v.warnings))];
       if (isFolder && shards !== undefined && verdicts.length < shards) {
         warnings.push(`the job has ${shards} shards, and ${shards - verdicts.length} of them have no receipt here`);
@@ -147,8 +147,8 @@ export function verifyCommand(program: Command): void {
       if (options.json) {
         printJson({
           receipts: verdicts.length,
-          valid: verdicts.length - bad,
-          invalid: bad,
+          valid: verdicts.length - invalidCount,
+          invalid: invalidCount,
           unproven,
           warnings,
           ...(environments.size > 0 && { environments: [...environments.keys()] }),
@@ -163,10 +163,10 @@ export function verifyCommand(program: Command): void {
         for (const [id, platform] of environments) print(`environment: ${id}${platform === undefined ? '' : ` (${platform})`}`);
         printSources(sources);
         if (imported?.state === 'valid') print(`objects read from buckets: ${imported.file}`);
-        const outputs = isFolder && bad === 0 && unproven.length === 0 ? `, and each proves its output in ${given}` : '';
-        print(`${verdicts.length - bad} of ${verdicts.length} receipts are valid${outputs}`);
+        const outputs = isFolder && invalidCount === 0 && unproven.length === 0 ? `, and each proves its output in ${given}` : '';
+        print(`${verdicts.length - invalidCount} of ${verdicts.length} receipts are valid${outputs}`);
       }
-      if (bad > 0 || unproven.length > 0 || sources.some(({ state }) => state === 'invalid')) process.exitCode = EXIT.failed;
+      if (invalidCount > 0 || unproven.length > 0 || sources.some(({ state }) => state === 'invalid')) process.exitCode = EXIT.failed;
     });
 }
 

@@ -37,11 +37,11 @@ export function modelCommands(program: Command): void {
     .option('--split <devices>', 'split it over this many devices until it is unloaded, even if it fits one')
     .option('--wait', 'show progress until the model is ready (default on a terminal, and with --split)')
     .option('--no-wait', 'return as soon as the load has started')
-    .action(async (name: string, options: LoadOptions) => act(name, 'load', options));
+    .action(async (name: string, options: LoadOptions) => loadOrUnload(name, 'load', options));
 
   withGrid(models.command('unload').argument('<name>').description('unload a model to free its memory; the next request loads it again'))
     .option('--device <id>', 'unload it only from this device (default: all devices)')
-    .action(async (name: string, options: LoadOptions) => act(name, 'unload', options));
+    .action(async (name: string, options: LoadOptions) => loadOrUnload(name, 'unload', options));
 
   withGrid(models.command('rm').argument('<name>').description('unload a model and delete the grid’s copy of its file')).action(
     async (name: string, options: GridOptions) => {
@@ -136,7 +136,7 @@ function contextOf({ contextSize, facts }: ModelReport): string {
   return trained > contextSize ? `${contextSize} of ${trained}` : String(contextSize);
 }
 
-async function act(name: string, action: 'load' | 'unload', options: LoadOptions): Promise<void> {
+async function loadOrUnload(name: string, action: 'load' | 'unload', options: LoadOptions): Promise<void> {
   const split = options.split === undefined ? undefined : parseWhole(options.split, '--split', 1, MAX_STAGES);
   const client = clientOf(options);
   const started = await client.modelAction(name, action, { device: options.device, split });

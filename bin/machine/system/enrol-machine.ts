@@ -57,6 +57,7 @@ export async function ensureIdentity({ stateFolder, marks, environment, args }: 
   for (const [flag, fix] of Object.entries(REFUSED_OPTIONS)) {
     if (given.has(flag)) throw new GridError('BAD_CONFIGURATION', `the service does not accept ${flag}`, { path: 'CORPGRID_OPTIONS', fix });
   }
+  // Throws for an invalid limit before the token is spent.
   adminLimitsOf(environment);
 
   const file = path.join(stateFolder, 'machine-marks.json');

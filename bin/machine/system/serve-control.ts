@@ -106,9 +106,9 @@ export function controlServer(run: Run, idleMs = IDLE_MS): Server {
       const [oldest = socket] = waiting;
       waiting.delete(oldest.destroy());
     }
-    const late = new AbortController();
-    const timer = setTimeout(() => late.abort(), CLIENT_MS);
-    const args = await readRequest(socket, late.signal);
+    const deadline = new AbortController();
+    const timer = setTimeout(() => deadline.abort(), CLIENT_MS);
+    const args = await readRequest(socket, deadline.signal);
     clearTimeout(timer);
     waiting.delete(socket);
     return runAllowed(args);

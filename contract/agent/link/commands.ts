@@ -245,7 +245,7 @@ export const ModelDelivery = z.strictObject({
 });
 export type ModelDelivery = z.infer<typeof ModelDelivery>;
 
-/** A day: longer than any attempt may take. */
+/** The most time that a draining machine can be given to finish its attempts: one day. */
 export const MAX_GRACE_SECONDS = 86_400;
 
 /** The complete lists of a machine's attempts that make room for other work, or whose job is paused. */

@@ -27,7 +27,7 @@ export interface ToolSchema {
   readonly isStrict: boolean;
 }
 
-const MARK = CALL_OPEN.trimEnd();
+const CALL_MARKER = CALL_OPEN.trimEnd();
 
 /** An unsupported schema, with its location in the request. */
 export class UnsupportedAnswer extends Error {
@@ -69,13 +69,13 @@ function grammarOf(
   if (schema === undefined && callable === undefined) return undefined;
   gbnf.define('root', '""');
   const json =
-    schema === undefined ? undefined : written(gbnf, isLoose && !isStrict ? true : schema, { tool: null, isStrict }, onAmbiguous);
+    schema === undefined ? undefined : writeSchemaRule(gbnf, isLoose && !isStrict ? true : schema, { tool: null, isStrict }, onAmbiguous);
   const parametersOf = (tool: number): string => {
     const { schema: parameters, isStrict: strict } = toolSchemas[tool] ?? { schema: true, isStrict: false };
-    const anyObject = (): string => gbnf.once('any object', () => written(gbnf, { type: 'object' }, { tool, isStrict: false }));
+    const anyObject = (): string => gbnf.once('any object', () => writeSchemaRule(gbnf, { type: 'object' }, { tool, isStrict: false }));
     if (isLoose && !strict) return anyObject();
     try {
-      return written(gbnf, parameters, { tool, isStrict: strict });
+      return writeSchemaRule(gbnf, parameters, { tool, isStrict: strict });
     } catch (error) {
       // Clients send the tools of their MCP servers unchecked with every request, so one of them must not fail the request.
       if (strict || !(error instanceof UnsupportedAnswer) || gbnf.effort.left < 0) throw error;
@@ -94,7 +94,7 @@ function grammarOf(
   return gbnf.toString();
 }
 
-function written(
+function writeSchemaRule(
   gbnf: Gbnf,
   schema: unknown,
   { tool, isStrict }: { tool: number | null; isStrict: boolean },
@@ -126,21 +126,21 @@ function callsIn(
   const body = gbnf.rule('calls', either(bodies));
   // A named function gets exactly one call; otherwise a weak model would repeat it until the token limit.
   const more = parallel && typeof choice === 'string' ? ` (${literal(`\n${CALL_OPEN}`)} ${body})*` : '';
-  const rest = gbnf.rule('rest', `${literal(CALL_OPEN.slice(MARK.length))} ${body}${more}`);
-  const calls = `${literal(MARK)} ${rest}`;
+  const rest = gbnf.rule('rest', `${literal(CALL_OPEN.slice(CALL_MARKER.length))} ${body}${more}`);
+  const calls = `${literal(CALL_MARKER)} ${rest}`;
   if (choice !== 'auto') return calls;
   return json === undefined ? textThenCalls(gbnf, rest) : `${json} | ${calls}`;
 }
 
 /** Text without the call marker, followed by calls or the end. There is one rule for each matched prefix of the marker. */
 function textThenCalls(gbnf: Gbnf, rest: string): string {
-  const states = Array.from(MARK, () => gbnf.reserve('text'));
-  const [start = '', one = ''] = states;
-  for (const [seen, letter] of Array.from(MARK).entries()) {
+  const states = Array.from(CALL_MARKER, () => gbnf.reserve('text'));
+  const [start = '', afterFirstCharacter = ''] = states;
+  for (const [seen, letter] of Array.from(CALL_MARKER).entries()) {
     const next = states[seen + 1] ?? rest;
-    const again = seen === 0 ? '' : ` | "<" ${one}`;
+    const restartMarker = seen === 0 ? '' : ` | "<" ${afterFirstCharacter}`;
     const others = letter === '<' ? '[^<]' : `[^${letter}<]`;
-    gbnf.define(states[seen] ?? '', `${literal(letter)} ${next}${again} | ${others} ${start} | ""`);
+    gbnf.define(states[seen] ?? '', `${literal(letter)} ${next}${restartMarker} | ${others} ${start} | ""`);
   }
   return start;
 }

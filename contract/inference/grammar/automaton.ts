@@ -1,6 +1,6 @@
 import { type Effort, TooComplex } from './effort.ts';
 import { type Language, Languages } from './language.ts';
-import { type Pattern, type Range, readPattern, UnreadPattern, without } from './pattern.ts';
+import { type Pattern, type Range, readPattern, UnsupportedPattern, complement } from './pattern.ts';
 
 /** An automaton for the texts that match all of the given patterns. */
 
@@ -29,7 +29,7 @@ export function sizeOf({ sets, states }: Automaton): number {
 }
 
 /** All Unicode code points except surrogates. */
-const CHARACTERS: readonly Range[] = without([[0xd800, 0xdfff]]);
+const CHARACTERS: readonly Range[] = complement([[0xd800, 0xdfff]]);
 /** The characters that the grammars of version 0.2.0 allow. */
 const LEGACY_CHARACTERS: readonly Range[] = [
   [0x09, 0x0a],
@@ -53,15 +53,15 @@ const CELLS_IN_STEP = 10;
 
 /**
  * @param patterns regular expressions with JSON Schema's semantics: they match anywhere unless they are anchored
- * @throws UnreadPattern; TooComplex
+ * @throws UnsupportedPattern; TooComplex
  */
 export function automatonOf(patterns: readonly string[], effort: Effort, isLegacy = false): Automaton {
   effort.spend(patterns.reduce((sum, { length }) => sum + length / CHARACTERS_IN_STEP, MIN_STEPS));
   const read = patterns.map(readPattern);
   const alphabet = new Alphabet(read, isLegacy ? LEGACY_CHARACTERS : CHARACTERS, effort);
   const languages = new Languages(alphabet.everything, effort);
-  const writer = new Writer(languages, alphabet);
-  return explored(languages, languages.and(...read.map((pattern) => writer.found(pattern))), alphabet);
+  const translator = new PatternTranslator(languages, alphabet);
+  return buildAutomaton(languages, languages.and(...read.map((pattern) => translator.found(pattern))), alphabet);
 }
 
 /**
@@ -72,24 +72,25 @@ export function automatonOf(patterns: readonly string[], effort: Effort, isLegac
 export function ofLength({ sets, states }: Automaton, min: number, max: number, effort: Effort): Automaton {
   // Lengths beyond the last bound need not be told apart.
   const last = max === Infinity ? min : max;
+  // A new state pairs an old one with the number of characters read. Its key is `count * states.length + old`.
   const found = new Map([[0, 0]]);
   const counted: State[] = [];
-  for (const place of found.keys()) {
-    const { ends = false, moves = [] } = states[place % states.length] ?? {};
-    const count = Math.floor(place / states.length);
-    const onward = count === max ? [] : moves;
+  for (const stateKey of found.keys()) {
+    const { ends = false, moves = [] } = states[stateKey % states.length] ?? {};
+    const count = Math.floor(stateKey / states.length);
+    const allowedMoves = count === max ? [] : moves;
     const next = Math.min(count + 1, last) * states.length;
-    effort.spend(1 + onward.length);
-    counted.push({ ends: ends && count >= min, moves: onward.map(({ by, to }) => ({ by, to: numberOf(next + to, found) })) });
+    effort.spend(1 + allowedMoves.length);
+    counted.push({ ends: ends && count >= min, moves: allowedMoves.map(({ by, to }) => ({ by, to: numberOf(next + to, found) })) });
     if (found.size > MAX_STATES) throw new TooComplex();
   }
-  return { sets, states: alive(counted) };
+  return { sets, states: withoutDeadStates(counted) };
 }
 
 /** Numbers values in the order of their first occurrence. */
-function numberOf<T>(one: T, met: Map<T, number>): number {
-  const number = met.get(one) ?? met.size;
-  met.set(one, number);
+function numberOf<T>(one: T, numbers: Map<T, number>): number {
+  const number = numbers.get(one) ?? numbers.size;
+  numbers.set(one, number);
   return number;
 }
 
@@ -104,11 +105,11 @@ class Alphabet {
     this.#effort = effort;
     const given = new Set<readonly Range[]>();
     for (const pattern of patterns) addSets(pattern, given);
-    const equal = [[allowed], ...Map.groupBy(given, String).values()];
-    if (equal.length > MAX_SETS) throw new TooComplex();
+    const equalSets = [[allowed], ...Map.groupBy(given, String).values()];
+    if (equalSets.length > MAX_SETS) throw new TooComplex();
     // Sweep over the characters. Sets start or end at each border, and all characters between two borders belong to the same sets.
     const borders = new Map<number, bigint>();
-    for (const [at, [ranges = []]] of equal.entries()) {
+    for (const [at, [ranges = []]] of equalSets.entries()) {
       effort.spend(ranges.length);
       for (const border of ranges.flatMap(([from, to]) => [from, to + 1]))
         borders.set(border, (borders.get(border) ?? 0n) ^ (1n << BigInt(at)));
@@ -126,9 +127,9 @@ class Alphabet {
     this.classes = [...byMembership.values()];
     if (this.classes.length > MAX_CLASSES) throw new TooComplex();
     this.everything = (1n << BigInt(this.classes.length)) - 1n;
-    effort.spend((this.classes.length * equal.length) / CELLS_IN_STEP);
+    effort.spend((this.classes.length * equalSets.length) / CELLS_IN_STEP);
     const memberships = [...byMembership.keys()];
-    for (const [at, same] of equal.entries()) {
+    for (const [at, same] of equalSets.entries()) {
       const bits = memberships.reduce((all, one, index) => all | (((one >> BigInt(at)) & 1n) << BigInt(index)), 0n);
       for (const ranges of same) this.#bits.set(ranges, bits);
     }
@@ -141,7 +142,8 @@ class Alphabet {
   rangesOf(bits: bigint): readonly Range[] {
     const ranges = this.classes.filter((_class, at) => (bits >> BigInt(at)) & 1n).flat();
     this.#effort.spend(this.classes.length / CELLS_IN_STEP + ranges.length);
-    return without(without(ranges));
+    // The double complement sorts and merges the ranges.
+    return complement(complement(ranges));
   }
 }
 
@@ -171,7 +173,7 @@ function has(pattern: Pattern, type: Pattern['type']): boolean {
 }
 
 /** Translates patterns into languages. Each is translated together with the rest of the text, which `$` and `(?=` depend on. */
-class Writer {
+class PatternTranslator {
   readonly #languages: Languages;
   readonly #alphabet: Alphabet;
 
@@ -183,37 +185,37 @@ class Writer {
   /** Texts in which the pattern is found. */
   found(pattern: Pattern): Language {
     const { all } = this.#languages;
-    return this.#languages.or(this.#written(pattern, all, true), this.#languages.followed(all, this.#written(pattern, all, false)));
+    return this.#languages.or(this.#translate(pattern, all, true), this.#languages.followed(all, this.#translate(pattern, all, false)));
   }
 
   /** @param first whether the pattern is at the start of the text */
-  #written(pattern: Pattern, rest: Language, first: boolean): Language {
+  #translate(pattern: Pattern, rest: Language, first: boolean): Language {
     const languages = this.#languages;
     switch (pattern.type) {
       case 'set':
         return languages.followed(languages.set(this.#alphabet.bitsOf(pattern.ranges)), rest);
       case 'sequence': {
-        const characters = pattern.parts.findIndex((part) => !isZeroWidth(part));
-        const isFirst = (at: number): boolean => first && (characters < 0 || at <= characters);
-        if (pattern.parts.some((part, at) => characters >= 0 && at > characters && has(part, 'begin')))
-          throw new UnreadPattern("it has a '^' that is not at the start");
-        return pattern.parts.reduceRight((after, part, at) => this.#written(part, after, isFirst(at)), rest);
+        const firstConsuming = pattern.parts.findIndex((part) => !isZeroWidth(part));
+        const isFirst = (at: number): boolean => first && (firstConsuming < 0 || at <= firstConsuming);
+        if (pattern.parts.some((part, at) => firstConsuming >= 0 && at > firstConsuming && has(part, 'begin')))
+          throw new UnsupportedPattern("it has a '^' that is not at the start");
+        return pattern.parts.reduceRight((after, part, at) => this.#translate(part, after, isFirst(at)), rest);
       }
       case 'choice':
-        return languages.or(...pattern.parts.map((part) => this.#written(part, rest, first)));
+        return languages.or(...pattern.parts.map((part) => this.#translate(part, rest, first)));
       case 'begin':
         return first ? rest : languages.none;
       case 'end':
         return rest.hasEmpty ? languages.empty : languages.none;
       case 'ahead': {
-        const seen = this.#written(pattern.part, languages.all, first);
+        const seen = this.#translate(pattern.part, languages.all, first);
         return languages.and(pattern.not ? languages.not(seen) : seen, rest);
       }
       case 'repeat': {
         const { part, min, max } = pattern;
-        if (!looksAround(part)) return this.#repeated(this.#written(part, languages.empty, false), pattern, rest);
-        if (max > 1) throw new UnreadPattern('it repeats a group that contains an anchor or a lookahead');
-        return min === 1 ? this.#written(part, rest, first) : languages.or(this.#written(part, rest, first), rest);
+        if (!looksAround(part)) return this.#repeated(this.#translate(part, languages.empty, false), pattern, rest);
+        if (max > 1) throw new UnsupportedPattern('it repeats a group that contains an anchor or a lookahead');
+        return min === 1 ? this.#translate(part, rest, first) : languages.or(this.#translate(part, rest, first), rest);
       }
     }
   }
@@ -229,7 +231,7 @@ class Writer {
   }
 }
 
-function explored(languages: Languages, whole: Language, alphabet: Alphabet): Automaton {
+function buildAutomaton(languages: Languages, whole: Language, alphabet: Alphabet): Automaton {
   const found = new Map([[whole, 0]]);
   const sets = new Map<bigint, number>();
   const states: State[] = [];
@@ -245,19 +247,19 @@ function explored(languages: Languages, whole: Language, alphabet: Alphabet): Au
     });
     if (found.size > MAX_STATES) throw new TooComplex();
   }
-  return { sets: Array.from(sets.keys(), (bits) => alphabet.rangesOf(bits)), states: alive(states) };
+  return { sets: Array.from(sets.keys(), (bits) => alphabet.rangesOf(bits)), states: withoutDeadStates(states) };
 }
 
 /** Removes the states that cannot reach an end, in which a model would be stuck. */
-function alive(states: readonly State[]): State[] {
-  const before = states.map((): number[] => []);
-  for (const [from, { moves }] of states.entries()) for (const { to } of moves) before[to]?.push(from);
-  const living = new Set([...states.keys()].filter((at) => states[at]?.ends));
-  for (const state of living) for (const from of before[state] ?? []) living.add(from);
-  if (!living.has(0)) return [];
-  const names = new Map([...living].sort((a, b) => a - b).map((old, at) => [old, at]));
-  return [...names.keys()].map((old) => {
+function withoutDeadStates(states: readonly State[]): State[] {
+  const predecessors = states.map((): number[] => []);
+  for (const [from, { moves }] of states.entries()) for (const { to } of moves) predecessors[to]?.push(from);
+  const canReachEnd = new Set([...states.keys()].filter((at) => states[at]?.ends));
+  for (const state of canReachEnd) for (const from of predecessors[state] ?? []) canReachEnd.add(from);
+  if (!canReachEnd.has(0)) return [];
+  const newIndices = new Map([...canReachEnd].sort((a, b) => a - b).map((old, at) => [old, at]));
+  return [...newIndices.keys()].map((old) => {
     const { ends, moves } = states[old] as State; // a live state exists
-    return { ends, moves: moves.flatMap(({ by, to }) => (living.has(to) ? [{ by, to: names.get(to) ?? 0 }] : [])) };
+    return { ends, moves: moves.flatMap(({ by, to }) => (canReachEnd.has(to) ? [{ by, to: newIndices.get(to) ?? 0 }] : [])) };
   });
 }

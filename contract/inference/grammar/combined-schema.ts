@@ -9,7 +9,7 @@ import { CHARACTERS_IN_STEP, NAMES_IN_STEP } from './gbnf.ts';
 
 export type Schema = Readonly<Record<string, unknown>>;
 
-type Join = (a: unknown, b: unknown, effort: Effort) => unknown;
+type MergeValues = (a: unknown, b: unknown, effort: Effort) => unknown;
 
 /** The value of a numeric keyword; undefined if it is no number. */
 export function numberOf(value: unknown): number | bigint | undefined {
@@ -18,18 +18,18 @@ export function numberOf(value: unknown): number | bigint | undefined {
 }
 
 const isAtMost = (a: unknown, b: unknown): boolean => (numberOf(a) ?? Number.NaN) <= (numberOf(b) ?? Number.NaN);
-const larger: Join = (a, b) => (isAtMost(a, b) ? b : isAtMost(b, a) ? a : null);
-const smaller: Join = (a, b) => (isAtMost(a, b) ? a : isAtMost(b, a) ? b : null);
-const both: Join = (a, b) => [...new Set([...listOf(a), ...listOf(b)])];
-const inBoth: Join = (a, b, effort) => {
+const larger: MergeValues = (a, b) => (isAtMost(a, b) ? b : isAtMost(b, a) ? a : null);
+const smaller: MergeValues = (a, b) => (isAtMost(a, b) ? a : isAtMost(b, a) ? b : null);
+const union: MergeValues = (a, b) => [...new Set([...listOf(a), ...listOf(b)])];
+const intersection: MergeValues = (a, b, effort) => {
   const known = new Set(listOf(b).map((value) => jsonOf(value, effort)));
   return listOf(a).filter((value) => known.has(jsonOf(value, effort)));
 };
-const JOINS: Readonly<Record<string, Join>> = {
+const MERGE_BY_KEYWORD: Readonly<Record<string, MergeValues>> = {
   type: commonTypes,
-  required: both,
-  pattern: both,
-  enum: inBoth,
+  required: union,
+  pattern: union,
+  enum: intersection,
   items: combined,
   propertyNames: combined,
   minimum: larger,
@@ -68,6 +68,7 @@ const CHARACTERS_IN_VALUE = 25;
  */
 export function jsonOf(value: unknown, effort: Effort): string {
   const countEffort = (key: string, part: unknown): unknown => {
+    // A number that keeps its exact digits is serialized as a `JSON.rawJSON` object.
     const text = isRecord(part) ? part['rawJSON'] : part;
     effort.spend((CHARACTERS_IN_VALUE + key.length + (typeof text === 'string' ? text.length : 0)) / CHARACTERS_IN_STEP);
     return part;
@@ -100,41 +101,41 @@ export function combined(a: unknown, b: unknown, effort: Effort): unknown {
   // A tuple in one schema cannot be merged with item keywords in the other, because their positions depend on each other.
   const hasItems = [a, b].map((one) => ['items', 'prefixItems'].some((key) => Object.hasOwn(one, key)));
   if ([a, b].some((one) => Object.hasOwn(one, 'prefixItems') || Array.isArray(one['items'])) && !hasItems.includes(false)) return null;
-  const made: Record<string, unknown> = { ...a };
+  const merged: Record<string, unknown> = { ...a };
   const added = Object.entries(b);
-  effort.spend((Object.keys(made).length + added.length) / NAMES_IN_STEP);
+  effort.spend((Object.keys(merged).length + added.length) / NAMES_IN_STEP);
   for (const [key, value] of added) {
-    const known = Object.hasOwn(made, key) ? made[key] : undefined;
-    if (known === undefined) made[key] = value;
+    const known = Object.hasOwn(merged, key) ? merged[key] : undefined;
+    if (known === undefined) merged[key] = value;
     else if (key !== 'properties' && key !== 'additionalProperties' && !ANNOTATIONS.has(key)) {
       if (jsonOf(known, effort) === jsonOf(value, effort)) continue;
-      const joined = Object.hasOwn(JOINS, key) ? (JOINS[key]?.(known, value, effort) ?? null) : null;
+      const joined = Object.hasOwn(MERGE_BY_KEYWORD, key) ? (MERGE_BY_KEYWORD[key]?.(known, value, effort) ?? null) : null;
       if (joined === null) return null;
-      made[key] = joined;
+      merged[key] = joined;
     }
   }
-  return withMembers(made, [a, b], effort);
+  return withMembers(merged, [a, b], effort);
 }
 
 /** A property that one schema does not name falls under that schema's `additionalProperties`. */
-function withMembers(made: Record<string, unknown>, [a, b]: readonly [Schema, Schema], effort: Effort): Schema | null {
-  const [mine, others] = [a, b].map(({ properties }) => (isRecord(properties) ? properties : {})) as [Schema, Schema];
-  const names = new Set([...Object.keys(mine), ...Object.keys(others)]);
+function withMembers(merged: Record<string, unknown>, [a, b]: readonly [Schema, Schema], effort: Effort): Schema | null {
+  const [propertiesOfA, others] = [a, b].map(({ properties }) => (isRecord(properties) ? properties : {})) as [Schema, Schema];
+  const names = new Set([...Object.keys(propertiesOfA), ...Object.keys(others)]);
   const extra = combined(a['additionalProperties'], b['additionalProperties'], effort);
   effort.spend(names.size / NAMES_IN_STEP);
   if (extra === null) return null;
-  if (extra !== undefined) made['additionalProperties'] = extra;
-  if (names.size === 0) return made;
+  if (extra !== undefined) merged['additionalProperties'] = extra;
+  if (names.size === 0) return merged;
   const members: [string, unknown][] = [];
   for (const name of names) {
     const member = combined(
-      Object.hasOwn(mine, name) ? mine[name] : a['additionalProperties'],
+      Object.hasOwn(propertiesOfA, name) ? propertiesOfA[name] : a['additionalProperties'],
       Object.hasOwn(others, name) ? others[name] : b['additionalProperties'],
       effort,
     );
     if (member === null) return null;
     if (member !== false) members.push([name, member]);
   }
-  made['properties'] = Object.fromEntries(members);
-  return made;
+  merged['properties'] = Object.fromEntries(members);
+  return merged;
 }

@@ -59,7 +59,7 @@ const WITHOUT_EFFECT = new Set([
   'example',
   'discriminator',
 ]);
-const KNOWN: Readonly<Record<string, readonly string[]>> = {
+const TYPE_KEYWORDS: Readonly<Record<string, readonly string[]>> = {
   object: ['properties', 'required', 'additionalProperties', 'propertyNames', 'maxProperties', 'minProperties'],
   array: ['items', 'minItems', 'maxItems', 'prefixItems', 'additionalItems', 'uniqueItems'],
   string: ['minLength', 'maxLength', 'format', 'pattern'],
@@ -68,9 +68,9 @@ const KNOWN: Readonly<Record<string, readonly string[]>> = {
   boolean: [],
   null: [],
 };
-const KEYWORDS: ReadonlySet<string> = new Set(Object.values(KNOWN).flat());
+const KEYWORDS: ReadonlySet<string> = new Set(Object.values(TYPE_KEYWORDS).flat());
 /** The types that are inferred from the keywords of a schema without `type`. */
-const IMPLIED = ['object', 'array', 'string', 'number'] as const;
+const INFERRED_TYPES = ['object', 'array', 'string', 'number'] as const;
 const MAX_REPEATS = 2_000;
 /** An `enum` of up to this many values is also allowed with `\u` escapes. For more, the grammar could get too large. */
 const MAX_ESCAPED_VALUES = 500;
@@ -91,7 +91,7 @@ interface Place {
   readonly within: number;
 }
 
-function under({ at, depth, within }: Place, key: string): Place {
+function childOf({ at, depth, within }: Place, key: string): Place {
   return { at: at === '' ? key : `${at}.${key}`, depth: depth + 1, within: within + 1 };
 }
 
@@ -129,8 +129,8 @@ export class SchemaWriter {
   }
 
   /** Refuses a keyword in strict mode, and notes it otherwise. */
-  #cannot(place: Place, key: string, why = `'${key}' cannot be enforced here`): void {
-    if (this.#isStrict) throw wrong(place, key, why);
+  #skipOrFail(place: Place, key: string, why = `'${key}' cannot be enforced here`): void {
+    if (this.#isStrict) throw schemaError(place, key, why);
     this.#gbnf.notes.add(`unenforced=${key || 'schema'}`);
   }
 
@@ -139,12 +139,12 @@ export class SchemaWriter {
     if (schema === true) return this.#anything();
     if (!isRecord(schema)) throw new UnsupportedSchema(place.at, 'expected a schema');
     if (place.depth > MAX_SCHEMA_DEPTH) {
-      this.#cannot(place, '', `more than ${MAX_SCHEMA_DEPTH} levels`);
+      this.#skipOrFail(place, '', `more than ${MAX_SCHEMA_DEPTH} levels`);
       return this.#anything();
     }
     if (schema['$ref'] !== undefined) return this.#reference(schema, place);
-    if (Array.isArray(schema['allOf'])) return this.#all(schema, schema['allOf'], place);
-    if ('const' in schema || schema['enum'] !== undefined) return this.#oneOf(schema, place);
+    if (Array.isArray(schema['allOf'])) return this.#allOf(schema, schema['allOf'], place);
+    if ('const' in schema || schema['enum'] !== undefined) return this.#enumOrConst(schema, place);
     for (const union of ['anyOf', 'oneOf'] as const) if (schema[union] !== undefined) return this.#union(schema, union, place);
     const { type } = schema;
     if (!Array.isArray(type)) return this.#typed(schema, type, place);
@@ -159,11 +159,14 @@ export class SchemaWriter {
   }
 
   #typed(schema: Schema, given: unknown, place: Place): string {
-    const type = given ?? IMPLIED.find((implied) => KNOWN[implied]?.some((key) => Object.hasOwn(schema, key)));
-    const strays = Object.keys(schema).filter((key) => key !== 'type' && !WITHOUT_EFFECT.has(key) && !this.#isOf(key, schema, type));
+    const type = given ?? INFERRED_TYPES.find((implied) => TYPE_KEYWORDS[implied]?.some((key) => Object.hasOwn(schema, key)));
+    const strays = Object.keys(schema).filter(
+      (key) => key !== 'type' && !WITHOUT_EFFECT.has(key) && !this.#isKeywordOfType(key, schema, type),
+    );
     if (type === undefined && strays.length === 0) return this.#anything();
-    if (type !== undefined && (typeof type !== 'string' || !Object.hasOwn(KNOWN, type))) throw wrong(place, 'type', 'expected a JSON type');
-    for (const stray of strays) this.#cannot(place, type === undefined && this.#isStrict ? 'type' : stray);
+    if (type !== undefined && (typeof type !== 'string' || !Object.hasOwn(TYPE_KEYWORDS, type)))
+      throw schemaError(place, 'type', 'expected a JSON type');
+    for (const stray of strays) this.#skipOrFail(place, type === undefined && this.#isStrict ? 'type' : stray);
     if (type !== given) this.#gbnf.notes.add('narrowed=type');
     switch (type) {
       case 'object':
@@ -174,8 +177,8 @@ export class SchemaWriter {
         return this.#string(schema, place);
       case 'integer':
       case 'number': {
-        const cannot = (key: string): void => this.#cannot(place, key);
-        const body = numberRule(this.#gbnf, schema, type === 'integer', cannot, (key, why) => wrong(place, key, why));
+        const cannot = (key: string): void => this.#skipOrFail(place, key);
+        const body = numberRule(this.#gbnf, schema, type === 'integer', cannot, (key, why) => schemaError(place, key, why));
         return this.#gbnf.value(type, body, NUMBER_SHAPE);
       }
       case 'boolean':
@@ -188,24 +191,24 @@ export class SchemaWriter {
   }
 
   /** With several types, a keyword of one type does not constrain the others. */
-  #isOf(key: string, { type: given }: Schema, type: unknown): boolean {
+  #isKeywordOfType(key: string, { type: given }: Schema, type: unknown): boolean {
     return Array.isArray(given)
       ? KEYWORDS.has(key)
-      : typeof type === 'string' && Object.hasOwn(KNOWN, type) && KNOWN[type]?.includes(key) === true;
+      : typeof type === 'string' && Object.hasOwn(TYPE_KEYWORDS, type) && TYPE_KEYWORDS[type]?.includes(key) === true;
   }
 
-  #oneOf(schema: Schema, place: Place): string {
+  #enumOrConst(schema: Schema, place: Place): string {
     const { enum: listed, type } = schema;
-    if (listed !== undefined && !Array.isArray(listed)) throw wrong(place, 'enum', 'expected a list');
+    if (listed !== undefined && !Array.isArray(listed)) throw schemaError(place, 'enum', 'expected a list');
     const stray = Object.keys(schema).find((key) => !['const', 'enum', 'type'].includes(key) && !WITHOUT_EFFECT.has(key));
-    if (stray !== undefined) this.#cannot(place, stray);
+    if (stray !== undefined) this.#skipOrFail(place, stray);
     const types = type === undefined ? undefined : typesIn(Array.isArray(type) ? type : [type], place);
     const { effort } = this.#gbnf;
     effort.spend((listed ?? []).length / NAMES_IN_STEP);
     const values = ('const' in schema ? [schema['const']] : ((listed ?? []) as unknown[])).filter(
       (value) => types === undefined || types.some((each) => isOfType(value, each)),
     );
-    if (values.length === 0) throw wrong(place, 'const' in schema ? 'const' : 'enum', 'it lists no value of an allowed type');
+    if (values.length === 0) throw schemaError(place, 'const' in schema ? 'const' : 'enum', 'it lists no value of an allowed type');
     const texts = values.map((value) => jsonOf(value, effort));
     const { body, paths } = literalTree(
       this.#gbnf.isLegacy || texts.length > MAX_ESCAPED_VALUES ? texts : [...texts, ...texts.map(withEscapes)],
@@ -215,28 +218,28 @@ export class SchemaWriter {
 
   #union(schema: Schema, key: 'anyOf' | 'oneOf', place: Place): string {
     const { [key]: branches, ...own } = schema;
-    if (!Array.isArray(branches) || branches.length === 0) throw wrong(place, key, 'expected a list of schemas');
+    if (!Array.isArray(branches) || branches.length === 0) throw schemaError(place, key, 'expected a list of schemas');
     const beside = Object.keys(own).find((other) => !WITHOUT_EFFECT.has(other));
     // Merging sibling keywords into the branches can make two of them match at once.
-    if (beside !== undefined && key === 'oneOf') this.#cannot(place, beside, `'${beside}' beside 'oneOf' cannot be enforced here`);
+    if (beside !== undefined && key === 'oneOf') this.#skipOrFail(place, beside, `'${beside}' beside 'oneOf' cannot be enforced here`);
     // A value may match two branches.
     if (key === 'oneOf' && own['discriminator'] === undefined) this.#gbnf.notes.add('unenforced=oneOf');
     const rules = branches.flatMap((branch, index) => {
-      const whole = beside === undefined ? branch : this.#combined(own, this.#target(branch));
-      if (whole === null || whole === false) return [];
-      const there = { ...under(place, `${key}[${index}]`), within: place.within };
-      return [beside === undefined ? this.#value(whole, there) : this.#whole(whole, there)];
+      const joined = beside === undefined ? branch : this.#combined(own, this.#resolve(branch));
+      if (joined === null || joined === false) return [];
+      const branchPlace = { ...childOf(place, `${key}[${index}]`), within: place.within };
+      return [beside === undefined ? this.#value(joined, branchPlace) : this.#mergedRule(joined, branchPlace)];
     });
     if (rules.length > 0) return this.#either('union', rules);
-    this.#cannot(place, beside ?? key, `'${beside ?? key}' beside '${key}' cannot be enforced here`);
+    this.#skipOrFail(place, beside ?? key, `'${beside ?? key}' beside '${key}' cannot be enforced here`);
     return this.#value(own, place);
   }
 
-  #all(schema: Schema, parts: readonly unknown[], place: Place): string {
+  #allOf(schema: Schema, parts: readonly unknown[], place: Place): string {
     const { allOf: _allOf, ...own } = schema;
-    const whole = parts.reduce<unknown>((merged, part) => (merged === null ? null : this.#combined(merged, this.#target(part))), own);
-    if (whole !== null && whole !== false) return this.#whole(whole, place);
-    this.#cannot(place, 'allOf');
+    const joined = parts.reduce<unknown>((merged, part) => (merged === null ? null : this.#combined(merged, this.#resolve(part))), own);
+    if (joined !== null && joined !== false) return this.#mergedRule(joined, place);
+    this.#skipOrFail(place, 'allOf');
     return this.#value(Object.keys(own).some((key) => !WITHOUT_EFFECT.has(key)) ? own : (parts[0] ?? true), {
       ...place,
       depth: place.depth + 1,
@@ -248,18 +251,18 @@ export class SchemaWriter {
   }
 
   /** The rule of a merged schema, cached by its JSON: in a tree of merged branches the same schema recurs at every branch. */
-  #whole(schema: unknown, place: Place): string {
+  #mergedRule(schema: unknown, place: Place): string {
     if (!isRecord(schema)) return this.#value(schema, place);
     const effective = Object.fromEntries(Object.entries(schema).filter(([key]) => !WITHOUT_EFFECT.has(key)));
-    return this.#once(jsonOf(effective, this.#gbnf.effort), effective, place);
+    return this.#sharedRule(jsonOf(effective, this.#gbnf.effort), effective, place);
   }
 
   /** @param key identifies equivalent schemas: their JSON, or the schema object, which many references may point to */
-  #once(key: unknown, schema: unknown, place: Place): string {
+  #sharedRule(key: unknown, schema: unknown, place: Place): string {
     const known = this.#shared.get(key);
     if (known !== undefined && known.within !== place.within) return known.name;
     if (known !== undefined) {
-      this.#cannot(place, '', 'it refers to itself outside a property or an item');
+      this.#skipOrFail(place, '', 'it refers to itself outside a property or an item');
       return this.#anything();
     }
     const rule = { name: this.#gbnf.reserve('ref'), within: place.within as number | null };
@@ -270,7 +273,7 @@ export class SchemaWriter {
   }
 
   /** Resolves a schema that is only a reference. */
-  #target(schema: unknown): unknown {
+  #resolve(schema: unknown): unknown {
     let found = schema;
     for (let steps = 0; isRecord(found) && typeof found['$ref'] === 'string' && steps < MAX_SCHEMA_DEPTH; steps++) {
       const { $ref: pointer, ...more } = found;
@@ -295,25 +298,25 @@ export class SchemaWriter {
 
   #reference(schema: Schema, place: Place): string {
     const { $ref: pointer, ...more } = schema;
-    if (typeof pointer !== 'string') throw wrong(place, '$ref', 'expected a string');
+    if (typeof pointer !== 'string') throw schemaError(place, '$ref', 'expected a string');
     const target = this.#lookUp(pointer);
     if (target === undefined) {
       const isOwn = pointer === '#' || pointer.startsWith('#/');
-      if (isOwn) throw wrong(place, '$ref', `'${pointer.slice(0, 200)}' does not resolve to a schema`);
-      this.#cannot(place, '$ref', 'only references within the schema are supported');
+      if (isOwn) throw schemaError(place, '$ref', `'${pointer.slice(0, 200)}' does not resolve to a schema`);
+      this.#skipOrFail(place, '$ref', 'only references within the schema are supported');
       return this.#value(more, place);
     }
     if (Object.keys(more).some((key) => !WITHOUT_EFFECT.has(key))) {
-      const whole = this.#combined(more, target);
-      if (whole !== null) return this.#whole(whole, place);
-      this.#cannot(place, '$ref', "keywords beside '$ref' cannot be enforced here");
+      const joined = this.#combined(more, target);
+      if (joined !== null) return this.#mergedRule(joined, place);
+      this.#skipOrFail(place, '$ref', "keywords beside '$ref' cannot be enforced here");
     }
-    return this.#once(target, target, place);
+    return this.#sharedRule(target, target, place);
   }
 
   #object(schema: Schema, place: Place): string {
     const properties = schema['properties'] ?? {};
-    if (!isRecord(properties)) throw wrong(place, 'properties', 'expected an object');
+    if (!isRecord(properties)) throw schemaError(place, 'properties', 'expected an object');
     const extra = schema['additionalProperties'];
     const named = Array.isArray(schema['required']) ? (schema['required'] as unknown[]) : [];
     this.#gbnf.effort.spend(named.length / NAMES_IN_STEP);
@@ -321,26 +324,26 @@ export class SchemaWriter {
     const members = new Map(Object.entries(properties));
     for (const name of required) {
       if (typeof name === 'string' && Object.hasOwn(properties, name)) continue;
-      if (!isRecord(extra)) this.#cannot(place, 'required', `'${String(name)}' is not among the properties`);
+      if (!isRecord(extra)) this.#skipOrFail(place, 'required', `'${String(name)}' is not among the properties`);
       members.set(String(name), isRecord(extra) ? extra : true);
     }
     const { minProperties: min = 0, maxProperties: max = Infinity } = schema;
-    if (Number(min) > required.size) this.#cannot(place, 'minProperties');
-    if (Number(max) < members.size || (max !== Infinity && extra !== false && members.size > 0)) this.#cannot(place, 'maxProperties');
+    if (Number(min) > required.size) this.#skipOrFail(place, 'minProperties');
+    if (Number(max) < members.size || (max !== Infinity && extra !== false && members.size > 0)) this.#skipOrFail(place, 'maxProperties');
     const isClosed = extra === false || (extra === undefined && members.size > 0);
     // A model that may add members invents arguments, which most tools refuse.
     if (isClosed && extra === undefined) this.#gbnf.notes.add('narrowed=additionalProperties');
     if (schema['patternProperties'] !== undefined) this.#gbnf.notes.add('narrowed=patternProperties');
     if (schema['propertyNames'] !== undefined && members.size > 0) this.#gbnf.notes.add('unenforced=propertyNames');
-    const { member: other, name: otherName, value: otherValue } = (isClosed ? undefined : this.#other(schema, members, place)) ?? {};
-    const many = members.size > 0 || max === Infinity ? Infinity : Math.max(0, Math.min(MAX_REPEATS, Number(max)) - 1);
+    const { member: other, name: otherName, value: otherValue } = (isClosed ? undefined : this.#extraMember(schema, members, place)) ?? {};
+    const maxAdditional = members.size > 0 || max === Infinity ? Infinity : Math.max(0, Math.min(MAX_REPEATS, Number(max)) - 1);
     const rules = Array.from(members, ([name, value]) => {
-      const rule = this.#value(value, under(place, `properties.${name}`));
+      const rule = this.#value(value, childOf(place, `properties.${name}`));
       const member = this.#gbnf.rule('member', `${literal(`${JSON.stringify(name)}:`)} " "? ${rule}`);
       return { name, isRequired: required.has(name), rule, member };
     });
     // Built from the last member backwards: the rest of the object after an earlier member (`later`), and without one (`first`).
-    let later = other === undefined ? '""' : this.#gbnf.rule('others', this.#gbnf.repeated(`("," " "? ${other})`, 0, many));
+    let later = other === undefined ? '""' : this.#gbnf.rule('others', this.#gbnf.repeated(`("," " "? ${other})`, 0, maxAdditional));
     let first = other === undefined || max === 0 ? '""' : this.#gbnf.rule('first', `(${other} ${later})?`);
     for (const { member, isRequired } of rules.toReversed()) {
       const next = this.#gbnf.rule('rest', `"," " "? ${member} ${later}${isRequired ? '' : ` | ${later}`}`);
@@ -351,54 +354,58 @@ export class SchemaWriter {
   }
 
   /** The rule of an additional property; undefined if no name is possible for one. */
-  #other(schema: Schema, members: ReadonlyMap<string, unknown>, place: Place): { member: string; name: string; value: string } | undefined {
-    const key = this.#otherName(this.#target(schema['propertyNames'] ?? true), new Set(members.keys()), under(place, 'propertyNames'));
+  #extraMember(
+    schema: Schema,
+    members: ReadonlyMap<string, unknown>,
+    place: Place,
+  ): { member: string; name: string; value: string } | undefined {
+    const key = this.#extraName(this.#resolve(schema['propertyNames'] ?? true), new Set(members.keys()), childOf(place, 'propertyNames'));
     if (key === undefined) return undefined;
-    const value = this.#value(schema['additionalProperties'] ?? true, under(place, 'additionalProperties'));
+    const value = this.#value(schema['additionalProperties'] ?? true, childOf(place, 'additionalProperties'));
     return { member: this.#gbnf.rule('member', `${key} ":" " "? ${value}`), name: key, value };
   }
 
-  #otherName(names: unknown, taken: ReadonlySet<string>, place: Place): string | undefined {
+  #extraName(names: unknown, taken: ReadonlySet<string>, place: Place): string | undefined {
     if (isRecord(names) && Array.isArray(names['enum'])) {
       const free = (names['enum'] as unknown[]).filter((name) => typeof name === 'string' && !taken.has(name));
       return free.length === 0 ? undefined : this.#value({ ...names, enum: free }, place);
     }
     if (names === true && taken.size === 0) return this.#text(0, Infinity);
     const others = Array.from(taken, (name) => name.replaceAll(/[\\^$.*+?()[\]{}|/]/g, String.raw`\$&`)).join('|');
-    const whole = this.#combined(names, { type: 'string', ...(taken.size === 0 ? {} : { pattern: `^(?!(${others})$)` }) });
-    if (whole !== null && whole !== false) return this.#value(whole, place);
-    this.#cannot(place, '', "'propertyNames' cannot be enforced here");
+    const joined = this.#combined(names, { type: 'string', ...(taken.size === 0 ? {} : { pattern: `^(?!(${others})$)` }) });
+    if (joined !== null && joined !== false) return this.#value(joined, place);
+    this.#skipOrFail(place, '', "'propertyNames' cannot be enforced here");
     return this.#text(0, Infinity);
   }
 
   #array(schema: Schema, place: Place): string {
     const { uniqueItems } = schema;
     const count = (key: string, fallback: number): number => {
-      const given = whole(schema[key], fallback, place, key);
+      const given = wholeNumberOf(schema[key], fallback, place, key);
       if (given <= MAX_REPEATS || given === Infinity) return given;
-      this.#cannot(place, key, `more than ${MAX_REPEATS}`);
+      this.#skipOrFail(place, key, `more than ${MAX_REPEATS}`);
       return fallback;
     };
     const min = count('minItems', 0);
     const max = count('maxItems', Infinity);
-    if (max < min) throw wrong(place, 'maxItems', "is less than 'minItems'");
-    if (uniqueItems === true && max > 1) this.#cannot(place, 'uniqueItems');
+    if (max < min) throw schemaError(place, 'maxItems', "is less than 'minItems'");
+    if (uniqueItems === true && max > 1) this.#skipOrFail(place, 'uniqueItems');
     // Older schemas have the list in `items`, and what follows it in `additionalItems`.
-    const isOld = Array.isArray(schema['items']);
-    const listed: unknown = isOld ? schema['items'] : (schema['prefixItems'] ?? []);
-    const rest = isOld ? schema['additionalItems'] : schema['items'];
-    if (!Array.isArray(listed)) throw wrong(place, 'prefixItems', 'expected a list of schemas');
+    const isLegacyTuple = Array.isArray(schema['items']);
+    const listed: unknown = isLegacyTuple ? schema['items'] : (schema['prefixItems'] ?? []);
+    const rest = isLegacyTuple ? schema['additionalItems'] : schema['items'];
+    if (!Array.isArray(listed)) throw schemaError(place, 'prefixItems', 'expected a list of schemas');
     const first = (listed as unknown[])
       .slice(0, max)
-      .map((item, index) => this.#value(item, under(place, `${isOld ? 'items' : 'prefixItems'}[${index}]`)));
-    const isOver = rest === false || (rest === undefined && first.length > 0 && min <= first.length) || max === first.length;
-    if (isOver && min > first.length) throw wrong(place, 'minItems', 'is more than the number of allowed items');
-    if (min < first.length || (isOver && rest === undefined && max > first.length)) this.#gbnf.notes.add('narrowed=prefixItems');
+      .map((item, index) => this.#value(item, childOf(place, `${isLegacyTuple ? 'items' : 'prefixItems'}[${index}]`)));
+    const isClosedTuple = rest === false || (rest === undefined && first.length > 0 && min <= first.length) || max === first.length;
+    if (isClosedTuple && min > first.length) throw schemaError(place, 'minItems', 'is more than the number of allowed items');
+    if (min < first.length || (isClosedTuple && rest === undefined && max > first.length)) this.#gbnf.notes.add('narrowed=prefixItems');
     const members = first.map((rule, index) => ({ name: String(index), isRequired: true, rule }));
     const array = (body: string, other?: string): string =>
       this.#gbnf.value('array', `"[" ${body} "]"`, { type: 'array', members, other, min, max });
-    if (isOver) return array(first.join(' "," " "? ') || '""');
-    const item = rest === undefined ? this.#anything() : this.#value(rest, under(place, 'items'));
+    if (isClosedTuple) return array(first.join(' "," " "? ') || '""');
+    const item = rest === undefined ? this.#anything() : this.#value(rest, childOf(place, 'items'));
     const more = (already: number): string => this.#gbnf.repeated(`("," " "? ${item})`, Math.max(0, min - already), max - already);
     if (first.length > 0) return array(`${first.join(' "," " "? ')} ${more(first.length)}`, item);
     return array(min === 0 ? `(${item} ${more(1)})?` : `${item} ${more(1)}`, item);
@@ -407,16 +414,16 @@ export class SchemaWriter {
   #string(schema: Schema, place: Place): string {
     const { format, pattern = [] } = schema;
     const patterns: readonly unknown[] = Array.isArray(pattern) ? pattern : [pattern];
-    const min = whole(schema['minLength'], 0, place, 'minLength');
-    const max = whole(schema['maxLength'], Infinity, place, 'maxLength');
-    if (max < min) throw wrong(place, 'maxLength', "is less than 'minLength'");
-    if (!patterns.every((one) => typeof one === 'string')) throw wrong(place, 'pattern', 'expected a string');
+    const min = wholeNumberOf(schema['minLength'], 0, place, 'minLength');
+    const max = wholeNumberOf(schema['maxLength'], Infinity, place, 'maxLength');
+    if (max < min) throw schemaError(place, 'maxLength', "is less than 'minLength'");
+    if (!patterns.every((one) => typeof one === 'string')) throw schemaError(place, 'pattern', 'expected a string');
     this.#gbnf.effort.spend(patterns.reduce((sum, { length }) => sum + 1 + length / CHARACTERS_IN_STEP, 0));
     const limits = { patterns, format, min, max };
-    const limited = limitedText(this.#gbnf, limits, (key, why) => this.#cannot(place, key, why));
+    const limited = limitedText(this.#gbnf, limits, (key, why) => this.#skipOrFail(place, key, why));
     if (limited !== undefined) return limited;
     const isLong = [min, max].map((bound) => bound > MAX_REPEATS && bound < Infinity);
-    if (isLong.includes(true)) this.#cannot(place, isLong[0] === true ? 'minLength' : 'maxLength', `more than ${MAX_REPEATS}`);
+    if (isLong.includes(true)) this.#skipOrFail(place, isLong[0] === true ? 'minLength' : 'maxLength', `more than ${MAX_REPEATS}`);
     const bounds = { min: isLong[0] === true ? 0 : min, max: isLong[1] === true ? Infinity : max };
     return this.#gbnf.value('string', this.#text(bounds.min, bounds.max), { ...STRING_SHAPE, ...bounds });
   }
@@ -450,19 +457,19 @@ export function typeOnly(schema: unknown): Schema {
   return type === 'object' || type === 'array' ? { type } : {};
 }
 
-function wrong(place: Place, key: string, why: string): UnsupportedSchema {
-  return new UnsupportedSchema(key === '' ? place.at : under(place, key).at, why);
+function schemaError(place: Place, key: string, why: string): UnsupportedSchema {
+  return new UnsupportedSchema(key === '' ? place.at : childOf(place, key).at, why);
 }
 
-function whole(value: unknown, fallback: number, place: Place, key: string): number {
+function wholeNumberOf(value: unknown, fallback: number, place: Place, key: string): number {
   if (value === undefined) return fallback;
   if (isOfType(value, 'integer') && Number(value) >= 0) return Number(value);
-  throw wrong(place, key, 'expected a whole number');
+  throw schemaError(place, key, 'expected a whole number');
 }
 
 /** @throws UnsupportedSchema if the list is longer than the number of JSON types */
 function typesIn(types: readonly unknown[], place: Place): readonly unknown[] {
-  if (types.length > Object.keys(KNOWN).length) throw wrong(place, 'type', 'expected JSON types');
+  if (types.length > Object.keys(TYPE_KEYWORDS).length) throw schemaError(place, 'type', 'expected JSON types');
   return [...new Set(types)];
 }
 

@@ -1,6 +1,6 @@
 import { type Automaton, automatonOf, sizeOf } from './automaton.ts';
 import { Effort, TooComplex } from './effort.ts';
-import { UnreadPattern } from './pattern.ts';
+import { UnsupportedPattern } from './pattern.ts';
 
 export interface Compiled {
   /** The automaton, or the reason why there is none. */
@@ -50,7 +50,7 @@ function compiled(patterns: readonly string[], isLegacy: boolean): Compiled {
     return result(automatonOf(patterns, effort, isLegacy));
   } catch (error) {
     if (error instanceof TooComplex) return result('the pattern is too complex to be enforced');
-    if (error instanceof UnreadPattern) return result(`the pattern cannot be enforced here: ${error.message}`);
+    if (error instanceof UnsupportedPattern) return result(`the pattern cannot be enforced here: ${error.message}`);
     throw error;
   }
 }

@@ -15,6 +15,7 @@ export interface Language {
   readonly set: bigint;
   /** Whether the language contains the empty string. */
   readonly hasEmpty: boolean;
+  /** The cached derivatives, by character class. */
   readonly next: Map<number, Language>;
 }
 

@@ -22,8 +22,8 @@ export function stepsBetween({ from, to, above, below }: NumberBounds, places: n
   // Clients read integers of this size as doubles, in which the next integer equals the bound.
   const isCoarse = (bound: number | bigint): bound is number => typeof bound === 'number' && Math.abs(bound) >= 1e21;
   return [
-    from < -greatest ? -max : steps(above && isCoarse(from) ? nextDouble(from) : from, places, above ? 'above' : 'up'),
-    to > greatest ? max : steps(below && isCoarse(to) ? -nextDouble(-to) : to, places, below ? 'below' : 'down'),
+    from < -greatest ? -max : toScaledInteger(above && isCoarse(from) ? nextDouble(from) : from, places, above ? 'above' : 'up'),
+    to > greatest ? max : toScaledInteger(below && isCoarse(to) ? -nextDouble(-to) : to, places, below ? 'below' : 'down'),
   ];
 }
 
@@ -60,7 +60,7 @@ export function withExponent(from: number, to: number): string[] {
       ...(min < 0 ? [`"-" "0"? ${integersBetween(max < 0 ? -max : 1n, -min)}`] : []),
       ...(max >= 0 ? [`"+"? "0"? ${integersBetween(min > 0 ? min : 0n, max)}`] : []),
     ];
-    return `${either(positive(low, high, MANTISSA_PLACES))} [eE] ${either(exponents)}`;
+    return `${either(nonNegativeRules(low, high, MANTISSA_PLACES))} [eE] ${either(exponents)}`;
   };
   if (first === last) return [rule(least, greatest, first, last)];
   const one = 10n ** BigInt(MANTISSA_PLACES);
@@ -84,15 +84,16 @@ export function numbersBetween(bounds: NumberBounds, maxPlaces: number, isLegacy
   const places = isLegacy ? Math.min(maxPlaces, LEGACY_DIGITS - largest) : maxPlaces;
   const [low, high] = stepsBetween(bounds, places, isLegacy);
   const alternatives: string[] = [];
-  if (low < 0n && low <= high) alternatives.push(`"-" ${either(positive(high < 0n ? -high : places === 0 ? 1n : 0n, -low, places))}`);
-  if (high >= 0n && low <= high) alternatives.push(...positive(low > 0n ? low : 0n, high, places));
+  if (low < 0n && low <= high)
+    alternatives.push(`"-" ${either(nonNegativeRules(high < 0n ? -high : places === 0 ? 1n : 0n, -low, places))}`);
+  if (high >= 0n && low <= high) alternatives.push(...nonNegativeRules(low > 0n ? low : 0n, high, places));
   return alternatives.length === 0 ? undefined : either(alternatives);
 }
 
 type Rounding = 'up' | 'down' | 'above' | 'below';
 
 /** A number as an integer multiple of 10^-places. */
-function steps(value: number | bigint, places: number, rounding: Rounding): bigint {
+function toScaledInteger(value: number | bigint, places: number, rounding: Rounding): bigint {
   const [, sign = '', whole = '0', part = '', exponent = '0'] = /^(-?)(\d+)(?:\.(\d+))?(?:e([+-]\d+))?$/.exec(String(value)) ?? [];
   const digits = BigInt(`${sign}${whole}${part}`);
   const shift = places + Number(exponent) - part.length;
@@ -105,7 +106,7 @@ function steps(value: number | bigint, places: number, rounding: Rounding): bigi
   return rounding === 'below' && isExact ? floor - 1n : floor;
 }
 
-function positive(low: bigint, high: bigint, places: number): string[] {
+function nonNegativeRules(low: bigint, high: bigint, places: number): string[] {
   const size = 10n ** BigInt(places);
   const first = low / size;
   const last = high / size;
@@ -113,19 +114,19 @@ function positive(low: bigint, high: bigint, places: number): string[] {
     string,
     string,
   ];
-  if (first === last) return [`"${first}"${behindPoint(firstPart, lastPart)}`];
-  const isWhole = (part: string, digit: string): boolean => part === digit.repeat(places);
-  const from = isWhole(firstPart, '0') ? first : first + 1n;
-  const to = isWhole(lastPart, '9') ? last : last - 1n;
+  if (first === last) return [`"${first}"${fractionRule(firstPart, lastPart)}`];
+  const isAllDigit = (part: string, digit: string): boolean => part === digit.repeat(places);
+  const from = isAllDigit(firstPart, '0') ? first : first + 1n;
+  const to = isAllDigit(lastPart, '9') ? last : last - 1n;
   return [
-    ...(from === first ? [] : [`"${first}"${behindPoint(firstPart, '9'.repeat(places))}`]),
-    ...(from <= to ? [`${integersBetween(from, to)}${behindPoint('0'.repeat(places), '9'.repeat(places))}`] : []),
-    ...(to === last ? [] : [`"${last}"${behindPoint('0'.repeat(places), lastPart)}`]),
+    ...(from === first ? [] : [`"${first}"${fractionRule(firstPart, '9'.repeat(places))}`]),
+    ...(from <= to ? [`${integersBetween(from, to)}${fractionRule('0'.repeat(places), '9'.repeat(places))}`] : []),
+    ...(to === last ? [] : [`"${last}"${fractionRule('0'.repeat(places), lastPart)}`]),
   ];
 }
 
 /** The decimal point and the fraction, which are optional if the fraction may be zero. */
-function behindPoint(low: string, high: string): string {
+function fractionRule(low: string, high: string): string {
   if (low === '') return '';
   return /^0*$/.test(low) ? ` ("." ${digitsBetween(low, high, false)})?` : ` "." ${digitsBetween(low, high, false)}`;
 }

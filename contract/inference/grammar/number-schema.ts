@@ -32,17 +32,18 @@ export function anyNumber(gbnf: Gbnf): string {
 function boundsOf(schema: Schema, wrong: (key: string, why: string) => Error): NumberBounds {
   const bound = (key: string, fallback: number): Bound => {
     const value = numberOf(schema[key] ?? fallback);
+    // `-fallback` is the opposite infinity, which would exclude every number.
     if (value === undefined || value === -fallback) throw wrong(key, 'expected a number');
     return value;
   };
-  const end = (inclusive: string, exclusive: string, open: number): readonly [Bound, boolean] => {
-    const own = bound(inclusive, open);
+  const tighterBound = (inclusive: string, exclusive: string, unbounded: number): readonly [Bound, boolean] => {
+    const own = bound(inclusive, unbounded);
     if (typeof schema[exclusive] === 'boolean') return [own, schema[exclusive]];
-    const other = bound(exclusive, open);
-    return other !== open && (open < 0 ? other >= own : other <= own) ? [other, true] : [own, false];
+    const other = bound(exclusive, unbounded);
+    return other !== unbounded && (unbounded < 0 ? other >= own : other <= own) ? [other, true] : [own, false];
   };
-  const [from, above] = end('minimum', 'exclusiveMinimum', -Infinity);
-  const [to, below] = end('maximum', 'exclusiveMaximum', Infinity);
+  const [from, above] = tighterBound('minimum', 'exclusiveMinimum', -Infinity);
+  const [to, below] = tighterBound('maximum', 'exclusiveMaximum', Infinity);
   if ((above && from === Number.MAX_VALUE) || (below && to === -Number.MAX_VALUE))
     throw wrong(above ? 'exclusiveMinimum' : 'exclusiveMaximum', 'no double lies beyond it');
   const [min, max] = FORMATS.get(schema['format']) ?? [-Infinity, Infinity];
@@ -96,12 +97,12 @@ function placesOf(step: number): number | null {
 
 /** Undefined if there are no multiples, or too many to list and their last digits do not identify them. */
 function multiples([low, high]: readonly [bigint, bigint], step: bigint): string | undefined {
-  if (high - roundedUp(low, step) < MAX_LISTED * step) return listed(low, high, step).join(' | ') || undefined;
+  if (high - roundedUp(low, step) < MAX_LISTED * step) return listMultiples(low, high, step).join(' | ') || undefined;
   // For example, the last two digits identify a multiple of 25.
   const size = [10n, 100n, 1_000n, 10_000n].find((each) => each % step === 0n && each / step <= MAX_LISTED);
   if (size === undefined) return undefined;
-  const negative = low < 0 ? positive(high < 0 ? -high : 1n, -low, { step, size }) : [];
-  const alternatives = high > 0 ? positive(low > 0 ? low : 1n, high, { step, size }) : [];
+  const negative = low < 0 ? positiveMultiples(high < 0 ? -high : 1n, -low, { step, size }) : [];
+  const alternatives = high > 0 ? positiveMultiples(low > 0 ? low : 1n, high, { step, size }) : [];
   return [
     ...(negative.length > 0 ? [`"-" (${negative.join(' | ')})`] : []),
     ...(low <= 0 && high >= 0 ? ['"0"'] : []),
@@ -113,21 +114,21 @@ function roundedUp(value: bigint, step: bigint): bigint {
   return value + ((step - (value % step)) % step);
 }
 
-function listed(low: bigint, high: bigint, step: bigint): string[] {
+function listMultiples(low: bigint, high: bigint, step: bigint): string[] {
   const all: string[] = [];
   for (let value = roundedUp(low, step); value <= high; value += step) all.push(`"${value}"`);
   return all;
 }
 
 /** Whole blocks of `size` numbers are matched by their endings; the multiples before and after those are listed. */
-function positive(low: bigint, high: bigint, { step, size }: { readonly step: bigint; readonly size: bigint }): string[] {
+function positiveMultiples(low: bigint, high: bigint, { step, size }: { readonly step: bigint; readonly size: bigint }): string[] {
   const first = roundedUp(low, size) / size;
   const last = (high + 1n) / size - 1n;
-  if (first > last) return listed(low, high, step);
+  if (first > last) return listMultiples(low, high, step);
   const ends = Array.from({ length: Number(size / step) }, (_, at) => `"${String(size + BigInt(at) * step).slice(1)}"`);
   return [
-    ...listed(low, first * size - 1n, step),
+    ...listMultiples(low, first * size - 1n, step),
     `${integersBetween(first, last)} (${ends.join(' | ')})`,
-    ...listed((last + 1n) * size, high, step),
+    ...listMultiples((last + 1n) * size, high, step),
   ];
 }

@@ -48,7 +48,7 @@ class PathSearch {
   readonly #shapes: ReadonlyMap<string, ValueShape>;
   readonly #effort: Effort;
   readonly #seen = new Set<string>();
-  readonly #open: (() => void)[] = [];
+  readonly #pendingVisits: (() => void)[] = [];
   readonly #leaves = new Map<string, ReadonlyMap<string, Container | Scalar>>();
 
   constructor(shapes: ReadonlyMap<string, ValueShape>, effort: Effort) {
@@ -59,15 +59,15 @@ class PathSearch {
   /** @throws TooComplex */
   run(root: string): void {
     this.#value(new Map([[root, 1]]));
-    for (const visit of this.#open) visit();
+    for (const visit of this.#pendingVisits) visit();
   }
 
-  #later(parts: readonly string[], visit: () => void): void {
+  #enqueueOnce(parts: readonly string[], visit: () => void): void {
     this.#effort.spend(parts.length);
     const key = parts.toSorted().join();
     if (this.#seen.has(key)) return;
     this.#seen.add(key);
-    this.#open.push(visit);
+    this.#pendingVisits.push(visit);
   }
 
   /** A rule that several branches of a union lead to counts once: the engine merges equal stacks. */
@@ -90,7 +90,7 @@ class PathSearch {
   }
 
   #value(rules: Rules): void {
-    this.#later(
+    this.#enqueueOnce(
       Array.from(rules, ([rule, paths]) => `${rule}*${paths}`),
       () => {
         const cursors: Cursor[] = [];
@@ -102,7 +102,7 @@ class PathSearch {
           }
         }
         checkPaths(total);
-        for (const alike of Map.groupBy(cursors, ({ container }) => container.type).values()) this.#members(alike);
+        for (const ofOneType of Map.groupBy(cursors, ({ container }) => container.type).values()) this.#members(ofOneType);
       },
     );
   }
@@ -115,14 +115,14 @@ class PathSearch {
     }
     const cursors = [...merged.values()];
     const [only] = cursors;
-    this.#later(
+    this.#enqueueOnce(
       Array.from(merged, ([key, { paths }]) => `${key}*${paths}`),
-      () => (only !== undefined && cursors.length === 1 ? this.#alone(only) : this.#together(cursors)),
+      () => (only !== undefined && cursors.length === 1 ? this.#visitSingleContainer(only) : this.#visitCompetingContainers(cursors)),
     );
   }
 
   /** No other container fits the text, so the order of the remaining members does not matter. */
-  #alone({ container: { members, other }, at, paths }: Cursor): void {
+  #visitSingleContainer({ container: { members, other }, at, paths }: Cursor): void {
     let optional = 0;
     for (const { rule, isRequired } of members.slice(at)) {
       checkPaths(paths * (optional + 1));
@@ -132,7 +132,7 @@ class PathSearch {
     if (other !== undefined) this.#value(new Map([[other, paths]]));
   }
 
-  #together(cursors: readonly Cursor[]): void {
+  #visitCompetingContainers(cursors: readonly Cursor[]): void {
     const byName = new Map<string, Step[]>();
     const unnamed: Step[] = [];
     let total = 0;

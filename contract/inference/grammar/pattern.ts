@@ -11,9 +11,9 @@ export type Pattern =
   | { readonly type: 'ahead'; readonly part: Pattern; readonly not: boolean };
 
 /** The expression uses unsupported syntax, which the message names. */
-export class UnreadPattern extends Error {}
+export class UnsupportedPattern extends Error {}
 
-const LAST = 0x10_ffff;
+const MAX_CODE_POINT = 0x10_ffff;
 export const MAX_PATTERN_LENGTH = 4_000;
 export const MAX_PATTERN_DEPTH = 50;
 const DIGITS: readonly Range[] = [[0x30, 0x39]];
@@ -44,27 +44,27 @@ const CLASSES: Readonly<Record<string, readonly Range[]>> = {
   d: DIGITS,
   w: WORD,
   s: SPACE,
-  D: without(DIGITS),
-  W: without(WORD),
-  S: without(SPACE),
+  D: complement(DIGITS),
+  W: complement(WORD),
+  S: complement(SPACE),
 };
 const CONTROLS: Readonly<Record<string, number>> = { n: 0x0a, r: 0x0d, t: 0x09, f: 0x0c, v: 0x0b };
 
 /** All characters but these, in order. */
-export function without(ranges: readonly Range[]): Range[] {
+export function complement(ranges: readonly Range[]): Range[] {
   const rest: Range[] = [];
   let from = 0;
   for (const [first, last] of ranges.toSorted(([a], [b]) => a - b)) {
     if (first > from) rest.push([from, first - 1]);
     from = Math.max(from, last + 1);
   }
-  if (from <= LAST) rest.push([from, LAST]);
+  if (from <= MAX_CODE_POINT) rest.push([from, MAX_CODE_POINT]);
   return rest;
 }
 
-/** @throws UnreadPattern */
+/** @throws UnsupportedPattern */
 export function readPattern(source: string): Pattern {
-  if (source.length > MAX_PATTERN_LENGTH) throw new UnreadPattern(`it has more than ${MAX_PATTERN_LENGTH} characters`);
+  if (source.length > MAX_PATTERN_LENGTH) throw new UnsupportedPattern(`it has more than ${MAX_PATTERN_LENGTH} characters`);
   return new Reader(source).whole();
 }
 
@@ -79,20 +79,20 @@ class Reader {
 
   whole(): Pattern {
     const read = this.#choice();
-    if (this.#at < this.#chars.length) throw new UnreadPattern("it has an unmatched ')'");
+    if (this.#at < this.#chars.length) throw new UnsupportedPattern("it has an unmatched ')'");
     return read;
   }
 
-  #take(text: string): boolean {
+  #consume(text: string): boolean {
     const has = Array.from(text).every((char, at) => this.#chars[this.#at + at] === char);
     if (has) this.#at += text.length;
     return has;
   }
 
   #choice(): Pattern {
-    if (++this.#depth > MAX_PATTERN_DEPTH) throw new UnreadPattern(`it has more than ${MAX_PATTERN_DEPTH} nested groups`);
+    if (++this.#depth > MAX_PATTERN_DEPTH) throw new UnsupportedPattern(`it has more than ${MAX_PATTERN_DEPTH} nested groups`);
     const parts = [this.#sequence()];
-    while (this.#take('|')) parts.push(this.#sequence());
+    while (this.#consume('|')) parts.push(this.#sequence());
     this.#depth -= 1;
     return parts.length === 1 ? (parts[0] as Pattern) : { type: 'choice', parts };
   }
@@ -100,54 +100,54 @@ class Reader {
   #sequence(): Pattern {
     const parts: Pattern[] = [];
     for (let next = this.#chars[this.#at]; next !== undefined && next !== '|' && next !== ')'; next = this.#chars[this.#at])
-      parts.push(this.#repeated(this.#one()));
+      parts.push(this.#repeated(this.#atom()));
     return parts.length === 1 ? (parts[0] as Pattern) : { type: 'sequence', parts };
   }
 
-  #one(): Pattern {
+  #atom(): Pattern {
     const char = this.#chars[this.#at++] ?? '';
     if (char === '^') return { type: 'begin' };
     if (char === '$') return { type: 'end' };
-    if (char === '.') return { type: 'set', ranges: without(LINE_ENDS) };
+    if (char === '.') return { type: 'set', ranges: complement(LINE_ENDS) };
     if (char === '(') return this.#group();
     if (char === '[') return { type: 'set', ranges: this.#set() };
     if (char === '\\') return { type: 'set', ranges: this.#escape() };
-    if (char === '*' || char === '+' || char === '?') throw new UnreadPattern(`'${char}' has nothing to repeat`);
-    return { type: 'set', ranges: [only(char)] };
+    if (char === '*' || char === '+' || char === '?') throw new UnsupportedPattern(`'${char}' has nothing to repeat`);
+    return { type: 'set', ranges: [singleCharacterRange(char)] };
   }
 
   #group(): Pattern {
-    const ahead = this.#take('?=') ? { not: false } : this.#take('?!') ? { not: true } : null;
-    if (ahead === null && !this.#take('?:') && this.#take('?')) {
+    const ahead = this.#consume('?=') ? { not: false } : this.#consume('?!') ? { not: true } : null;
+    if (ahead === null && !this.#consume('?:') && this.#consume('?')) {
       const name = /^<[A-Za-z_]\w*>/.exec(this.#chars.slice(this.#at, this.#at + 100).join(''))?.[0];
-      if (name === undefined) throw new UnreadPattern("it has a group that begins with '(?'");
+      if (name === undefined) throw new UnsupportedPattern("it has a group that begins with '(?'");
       this.#at += name.length;
     }
     const part = this.#choice();
-    if (!this.#take(')')) throw new UnreadPattern("it lacks a ')'");
+    if (!this.#consume(')')) throw new UnsupportedPattern("it lacks a ')'");
     return ahead === null ? part : { type: 'ahead', part, ...ahead };
   }
 
   #repeated(part: Pattern): Pattern {
-    const counts = this.#counts();
+    const counts = this.#quantifier();
     if (counts === null) return part;
     if (part.type === 'begin' || part.type === 'end' || part.type === 'ahead')
-      throw new UnreadPattern('it repeats an anchor or a lookahead');
+      throw new UnsupportedPattern('it repeats an anchor or a lookahead');
     // A lazy quantifier matches the same texts as a greedy one.
-    this.#take('?');
+    this.#consume('?');
     const [min, max] = counts;
-    if (max < min) throw new UnreadPattern('it has a quantifier whose maximum is below its minimum');
-    return this.#counts() === null ? { type: 'repeat', part, min, max } : this.#twice();
+    if (max < min) throw new UnsupportedPattern('it has a quantifier whose maximum is below its minimum');
+    return this.#quantifier() === null ? { type: 'repeat', part, min, max } : this.#refuseDoubleQuantifier();
   }
 
-  #twice(): never {
-    throw new UnreadPattern('it has two quantifiers in a row');
+  #refuseDoubleQuantifier(): never {
+    throw new UnsupportedPattern('it has two quantifiers in a row');
   }
 
-  #counts(): [min: number, max: number] | null {
-    if (this.#take('*')) return [0, Infinity];
-    if (this.#take('+')) return [1, Infinity];
-    if (this.#take('?')) return [0, 1];
+  #quantifier(): [min: number, max: number] | null {
+    if (this.#consume('*')) return [0, Infinity];
+    if (this.#consume('+')) return [1, Infinity];
+    if (this.#consume('?')) return [0, 1];
     if (this.#chars[this.#at] !== '{') return null;
     const found = /^\{(\d{1,6})(,?)(\d{0,6})\}/.exec(this.#chars.slice(this.#at, this.#at + 16).join(''));
     if (found === null) return null;
@@ -157,10 +157,10 @@ class Reader {
   }
 
   #set(): Range[] {
-    const not = this.#take('^');
+    const not = this.#consume('^');
     // A Set, because the same class may be repeated a thousand times.
     const ranges = new Set<Range>();
-    while (!this.#take(']')) {
+    while (!this.#consume(']')) {
       const from = this.#member();
       const isOne = from.length === 1 && from[0]?.[0] === from[0]?.[1];
       const isRange = isOne && this.#chars[this.#at] === '-' && this.#chars[this.#at + 1] !== ']';
@@ -172,19 +172,19 @@ class Reader {
       const to = this.#member();
       const first = from[0]?.[0] ?? 0;
       const last = to[0]?.[1] ?? 0;
-      if (to.length !== 1 || last < first) throw new UnreadPattern('it has a character range that is out of order');
+      if (to.length !== 1 || last < first) throw new UnsupportedPattern('it has a character range that is out of order');
       ranges.add([first, last]);
     }
-    const others = without([...ranges]);
-    return not ? others : without(others);
+    const others = complement([...ranges]);
+    return not ? others : complement(others);
   }
 
   #member(): readonly Range[] {
     const char = this.#chars[this.#at++];
-    if (char === undefined) throw new UnreadPattern("it lacks a ']'");
-    if (char !== '\\') return [only(char)];
+    if (char === undefined) throw new UnsupportedPattern("it lacks a ']'");
+    if (char !== '\\') return [singleCharacterRange(char)];
     // Inside a character class, `\b` is a backspace.
-    return this.#take('b') ? [[0x08, 0x08]] : this.#escape();
+    return this.#consume('b') ? [[0x08, 0x08]] : this.#escape();
   }
 
   #escape(): readonly Range[] {
@@ -196,16 +196,16 @@ class Reader {
     const digits = { x: 2, u: 4 }[char];
     if (digits !== undefined) {
       const code = this.#chars.slice(this.#at, this.#at + digits).join('');
-      if (!/^[0-9a-f]+$/i.test(code) || code.length < digits) throw new UnreadPattern(`it has a '\\${char}' without its number`);
+      if (!/^[0-9a-f]+$/i.test(code) || code.length < digits) throw new UnsupportedPattern(`it has a '\\${char}' without its number`);
       this.#at += digits;
       return [[Number.parseInt(code, 16), Number.parseInt(code, 16)]];
     }
-    if (char === '' || /[A-Za-z0-9]/.test(char)) throw new UnreadPattern(`it has a '\\${char}'`);
-    return [only(char)];
+    if (char === '' || /[A-Za-z0-9]/.test(char)) throw new UnsupportedPattern(`it has a '\\${char}'`);
+    return [singleCharacterRange(char)];
   }
 }
 
-function only(char: string): Range {
+function singleCharacterRange(char: string): Range {
   const code = char.codePointAt(0) ?? 0;
   return [code, code];
 }

@@ -1,6 +1,6 @@
 import type { Automaton, State } from './automaton.ts';
 import type { Gbnf } from './gbnf.ts';
-import { type Range, without } from './pattern.ts';
+import { type Range, complement } from './pattern.ts';
 import { escapeOf } from './unicode-escapes.ts';
 
 /** The characters that JSON escapes. */
@@ -69,10 +69,10 @@ function exitCount(state: State | undefined): number {
 /** A rule for one character from these ranges. */
 function characters(gbnf: Gbnf, ranges: readonly Range[]): string {
   const escaped = ESCAPED.filter(([code]) => ranges.some(([from, to]) => code >= from && code <= to));
-  const plain = without([...without(ranges), [0, 0x1f], ...ESCAPED.map(([code]): Range => [code, code])]);
+  const plain = complement([...complement(ranges), [0, 0x1f], ...ESCAPED.map(([code]): Range => [code, code])]);
   const alternatives = [...(plain.length === 0 ? [] : [`[${plain.map(rangeText).join('')}]`]), ...escaped.map(([, written]) => written)];
   // Models do not escape printable ASCII, which is all that most patterns allow.
-  const rare = gbnf.isLegacy ? [] : without([...without(ranges), [0x20, 0x7e]]);
+  const rare = gbnf.isLegacy ? [] : complement([...complement(ranges), [0x20, 0x7e]]);
   const escape = gbnf.once(`escape ${rare.join()}`, () => {
     const body = escapeOf(rare);
     return body === undefined ? '' : gbnf.rule('escape', String.raw`"\\" ${body}`);
@@ -84,7 +84,7 @@ function characters(gbnf: Gbnf, ranges: readonly Range[]): string {
 /** A set that has only the excluded character keeps it, or no text would fit. */
 function rawCharacters(ranges: readonly Range[], excluded: string): string {
   const code = excluded.codePointAt(0) ?? 0;
-  const others = without([...without(ranges), [code, code]]);
+  const others = complement([...complement(ranges), [code, code]]);
   return `[${(others.length === 0 ? ranges : others).map(rangeText).join('')}]`;
 }
 

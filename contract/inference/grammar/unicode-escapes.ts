@@ -1,5 +1,5 @@
 import { either } from './gbnf.ts';
-import { type Range, without } from './pattern.ts';
+import { type Range, complement } from './pattern.ts';
 
 /** JSON's `\u` escapes. A surrogate pair is one character, and a lone surrogate is not allowed. */
 
@@ -8,14 +8,14 @@ const PAIR = String.raw`[dD] [89abAB] ${HEX}{2} "\\u" [dD] [c-fC-F] ${HEX}{2}`;
 const SURROGATES: Range = [0xd800, 0xdfff];
 const ASTRAL: Range = [0x1_0000, 0x10_ffff];
 
-export const ANY_ESCAPE = escapeOf(without([])) ?? '';
+export const ANY_ESCAPE = escapeOf(complement([])) ?? '';
 
 /**
  * The grammar of the escape of one of these characters, after its backslash. It allows surrogate pairs only if the ranges include every
  * character above U+FFFF.
  */
 export function escapeOf(ranges: readonly Range[]): string | undefined {
-  const basic = without([...without(ranges), SURROGATES, ASTRAL]);
+  const basic = complement([...complement(ranges), SURROGATES, ASTRAL]);
   const hasPairs = ranges.some(([from, to]) => from <= ASTRAL[0] && to >= ASTRAL[1]);
   const alternatives = [...(basic.length > 0 ? [hexDigits(basic, 0, 4)] : []), ...(hasPairs ? [PAIR] : [])];
   return alternatives.length === 0 ? undefined : `"u" ${either(alternatives)}`;

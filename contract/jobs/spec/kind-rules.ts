@@ -9,7 +9,7 @@ import type { Shards } from '../shard-sources.ts';
 import { fitsWorker, type WorkerFields } from '../worker.ts';
 import { type CheckpointRule, type Limits, maxCheckpointBytes } from './limits.ts';
 
-/** The limits that agents without the process-tree sandbox accept. */
+/** The limits of agents of data format 1. They lack the process-tree sandbox, which runs commands with their files and children. */
 const FORMAT_1_LIMITS = { timeoutSeconds: 24 * 3600, outputMiB: 1024 };
 
 /** The limit of WebAssembly: 65,536 pages. */
@@ -17,9 +17,9 @@ const MAX_MODULE_MIB = 4096;
 
 /** The rules that only one kind of job has. */
 const KIND_CHECKS: Readonly<Record<RunnableKind, readonly ((fields: KindFields, refuse: Refuse) => void)[]>> = {
-  wasm: [fitsWasmMemory, hasNoKernel, hasNoProcessFields],
-  process: [hasNoKernel, fitsProcess, fitsWorker, fitsFrames],
-  kernel: [fitsKernel, hasNoProcessFields],
+  wasm: [checkWasmMemory, refuseKernelFields, refuseProcessFields],
+  process: [refuseKernelFields, checkProcess, fitsWorker, checkFramedOutputLimit],
+  kernel: [checkKernel, refuseProcessFields],
 };
 
 /** Adds an issue for each field that the job's kind does not support. */
@@ -27,7 +27,7 @@ export function fitsKind(fields: KindFields, context: z.RefinementCtx): void {
   for (const check of KIND_CHECKS[fields.kind]) check(fields, (path, message) => context.addIssue({ code: 'custom', path, message }));
 }
 
-function fitsWasmMemory({ limits }: KindFields, refuse: Refuse): void {
+function checkWasmMemory({ limits }: KindFields, refuse: Refuse): void {
   if (limits.memoryMiB > MAX_MODULE_MIB) refuse(['limits', 'memoryMiB'], `a WebAssembly module has at most ${MAX_MODULE_MIB}`);
 }
 
@@ -65,7 +65,7 @@ function raisedLimitsOf(limits: Limits): (keyof typeof FORMAT_1_LIMITS)[] {
   return (['timeoutSeconds', 'outputMiB'] as const).filter((name) => limits[name] > FORMAT_1_LIMITS[name]);
 }
 
-function hasNoProcessFields(fields: KindFields, refuse: Refuse): void {
+function refuseProcessFields(fields: KindFields, refuse: Refuse): void {
   if (fields.module === undefined && fields.run === undefined) refuse(['module'], MISSING_MODULE);
   for (const path of processSettingsOf(fields)) refuse(path, 'only `kind: process` supports this: change the kind, or leave it out');
   for (const name of raisedLimitsOf(fields.limits)) refuse(['limits', name], `expected at most ${FORMAT_1_LIMITS[name]}`);
@@ -73,7 +73,7 @@ function hasNoProcessFields(fields: KindFields, refuse: Refuse): void {
 
 const MISSING_MODULE = 'is missing: name the file to run, or give a command in `run`';
 
-function fitsProcess({ module, run, args, merge, outputs, stdin, from }: KindFields, refuse: Refuse): void {
+function checkProcess({ module, run, args, merge, outputs, stdin, from }: KindFields, refuse: Refuse): void {
   if (stdin !== undefined && run === undefined) refuse(['stdin'], 'belongs to `run`: give a module its input with `shards`');
   if (run === undefined && module === undefined) refuse(['module'], MISSING_MODULE);
   if (run !== undefined && module !== undefined) refuse(['run'], '`run` replaces `module`: leave one of the two out');
@@ -84,7 +84,7 @@ function fitsProcess({ module, run, args, merge, outputs, stdin, from }: KindFie
 }
 
 /** The input of a merge and the reply of a worker give an output's length in 32 bits. */
-function fitsFrames({ limits, merge, worker }: KindFields, refuse: Refuse): void {
+function checkFramedOutputLimit({ limits, merge, worker }: KindFields, refuse: Refuse): void {
   const field = merge === undefined ? worker !== undefined && 'worker' : 'merge';
   if (field === false || limits.outputMiB * MIB <= SINGLE_UPLOAD_LIMIT) return;
   refuse(
@@ -93,13 +93,13 @@ function fitsFrames({ limits, merge, worker }: KindFields, refuse: Refuse): void
   );
 }
 
-function hasNoKernel({ kernel, merge }: KindFields, refuse: Refuse): void {
+function refuseKernelFields({ kernel, merge }: KindFields, refuse: Refuse): void {
   const message = 'requires `kind: kernel`: set that kind, or leave it out';
   if (kernel !== undefined) refuse(['kernel'], message);
   if (merge?.kernel !== undefined) refuse(['merge', 'kernel'], message);
 }
 
-function fitsKernel(fields: KindFields, refuse: Refuse): void {
+function checkKernel(fields: KindFields, refuse: Refuse): void {
   checkKernelJob(fields, fields.checkpoint === undefined ? null : maxCheckpointBytes(fields.limits), refuse);
 }
 

@@ -63,10 +63,10 @@ export class MessageWriter {
   readonly #stops: StopReader;
   readonly #reader: AnswerReader;
   readonly #blocks: Block[] = [];
-  #open: Block | null = null;
+  #openBlock: Block | null = null;
   #events: StreamEvent[] = [];
   /** Whitespace that opens a text block only if more text follows: around a tool call it is not content. */
-  #space = '';
+  #pendingWhitespace = '';
   #reason: 'stop' | 'length' = 'stop';
   #stop: string | null = null;
 
@@ -84,7 +84,7 @@ export class MessageWriter {
 
   text(text: string): StreamEvent[] {
     if (this.#format.maxTokens === 0) return [];
-    for (const part of this.#reader.push(this.#stops.push(text))) this.#take(part);
+    for (const part of this.#reader.push(this.#stops.push(text))) this.#addPart(part);
     return this.#events.splice(0);
   }
 
@@ -93,8 +93,8 @@ export class MessageWriter {
     const { text, stop } = this.#stops.end(reason);
     this.#reason = reason;
     this.#stop = stop;
-    for (const part of [...this.#reader.push(text), ...this.#reader.end()]) this.#take(part);
-    if (this.#blocks.length === 0) this.#append(this.#start({ type: 'text', text: '' }), this.#space);
+    for (const part of [...this.#reader.push(text), ...this.#reader.end()]) this.#addPart(part);
+    if (this.#blocks.length === 0) this.#append(this.#start({ type: 'text', text: '' }), this.#pendingWhitespace);
     this.#close();
     return this.#events.splice(0);
   }
@@ -130,29 +130,29 @@ export class MessageWriter {
     return calls.every(({ text }) => inputOf(text) !== null) ? 'tool_use' : 'schema_enforcement_failed';
   }
 
-  #take(part: AnswerPart): void {
-    const open = this.#open;
+  #addPart(part: AnswerPart): void {
+    const open = this.#openBlock;
     if (part.type === 'thought') {
       if (this.#format.thinking === 'none') return;
       this.#append(open?.type === 'thinking' ? open : this.#start({ type: 'thinking', text: '' }), part.text);
     } else if (part.type === 'call') {
-      this.#space = '';
+      this.#pendingWhitespace = '';
       const id = `toolu_${this.#format.id.slice('msg_'.length).replaceAll('-', '').slice(0, 20)}_${part.index}`;
       this.#start({ type: 'tool_use', text: '', id, name: part.name });
     } else if (part.type === 'arguments') {
       if (open?.type === 'tool_use') this.#append(open, part.text);
     } else if (open?.type === 'text') this.#append(open, part.text);
-    else if (part.text.trim() === '') this.#space += part.text;
+    else if (part.text.trim() === '') this.#pendingWhitespace += part.text;
     else {
-      this.#append(this.#start({ type: 'text', text: '' }), this.#space + part.text);
-      this.#space = '';
+      this.#append(this.#start({ type: 'text', text: '' }), this.#pendingWhitespace + part.text);
+      this.#pendingWhitespace = '';
     }
   }
 
   #start(block: Block): Block {
     this.#close();
     this.#blocks.push(block);
-    this.#open = block;
+    this.#openBlock = block;
     const content = block.type === 'thinking' ? { type: 'thinking', thinking: '', signature: '' } : this.#contentOf(block);
     this.#emit('content_block_start', { content_block: content });
     return block;
@@ -166,10 +166,10 @@ export class MessageWriter {
   }
 
   #close(): void {
-    if (this.#open === null) return;
-    if (this.#open.type === 'thinking') this.#delta({ type: 'signature_delta', signature: this.#signatureOf(this.#open) });
+    if (this.#openBlock === null) return;
+    if (this.#openBlock.type === 'thinking') this.#delta({ type: 'signature_delta', signature: this.#signatureOf(this.#openBlock) });
     this.#emit('content_block_stop', {});
-    this.#open = null;
+    this.#openBlock = null;
   }
 
   #delta(delta: object): void {

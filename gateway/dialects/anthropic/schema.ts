@@ -99,10 +99,10 @@ const Tool = orIgnored(
   ['custom'],
 );
 
-const Serial = { disable_parallel_tool_use: optional(z.boolean()) };
+const ParallelToolFields = { disable_parallel_tool_use: optional(z.boolean()) };
 const ToolChoice = z.discriminatedUnion('type', [
-  z.strictObject({ type: z.enum(['auto', 'any', 'none']), ...Serial }),
-  z.strictObject({ type: z.literal('tool'), name: ToolName, ...Serial }),
+  z.strictObject({ type: z.enum(['auto', 'any', 'none']), ...ParallelToolFields }),
+  z.strictObject({ type: z.literal('tool'), name: ToolName, ...ParallelToolFields }),
 ]);
 
 const OutputFormat = z.strictObject({ type: z.literal('json_schema'), schema: JsonSchema });

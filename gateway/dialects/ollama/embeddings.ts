@@ -50,7 +50,8 @@ export async function embedWhole(context: InferenceContext, call: EndpointCall):
   const { num_ctx: limit, ...others } = (truncate === false ? undefined : ContextOption.safeParse(options).data) ?? {};
   const found = limit === undefined ? undefined : (await requireModel(context, call.by, model)).model;
   // An upstream may refuse a request with a limit. The limit is not capped here, because the context size may differ between agents.
-  const maxTokens = found !== undefined && found.size > UPSTREAM_SIZE ? limit : undefined;
+  const isGridModel = found !== undefined && found.size > UPSTREAM_SIZE;
+  const maxTokens = isGridModel ? limit : undefined;
   const ignoresOptions = maxTokens === undefined ? options != null : Object.keys(others).length > 0;
   // Clients rely on the unit length, which not every model or upstream server gives.
   const render: Embedding['render'] = (vectors, metrics) => ({
@@ -129,6 +130,7 @@ async function embed(
 /** Divides a list into parts that fit a task. */
 function tasksOf(texts: readonly string[]): string[][] {
   const tasks: string[][] = [];
+  // Infinity makes the first text start a task.
   let bytes = Infinity;
   for (const text of texts) {
     const size = Buffer.byteLength(text);

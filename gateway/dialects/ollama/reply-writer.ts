@@ -81,7 +81,7 @@ export class ReplyWriter {
   next(): object | undefined {
     const hasCalls = this.#reason !== null && this.#calls.length > 0;
     if (this.#content === '' && this.#thinking === '' && this.#logprobs.length === 0 && !hasCalls) return undefined;
-    return { ...this.#take(), done: false };
+    return { ...this.#takeOutput(), done: false };
   }
 
   /** The last object. Its durations are those that the coordinator saw, so they include the queue and the network. */
@@ -90,7 +90,7 @@ export class ReplyWriter {
     const { asked, started = asked, firstText = now } = this.#times;
     const { history } = this.#format;
     return {
-      ...this.#take(),
+      ...this.#takeOutput(),
       done: true,
       done_reason: this.#reason,
       ...(history && { context: contextOf([...history, { role: 'assistant', content: this.#reply }]) }),
@@ -105,7 +105,7 @@ export class ReplyWriter {
 
   /** The response to a request without a prompt. */
   loaded(reason: 'load' | 'unload'): object {
-    return { ...this.#take(), done: true, done_reason: reason };
+    return { ...this.#takeOutput(), done: true, done_reason: reason };
   }
 
   #add(parts: readonly AnswerPart[]): void {
@@ -118,7 +118,7 @@ export class ReplyWriter {
     }
   }
 
-  #take(): object {
+  #takeOutput(): object {
     const { endpoint, model } = this.#format;
     const content = this.#content;
     const logprobs = this.#logprobs;

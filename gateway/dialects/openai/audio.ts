@@ -35,10 +35,10 @@ export function audioRoutes(app: FastifyInstance, serve: Serve, context: Inferen
   app.addHook('onClose', () => transcriber.close());
   for (const task of ['transcriptions', 'translations'] as const) {
     serve(`POST /v1/audio/${task}`, async ({ by, request, reply }) => {
-      const left = new AbortController();
-      whenClosed(reply.raw, () => left.abort(requestCancelled()));
+      const disconnect = new AbortController();
+      whenClosed(reply.raw, () => disconnect.abort(requestCancelled()));
       try {
-        await transcribe(context, transcriber, by, reply, left.signal);
+        await transcribe(context, transcriber, by, reply, disconnect.signal);
       } finally {
         // Most clients read a refusal only after they have sent the whole file.
         request.raw.resume();
@@ -48,11 +48,17 @@ export function audioRoutes(app: FastifyInstance, serve: Serve, context: Inferen
   }
 }
 
-async function transcribe(context: InferenceContext, transcriber: Transcriber, by: Principal, reply: FastifyReply, left: AbortSignal) {
+async function transcribe(
+  context: InferenceContext,
+  transcriber: Transcriber,
+  by: Principal,
+  reply: FastifyReply,
+  disconnect: AbortSignal,
+) {
   const { request } = reply;
   const admitted = await context.admission.admit(by, null);
   if (Number(request.headers['content-length'] ?? 0) > MAX_RECORDING_BYTES + MIB) throw recordingTooLarge();
-  await transcriber.serve(by, left, async (transcription) => {
+  await transcriber.serve(by, disconnect, async (transcription) => {
     const form = await readForm(transcriber, transcription, by, request);
     const audio = { ...form, headers: { ...admitted.headers, ...ignoredHeader(form.ignored) } };
     await (form.streams ? sendStream(context, transcription, audio, reply) : sendWhole(transcription, audio, reply));

@@ -64,6 +64,7 @@ interface LogprobObject {
 }
 
 function logprobObject({ logprob, bytes }: Pick<TokenLogprob, 'logprob' | 'bytes'>): LogprobObject {
+  // JSON has no -Infinity, and OpenAI reports -9999 for a very unlikely token.
   return { token: utf8.decode(bytes), logprob: Math.max(logprob, -9999), bytes: [...bytes] };
 }
 
@@ -107,11 +108,11 @@ export class WholeChoice {
   text(text: string, logprobs: readonly TokenLogprob[]): void {
     for (const token of logprobs) this.#logprobs.push(token);
     if (this.#reader.plain) this.#content += text;
-    else this.#take(this.#reader.push(text));
+    else this.#addParts(this.#reader.push(text));
   }
 
   finished(reason: 'stop' | 'length'): void {
-    this.#take(this.#reader.end());
+    this.#addParts(this.#reader.end());
     this.#finish = finishOf(reason, this.#reader);
   }
 
@@ -128,7 +129,7 @@ export class WholeChoice {
     };
   }
 
-  #take(parts: readonly AnswerPart[]): void {
+  #addParts(parts: readonly AnswerPart[]): void {
     for (const part of parts) {
       if (part.type === 'content') this.#content += part.text;
       else if (part.type === 'thought') this.#reasoning += part.text;
@@ -156,16 +157,16 @@ export function chatCompletion(head: ChatHead, choices: readonly WholeChoice[], 
 
 /** Writes the events of one streamed choice. Call `begin` once, `text` for each piece, and `finished` once. */
 export class ChoiceStream {
-  readonly #before: string;
-  readonly #after: string;
+  readonly #eventPrefix: string;
+  readonly #eventSuffix: string;
   readonly #reading: ChoiceReading;
   readonly #reader: CallReader;
 
   /** @param withUsage the client asked for usage: it is null in every chunk but the last */
   constructor(head: ChatHead, index: number, { reading, withUsage }: { reading: ChoiceReading; withUsage: boolean }) {
     // The constant parts of a chunk are serialized once, so a token costs only its own text.
-    this.#before = `data: ${chunkHead(head)},"choices":[{"index":${index},"delta":`;
-    this.#after = `}]${withUsage ? ',"usage":null' : ''}}\n\n`;
+    this.#eventPrefix = `data: ${chunkHead(head)},"choices":[{"index":${index},"delta":`;
+    this.#eventSuffix = `}]${withUsage ? ',"usage":null' : ''}}\n\n`;
     this.#reading = reading;
     this.#reader = new CallReader(reading);
   }
@@ -205,10 +206,11 @@ export class ChoiceStream {
   }
 
   #event(delta: string, logprobs = 'null', finish = 'null'): string {
-    return `${this.#before}${delta},"logprobs":${logprobs},"finish_reason":${finish}${this.#after}`;
+    return `${this.#eventPrefix}${delta},"logprobs":${logprobs},"finish_reason":${finish}${this.#eventSuffix}`;
   }
 }
 
+/** The JSON of the fields that all chunks share, without its closing brace. */
 function chunkHead({ id, created, model, tier, fingerprint }: ChatHead): string {
   const head = { id, object: 'chat.completion.chunk', created, model, system_fingerprint: fingerprint, service_tier: tier };
   return JSON.stringify(head).slice(0, -1);

@@ -33,16 +33,18 @@ const TextPart = z.strictObject({ type: z.literal('text'), text: Text });
 const Content = z.union([Text, z.array(TextPart).max(1000)]).nullable();
 const ImagePart = z.strictObject({ type: z.literal('image_url'), image_url: z.union([z.string(), z.strictObject({ url: z.string() })]) });
 /** The attachments of OpenAI and vLLM that no engine of the grid reads. */
-const UNREAD = { file: 'A file', input_audio: 'A recording', audio_url: 'A recording', video_url: 'A video' } as const;
-const UnreadPart = z.looseObject({ type: z.enum(['file', 'input_audio', 'audio_url', 'video_url']) });
-const MixedContent = z.union([Text, z.array(z.discriminatedUnion('type', [TextPart, ImagePart, UnreadPart])).max(1000)]).nullable();
+const UNSUPPORTED_ATTACHMENTS = { file: 'A file', input_audio: 'A recording', audio_url: 'A recording', video_url: 'A video' } as const;
+const UnsupportedPart = z.looseObject({ type: z.enum(['file', 'input_audio', 'audio_url', 'video_url']) });
+const MixedContent = z.union([Text, z.array(z.discriminatedUnion('type', [TextPart, ImagePart, UnsupportedPart])).max(1000)]).nullable();
 
 const AssistantFields = { tool_calls: optional(z.array(Call)), ...ReasoningFields };
 const AssistantPart = z.discriminatedUnion('type', [
   // OpenAI's Agents SDK sends a whole assistant message back as one part.
   z.strictObject({ type: z.literal('text'), text: Text, ...AssistantFields }),
   // Left by other providers in a conversation that continues here.
-  z.looseObject({ type: z.enum(['refusal', 'reasoning', 'thinking', 'redacted_thinking', 'image_url', ...UnreadPart.shape.type.options]) }),
+  z.looseObject({
+    type: z.enum(['refusal', 'reasoning', 'thinking', 'redacted_thinking', 'image_url', ...UnsupportedPart.shape.type.options]),
+  }),
 ]);
 
 const Message = z.discriminatedUnion('role', [
@@ -104,7 +106,7 @@ function partsOf(content: z.infer<typeof MixedContent> | undefined, at: number):
   return content.map((part, index): Part => {
     if (part.type === 'text') return part.text;
     const field = `messages[].content[].type=${part.type}`;
-    if (part.type !== 'image_url') return { what: UNREAD[part.type], field };
+    if (part.type !== 'image_url') return { what: UNSUPPORTED_ATTACHMENTS[part.type], field };
     const url = typeof part.image_url === 'string' ? part.image_url : part.image_url.url;
     return { what: 'An image', field, read: (images) => images.fromUrl(url, `messages[${at}].content[${index}].image_url`) };
   });
@@ -136,12 +138,12 @@ function assistantMessageOf(message: Extract<z.infer<typeof Message>, { role: 'a
   for (const { type } of given) if (type !== 'text') ignored.push(`messages[].content[].type=${type}`);
   const parts = given.filter((part) => part.type === 'text');
   const content = textOf(typeof message.content === 'string' ? message.content : parts);
-  const places = [message, ...parts];
-  const calls = places.find(({ tool_calls: made }) => made != null && made.length > 0)?.tool_calls ?? [];
+  const messageAndParts = [message, ...parts];
+  const calls = messageAndParts.find(({ tool_calls: made }) => made != null && made.length > 0)?.tool_calls ?? [];
   const draft: DraftMessage = {
     role: 'assistant',
     parts: [content],
-    ...places.map(reasoningOf).find(({ thoughts }) => thoughts !== undefined),
+    ...messageAndParts.map(reasoningOf).find(({ thoughts }) => thoughts !== undefined),
   };
   return calls.length === 0 ? draft : { ...draft, toolCalls: calls.map(callOf) };
 }

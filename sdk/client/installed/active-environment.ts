@@ -33,10 +33,11 @@ import { foundFile } from './system-tree.ts';
 
 const DESCRIBE = path.join(ROOT, 'sdk/python/src/corpgrid/_describe.py');
 const KINDS = { VIRTUAL_ENV: 'virtual', CONDA_PREFIX: 'conda' };
+/** The shebang of a Python script, or the /bin/sh wrapper that pip writes for a long interpreter path. */
 const PYTHON_START = /^#!(?:.*python.*|\/bin\/sh\n'''exec'.*\n' ''')\n/;
 
 const Texts = z.record(z.string(), z.string()).default({});
-const Described = z.object({
+const PackageDescription = z.object({
   request: EnvironmentRequest,
   /** Why a package is neither built nor copied, by its name. */
   problems: Texts,
@@ -47,9 +48,9 @@ const Described = z.object({
   /** The folders of the working directory that hold editable projects. */
   importRoots: z.array(z.string()).default([]),
 });
-type Described = z.infer<typeof Described>;
+type PackageDescription = z.infer<typeof PackageDescription>;
 
-interface Active {
+interface ActiveEnvironment {
   readonly prefix: string;
   /** For messages. */
   readonly name: string;
@@ -61,7 +62,7 @@ function programFolders(prefix: string): string[] {
   return ['bin', 'Scripts', '.'].flatMap((folder) => ifPossible(() => realpathSync(path.join(prefix, folder))) ?? []);
 }
 
-function findActive(root: string, run: NonNullable<FileWork['run']>, variables: Variables): Active | undefined {
+function findActive(root: string, run: NonNullable<FileWork['run']>, variables: Variables): ActiveEnvironment | undefined {
   for (const [variable, kind] of Object.entries(KINDS)) {
     const prefix = variables[variable];
     if (!prefix) continue;
@@ -74,7 +75,12 @@ function findActive(root: string, run: NonNullable<FileWork['run']>, variables: 
   return undefined;
 }
 
-async function describe({ prefix }: Active, workdir: string | null, isSamePlatform: boolean, variables: Variables): Promise<Described> {
+async function describe(
+  { prefix }: ActiveEnvironment,
+  workdir: string | null,
+  isSamePlatform: boolean,
+  variables: Variables,
+): Promise<PackageDescription> {
   const own = locateProgram('python', '.', { PATH: programFolders(prefix).join(path.delimiter) });
   const python = own ?? (variables['CONDA_PYTHON_EXE'] || locateProgram('python3', '.', variables));
   if (python === undefined) throw new GridError('NOT_FOUND', 'listing its packages needs python3 on this machine');
@@ -84,7 +90,7 @@ async function describe({ prefix }: Active, workdir: string | null, isSamePlatfo
       throw new GridError('BAD_CONFIGURATION', cause.stderr?.trim().split('\n').at(-1) || `${python} does not start`, { cause });
     },
   );
-  return parsed(Described, parseJson(stdout.trim().split('\n').at(-1) ?? ''), 'its list of packages');
+  return parsed(PackageDescription, parseJson(stdout.trim().split('\n').at(-1) ?? ''), 'its list of packages');
 }
 
 /** Python runs this at its start. Unlike PYTHONPATH, it runs .pth files and keeps the standard library first. */
@@ -100,7 +106,7 @@ os.environ.setdefault("JUPYTER_PATH", os.path.join(here, "share", "jupyter"))
 `;
 }
 
-async function packCopies(packing: Packing, { files, scripts, importRoots }: Described): Promise<Bundle[]> {
+async function packCopies(packing: Packing, { files, scripts, importRoots }: PackageDescription): Promise<Bundle[]> {
   if (Object.keys(files).length + importRoots.length === 0) return [];
   const generated = new Map([...commandFiles(scripts), ['sitecustomize.py', siteCustomization(importRoots)]]);
   const copied: FoundFile[] = [];
@@ -117,7 +123,7 @@ async function packCopies(packing: Packing, { files, scripts, importRoots }: Des
 }
 
 /** @throws GridError if the environment cannot be reproduced */
-async function reproduce(packing: Packing, job: FileWork, active: Active, root: string): Promise<PackedEnvironment> {
+async function reproduce(packing: Packing, job: FileWork, active: ActiveEnvironment, root: string): Promise<PackedEnvironment> {
   const { builder, variables = {} } = packing.options;
   const { run, constraints, env = {} } = job;
   if (builder === undefined) throw new GridError('BAD_SPEC', 'only the command line builds it');

@@ -24,7 +24,7 @@ import { placeOf, SystemTree } from './system-tree.ts';
 /** The dynamic loader searches these folders without a cache. */
 const DEFAULT_LIBRARIES = /^(\/usr)?\/lib(32|64)?(\/[^/]+-linux-[^/]+)?$/;
 
-const realOf = (location: string): string => ifPossible(() => realpathSync(location)) ?? '';
+const realPathOf = (location: string): string => ifPossible(() => realpathSync(location)) ?? '';
 
 /** Adds a program, a folder or a Debian package. */
 function addNamed(name: string, folder: string, files: ProgramFiles, index: PackageIndex, variables: Variables): void {
@@ -33,10 +33,10 @@ function addNamed(name: string, folder: string, files: ProgramFiles, index: Pack
   const location = path.resolve(folder, given);
   if (program !== undefined) return files.addProgram(program);
   if (isFolder(location)) {
-    const reason = sharedReason(realOf(location));
+    const reason = sharedReason(realPathOf(location));
     const fix = 'name the program, or the folder that holds only its installation';
     if (reason !== undefined) throw new GridError('BAD_SPEC', `${location} ${reason}, so it is not sent`, { fix });
-    files.addFolder(realOf(location));
+    files.addFolder(realPathOf(location));
     files.programFolders.add(path.join(location, 'bin')).add(location);
     return;
   }
@@ -52,11 +52,11 @@ function addNamed(name: string, folder: string, files: ProgramFiles, index: Pack
 function variablesOf(tree: SystemTree, files: ProgramFiles, variables: Variables): Record<string, string> {
   const used = new Set([...tree.files.keys(), ...tree.links.keys()].map((file) => path.dirname(file)));
   function searchPath(folders: readonly string[]): string {
-    const sent = folders.filter((folder) => path.isAbsolute(folder) && used.has(realOf(folder)));
+    const sent = folders.filter((folder) => path.isAbsolute(folder) && used.has(realPathOf(folder)));
     return [...new Set(sent.map((folder) => placeOf(tree.follow(folder) ?? folder)))].join(':');
   }
   const places = Object.entries(variables).flatMap(([name, value = '']) => {
-    const real = /^(?!CORPGRID_|TMP)[A-Z]\w*(HOME|ROOT|DIR|PREFIX)$/.test(name) && path.isAbsolute(value) ? realOf(value) : '';
+    const real = /^(?!CORPGRID_|TMP)[A-Z]\w*(HOME|ROOT|DIR|PREFIX)$/.test(name) && path.isAbsolute(value) ? realPathOf(value) : '';
     return tree.has(real) && (files.isInstalled(real) || tree.has(`${real}/bin/java`)) ? [[name, placeOf(real)] as const] : [];
   });
   // These folders need LD_LIBRARY_PATH: the loader's cache is not sent, and an RPATH misses a folder that has another path in a shard.
@@ -66,7 +66,7 @@ function variablesOf(tree: SystemTree, files: ProgramFiles, variables: Variables
     .flatMap((file) => readFileSync(file, 'utf8').split('\n'));
   const found = [...unlisted, ...configured].filter((folder) => !DEFAULT_LIBRARIES.test(folder));
   const libraries = searchPath([...(variables['LD_LIBRARY_PATH']?.split(':') ?? []), ...found]);
-  const named = [...files.programFolders].filter((folder) => realOf(folder) !== '/usr/bin');
+  const named = [...files.programFolders].filter((folder) => realPathOf(folder) !== '/usr/bin');
   return {
     ...Object.fromEntries(places),
     PATH: searchPath([...named, ...searchedFolders(variables), '/usr/bin', '/bin']),
@@ -76,7 +76,7 @@ function variablesOf(tree: SystemTree, files: ProgramFiles, variables: Variables
 
 /** The command, with the paths that the files of `--bring` have in a shard. @throws GridError if its program is not among them */
 function commandOf({ folder, options }: Packing, { run, env }: FileWork, tree: SystemTree, searchPath = ''): FileWork['run'] {
-  const isSent = (location: string): boolean => tree.files.has(realOf(location)) && tree.follow(location) !== undefined;
+  const isSent = (location: string): boolean => tree.files.has(realPathOf(location)) && tree.follow(location) !== undefined;
   const placed = (text: string): string =>
     text.replaceAll(SHELL_WORD, (word) => (path.isAbsolute(word) && isSent(word) ? placeOf(word) : word));
   if (run === undefined || typeof run === 'string') return run && placed(run);

@@ -109,7 +109,8 @@ export class ProgramFiles {
     for (const part of folder === undefined ? [] : softwareIn(folder, this.#packing.folder)) this.addFolder(part);
   }
 
-  #isNew(item: DebianPackage | string): boolean {
+  /** Returns false if the item was examined before. */
+  #markExamined(item: DebianPackage | string): boolean {
     if (this.#examined.has(item)) return false;
     this.#examined.add(item);
     return true;
@@ -132,14 +133,14 @@ export class ProgramFiles {
 
   #walk(given: string): void {
     const location = this.#packing.options.outFolders?.includes(given) ? undefined : this.#tree.add(given);
-    if (location === undefined || !this.#tree.folders.has(location) || !this.#isNew(location)) return;
+    if (location === undefined || !this.#tree.folders.has(location) || !this.#markExamined(location)) return;
     for (const { name } of this.#entriesOf(location)) this.#walk(`${location}/${name}`);
   }
 
   async #addPackageFiles(): Promise<void> {
     const added: DebianPackage[] = [];
     for (const each of this.packages) {
-      if (!this.#isNew(each)) continue;
+      if (!this.#markExamined(each)) continue;
       added.push(each);
       this.addPackages(this.#index.named(each.depends.flat()));
       for (const file of this.#index.pathsOf(each)) if (!DOCUMENTATION.test(file)) this.#tree.add(file);
@@ -164,7 +165,7 @@ export class ProgramFiles {
       if (this.#examined.has(folder) || DOCUMENTATION.test(`${folder}/`)) continue;
       const owners = this.#index.ownersOf(folder);
       if (GENERATED.test(folder) && owners.length > 0 && owners.every((owner) => this.packages.has(owner))) this.#walk(folder);
-      else if (LINKED.test(folder) && this.#isNew(`${folder}/*`)) {
+      else if (LINKED.test(folder) && this.#markExamined(`${folder}/*`)) {
         const links = this.#entriesOf(folder).flatMap((entry) => (entry.isSymbolicLink() ? `${folder}/${entry.name}` : []));
         for (const link of links.filter((each) => this.#index.ownersOf(each).length === 0)) {
           this.#generatedLinks.set(link, ifPossible(() => realpathSync.native(link)) ?? '');
@@ -176,7 +177,7 @@ export class ProgramFiles {
 
   #addLinkTargets(): void {
     for (const link of this.#tree.links.keys()) {
-      if (!this.#isNew(link)) continue;
+      if (!this.#markExamined(link)) continue;
       const real = this.#addFile(link);
       if (real === undefined || !this.isInstalled(link) || this.isInstalled(real)) continue;
       const file = this.#tree.files.get(real);
@@ -187,7 +188,7 @@ export class ProgramFiles {
 
   async #addNeedsOfUnpackaged(): Promise<void> {
     const files = [...this.#tree.files.values()].filter(
-      ({ location }) => this.#index.ownersOf(location).length === 0 && this.#isNew(location),
+      ({ location }) => this.#index.ownersOf(location).length === 0 && this.#markExamined(location),
     );
     const { secrets, libraries, interpreters } = await inspectFiles(this.#packing, files, this.#variables);
     for (const file of secrets) this.#tree.refuse(file, 'looks secret');

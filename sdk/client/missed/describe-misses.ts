@@ -29,9 +29,9 @@ interface Explained {
   readonly folder?: string;
 }
 
-export function describeMisses(misses: readonly Miss[], around: Surroundings): string[] {
+export function describeMisses(misses: readonly Miss[], surroundings: Surroundings): string[] {
   const groups = groupBy(
-    misses.map((miss) => explain(miss, around)),
+    misses.map((miss) => explain(miss, surroundings)),
     ({ miss, cause }) => `${miss.observation.kind} ${cause}`,
   );
   return Array.from(groups.values()).flatMap((group) => {
@@ -44,7 +44,7 @@ export function describeMisses(misses: readonly Miss[], around: Surroundings): s
     );
     const who = `shard ${shard}${group.some(({ miss }) => miss.observation.shard !== shard) ? ' and others' : ''}`;
     const cause = group.length === 1 ? first.cause : first.cause.replace(/^which (?=was|is|looks)/, 'each of which ');
-    return `${who} ${ACTIONS[kind] ?? 'looked for'} ${names}, ${cause}${optionsFor(group, around)}`;
+    return `${who} ${ACTIONS[kind] ?? 'looked for'} ${names}, ${cause}${optionsFor(group, surroundings)}`;
   });
 }
 
@@ -67,15 +67,15 @@ function isPrivate(location: string, { origin: { root }, disk }: Surroundings): 
   });
 }
 
-function explain(miss: Miss, around: Surroundings): Explained {
+function explain(miss: Miss, surroundings: Surroundings): Explained {
   const { area, name, location, stats } = miss;
   if (isSecretPath(name)) return { miss, cause: 'which looks secret and was not sent. If the program needs credentials, use --secret' };
   if (area === 'project') {
-    const omission = around.omissionOf(name);
+    const omission = surroundings.omissionOf(name);
     const cause = omission === undefined ? 'which was not sent' : `which was not sent because ${omission.reason}`;
     const folder = omission?.location === location ? path.dirname(location) : (omission?.location ?? path.dirname(location));
     // An input arrives at its path from the job's folder.
-    return around.origin.root === around.origin.folder ? { miss, cause, send: ['--input', location], folder } : { miss, cause };
+    return surroundings.origin.root === surroundings.origin.folder ? { miss, cause, send: ['--input', location], folder } : { miss, cause };
   }
   if (area === 'moved') {
     const top = path.resolve(location, '../'.repeat(name.split('/').length - 1));
@@ -87,26 +87,27 @@ function explain(miss: Miss, around: Surroundings): Explained {
       ? { miss, cause: `${cause}. Start the job from a folder that contains both` }
       : { miss, cause, send: ['--input', location], folder: path.dirname(location) };
   }
-  if (pathBelow(around.origin.root, location) !== null)
+  if (pathBelow(surroundings.origin.root, location) !== null)
     return { miss, cause: 'but the working directory has another path there. Use a relative path' };
   if (area === 'home') return { miss, cause: 'but a shard’s home folder is empty' };
-  const isProgram = mayBring(around.origin) && stats.isFile() && (stats.mode & 0o111) !== 0 && /\/s?bin\/[^/]+$/.test(name);
+  const isProgram = mayBring(surroundings.origin) && stats.isFile() && (stats.mode & 0o111) !== 0 && /\/s?bin\/[^/]+$/.test(name);
   if (isProgram) return { miss, cause: 'which is installed here but not in its sandbox', send: ['--bring', location] };
-  if (name.startsWith('/etc/') && around.origin.software !== 'brought')
+  if (name.startsWith('/etc/') && surroundings.origin.software !== 'brought')
     return { miss, cause: 'which is not in its sandbox; a machine shows edited settings only with `corpgrid agent --software FOLDER`' };
-  if (SYSTEM_PATH.test(name) || isPrivate(location, around)) return { miss, cause: 'which is on this machine but not in its sandbox' };
+  if (SYSTEM_PATH.test(name) || isPrivate(location, surroundings))
+    return { miss, cause: 'which is on this machine but not in its sandbox' };
   return { miss, cause: 'which is outside the working directory. Name it by a relative path, or share its folder for --mount' };
 }
 
 /** The bytes that an option would send. Null if some of them may be private. */
-function sendableBytes(top: string, around: Surroundings): number | null {
-  const { disk, origin, home } = around;
+function sendableBytes(top: string, surroundings: Surroundings): number | null {
+  const { disk, origin, home } = surroundings;
   const real = disk.find(top)?.real ?? top;
   if ([origin.root, home].some((folder) => pathBelow(real, folder) !== null) || /\p{C}/u.test(top)) return null;
   const pending = [top];
   let bytes = 0;
   for (const location of pending) {
-    if (pending.length > MAX_FOLDER_ENTRIES || isPrivate(location, around)) return null;
+    if (pending.length > MAX_FOLDER_ENTRIES || isPrivate(location, surroundings)) return null;
     const file = disk.find(location);
     bytes += file?.stats.size ?? 0;
     // The packer follows only the link that an option names.
@@ -116,10 +117,10 @@ function sendableBytes(top: string, around: Surroundings): number | null {
   return bytes;
 }
 
-function optionsFor(group: readonly Explained[], around: Surroundings): string {
+function optionsFor(group: readonly Explained[], surroundings: Surroundings): string {
   const sizes = new Map<string, number | null>();
   function bytesOf(location: string): number | null {
-    if (!sizes.has(location)) sizes.set(location, sendableBytes(location, around));
+    if (!sizes.has(location)) sizes.set(location, sendableBytes(location, surroundings));
     return sizes.get(location) ?? null;
   }
   const chosen = new Map<string, string>();
@@ -135,7 +136,7 @@ function optionsFor(group: readonly Explained[], around: Surroundings): string {
     .filter(([location]) => ![...chosen.keys()].some((other) => pathBelow(other, location)))
     .map(
       ([location, flag]) =>
-        `${flag} ${shellWord(flag === '--bring' ? location : path.relative(around.origin.folder, location).replace(/^-/, './-'))}`,
+        `${flag} ${shellWord(flag === '--bring' ? location : path.relative(surroundings.origin.folder, location).replace(/^-/, './-'))}`,
     );
   return options.length === 0 ? '' : `. Add ${options.join(' ')}`;
 }

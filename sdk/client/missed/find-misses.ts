@@ -22,7 +22,7 @@ export const SYSTEM_PATH = /^\/(usr|s?bin|lib\w*|etc|var(?!\/(tmp|log)\/))(\/|$)
 const LEVELS_ABOVE = ['..', '../..', '../../..'];
 
 export class MissFinder {
-  readonly #around: Surroundings;
+  readonly #surroundings: Surroundings;
   readonly #observations: readonly JobObservation[];
   readonly #listings: Listings;
   /** The local folder of each input that has another path in the shard, keyed by `movedKeyOf` of that path. */
@@ -30,11 +30,11 @@ export class MissFinder {
   readonly #isOutput: (name: string) => boolean;
   readonly #usesGit: boolean;
 
-  constructor(observations: readonly JobObservation[], around: Surroundings) {
-    const { moved, outputs } = around.origin;
-    this.#around = around;
+  constructor(observations: readonly JobObservation[], surroundings: Surroundings) {
+    const { moved, outputs } = surroundings.origin;
+    this.#surroundings = surroundings;
     this.#observations = observations;
-    this.#listings = new Listings(observations, around);
+    this.#listings = new Listings(observations, surroundings);
     this.#moved = new Map(moved.map(([place, location]) => [movedKeyOf(place), path.dirname(location)]));
     this.#isOutput = globMatcher(outputs);
     this.#usesGit = observations.some(({ kind, subject }) => kind === 'started' && path.posix.basename(subject) === 'git');
@@ -42,11 +42,11 @@ export class MissFinder {
 
   /** Each file once, with the observation that says most about it. */
   all(): Miss[] {
-    const of = (...kinds: string[]): JobObservation[] => this.#observations.filter(({ kind }) => kinds.includes(kind));
+    const ofKinds = (...kinds: string[]): JobObservation[] => this.#observations.filter(({ kind }) => kinds.includes(kind));
     const misses = new Map<string, Miss>();
     for (const miss of [
-      ...of('missing', 'created', 'shadowed').flatMap((each) => this.#missOf(each, each.subject) ?? []),
-      ...of('listed', 'imported').flatMap((each) => this.#unlisted(each)),
+      ...ofKinds('missing', 'created', 'shadowed').flatMap((each) => this.#missOf(each, each.subject) ?? []),
+      ...ofKinds('listed', 'imported').flatMap((each) => this.#unlisted(each)),
     ]) {
       const earlier = misses.get(miss.location);
       if (earlier === undefined || (earlier.isDoubtful && !miss.isDoubtful)) misses.set(miss.location, miss);
@@ -57,13 +57,14 @@ export class MissFinder {
   /** The missing paths that were not looked up. Programs try many in the home folder, which is often on a server. */
   onNetwork(): string[] {
     const missing = this.#observations.filter(({ kind, subject }) => kind === 'missing' && !SYSTEM_PATH.test(subject));
-    const isUnchecked = ({ area, location }: Place): boolean => area !== 'home' && this.#around.disk.isRemote(location);
+    const isUnchecked = ({ area, location }: Place): boolean => area !== 'home' && this.#surroundings.disk.isRemote(location);
     return missing.flatMap(({ subject }) => this.#placesOf(subject).find(isUnchecked)?.name ?? []);
   }
 
   /** The local paths that may correspond to a path that a shard looked for. */
   #placesOf(subject: string): Place[] {
-    const { origin, home } = this.#around;
+    const { origin, home } = this.#surroundings;
+    // Of the paths with `..`, only a parent folder and a short name in one, such as `../lib`, are looked up.
     if (/^(\.\.\/){0,3}(\.\.|(?<=\/)[a-z]{3,4})$/.test(subject))
       return [{ area: 'above', name: subject, location: path.resolve(origin.root, subject) }];
     if (subject.split('/').includes('..') || subject.includes('//') || (path.sep !== '/' && /[\\:]/.test(subject))) return [];
@@ -85,10 +86,11 @@ export class MissFinder {
   }
 
   #missOf(observation: JobObservation, subject: string): Miss | undefined {
-    const { disk, origin } = this.#around;
+    const { disk, origin } = this.#surroundings;
     if (CACHE.test(subject) || MACHINE_STATE.test(subject)) return undefined;
     const place = this.#placesOf(subject).find(({ location }) => disk.find(location) !== undefined);
     const file = place && disk.find(place.location);
+    // A file that appeared after the job was packed could not have been sent.
     if (place === undefined || file === undefined || Math.min(file.stats.birthtimeMs, file.stats.mtimeMs) > origin.packedAt + 1)
       return undefined;
     const weight = this.#weightOf({ ...place, ...file }, observation);
@@ -96,7 +98,7 @@ export class MissFinder {
   }
 
   #weightOf({ area, name, location, stats }: Place & LocalFile, { kind, failed }: JobObservation): Weight {
-    const { disk, origin } = this.#around;
+    const { disk, origin } = this.#surroundings;
     const has = (entry: string): boolean => disk.find(path.join(location, entry)) !== undefined;
     const isResult = origin.outFolders.some((folder) => pathBelow(folder, location) !== null) || has(RECORDS.shards);
     if (kind !== 'missing' && (isResult || has('pyvenv.cfg') || has('CACHEDIR.TAG'))) return 'none';
@@ -117,7 +119,7 @@ export class MissFinder {
 
   /** The entries of a listed folder that no shard had. */
   #unlisted(observation: JobObservation): Miss[] {
-    const { disk, origin } = this.#around;
+    const { disk, origin } = this.#surroundings;
     const { subject, detail } = observation;
     if (/^[/~]/.test(subject)) return [];
     const prefix = subject === '.' ? '' : `${path.posix.normalize(subject)}/`;
@@ -129,7 +131,8 @@ export class MissFinder {
     return names.flatMap((name) => {
       const miss = this.#listings.had(prefix + name) ? undefined : this.#missOf(observation, prefix + name);
       // Otherwise the file was sent, and the command has removed it.
-      const isUnsent = miss !== undefined && (origin.isBare || miss.area === 'moved' || this.#around.omissionOf(miss.name) !== undefined);
+      const isUnsent =
+        miss !== undefined && (origin.isBare || miss.area === 'moved' || this.#surroundings.omissionOf(miss.name) !== undefined);
       const weight = isUnsent ? this.#listings.weightOf(miss) : 'none';
       return miss === undefined || weight === 'none' ? [] : { ...miss, isDoubtful: miss.isDoubtful || weight === 'doubtful' };
     });

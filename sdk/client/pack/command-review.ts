@@ -28,6 +28,7 @@ import { type FoundFile, isFolder } from './walk-files.ts';
 const SCRIPT_BYTES = 64 * 1024;
 /** The most words of a command that are reviewed. Further ones are usually more files of the same kind. */
 const MAX_WORDS = 200;
+/** Assignments, wrappers and shell keywords that precede the name of a program. */
 const WRAPPER = /^(\w+=.*|exec|env|time|nice|nohup|then|do|else)$/;
 /** More words that may precede the name of a program. */
 const PREFIX = /^(if|while|!|\{|xargs|timeout|stdbuf|-.*|\d+[smh]?)$/;
@@ -44,7 +45,7 @@ const USER_PATH = new RegExp(`^(?:${USER_FOLDERS})/`);
 const TIME_READER = /\b(g?make|ninja|snakemake|rsync|cp\s+-\w*u\w*|ls\s+-\w*t\w*|getmtime|st_mtime)\b|(?<=\s)-(newer|mtime|mmin|nt|ot)\b/;
 
 /** A job's command, and the local files that it is sent. */
-interface Reviewed {
+interface ReviewedJob {
   readonly packing: Packing;
   readonly job: FileWork;
   /** The local folder that stands for the shard's working directory. */
@@ -67,7 +68,7 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
     ...values,
     ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, /\b(chmod|dos2unix)\b/.test([job.run].flat().join(' ')))) : []),
     ...unsentWarnings(reviewed, [...commands.flat(), ...Object.values(job.env ?? {})]),
-    ...habitWarnings(job, text),
+    ...foreignSyntaxWarnings(job, text),
     ...scripts.flatMap(({ name, start }) => directiveWarnings(job, name, start)),
     ...variableWarnings(job, [...templatesOf(job).slice(0, MAX_WORDS), ...withNested(reviewed, scripts).map(({ start }) => start)]),
     ...importWarnings(reviewed, shardFiles),
@@ -109,7 +110,7 @@ export function startedPrograms(root: string, run: string | readonly string[]): 
   return [...programsOf(run, scripts), ...interpreters];
 }
 
-function realOf(location: string): string | null {
+function realPathOf(location: string): string | null {
   return ifPossible(() => realpathSync(location)) ?? null;
 }
 
@@ -121,7 +122,7 @@ interface Script {
   readonly isExecutable: boolean;
 }
 
-function scriptOf({ root, sent }: Pick<Reviewed, 'root'> & Partial<Reviewed>, command: readonly string[]): Script | null {
+function scriptOf({ root, sent }: Pick<ReviewedJob, 'root'> & Partial<ReviewedJob>, command: readonly string[]): Script | null {
   const [program = '', ...words] = command.slice(
     Math.max(
       0,
@@ -131,7 +132,7 @@ function scriptOf({ root, sent }: Pick<Reviewed, 'root'> & Partial<Reviewed>, co
   const isRead = isShell(program) || program === 'source' || program === '.';
   const startedBy = isRead ? 'shell' : INTERPRETER.test(path.basename(program)) ? 'interpreter' : 'system';
   const name = startedBy === 'system' ? program : (words.find((word) => !word.startsWith('-')) ?? '');
-  const location = realOf(path.resolve(root, name));
+  const location = realPathOf(path.resolve(root, name));
   if (location === null || sent?.has(location) === false || isFolder(location) || (startedBy === 'system' && !name.includes('/')))
     return null;
   return { name, startedBy, start: startOf(location), isExecutable: isExecutable(location, statSync(location).mode) };
@@ -153,7 +154,7 @@ function shellTextOf({ startedBy, start }: Script): string {
 }
 
 /** These scripts, and those that they start. */
-function withNested(reviewed: Reviewed, scripts: readonly Script[]): Script[] {
+function withNested(reviewed: ReviewedJob, scripts: readonly Script[]): Script[] {
   const found = new Map(scripts.map((script) => [script.name, script]));
   for (const script of found.values())
     for (const inner of commandsOf(shellTextOf(script)).flatMap((words) => scriptOf(reviewed, words) ?? [])) found.set(inner.name, inner);
@@ -161,7 +162,7 @@ function withNested(reviewed: Reviewed, scripts: readonly Script[]): Script[] {
 }
 
 /** Python finds a module by listing its folder, so no record of missed paths shows that it is the file of another shard. */
-function importWarnings({ packing, job }: Reviewed, shardFiles: readonly FoundFile[]): string[] {
+function importWarnings({ packing, job }: ReviewedJob, shardFiles: readonly FoundFile[]): string[] {
   if (!/\b(pytest|unittest|python[\d.]*( -\w+)* "?\{file\})/.test([job.run].flat().join(' '))) return [];
   const shared = new Set(packing.locations);
   const modules = shardFiles.filter((file) => file.path.endsWith('.py') && file.isFolder !== true);
@@ -191,7 +192,7 @@ function scriptWarnings({ name, startedBy, start, isExecutable: mayStart }: Scri
 }
 
 /** Words that name a file or folder that exists here, but not in a shard. */
-function unsentWarnings(reviewed: Reviewed, words: readonly string[]): string[] {
+function unsentWarnings(reviewed: ReviewedJob, words: readonly string[]): string[] {
   const { packing, job, root } = reviewed;
   const names = [...new Set(words.map((word) => word.replace(/^-[\w-]+=/, '')))];
   const input = packing.options.fromFlags === true ? '--input' : '`inputs`';
@@ -200,7 +201,7 @@ function unsentWarnings(reviewed: Reviewed, words: readonly string[]): string[] 
     name.startsWith('/data/') ? job.mounts === undefined : name.startsWith('../') || USER_PATH.test(name) || isOwn(name);
   // An image has its own folders, and an earlier job or a bucket may supply any file.
   const hasOwnRoot = job.environment !== false && (job.environment?.image ?? job.environment?.lock ?? job.environment?.bring) !== undefined;
-  const outside = hasOwnRoot ? [] : names.filter((name) => isElsewhere(name) && realOf(path.resolve(root, name)) !== null);
+  const outside = hasOwnRoot ? [] : names.filter((name) => isElsewhere(name) && realPathOf(path.resolve(root, name)) !== null);
   const unsent = job.from !== undefined || job.inputs?.some(isBucketUrl) === true ? [] : names.filter((name) => isUnsent(reviewed, name));
   return [
     ...outside.flatMap((name) => outsideWarning(reviewed, name) ?? []).slice(0, 3),
@@ -209,7 +210,7 @@ function unsentWarnings(reviewed: Reviewed, words: readonly string[]): string[] 
 }
 
 /** For a path outside the working directory. Null if an input is there. */
-function outsideWarning({ packing, job, root }: Reviewed, name: string): string | null {
+function outsideWarning({ packing, job, root }: ReviewedJob, name: string): string | null {
   const location = path.resolve(root, name);
   const below = (input: string): string | null => pathBelow(path.resolve(packing.folder, input), location);
   const start = `the command names ${name}, but a shard has only its working directory`;
@@ -223,9 +224,9 @@ function outsideWarning({ packing, job, root }: Reviewed, name: string): string 
   return `${start}. Use the path at which the input arrives: ${shellWord(arrival)}${given === undefined ? `. ${add}` : ''}`;
 }
 
-function isUnsent({ packing, job: { outputs = [] }, root, sent }: Reviewed, word: string): boolean {
+function isUnsent({ packing, job: { outputs = [] }, root, sent }: ReviewedJob, word: string): boolean {
   const name = path.isAbsolute(word) ? null : pathBelow(root, path.resolve(root, word));
-  const location = name === null || name === '' ? null : realOf(path.resolve(root, name));
+  const location = name === null || name === '' ? null : realPathOf(path.resolve(root, name));
   if (name === null || location === null || sent.has(location) || packing.options.outFolders?.includes(location) === true) return false;
   const isWritten = (start: string): boolean => `${start}/`.startsWith(`${name}/`) || name.startsWith(`${start}/`);
   if (globMatcher(outputs)(name) || outputs.map(literalStartOf).some(isWritten)) return false;
@@ -239,7 +240,7 @@ function isUnsent({ packing, job: { outputs = [] }, root, sent }: Reviewed, word
 }
 
 /** `text` is the command and the scripts that it starts. */
-function habitWarnings(job: FileWork, text: string): string[] {
+function foreignSyntaxWarnings(job: FileWork, text: string): string[] {
   const { run = '', shards, env = {}, outputs = [] } = job;
   const templates = templatesOf(job);
   const placeholders = templates.flatMap(placeholdersIn).filter((name) => /^\p{L}[^.]*$/u.test(name));

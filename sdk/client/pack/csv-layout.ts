@@ -35,7 +35,7 @@ export function linesOf(cells: readonly string[]): number {
   return cells.reduce((sum, cell) => sum + (cell.includes('\n') ? cell.split('\n').length - 1 : 0), 1);
 }
 
-export function extentOf(cells: readonly string[]): number {
+export function usedWidthOf(cells: readonly string[]): number {
   return cells.findLastIndex((cell) => cell.trim() !== '') + 1;
 }
 
@@ -76,7 +76,7 @@ function rowsOf(text: string, delimiter: string): Row[] {
   let followsBlank = false;
   for (const cells of attempt(text) ?? attempt(`${text}"`) ?? []) {
     const filled = cells.filter((cell) => cell.trim() !== '').length;
-    if (filled > 0) rows.push({ line, cells, filled, extent: extentOf(cells), followsBlank });
+    if (filled > 0) rows.push({ line, cells, filled, extent: usedWidthOf(cells), followsBlank });
     followsBlank = filled === 0;
     line += linesOf(cells);
   }

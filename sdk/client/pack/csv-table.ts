@@ -4,7 +4,7 @@ import { MAX_COLUMNS, MAX_ROW_BYTES, type ShardTable } from '#contract/jobs/shar
 import { GridError } from '#runtime/errors.ts';
 
 import { counted, listed, sizeText } from './amounts.ts';
-import { columnNameOf, type CsvLayout, extentOf, layoutOf, linesOf } from './csv-layout.ts';
+import { columnNameOf, type CsvLayout, usedWidthOf, layoutOf, linesOf } from './csv-layout.ts';
 import { CsvReview } from './csv-review.ts';
 import type { Packing } from './packing.ts';
 import { lineError, readLines, type TextSource } from './read-lines.ts';
@@ -23,7 +23,8 @@ interface Header extends CsvRecord {
   readonly names: readonly string[];
   /** The position of each name among the cells. */
   readonly positions: readonly number[];
-  readonly extent: number;
+  /** The number of cells up to the last one that is not blank. */
+  readonly usedWidth: number;
 }
 
 /** One shard for each row, with every named column as a value. `wanted` are the job's placeholders, which help to find the header. */
@@ -35,23 +36,23 @@ export async function packCsv(packing: Packing, source: TextSource, wanted: read
   let review: CsvReview | undefined;
   for await (const records of readRecords(source, wanted)) {
     for (const { line, cells } of records) {
-      const extent = extentOf(cells);
-      if (extent === 0) continue;
+      const usedWidth = usedWidthOf(cells);
+      if (usedWidth === 0) continue;
       if (header === undefined) {
         header = headerOf({ line, cells }, source, wanted);
         review = new CsvReview(name, header.names, wanted);
         continue;
       }
       const { names, positions } = header;
-      if (cells.length < header.extent || extent > header.extent) {
-        const problem = `has ${counted(Math.max(extent, Math.min(cells.length, header.extent)), 'field')}, but the header in line ${header.line} has ${header.extent}`;
+      if (cells.length < header.usedWidth || usedWidth > header.usedWidth) {
+        const problem = `has ${counted(Math.max(usedWidth, Math.min(cells.length, header.usedWidth)), 'field')}, but the header in line ${header.line} has ${header.usedWidth}`;
         throw lineError(name, line, problem, `give every row one field per column, and remove titles and notes; ${QUOTING}`);
       }
       const values = positions.map((at) => cells[at] ?? '');
       if (names.length > 1 && values.every((value, n) => value === names[n])) {
         throw lineError(name, line, 'repeats the header', 'remove that line');
       }
-      for (let at = 0; positions.length < header.extent && at < extent; at++) {
+      for (let at = 0; positions.length < header.usedWidth && at < usedWidth; at++) {
         if (cells[at]?.trim() !== '' && !positions.includes(at)) unnamed.add(at + 1);
       }
       table.add({ values, line });
@@ -90,7 +91,7 @@ function headerOf({ line, cells }: CsvRecord, { name, warn }: TextSource, wanted
   if (!names.some((column) => folded.has(column.toLowerCase()))) {
     warn(`no placeholder names a column of ${name}. Line ${line} was read as its header: ${listed(names)}`);
   }
-  return { line, cells, names, positions: all.flatMap((column, at) => (column === '' ? [] : [at])), extent: extentOf(cells) };
+  return { line, cells, names, positions: all.flatMap((column, at) => (column === '' ? [] : [at])), usedWidth: usedWidthOf(cells) };
 }
 
 /** Yields the records from the header on, in batches. */

@@ -44,7 +44,7 @@ interface Pack {
 }
 
 /** Returns a hash from the last scan of the unchanged files, or else computes it. Hashes are cached by the order of the calls. */
-type Remember = (compute: () => Promise<string> | string) => Promise<string>;
+type CachedHash = (compute: () => Promise<string> | string) => Promise<string>;
 
 function partsOf(file: Input): Part[] {
   return file.set === undefined ? [file] : [file.set.listing, ...file.set.files];
@@ -123,6 +123,7 @@ export function planPacks(files: readonly FoundFile[], maxPacks = MAX_PACKS): Fo
     const small = files.filter(({ size }) => size > 0 && size < large);
     const own = files.filter(({ size }) => size >= large).map((file) => [file]);
     const limit = Math.min(PACK_FACTOR * large, OBJECT_LIMIT);
+    // The hash serves as a random number, so that such a cut comes about once in `limit / 2` bytes.
     const isLast = ({ path, size }: FoundFile): boolean =>
       Number.parseInt(sha256Of(Buffer.from(path)).slice(0, 8), 16) / 2 ** 32 < (2 * size) / limit;
     const packs = [...groupFiles(small, limit, 0, isLast), ...own];
@@ -134,13 +135,13 @@ export function planPacks(files: readonly FoundFile[], maxPacks = MAX_PACKS): Fo
 }
 
 /** A folder's files are read here once more than other inputs, because their hashes come first in its file set. */
-async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer, remember: Remember): Promise<Input> {
+async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer, cachedHash: CachedHash): Promise<Input> {
   if (item.tree === undefined) return item;
   packing.step = `reading ${item.path}`;
   const files = item.tree.files.toSorted(byPath);
   const entries: Entry[] = [...item.tree.others];
   for (const file of files) {
-    const sha256 = await remember(async () => {
+    const sha256 = await cachedHash(async () => {
       const hash = createSha256();
       for (const chunk of chunksOf(file, scratch)) {
         hash.update(chunk);
@@ -173,20 +174,20 @@ export async function packFileTable(packing: Packing, items: readonly ShardItem[
     ['shard table', 1, folders],
   );
   const hashes: string[] = [];
-  const remember: Remember = async (compute) => {
+  const cachedHash: CachedHash = async (compute) => {
     const hash = scan.known?.[hashes.length] ?? (await compute());
     hashes.push(hash);
     return hash;
   };
   const files: Input[] = [];
-  for (const item of items) files.push(await inputOf(packing, item, scratch, remember));
+  for (const item of items) files.push(await inputOf(packing, item, scratch, cachedHash));
   checkSizes(files, OBJECT_LIMIT);
   for (const { path } of files) {
     const problem = pathProblem(path);
     if (problem !== null) throw new GridError('BAD_SPEC', `${path}: ${problem}`, { fix: 'rename or move the file' });
   }
   const packs = planPacks(files).map((members, index): Pack => ({ members, index, hash: createSha256(), size: 0 }));
-  const byFirst = new Map(packs.map((pack) => [pack.members[0], pack]));
+  const packByFirstFile = new Map(packs.map((pack) => [pack.members[0], pack]));
   const table = new TableWriter(packing, LABEL);
 
   /** Adds the file to the hash and the chunk list of its pack, and returns its own hash. */
@@ -218,14 +219,14 @@ export async function packFileTable(packing: Packing, items: readonly ShardItem[
     const row: TableRow = placeFiles && file.executable ? { path: file.path, executable: true } : { path: file.path };
     if (file.set !== undefined) row.extract = true;
     else if (placeFiles) packing.times.set(file.path, file.modifiedMs);
-    const pack = file.size === 0 ? undefined : (byFirst.get(file) ?? shared);
+    const pack = file.size === 0 ? undefined : (packByFirstFile.get(file) ?? shared);
     if (pack !== undefined) {
       if (pack.members.length > 1) shared = pack;
       row.data = {
         pack: pack.index,
         offset: pack.size,
         size: file.size,
-        sha256: await remember(() => hashInto(pack, file)),
+        sha256: await cachedHash(() => hashInto(pack, file)),
       };
       pack.size += file.size;
     }
@@ -233,7 +234,7 @@ export async function packFileTable(packing: Packing, items: readonly ShardItem[
   }
   const objects: PackedObject[] = [];
   for (const { hash, size, members, list } of packs) {
-    const ref = { sha256: await remember(() => hash.digest('hex')), size };
+    const ref = { sha256: await cachedHash(() => hash.digest('hex')), size };
     objects.push({ ...objectIn(ref, joinFiles(members.flatMap(partsOf))), list, onChanged: scan.forget });
   }
   if (scan.known === null) scan.save(hashes);

@@ -53,6 +53,7 @@ export async function findEach(packing: Packing, patterns: readonly string[]): P
     }
     await packing.pause();
   }
+  // A file that one pattern left out may have matched another.
   const leftOut = packing.leftOut.splice(0).filter((entry) => !found.has(entry.path.replace(/\/$/, '')));
   for (const entry of leftOut) packing.leftOut.push(entry);
   return [...found.values()].sort(byPath);
@@ -65,15 +66,15 @@ async function findMatches(packing: Packing, pattern: string): Promise<FoundFile
   const exists = (names: readonly string[]): boolean => statIfExists(path.resolve(packing.folder, names.join('/'))) !== undefined;
   try {
     // A name that exists is taken literally: a shell may have expanded the pattern to `take [1].mov`.
-    const wild = parts.findIndex((part, n) => literalOf(part) === null && !exists(parts.slice(0, n + 1)));
-    const fixed = wild < 0 ? parts : parts.slice(0, wild);
+    const firstWildcard = parts.findIndex((part, n) => literalOf(part) === null && !exists(parts.slice(0, n + 1)));
+    const fixed = firstWildcard < 0 ? parts : parts.slice(0, firstWildcard);
     const names = exists(fixed) ? fixed : fixed.map((part) => part.replaceAll(/\\(.)/gsu, '$1'));
     const location = path.resolve(packing.folder, names.map((name) => `${name}/`).join(''));
-    if (wild >= 0) {
+    if (firstWildcard >= 0) {
       return await walkFiles(packing, {
         root: realpathSync(location),
         prefix: prefixOf(placeOf(packing, location)),
-        include: [parts.slice(wild).join('/')],
+        include: [parts.slice(firstWildcard).join('/')],
         exclude: [],
         matcherOf: globMatcher,
         followsLinks: true,

@@ -172,7 +172,7 @@ async function packWorkdir(
       isSentOtherwise: (location, file, entry) =>
         locations.has(location) ||
         (entry.isSymbolicLink() && parents.has(file)) ||
-        (given === undefined && isKeptFromStep(packing, location, file, entry.isDirectory())),
+        (given === undefined && isLeftOutOfStep(packing, location, file, entry.isDirectory())),
       check: given === undefined ? defaultWorkdirLimit(packing) : bundleLimit(given),
     });
     addOutputFolders(packing, tree, root, job);
@@ -187,7 +187,7 @@ async function packWorkdir(
  * Whether a file is left out of a pipeline step's working directory. It would add stale files to the step's input or, with `cache`, make
  * the step run again although nothing that it reads has changed.
  */
-function isKeptFromStep({ options: { pipeline }, leftOut }: Packing, location: string, name: string, isDirectory: boolean): boolean {
+function isLeftOutOfStep({ options: { pipeline }, leftOut }: Packing, location: string, name: string, isDirectory: boolean): boolean {
   if (pipeline === undefined) return false;
   if (name === pipeline.file) return true;
   const has = (record: string): boolean => existsSync(path.join(location, record));

@@ -94,6 +94,7 @@ export class Packing {
   readonly parts: PackedPart[] = [];
   readonly leftOut: LeftOut[] = [];
   readonly warnings: string[] = [];
+  /** The inputs outside the working directory that a shard also has at their relative paths, such as `../data`. */
   readonly outerInputs: OuterInput[] = [];
   /** The absolute paths of the files that were read, and of the records of output folders. */
   readonly locations: string[] = [];

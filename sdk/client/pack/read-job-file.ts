@@ -28,28 +28,28 @@ const TEXT_FIELDS = [
 
 export interface YamlFormat {
   /** The fields whose numbers and booleans keep their spelling. */
-  readonly typedFields: readonly string[];
+  readonly verbatimFields: readonly string[];
   /** The fix for an empty file. */
   readonly ifEmpty: string;
 }
 
-const JOB_FILE: YamlFormat = { typedFields: TEXT_FIELDS, ifEmpty: '`corpgrid run --print -- COMMAND` writes a job file' };
+const JOB_FILE: YamlFormat = { verbatimFields: TEXT_FIELDS, ifEmpty: '`corpgrid run --print -- COMMAND` writes a job file' };
 
 /**
  * Reads YAML or JSON into a value that is not validated yet. Values that reach the program keep their spelling (`007`, `3.10`).
  *
  * @throws GridError BAD_SPEC
  */
-export async function readJobFile(source: TextSource, { typedFields, ifEmpty }: YamlFormat = JOB_FILE): Promise<unknown> {
+export async function readJobFile(source: TextSource, { verbatimFields, ifEmpty }: YamlFormat = JOB_FILE): Promise<unknown> {
   let text = '';
   for await (const lines of readLines(source)) text += `${lines.join('\n')}\n`;
   const lineCounter = new LineCounter();
   const document = parseYaml(text, source.name, lineCounter);
   const [problem] = document.errors;
   if (problem) {
-    const pasted = /^ *\u00a0|^ *(?:-|[\w-]+:)\u00a0/m.exec(text);
-    if (pasted) {
-      const { line } = lineCounter.linePos(pasted.index);
+    const noBreakSpace = /^ *\u00a0|^ *(?:-|[\w-]+:)\u00a0/m.exec(text);
+    if (noBreakSpace) {
+      const { line } = lineCounter.linePos(noBreakSpace.index);
       throw lineError(source.name, line, 'has a no-break space (U+00A0), as text from a web page does', 'replace each with a plain space');
     }
     const fix = 'indent with spaces, and put quotes around text that starts with { or *, or contains ": "';
@@ -71,21 +71,21 @@ export async function readJobFile(source: TextSource, { typedFields, ifEmpty }: 
       if (key !== 'key' && typeof parsed !== 'string' && !keepsSpelling) node.value = written;
     },
   });
-  const typed = valueOf(document, source.name);
-  if (!isRecord(value) || !isRecord(typed)) return value;
+  const verbatim = valueOf(document, source.name);
+  if (!isRecord(value) || !isRecord(verbatim)) return value;
   const jobs = value['jobs'];
-  const typedJobs = typed['jobs'];
-  if (!isRecord(jobs) || !isRecord(typedJobs)) return withTypedText(value, typed, typedFields);
+  const verbatimJobs = verbatim['jobs'];
+  if (!isRecord(jobs) || !isRecord(verbatimJobs)) return withVerbatimText(value, verbatim, verbatimFields);
   return {
     ...value,
-    jobs: Object.fromEntries(Object.entries(jobs).map(([key, job]) => [key, withTypedText(job, typedJobs[key], typedFields)])),
+    jobs: Object.fromEntries(Object.entries(jobs).map(([key, job]) => [key, withVerbatimText(job, verbatimJobs[key], verbatimFields)])),
   };
 }
 
-function withTypedText(job: unknown, typed: unknown, fields: readonly string[]): unknown {
+function withVerbatimText(job: unknown, verbatim: unknown, fields: readonly string[]): unknown {
   // The arguments of a kernel are numbers.
   if (isRecord(job) && job['kind'] === 'kernel') return job;
-  return fields.reduce((result, field) => replaced(result, typed, field.split('.')), job);
+  return fields.reduce((result, field) => replaced(result, verbatim, field.split('.')), job);
 }
 
 /** A copy of `value` that has what `other` has at the path. Copies, because aliases share objects. */

@@ -85,8 +85,8 @@ class Archive {
   /** Where the contents of each file start in the spool. */
   readonly #starts = new Map<string, number>();
   #head = Buffer.alloc(0);
-  #read = 0;
-  #declared = 0;
+  #readBytes = 0;
+  #declaredBytes = 0;
   #hasEnded = false;
 
   constructor(name: string, spool: Spool, maxBytes: number) {
@@ -117,8 +117,8 @@ class Archive {
       // The parser would decompress gzip and zstd by itself, without a bound.
       if (/^(1f8b|28b52ffd)/.test(this.#head.toString('hex'))) throw this.refusal('is compressed twice, or not with gzip');
     }
-    this.#read += chunk.length;
-    this.#checkSize(this.#read);
+    this.#readBytes += chunk.length;
+    this.#checkSize(this.#readBytes);
     // Block by block, so that the parser gets nothing after the end mark.
     let at = 0;
     for (; at < chunk.length && !this.#hasEnded; at += 512) this.#parser.write(chunk.subarray(at, at + 512));
@@ -170,7 +170,7 @@ class Archive {
     else if (type === 'Link') {
       const original = this.#entries.get(normalised(target));
       if (original?.type !== 'file') throw refuse('it is a hard link to something other than an earlier file of the archive');
-      this.#checkSize((this.#declared += original.size));
+      this.#checkSize((this.#declaredBytes += original.size));
       this.#entries.set(path, { ...original, path });
       this.#starts.set(path, this.#starts.get(original.path) ?? 0);
     } else throw refuse('it is a device, a FIFO or another special file');
@@ -179,7 +179,7 @@ class Archive {
 
   #addFile(path: string, entry: ReadEntry): void {
     const { size, mode = 0 } = entry;
-    this.#checkSize((this.#declared += size));
+    this.#checkSize((this.#declaredBytes += size));
     this.#starts.set(path, this.#spool.size);
     const hash = createHash('sha256');
     entry.on('end', () =>

@@ -78,31 +78,31 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
   const { root, prefix, include, matcherOf, takesFolders = false } = search;
   const files: FoundFile[] = [];
   const isExcluded = matcherOf(search.exclude);
-  const judgeFile = judgeOf(include, matcherOf);
+  const matchFile = nearMissMatcher(include, matcherOf);
   const folderPatterns = folderPatternsOf(include);
-  const judgeFolder = folderPatterns === null ? () => true as const : judgeOf(folderPatterns, matcherOf);
+  const matchFolder = folderPatterns === null ? () => true as const : nearMissMatcher(folderPatterns, matcherOf);
   const leaveOut = (file: string, reason: string): void => void packing.leftOut.push({ path: prefix + file, reason });
 
   function takeFolder(file: string, location: string): void {
-    const verdict = judgeFile(file);
+    const verdict = matchFile(file);
     if (verdict === true && !search.outFolders.includes(location)) files.push(folderAt(location, prefix + file));
     else if (verdict !== false) leaveOut(`${file}/`, verdict === true ? REASONS.results : verdict);
   }
 
   async function visitFolder(file: string, location: string): Promise<void> {
     if (takesFolders) takeFolder(file, location);
-    const verdict = judgeFolder(file);
+    const verdict = matchFolder(file);
     if (verdict === true && search.outFolders.includes(location)) leaveOut(`${file}/`, REASONS.results);
     else if (verdict === true) await visit(`${file}/`, location);
     else if (verdict !== false) leaveOut(`${file}/`, verdict);
-    else if (!takesFolders && judgeFile(file) === true) leaveOut(`${file}/`, REASONS.folder);
+    else if (!takesFolders && matchFile(file) === true) leaveOut(`${file}/`, REASONS.folder);
   }
 
   function visitFile(file: string, location: string, entry: FolderEntry): void {
-    const verdict = judgeFile(file);
+    const verdict = matchFile(file);
     const isLink = entry.isSymbolicLink();
     if (verdict === false) {
-      if (isLink && judgeFolder(file) === true && isFolder(location)) leaveOut(file, REASONS.link);
+      if (isLink && matchFolder(file) === true && isFolder(location)) leaveOut(file, REASONS.link);
     } else if (takesFolders) {
       if (isLink && isFolder(location)) takeFolder(file, location);
     } else if (verdict !== true) leaveOut(file, verdict);
@@ -139,11 +139,12 @@ export function isFolder(location: string): boolean {
 }
 
 /** Returns a test that gives true for a match, the reason for a near miss, and false otherwise. */
-function judgeOf(patterns: readonly string[], matcherOf: Search['matcherOf']): (file: string) => boolean | string {
+function nearMissMatcher(patterns: readonly string[], matcherOf: Search['matcherOf']): (file: string) => boolean | string {
   const matches = matcherOf(patterns);
   const matchesFolded = matcherOf(patterns.map((pattern) => pattern.toLowerCase()));
   return (file) => {
     if (matches(file)) return true;
+    // Tests whether the path would match if none of its names started with a dot.
     const visible = file.replaceAll(/(?<=^|\/)\./g, '_.');
     if (visible !== file && matches(visible)) return REASONS.hidden;
     return matchesFolded(file.toLowerCase()) && REASONS.letterCase;

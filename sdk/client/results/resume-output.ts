@@ -4,7 +4,7 @@ import { GridError } from '#runtime/errors.ts';
 import { download } from '#runtime/net/resumable.ts';
 
 import { retrying } from '../follow.ts';
-import { brokenOff, bytesOf, TIMERS } from '../grid-client.ts';
+import { interruptedResponseError, bytesOf, TIMERS } from '../grid-client.ts';
 import type { OpenOutput } from './shard-output.ts';
 
 /** A download fails when it has broken off this many times in a row without a new byte. */
@@ -29,7 +29,7 @@ export function resumingOpener(
     async function recover(error: unknown, failures: number): Promise<void> {
       if (!(error instanceof GridError)) {
         if (failures < MAX_TRIES_WITHOUT_PROGRESS) return;
-        throw brokenOff(error);
+        throw interruptedResponseError(error);
       }
       if (error.code !== 'NOT_FOUND' || untilOver === undefined || hasWaited) throw error;
       hasWaited = true;

@@ -96,13 +96,13 @@ export async function saveResults(folder: string, source: ResultSource, options:
   try {
     await mkdir(folder, { recursive: true });
     // Refuses an unsuitable folder before the download.
-    const holdsSameJob = (await downloadsIn(folder)).some(({ job }) => usersOf(source).includes(job));
+    const holdsSameJob = (await downloadsIn(folder)).some(({ job }) => jobNamesOf(source).includes(job));
     const staging = options.staging ?? new Staging(folder);
     try {
       const shards = await download(staging, source, options);
       const hasFiles = shards.some(({ stdout, files = [] }) => stdout !== undefined || files.length > 0);
       // The folder is read after the download, during which the user may edit a file.
-      const earlier = await readEarlierResults(folder, { job: source.job, users: usersOf(source), hasFiles });
+      const earlier = await readEarlierResults(folder, { job: source.job, users: jobNamesOf(source), hasFiles });
       const lost = shards.filter(({ isLost }) => isLost);
       if (lost.length > 0 && holdsSameJob && earlier.files.size > 0)
         throw lostError(source.job, lost, `${folder} may hold the only copy and is unchanged; choose an empty folder for the others`);
@@ -130,12 +130,12 @@ function lostError(job: string, lost: readonly Staged[], outcome: string): GridE
   });
 }
 
-function usersOf({ job, aliases = [] }: ResultSource): string[] {
+function jobNamesOf({ job, aliases = [] }: ResultSource): string[] {
   return [job, ...aliases];
 }
 
 /** Gives the files of one shard the names that this system can store. */
-function named<File extends { readonly path: string }>(files: readonly File[]): (File & { readonly name: string })[] {
+function withStorableNames<File extends { readonly path: string }>(files: readonly File[]): (File & { readonly name: string })[] {
   const paths = files.map((file) => file.path);
   const stored = storedPaths(paths, process.platform);
   return files.map((file) => ({ ...file, name: stored(file.path) }));
@@ -157,13 +157,14 @@ async function download(
     });
     const failed = await staging.addFailed(page, openFailed);
     for (const [n, report] of page.entries()) {
-      const failedFiles = failed[n] && named(failed[n]).map((file) => ({ ...file, savedAs: failedName(report.shard, file.name) }));
+      const failedFiles =
+        failed[n] && withStorableNames(failed[n]).map((file) => ({ ...file, savedAs: failedName(report.shard, file.name) }));
       const { stdout, files } = outputs[n] ?? {};
       shards.push({
         entry: shardEntryOf(lost.has(report) ? { ...report, output: null } : report),
         isLost: lost.has(report),
         ...(stdout !== undefined && { stdout: { name: stdoutName(report.shard, report.shard === mergeShard), staged: stdout } }),
-        ...(files && { files: named(files) }),
+        ...(files && { files: withStorableNames(files) }),
         ...(failedFiles && { failedFiles }),
       });
     }
@@ -193,13 +194,13 @@ async function install({ folder, staging, earlier }: Places, source: ResultSourc
   for (const name of [RECORDS.receipts, RECORDS.partial]) await rm(path.join(folder, name), { force: true });
   // shards.json is moved first: after an interruption, the next download knows which files are its own.
   await rename(path.join(staging, RECORDS.shards), path.join(folder, RECORDS.shards));
-  const made = new Set([folder]);
+  const createdFolders = new Set([folder]);
   // All outputs get the same time. Otherwise `make` would rebuild a file that happened to be downloaded before its sources.
   const now = new Date();
   for (const { staged, name } of moves) {
     const target = path.join(folder, name);
-    if (!made.has(path.dirname(target))) await mkdir(path.dirname(target), { recursive: true });
-    made.add(path.dirname(target));
+    if (!createdFolders.has(path.dirname(target))) await mkdir(path.dirname(target), { recursive: true });
+    createdFolders.add(path.dirname(target));
     // Names that differ only in letter case can be one file here.
     if (lstatSync(target, { throwIfNoEntry: false }) !== undefined) throw fileExistsError(folder, name);
     await rename(staged, target);
@@ -241,7 +242,7 @@ async function recordKept({ folder, staging, earlier: { kept, sources } }: Place
   await writeFile(path.join(staging, KEPT_RECORD), inBlocks(jsonArrayLines(kept)));
   await rename(path.join(staging, KEPT_RECORD), path.join(folder, KEPT_RECORD));
   // The program hash of a job with an environment was not final at its submission.
-  await recordUse(folder, sources, usersOf(source));
+  await recordUse(folder, sources, jobNamesOf(source));
 }
 
 function whyTaken({ edited, kept }: EarlierResults, name: string): string | undefined {
@@ -256,7 +257,7 @@ async function planMoves(
   shards: readonly Staged[],
   job: string,
 ): Promise<{ staged: string; name: string }[]> {
-  const taken = (name: string): GridError => fileExistsError(folder, name, whyTaken(earlier, name), job);
+  const nameTakenError = (name: string): GridError => fileExistsError(folder, name, whyTaken(earlier, name), job);
   const free = new FreePlaces(folder, earlier.files);
   const place = outputPlacer(
     shards.flatMap(({ files = [] }) => files.map((file) => file.name)),
@@ -265,14 +266,14 @@ async function planMoves(
   const moves: { staged: string; name: string }[] = [];
   for (const { entry, stdout, files = [], failedFiles = [] } of shards) {
     for (const { staged, savedAs: name } of failedFiles) {
-      if (!(await free.has(name))) throw taken(name);
+      if (!(await free.has(name))) throw nameTakenError(name);
       moves.push({ staged, name });
     }
-    if (stdout !== undefined && !(await free.has(stdout.name))) throw taken(stdout.name);
+    if (stdout !== undefined && !(await free.has(stdout.name))) throw nameTakenError(stdout.name);
     if (stdout !== undefined) moves.push(stdout);
     for (const file of files) {
       file.savedAs = await place(entry.shard, file.name);
-      if (file.savedAs !== file.name && !(await free.has(file.savedAs))) throw taken(file.savedAs);
+      if (file.savedAs !== file.name && !(await free.has(file.savedAs))) throw nameTakenError(file.savedAs);
       moves.push({ staged: file.staged, name: file.savedAs });
     }
   }

@@ -17,7 +17,7 @@ import { interruptedIn, savedOutputsIn } from './earlier-bytes.ts';
 import { type AcceptedShard, isAccepted, type OpenOutput, outputBytes, stageFiles } from './shard-output.ts';
 
 const PARALLEL_DOWNLOADS = 8;
-const UNUSABLE: ReadonlySet<string> = new Set(['NOT_FOUND', 'OBJECT_MISSING', 'HASH_MISMATCH', 'BAD_BUNDLE']);
+const UNUSABLE_OUTPUT_CODES: ReadonlySet<string> = new Set(['NOT_FOUND', 'OBJECT_MISSING', 'HASH_MISMATCH', 'BAD_BUNDLE']);
 /** Whether a process of another machine still runs is unknown, so its folder counts as abandoned after this long without a new file. */
 const ABANDONED_AFTER_MS = 24 * 3_600_000;
 
@@ -76,9 +76,9 @@ export class Staging {
   readonly #folder: string;
   readonly #outputs = new Map<number, StagedOutput>();
   /** The folders of large outputs. */
-  readonly #lasting = new Set<string>();
+  readonly #largeOutputFolders = new Set<string>();
   readonly #savedOutput: ReturnType<typeof savedOutputsIn>;
-  #names = 0;
+  #fileCount = 0;
 
   constructor(parent: string) {
     this.#folder = path.join(parent, `${STAGING_PREFIX}${machineTag()}-${process.pid}-${randomUUID().slice(0, 8)}`);
@@ -121,9 +121,9 @@ export class Staging {
     return mapBounded(reports, PARALLEL_DOWNLOADS, async (report) => {
       if (report.failedOutput === undefined) return undefined;
       const folder = await this.folder();
-      const newFile = (): string => path.join(folder, String((this.#names += 1)));
+      const newFile = (): string => path.join(folder, String((this.#fileCount += 1)));
       return stageFiles({ ...report, output: report.failedOutput }, open, newFile).catch((error: unknown) => {
-        if (error instanceof GridError && UNUSABLE.has(error.code)) return undefined;
+        if (error instanceof GridError && UNUSABLE_OUTPUT_CODES.has(error.code)) return undefined;
         throw error;
       });
     });
@@ -131,7 +131,7 @@ export class Staging {
 
   /** Call this when the outputs are in place. */
   async removeLarge(): Promise<void> {
-    for (const folder of this.#lasting) await rm(folder, { recursive: true, force: true });
+    for (const folder of this.#largeOutputFolders) await rm(folder, { recursive: true, force: true });
   }
 
   async remove(): Promise<void> {
@@ -154,26 +154,27 @@ export class Staging {
   }
 
   async #writeLarge(report: AcceptedShard, open: OpenOutput): Promise<StagedOutput> {
-    const tries = path.join(path.dirname(this.#folder), STAGING_PREFIX + report.output.sha256);
-    const earlier = [await interruptedIn(tries), await this.#savedOutput(report.shard)].filter(({ size }) => size > 0);
-    const own = path.join(tries, randomUUID());
+    const resumeFolder = path.join(path.dirname(this.#folder), STAGING_PREFIX + report.output.sha256);
+    const earlier = [await interruptedIn(resumeFolder), await this.#savedOutput(report.shard)].filter(({ size }) => size > 0);
+    const own = path.join(resumeFolder, randomUUID());
     await mkdir(own, { recursive: true, mode: 0o700 });
-    this.#lasting.add(tries);
+    this.#largeOutputFolders.add(resumeFolder);
     try {
       return await this.#write(report, (shard, size) => open(shard, size, earlier), own);
     } catch (error) {
       // The next download would copy these bytes, so they would keep the disk full.
-      if (['ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? '')) await rm(tries, { recursive: true, force: true });
-      if (!(error instanceof GridError && UNUSABLE.has(error.code))) throw error;
+      if (['ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? ''))
+        await rm(resumeFolder, { recursive: true, force: true });
+      if (!(error instanceof GridError && UNUSABLE_OUTPUT_CODES.has(error.code))) throw error;
       await rm(own, { recursive: true, force: true });
-      await rmdir(tries).catch(() => {});
+      await rmdir(resumeFolder).catch(() => {});
       throw error;
     }
   }
 
   async #write(report: AcceptedShard, open: OpenOutput, folder: string): Promise<StagedOutput> {
     const { sha256 } = report.output;
-    const newFile = (): string => path.join(folder, String((this.#names += 1)));
+    const newFile = (): string => path.join(folder, String((this.#fileCount += 1)));
     if (report.outputPatterns !== undefined) return { sha256, files: await stageFiles(report, open, newFile) };
     const stdout = newFile();
     await writeNewFile(stdout, outputBytes(report, open));

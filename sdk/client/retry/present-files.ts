@@ -49,7 +49,7 @@ export interface PresentFiles {
   readonly packing: Packing;
 }
 
-type Listed = JobFiles['bundles'][number];
+type ListedBundle = JobFiles['bundles'][number];
 
 /** A working directory that was this large at the submission is not held to the limit of a default one. */
 const LARGE = { bytes: 50 * MIB, entries: 5_000 };
@@ -68,13 +68,13 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
   const inputs = new Map(own.flatMap((bundle) => (bundle.readOnly === true ? [[bundle, rootOf(bundle)] as const] : [])));
   // The working directory lacks the inputs that are inside it. So what it holds under the name of an input is something else.
   const isWorkdir = withRealParent(path.resolve(folder, place.workdir ?? '.')) === folder;
-  const namesakes = pathsOf(isWorkdir ? filesOf(workdir) : []);
+  const workdirPaths = pathsOf(isWorkdir ? filesOf(workdir) : []);
   const presentInputs = [...inputs].filter(
-    ([bundle, name]) => name !== '' && isHere(name) && !namesakes.has(name) && hasMost(filesOf(bundle), isHere),
+    ([bundle, name]) => name !== '' && isHere(name) && !workdirPaths.has(name) && hasMost(filesOf(bundle), isHere),
   );
   const shardFiles = files.table?.placeFiles === true ? await shardFilesOf(client, job) : [];
   const presentShards = shardFiles
-    .filter((name) => isHere(name) && !namesakes.has(name))
+    .filter((name) => isHere(name) && !workdirPaths.has(name))
     .map((name) => (isFolder(path.join(folder, name)) ? `${name}/` : name));
 
   const outFolders = [...(place.outFolders ?? []), ...resultsFoldersIn(folder)].map(withRealParent);
@@ -126,7 +126,7 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
   }
 }
 
-function filesOf(bundle: Listed | undefined): string[] {
+function filesOf(bundle: ListedBundle | undefined): string[] {
   return bundle?.entries.flatMap((entry) => (entry.type === 'file' ? entry.path : [])) ?? [];
 }
 
@@ -163,7 +163,7 @@ function namesIn(folder: string): string[] {
   return ifPossible(() => readdirSync(folder)) ?? [];
 }
 
-function checkFolder(folder: string, workdir: Listed, isHere: (name: string) => boolean): void {
+function checkFolder(folder: string, workdir: ListedBundle, isHere: (name: string) => boolean): void {
   const names = filesOf(workdir);
   if (hasMost(names, isHere)) return;
   const missing = names.filter((name) => !isHere(name));
@@ -172,7 +172,7 @@ function checkFolder(folder: string, workdir: Listed, isHere: (name: string) => 
   });
 }
 
-function defaultWorkdir(workdir: Listed | undefined, { pipeline }: Place): string | false | undefined {
+function defaultWorkdir(workdir: ListedBundle | undefined, { pipeline }: Place): string | false | undefined {
   if (workdir === undefined) return false;
   // The filter of a step applies only to a default working directory.
   if (pipeline !== undefined) return undefined;
@@ -180,7 +180,7 @@ function defaultWorkdir(workdir: Listed | undefined, { pipeline }: Place): strin
 }
 
 /** The file or folder of a shared input: the longest path that all its entries start with. */
-function rootOf({ entries }: Listed): string {
+function rootOf({ entries }: ListedBundle): string {
   const first = entries[0]?.path ?? '';
   const holdsAll = (root: string): boolean => entries.every((entry) => `${entry.path}/`.startsWith(`${root}/`));
   return [...parentsOf(first), first].findLast(holdsAll) ?? '';
@@ -200,7 +200,7 @@ function resultsFoldersIn(folder: string): string[] {
     .map((name) => path.join(folder, name));
 }
 
-async function entriesOf(bundle: Bundle | Listed, { parts }: Packing): Promise<readonly Entry[]> {
+async function entriesOf(bundle: Bundle | ListedBundle, { parts }: Packing): Promise<readonly Entry[]> {
   if ('entries' in bundle) return bundle.entries;
   const object = parts.flatMap(({ objects }) => objects).find(({ ref }) => ref.sha256 === bundle.object.sha256);
   if (object === undefined) throw new Error(`the bundle ${bundle.object.sha256} was not packed`);

@@ -105,8 +105,8 @@ export interface JobOfFlags {
 /** @throws GridError that names the flag */
 export function jobOfFlags(command: readonly string[], options: JobFlags): JobOfFlags {
   const [program = ''] = command;
-  checkProgram(program, command.length, given(options.os, systemsOfFlag)?.join() === 'win32');
-  const written = pruned({
+  checkProgram(program, command.length, parseIfGiven(options.os, systemsOfFlag)?.join() === 'win32');
+  const written = withoutUndefined({
     version: 1,
     name:
       options.name ??
@@ -125,37 +125,37 @@ export function jobOfFlags(command: readonly string[], options: JobFlags): JobOf
     outputs: path.sep === '/' ? options.output : options.output?.map((pattern) => pattern.replaceAll(/\\(?![[\]])/g, '/')),
     out: options.out,
     prune: options.prune,
-    env: given(options.env, envOf),
+    env: parseIfGiven(options.env, envOf),
     environment: environmentOf(options),
     okExitCodes: options.okExit?.split(',').map((code) => parseWhole(code.trim(), '--ok-exit', 0, 255)),
-    network: pruned({ allow: given(options.allowHost, itemsOf), grid: options.gridModels === true ? true : undefined }),
-    mounts: given(options.mount, itemsOf),
-    secrets: given(options.secret, itemsOf),
+    network: withoutUndefined({ allow: parseIfGiven(options.allowHost, itemsOf), grid: options.gridModels === true ? true : undefined }),
+    mounts: parseIfGiven(options.mount, itemsOf),
+    secrets: parseIfGiven(options.secret, itemsOf),
     limits: limitsOf(options),
-    resources: pruned({
-      cores: given(options.cpus, coresOf),
+    resources: withoutUndefined({
+      cores: parseIfGiven(options.cpus, coresOf),
       gpu: gpuOf(options),
-      uses: given(options.uses, usesOf),
+      uses: parseIfGiven(options.uses, usesOf),
     }),
-    constraints: pruned({
-      os: given(options.os, systemsOfFlag),
-      power: given(options.power, powerOfFlag),
-      pools: given(options.pool, itemsOf),
+    constraints: withoutUndefined({
+      os: parseIfGiven(options.os, systemsOfFlag),
+      power: parseIfGiven(options.power, powerOfFlag),
+      pools: parseIfGiven(options.pool, itemsOf),
     }),
-    maxParallel: given(options.maxParallel, (text) => parseWhole(text, '--max-parallel', 1, MAX_SHARDS)),
-    copies: given(options.copies, (text) => parseSwitch(text, '--copies')),
-    watch: given(options.watch, (text) => parseSwitch(text, '--watch')),
-    maxFailures: given(options.retries, (text) => parseWhole(text, '--retries', 0, 99) + 1),
+    maxParallel: parseIfGiven(options.maxParallel, (text) => parseWhole(text, '--max-parallel', 1, MAX_SHARDS)),
+    copies: parseIfGiven(options.copies, (text) => parseSwitch(text, '--copies')),
+    watch: parseIfGiven(options.watch, (text) => parseSwitch(text, '--watch')),
+    maxFailures: parseIfGiven(options.retries, (text) => parseWhole(text, '--retries', 0, 99) + 1),
     onFailure: options.failFast === true ? 'stop' : undefined,
     cache: options.cache === true ? true : undefined,
-    checkpoint: pruned({
-      everySeconds: given(options.checkpoint, (text) => parseSeconds(text, '--checkpoint', 1)),
-      signal: given(options.checkpointSignal, signalOf),
+    checkpoint: withoutUndefined({
+      everySeconds: parseIfGiven(options.checkpoint, (text) => parseSeconds(text, '--checkpoint', 1)),
+      signal: parseIfGiven(options.checkpointSignal, signalOf),
     }),
     publish: options.publish?.map((text) => parsePortMapping(text).port),
-    idleStopSeconds: given(options.idleStop, (text) => parseSeconds(text, '--idle-stop', 14)),
-    quorum: given(options.quorum, (text) => parseWhole(text, '--quorum', 1, 9)),
-    priority: given(options.priority, parsePriority),
+    idleStopSeconds: parseIfGiven(options.idleStop, (text) => parseSeconds(text, '--idle-stop', 14)),
+    quorum: parseIfGiven(options.quorum, (text) => parseWhole(text, '--quorum', 1, 9)),
+    priority: parseIfGiven(options.priority, parsePriority),
     notify: notifyOf(options),
   });
   const result = JobFile.safeParse(written);
@@ -175,16 +175,16 @@ export function notifyOf({ notify, notifyOn: on }: JobFlags): NoticeTarget[] | u
 
 /** Undefined if no flag sets a limit. */
 export function limitsOf(options: JobFlags): RetryChanges['limits'] {
-  return pruned({
-    memoryMiB: given(options.memory, (text) => parseMiB(text, '--memory', 1024 * 1024)),
-    timeoutSeconds: given(options.time, (text) => parseSeconds(text, '--time', 14)),
-    outputMiB: given(options.maxOutput, (text) => parseMiB(text, '--max-output', OBJECT_LIMIT / MIB)),
-    processes: given(options.processes, (text) => parseWhole(text, '--processes', 1, 32_768)),
-    scratchMiB: given(options.scratch, (text) => parseMiB(text, '--scratch', 16 * 1024 * 1024)),
+  return withoutUndefined({
+    memoryMiB: parseIfGiven(options.memory, (text) => parseMiB(text, '--memory', 1024 * 1024)),
+    timeoutSeconds: parseIfGiven(options.time, (text) => parseSeconds(text, '--time', 14)),
+    outputMiB: parseIfGiven(options.maxOutput, (text) => parseMiB(text, '--max-output', OBJECT_LIMIT / MIB)),
+    processes: parseIfGiven(options.processes, (text) => parseWhole(text, '--processes', 1, 32_768)),
+    scratchMiB: parseIfGiven(options.scratch, (text) => parseMiB(text, '--scratch', 16 * 1024 * 1024)),
   });
 }
 
-function given<T, R>(value: T | undefined, parse: (value: T) => R): R | undefined {
+function parseIfGiven<T, R>(value: T | undefined, parse: (value: T) => R): R | undefined {
   return value === undefined ? undefined : parse(value);
 }
 
@@ -210,7 +210,7 @@ function powerOfFlag(value: string): string {
 }
 
 /** The object without its undefined members, or undefined if none is left. */
-function pruned(members: object): object | undefined {
+function withoutUndefined(members: object): object | undefined {
   const entries = Object.entries(members).filter(([, value]) => value !== undefined);
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
@@ -228,7 +228,7 @@ function checkProgram(program: string, words: number, isForWindows: boolean): vo
 }
 
 function shardsOf({ each, csv, jsonl, array, grid }: JobFlags): object | undefined {
-  const shards = pruned({ each: each?.length === 1 ? each[0] : each, csv, jsonl, array, grid: given(grid, gridOf) });
+  const shards = withoutUndefined({ each: each?.length === 1 ? each[0] : each, csv, jsonl, array, grid: parseIfGiven(grid, gridOf) });
   const [first, second] = Object.keys(shards ?? {});
   if (second === undefined) return shards;
   const fix = 'a job has one source of shards: list the combinations in a CSV file, or submit one job for each value';
@@ -237,7 +237,15 @@ function shardsOf({ each, csv, jsonl, array, grid }: JobFlags): object | undefin
 
 function environmentOf({ conda, channel, pip, npm, image, lock, bring, environment }: JobFlags): object | false | undefined {
   const listOf = (texts?: readonly string[]): string[] | undefined => texts?.flatMap(splitPackages);
-  const fields = pruned({ conda: listOf(conda), channels: listOf(channel), pip: listOf(pip), npm: listOf(npm), image, lock, bring });
+  const fields = withoutUndefined({
+    conda: listOf(conda),
+    channels: listOf(channel),
+    pip: listOf(pip),
+    npm: listOf(npm),
+    image,
+    lock,
+    bring,
+  });
   if (environment !== false) return fields;
   if (fields === undefined) return false;
   throw badFlag('--no-environment', 'cannot be combined with the options that name an environment', 'leave it out');
@@ -304,9 +312,12 @@ function signalOf(text: string): CheckpointSignal {
 
 /** A size or a type implies one GPU. */
 function gpuOf({ gpus, gpuMemory, gpuType }: JobFlags): object | undefined {
-  const count = given(gpus, (text) => parseWhole(text, '--gpus', 0, 64));
-  const choice = pruned({ minMemoryMiB: given(gpuMemory, (text) => parseMiB(text, '--gpu-memory', 2 ** 24)), type: gpuType });
-  if (count !== 0) return pruned({ count, ...choice });
+  const count = parseIfGiven(gpus, (text) => parseWhole(text, '--gpus', 0, 64));
+  const choice = withoutUndefined({
+    minMemoryMiB: parseIfGiven(gpuMemory, (text) => parseMiB(text, '--gpu-memory', 2 ** 24)),
+    type: gpuType,
+  });
+  if (count !== 0) return withoutUndefined({ count, ...choice });
   if (choice === undefined) return undefined;
   throw badFlag('--gpus', '--gpu-memory and --gpu-type need at least one GPU', 'leave them out, or give --gpus 1');
 }

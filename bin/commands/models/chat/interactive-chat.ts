@@ -100,6 +100,7 @@ export async function interactiveChat(client: GridClient, conversation: Conversa
       return terminal.close();
     }
     block = null;
+    // Ctrl-E and Ctrl-U erase the typed line.
     terminal.write(null, { ctrl: true, name: 'e' });
     terminal.write(null, { ctrl: true, name: 'u' });
     prompt();

@@ -29,7 +29,7 @@ import { RunningBatch } from './running-batch.ts';
  * However a batch ends, the responses so far are written to its output files.
  *
  * Each response is stored once under its line number, before the batch's next state. An open batch belongs to one coordinator, which
- * renews its claim every RENEW_MS. After HOLD_MS without a renewal, another coordinator takes over and skips the finished lines.
+ * renews its claim every RENEW_MS. After CLAIM_MS without a renewal, another coordinator takes over and skips the finished lines.
  *
  * A batch that gets no responses, because its model is unavailable or busy, keeps only the lines in flight in memory. The rest is read
  * again when one of those finishes (open-lines.ts).
@@ -38,7 +38,7 @@ import { RunningBatch } from './running-batch.ts';
 /** The concurrent lines of one batch. Beyond that, the model's queue keeps keys fair. */
 const CONCURRENT_LINES = 32;
 const RESULTS_PER_WRITE = 50;
-const HOLD_MS = 10_000;
+const CLAIM_MS = 10_000;
 const RENEW_MS = 3_000;
 /** After a failover, devices reconnect one by one, so a missing model may still appear within this time. */
 const DEVICES_RECONNECT_MS = 60_000;
@@ -54,8 +54,8 @@ export class Batches {
   readonly #inputs: BatchInputs;
   readonly #holder: string;
   readonly #startedAt: number;
-  #holding: Promise<void> = Promise.resolve();
-  #next: { cancel(): void } | undefined;
+  #claiming: Promise<void> = Promise.resolve();
+  #renewTimer: { cancel(): void } | undefined;
   #closing = false;
 
   constructor(context: InferenceContext, endpoints: Endpoints) {
@@ -73,27 +73,27 @@ export class Batches {
   /** Periodically claims new and orphaned batches, and renews the claim on this coordinator's own. */
   hold(): Promise<void> {
     // Calls are serialized, so that each acts on the latest state of the store.
-    this.#holding = this.#holding.then(() => this.#holdOnce());
-    return this.#holding;
+    this.#claiming = this.#claiming.then(() => this.#claimOnce());
+    return this.#claiming;
   }
 
-  async #holdOnce(): Promise<void> {
+  async #claimOnce(): Promise<void> {
     const { host, services } = this.#context.args;
     if (this.#closing) return;
-    this.#next?.cancel();
+    this.#renewTimer?.cancel();
     try {
       const now = host.clock.wall();
-      const rows = await services.store.holdBatches(this.#holder, now, now + HOLD_MS);
+      const rows = await services.store.holdBatches(this.#holder, now, now + CLAIM_MS);
       const held = new Set(rows.map(({ id }) => id));
-      for (const [id, running] of this.#running) if (!held.has(id)) running.leave();
-      for (const row of rows) this.#take(row);
+      for (const [id, running] of this.#running) if (!held.has(id)) running.handOver();
+      for (const row of rows) this.#startOrCancel(row);
     } catch (error) {
       services.log.warn({ error }, 'batch leases could not be renewed');
     }
-    if (!this.#closing) this.#next = host.scheduler.after(RENEW_MS, () => void this.hold());
+    if (!this.#closing) this.#renewTimer = host.scheduler.after(RENEW_MS, () => void this.hold());
   }
 
-  #take(row: BatchRow): void {
+  #startOrCancel(row: BatchRow): void {
     const { services, host } = this.#context.args;
     const known = this.#running.get(row.id);
     if (known !== undefined && row.cancelAt !== null) known.cancel(nowInSeconds(this.#context));
@@ -105,7 +105,7 @@ export class Batches {
     void this.#run(row, running)
       .catch((error: unknown) => {
         // Cancel the batch's other lines, which are still in flight.
-        running.leave();
+        running.handOver();
         if (!this.#closing) services.log.error({ batch: row.id, error }, 'batch stopped; it will be resumed');
       })
       .finally(() => {
@@ -132,11 +132,11 @@ export class Batches {
   close(): void {
     const { host, services } = this.#context.args;
     this.#closing = true;
-    this.#next?.cancel();
-    for (const running of this.#running.values()) running.leave();
+    this.#renewTimer?.cancel();
+    for (const running of this.#running.values()) running.handOver();
     const now = host.clock.wall();
     // No other coordinator can claim them while the database is unavailable.
-    void this.#holding.then(() => services.store.holdBatches(this.#holder, now, now)).catch(() => {});
+    void this.#claiming.then(() => services.store.holdBatches(this.#holder, now, now)).catch(() => {});
   }
 
   async #save(row: BatchRow, batch: BatchObject): Promise<void> {
@@ -154,8 +154,8 @@ export class Batches {
     for (const [name] of withAliases(await models.names(undefined, ASK), by)) running.models.add(name);
     const open = await this.#begin(row, running);
     if (open === null) return;
-    await this.#answer(row, by, running, open).finally(() => open.close());
-    if (!running.left) await this.#finish(row, running);
+    await this.#runLines(row, by, running, open).finally(() => open.close());
+    if (!running.isHandedOver) await this.#finish(row, running);
   }
 
   /**
@@ -165,7 +165,7 @@ export class Batches {
   async #begin(row: BatchRow, running: RunningBatch): Promise<OpenLines | null> {
     const { store } = this.#context.args.services;
     const { lines, errors } = await this.#read(row, running);
-    if (running.left) return null;
+    if (running.isHandedOver) return null;
     const now = nowInSeconds(this.#context);
     if (errors.length > 0) {
       // The input file may have been deleted mid-run, so save the responses so far.
@@ -184,13 +184,13 @@ export class Batches {
     running.batch = { ...running.batch, status, in_progress_at: running.batch.in_progress_at ?? now, request_counts: counts };
     await this.#save(row, running.batch);
     const read = async (): Promise<readonly BatchLine[]> => {
-      const again = await this.#read(row, running);
-      const [wrong] = again.errors;
+      const reread = await this.#read(row, running);
+      const [firstError] = reread.errors;
       // Throwing stops this run of the batch. The run that resumes it validates the input again, and fails the batch with this error.
-      if (wrong !== undefined) throw new Error(wrong.message);
-      return again.lines;
+      if (firstError !== undefined) throw new Error(firstError.message);
+      return reread.lines;
     };
-    const options = { host: this.#context.args.host, read, letGo: () => this.#inputs.leave(running) };
+    const options = { host: this.#context.args.host, read, releaseMemory: () => this.#inputs.leave(running) };
     return new OpenLines(options, lines, new Set(done.map(({ line }) => line)));
   }
 
@@ -201,19 +201,19 @@ export class Batches {
     try {
       const file = await findFile(this.#context, id, principalOf(row));
       // A batch's output is a file too, and may exceed the upload limit.
-      if (file.size > FILE_LIMIT) return wrongFile('file_too_large', `A batch reads at most ${FILE_LIMIT / 1024 / 1024} MiB.`);
-      await this.#inputs.enter(running, file.size, this.#leftMs(running.batch));
+      if (file.size > FILE_LIMIT) return inputFileError('file_too_large', `A batch reads at most ${FILE_LIMIT / 1024 / 1024} MiB.`);
+      await this.#inputs.enter(running, file.size, this.#remainingMs(running.batch));
       if (running.stopped || this.#isExpired(running.batch)) return { lines: [], errors: [] };
       const content = await text(await openFile(this.#context, file));
       return await readLines(content, endpoint, () => new Promise((resume) => scheduler.yieldThen(resume)));
     } catch (error) {
       if (!(error instanceof GridError) || (error.code !== 'NOT_FOUND' && error.code !== 'OBJECT_MISSING')) throw error;
-      return wrongFile('file_not_found', error.message);
+      return inputFileError('file_not_found', error.message);
     }
   }
 
   /** Runs the unfinished lines, several at once. */
-  async #answer(row: BatchRow, by: Principal, running: RunningBatch, open: OpenLines): Promise<void> {
+  async #runLines(row: BatchRow, by: Principal, running: RunningBatch, open: OpenLines): Promise<void> {
     const { store, retrying } = this.#context.args.services;
     let unwritten: BatchResultRow[] = [];
     const write = async (): Promise<void> => {
@@ -222,17 +222,17 @@ export class Batches {
       unwritten = [];
       await retrying(() => store.recordBatchResults(row.id, results));
       // Other coordinators report the batch's progress from the store.
-      if (!running.left) await this.#save(row, running.batch);
+      if (!running.isHandedOver) await this.#save(row, running.batch);
     };
     const worker = async (): Promise<void> => {
       for (;;) {
         if (running.stopped || this.#isExpired(running.batch)) return;
-        if (open.away) await write();
+        if (open.needsReread) await write();
         const next = await open.next();
         if (next === null) return;
-        const result = await this.#line(by, running, next.asked);
+        const result = await this.#runLine(by, running, next.request);
         if (result === null) return;
-        open.getsOn();
+        open.restartIdleTimer();
         const { completed, failed, total } = running.batch.request_counts;
         const counts = { total, completed: completed + (result.failed ? 0 : 1), failed: failed + (result.failed ? 1 : 0) };
         running.batch = { ...running.batch, request_counts: counts };
@@ -245,16 +245,16 @@ export class Batches {
   }
 
   #isExpired(batch: BatchObject): boolean {
-    return this.#leftMs(batch) <= 0;
+    return this.#remainingMs(batch) <= 0;
   }
 
   /** The time left in the batch's completion window. */
-  #leftMs({ created_at: createdAt, expires_at: expiresAt }: BatchObject): number {
+  #remainingMs({ created_at: createdAt, expires_at: expiresAt }: BatchObject): number {
     return (expiresAt ?? createdAt + WINDOW_SECONDS) * 1_000 - this.#context.args.host.clock.wall();
   }
 
   /** Runs one line. Null if it was interrupted and has no result. */
-  async #line(
+  async #runLine(
     by: Principal,
     running: RunningBatch,
     { custom_id: customId, body }: BatchLine,
@@ -263,12 +263,12 @@ export class Batches {
     const tries = new LineTries();
     for (;;) {
       const requestId = randomId();
-      const answer = await this.#ask(running, { by, body, requestId, isOfBatch: true });
+      const answer = await this.#callEndpoint(running, { by, body, requestId, isOfBatch: true });
       if (running.stopped) return null;
       if (answer.status === 200) running.models.add(body['model']);
-      const isAwaited = host.clock.now() < running.fleetBackUntil && isInScope(by.models, String(body['model']));
-      const mayCome = running.models.has(body['model']) || isAwaited;
-      const pause = tries.pauseAfter(answer, mayCome, () => host.random());
+      const isAwaited = host.clock.now() < running.reconnectDeadline && isInScope(by.models, String(body['model']));
+      const mayModelAppear = running.models.has(body['model']) || isAwaited;
+      const pause = tries.pauseAfter(answer, mayModelAppear, () => host.random());
       if (pause === null) {
         const failed = answer.status !== 200;
         const response = {
@@ -284,7 +284,7 @@ export class Batches {
     }
   }
 
-  async #ask(running: RunningBatch, call: EndpointCall): Promise<LineResponse & { readonly headers?: object }> {
+  async #callEndpoint(running: RunningBatch, call: EndpointCall): Promise<LineResponse & { readonly headers?: object }> {
     try {
       const whole = await this.#endpoints[running.batch.endpoint]?.(this.#context, call);
       if (whole === undefined) throw new Error(`no handler for ${running.batch.endpoint}`);
@@ -325,7 +325,7 @@ export class Batches {
   }
 }
 
-function wrongFile(code: string, message: string): Awaited<ReturnType<typeof readLines>> {
+function inputFileError(code: string, message: string): Awaited<ReturnType<typeof readLines>> {
   return { lines: [], errors: [{ code, message, param: 'input_file_id', line: null }] };
 }
 

@@ -10,7 +10,7 @@ export interface OpenLinesOptions {
   /** Reads the input again once there is capacity for it. Returns no lines if the batch has ended meanwhile. */
   readonly read: () => Promise<readonly BatchLine[]>;
   /** Releases the input's share of the memory limit for other batches. */
-  readonly letGo: () => void;
+  readonly releaseMemory: () => void;
 }
 
 /**
@@ -35,27 +35,27 @@ export class OpenLines {
     this.#options = options;
     this.#open = Array.from(lines, (_, line) => line).filter((line) => !done.has(line));
     this.#lines = lines;
-    this.getsOn();
+    this.restartIdleTimer();
   }
 
   /** Whether the input must be read again for the next line, which may have to wait for other batches. */
-  get away(): boolean {
+  get needsReread(): boolean {
     return this.#lines === null && this.#at < this.#open.length;
   }
 
   /** The next line, or null if none is left. */
-  async next(): Promise<{ readonly line: number; readonly asked: BatchLine } | null> {
-    while (this.away) await (this.#reading ??= this.#readAgain());
+  async next(): Promise<{ readonly line: number; readonly request: BatchLine } | null> {
+    while (this.needsReread) await (this.#reading ??= this.#readAgain());
     const line = this.#open[this.#at];
-    const asked = line === undefined ? undefined : this.#lines?.[line];
-    if (line === undefined || asked === undefined) return null;
+    const request = line === undefined ? undefined : this.#lines?.[line];
+    if (line === undefined || request === undefined) return null;
     this.#at += 1;
     if (this.#at === this.#open.length) this.#releaseInput();
-    return { line, asked };
+    return { line, request };
   }
 
-  /** Restarts the idle timer, because a line has finished. */
-  getsOn(): void {
+  /** Call it when a line has finished. */
+  restartIdleTimer(): void {
     this.#idleTimer?.cancel();
     if (this.#lines !== null) this.#idleTimer = this.#options.host.scheduler.after(IDLE_MS, () => this.#releaseInput());
   }
@@ -67,12 +67,12 @@ export class OpenLines {
   #releaseInput(): void {
     this.#idleTimer?.cancel();
     this.#lines = null;
-    this.#options.letGo();
+    this.#options.releaseMemory();
   }
 
   async #readAgain(): Promise<void> {
     this.#lines = await this.#options.read();
     this.#reading = null;
-    this.getsOn();
+    this.restartIdleTimer();
   }
 }

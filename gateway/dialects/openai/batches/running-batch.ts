@@ -8,19 +8,19 @@ export class RunningBatch {
   /** The batch as the API returns it. */
   batch: BatchObject;
   /** Until this time, devices may still be reconnecting after a failover, so a missing model may still appear. */
-  readonly fleetBackUntil: number;
+  readonly reconnectDeadline: number;
   /** The models that existed when the batch started, or have responded in it. If one goes missing, it is expected back. */
   readonly models = new Set<unknown>();
   readonly #host: Host;
   readonly #answers = new Set<Whole>();
   readonly #pauses = new Set<() => void>();
   #cancelled: boolean;
-  #left = false;
+  #isHandedOver = false;
 
-  constructor(host: Host, batch: BatchObject, fleetBackUntil: number) {
+  constructor(host: Host, batch: BatchObject, reconnectDeadline: number) {
     this.#host = host;
     this.batch = batch;
-    this.fleetBackUntil = fleetBackUntil;
+    this.reconnectDeadline = reconnectDeadline;
     this.#cancelled = batch.status === 'cancelling';
   }
 
@@ -30,13 +30,13 @@ export class RunningBatch {
   }
 
   /** Whether another coordinator has taken it over or will, so it must not be finalized here. */
-  get left(): boolean {
-    return this.#left;
+  get isHandedOver(): boolean {
+    return this.#isHandedOver;
   }
 
   /** Whether no further lines may be started. */
   get stopped(): boolean {
-    return this.#cancelled || this.#left;
+    return this.#cancelled || this.#isHandedOver;
   }
 
   /** @param at seconds since 1970 */
@@ -47,8 +47,8 @@ export class RunningBatch {
     this.#interrupt();
   }
 
-  leave(): void {
-    this.#left = true;
+  handOver(): void {
+    this.#isHandedOver = true;
     this.#interrupt();
   }
 

@@ -63,7 +63,7 @@ export class KeptResponses {
     const bytes = sizeOf(response.response);
     this.#kept.set(id, { response, until: this.#host.clock.now() + this.#keepMs, bytes });
     this.#bytes += bytes;
-    this.#hold(exchange);
+    this.#retain(exchange);
     for (const item of exchange.items) {
       const itemKey = itemKeyOf(keyId, item);
       this.#items.set(itemKey, { item, holders: (this.#items.get(itemKey)?.holders ?? 0) + 1 });
@@ -139,7 +139,7 @@ export class KeptResponses {
     }
   }
 
-  #hold(last: KeptExchange): void {
+  #retain(last: KeptExchange): void {
     for (let exchange: KeptExchange | null = last; exchange !== null; exchange = exchange.previous) {
       const held = this.#exchanges.get(exchange);
       if (held !== undefined) {

@@ -60,7 +60,7 @@ const PREFIX = { reasoning: 'rs', message: 'msg' } as const;
 /** Parses a completion's text into output items, and renders each change as an event. */
 export class ResponseWriter {
   readonly #head: ResponseHead;
-  readonly #unique: string;
+  readonly #idSuffix: string;
   readonly #reader: CallReader;
   readonly #items: (TextItem | Call)[] = [];
   #sequence = 0;
@@ -70,7 +70,7 @@ export class ResponseWriter {
 
   constructor(head: ResponseHead, { kinds, unique }: { kinds: CallKinds; unique: string }) {
     this.#head = head;
-    this.#unique = unique;
+    this.#idSuffix = unique;
     this.#reader = new CallReader(kinds);
   }
 
@@ -92,14 +92,14 @@ export class ResponseWriter {
   }
 
   text(text: string): string {
-    return this.#take(this.#reader.push(text));
+    return this.#addParts(this.#reader.push(text));
   }
 
   finished(reason: 'stop' | 'length'): string {
-    const events = this.#take(this.#reader.end());
+    const events = this.#addParts(this.#reader.end());
     this.#incomplete = reason === 'length';
     // An empty completion still gets a message.
-    const opened = this.#items.length === 0 ? this.#open({ type: 'message', id: `msg_${this.#unique}_0`, text: '' }) : '';
+    const opened = this.#items.length === 0 ? this.#open({ type: 'message', id: `msg_${this.#idSuffix}_0`, text: '' }) : '';
     return events + opened + this.#close(this.#incomplete ? 'incomplete' : 'completed');
   }
 
@@ -142,19 +142,19 @@ export class ResponseWriter {
     return (usage) => this.object(this.#incomplete ? 'incomplete' : 'completed', usage);
   }
 
-  #take(parts: readonly AnswerPart[]): string {
+  #addParts(parts: readonly AnswerPart[]): string {
     let events = '';
     for (const part of parts) {
       const last = this.#items.at(-1);
       const at = this.#items.length;
       if (part.type === 'call') {
         const isCustom = this.#reader.isCustom(part.index);
-        const id = `${isCustom ? 'ctc' : 'fc'}_${this.#unique}_${at}`;
+        const id = `${isCustom ? 'ctc' : 'fc'}_${this.#idSuffix}_${at}`;
         events += this.#open({
           type: 'call',
           isCustom,
           id,
-          callId: `call_${this.#unique}_${part.index}`,
+          callId: `call_${this.#idSuffix}_${part.index}`,
           called: part.name,
           arguments: '',
         });
@@ -163,18 +163,18 @@ export class ResponseWriter {
         last.arguments += part.text;
         const type = last.isCustom ? 'response.custom_tool_call_input.delta' : 'response.function_call_arguments.delta';
         events += this.#event(type, { item_id: last.id, output_index: at - 1, delta: part.text });
-      } else events += this.#emit(part.type === 'thought' ? 'reasoning' : 'message', part.text);
+      } else events += this.#appendText(part.type === 'thought' ? 'reasoning' : 'message', part.text);
     }
     return events;
   }
 
-  #emit(type: TextItem['type'], delta: string): string {
+  #appendText(type: TextItem['type'], delta: string): string {
     const last = this.#items.at(-1);
     const isOpen = last?.type === type && this.#writing;
-    const words = isOpen ? last : { type, id: `${PREFIX[type]}_${this.#unique}_${this.#items.length}`, text: '' };
-    const opened = isOpen ? '' : this.#open(words);
-    words.text += delta;
-    const where = { item_id: words.id, output_index: this.#items.length - 1, content_index: 0 };
+    const textItem = isOpen ? last : { type, id: `${PREFIX[type]}_${this.#idSuffix}_${this.#items.length}`, text: '' };
+    const opened = isOpen ? '' : this.#open(textItem);
+    textItem.text += delta;
+    const where = { item_id: textItem.id, output_index: this.#items.length - 1, content_index: 0 };
     if (type === 'reasoning')
       return opened + this.#event('response.reasoning_text.delta', { ...where, delta }) + this.#summaryEvent('text.delta', { delta });
     return opened + this.#event('response.output_text.delta', { ...where, delta, logprobs: [] });

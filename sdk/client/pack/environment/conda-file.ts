@@ -57,7 +57,7 @@ export function condaChannels(names: readonly string[], where: string): string[]
 
 export async function readCondaFile(files: PackageFiles, name: string): Promise<CondaEnvironment> {
   const source = await files.source(name);
-  const value = await readJobFile(source, { typedFields: ['variables'], ifEmpty: 'list the packages under `dependencies`' });
+  const value = await readJobFile(source, { verbatimFields: ['variables'], ifEmpty: 'list the packages under `dependencies`' });
   const { channels, dependencies, variables } = parsed(CondaFile, value, name);
   warnOfUnknown(value, ['name', 'prefix', 'channels', 'dependencies', 'variables'], name, source.warn);
   return {

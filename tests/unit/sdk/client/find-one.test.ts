@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
-import { chooseJob, CONTROLLED, findJob, findOne, newest, newestDone } from '#sdk/client/find-one.ts';
+import { chooseJob, CHOOSER_BY_ACTION, findJob, findOne, newest, newestDone } from '#sdk/client/find-one.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { inventJob } from '#tests/support/invented-jobs.ts';
 
@@ -49,9 +49,14 @@ describe('a name that several jobs share', () => {
 
   it('means the newest job for reads, and the only eligible one for cancel, pause and resume', () => {
     const choose = (meaning: Parameters<typeof chooseJob>[2], jobs = runs) => chooseJob('render', jobs, meaning);
-    expect([choose(newest), choose(newestDone), choose(CONTROLLED.pause), choose(CONTROLLED.resume)]).toEqual(['e', 'c', 'e', 'b']);
-    expect(choose(CONTROLLED.cancel), 'two are open').toBeNull();
-    expect(choose(CONTROLLED.cancel, runs.slice(1))).toBe('b');
+    expect([choose(newest), choose(newestDone), choose(CHOOSER_BY_ACTION.pause), choose(CHOOSER_BY_ACTION.resume)]).toEqual([
+      'e',
+      'c',
+      'e',
+      'b',
+    ]);
+    expect(choose(CHOOSER_BY_ACTION.cancel), 'two are open').toBeNull();
+    expect(choose(CHOOSER_BY_ACTION.cancel, runs.slice(1))).toBe('b');
     expect(choose(newest, [...runs, run('z', 'done', 'physics')]), 'of several tenants').toBeNull();
     expect(choose(newest, [...runs, { ...run('render-2', 'done'), name: 'other' }]), 'a name and the beginning of an id').toBeNull();
   });
@@ -60,7 +65,7 @@ describe('a name that several jobs share', () => {
     const own = { ...run('a', 'done'), submittedBy: 'ann (web UI)' };
     const newer = Array.from({ length: count }, (_, n) => ({ ...run(`b${n}`, n === 0 ? 'running' : 'done'), submittedBy: 'bob' }));
     const list: GridClient['jobs'] = async (limit, _device, only) => (only?.['mine'] ? [own] : [...newer, own].slice(0, limit));
-    for (const meaning of [newest, CONTROLLED.cancel, undefined])
+    for (const meaning of [newest, CHOOSER_BY_ACTION.cancel, undefined])
       expect(await findJob({ whoami, jobs: list } as GridClient, 'render', meaning, expect.unreachable)).toBe('a');
   });
 
