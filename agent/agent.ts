@@ -52,7 +52,7 @@ import type { AgentOptions } from './agent-options.ts';
 import { type Compute, openEngines, openRunner, planCompute, printGpus, searchSandbox, stageStarter } from './compute.ts';
 import { gridConnection } from './grid-connection.ts';
 import { join, saveAddress } from './grid-membership.ts';
-import { engineOf, listModels, loadsProjectors, sized } from './own-models.ts';
+import { engineOf, listModels, loadsProjectors, withContextSize } from './own-models.ts';
 
 export interface Agent {
   readonly device: string;
@@ -71,9 +71,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   const gpuSearch = findGpus({ platform: process.platform, root: options.systemRoot });
   const sandboxSearch = searchSandbox(options);
   let gpus: GpuWatch | undefined;
-  let opened: Sensors | undefined;
+  let openedSensors: Sensors | undefined;
   let tracing: OtelTracing | undefined;
-  let joined = false;
+  let hasJoined = false;
   try {
     let key = loadOrCreateKey(folder.keys, 'device');
     // Check the models before enrolling, so that a bad option does not use up the token.
@@ -83,16 +83,16 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const access = await openJobAccess(options.access, accessContext);
     const listSoftware = await openSoftware(options.software ?? [], accessContext);
     const membership = await join(folder.root, key, options);
-    joined = true;
-    const found = await gpuSearch;
+    hasJoined = true;
+    const foundGpus = await gpuSearch;
     const journal = await openJournal(folder.root, log, { clock: host.clock });
     const unsettled = journal.pending().length;
     key = await rotateKey({ folder: folder.keys, key, membership, unsettled, wanted: options.newKey === true, log });
-    gpus = watchGpus(found.gpus, { clock: host.clock, root: options.systemRoot });
-    const compute = await planCompute(options, found, sandboxSearch);
-    const models = [...own.map((model) => sized(model, compute.usableGpus, options)), ...others];
+    gpus = watchGpus(foundGpus.gpus, { clock: host.clock, root: options.systemRoot });
+    const compute = await planCompute(options, foundGpus, sandboxSearch);
+    const models = [...own.map((model) => withContextSize(model, compute.usableGpus, options)), ...others];
     const whileInUse = options.whileInUse === true || options.dedicated === true;
-    const isUnattended = (): boolean => opened?.isUnattended() === true;
+    const isUnattended = (): boolean => openedSensors?.isUnattended() === true;
     const control = await LocalControl.open({ host, folder: folder.root, systemRoot: options.systemRoot, whileInUse, isUnattended, log });
     const runner = await openRunner(options, compute, {
       host,
@@ -114,14 +114,14 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       driverFeatures: runner.features,
       access: access.offer,
     });
-    printGpus(capabilities.gpus, found.problems, log);
-    const sensors = (opened = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log }));
+    printGpus(capabilities.gpus, foundGpus.problems, log);
+    const sensors = (openedSensors = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log }));
     const { caches } = control;
-    const shared = { now: () => host.clock.wall(), admit: caches.admit };
+    const cacheOptions = { now: () => host.clock.wall(), admit: caches.admit };
     const { bundles, environments, jobData } = await openCaches(
       options,
       { folder, journal, compute, cool: () => runner.closeIdle() },
-      shared,
+      cacheOptions,
     );
     const modelFiles = { folder: modelFolder, quotaBytes: options.modelsDiskBytes, own: own.map(({ file }) => file), admit: caches.admit };
     const readRoom = await watchRoom(() => diskOf(folder.work), [bundles, environments]);
@@ -136,8 +136,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const bulk = await openBulkWork(host, isWatched, log);
     engines = openEngines(options, compute, { host, bulk, caches });
     const serving = { offered: models, gpus: compute.plan, engines, stages, sequences, threads, isDedicated, plansFile: folder.plans };
-    const forPeers = bulk.pace('data for other machines', FULL_SPEED);
-    const transfer: typeof grid.transfer = () => ({ ...grid.transfer(), pace: forPeers });
+    const peerPace = bulk.pace('data for other machines', FULL_SPEED);
+    const transfer: typeof grid.transfer = () => ({ ...grid.transfer(), pace: peerPace });
     const peerService = new PeerService({ ...membership, port: options.peers, key, host, transfer, bundles, holdings, log });
 
     const session = system.spawn({
@@ -212,9 +212,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     };
   } catch (error) {
     gpus?.stop();
-    opened?.stop();
+    openedSensors?.stop();
     tracing?.close();
-    await (joined ? folder.release() : folder.abandon());
+    await (hasJoined ? folder.release() : folder.abandon());
     throw error;
   }
 }
@@ -248,17 +248,17 @@ async function openBulkWork(host: Host, isWatched: boolean, log: AgentOptions['l
 async function openCaches(
   { bundlesDiskBytes = DEFAULT_BUNDLES_DISK_BYTES, environmentsDiskBytes = DEFAULT_ENVIRONMENTS_DISK_BYTES }: AgentOptions,
   { folder, journal, compute, cool }: { folder: StateFolder; journal: Journal; compute: Compute; cool: () => Promise<void> },
-  shared: { now: () => number; admit: Caches['admit'] },
+  cacheOptions: { now: () => number; admit: Caches['admit'] },
 ): Promise<{ readonly bundles: BundleCache; readonly environments: EnvironmentCache; readonly jobData: JobData }> {
-  const { now } = shared;
+  const { now } = cacheOptions;
   const at = (name: string): string => path.join(folder.root, name);
   const environments = await new EnvironmentCache({
     folder: at(CACHE_FOLDERS.environments),
     maxBytes: environmentsDiskBytes,
     relocates: compute.confinement?.sandbox.own !== undefined,
-    ...shared,
+    ...cacheOptions,
   }).open();
-  const bundles = new BundleCache({ folder: at(CACHE_FOLDERS.bundles), maxBytes: bundlesDiskBytes, ...shared });
+  const bundles = new BundleCache({ folder: at(CACHE_FOLDERS.bundles), maxBytes: bundlesDiskBytes, ...cacheOptions });
   const jobData = await JobData.open({
     folder: at('holdings'),
     now,
@@ -275,10 +275,10 @@ async function watchMachine(
   folder: string,
   host: Host,
   control: LocalControl,
-  sense: () => Promise<Vitals>,
+  readSensors: () => Promise<Vitals>,
 ): Promise<{ limits: LimitsWatch; watch: ReturnType<typeof watchPause>; isWatched: boolean }> {
   const endsAt = options.ending?.at;
-  const vitals = async (): Promise<Vitals> => ({ ...(await sense()), ...(endsAt !== undefined && { endsAt }) });
+  const vitals = async (): Promise<Vitals> => ({ ...(await readSensors()), ...(endsAt !== undefined && { endsAt }) });
   const read = (): Promise<Pause | null> => readPause(folder, host.clock.wall());
   const sensed = await vitals();
   const paused = await read();
@@ -289,8 +289,8 @@ async function watchMachine(
   if (options.checkOnly !== true) await saveOwnerAny(options, folder);
   const limits = await control.readLimits(pausedBy(sensed, paused), options.adminLimits);
   const withWake = wakeReporter(host.clock, options.systemRoot);
-  const later = async (): Promise<Vitals> => withWake(await vitals(), limits.sets);
-  const watch = watchPause(host, { sensed, paused, sensors: (listener) => watchVitals(host, later, listener), read });
+  const readLaterVitals = async (): Promise<Vitals> => withWake(await vitals(), limits.sets);
+  const watch = watchPause(host, { sensed, paused, sensors: (listener) => watchVitals(host, readLaterVitals, listener), read });
   return { limits, watch, isWatched: sensed.owner !== 'unwatched' };
 }
 

@@ -52,13 +52,13 @@ export function gridConnection(membership: Membership, key: KeyPair, host: Host,
         ...events,
         onOpen(how) {
           hasConnected = true;
-          addresses.keep();
+          addresses.markConnected();
           loggedProblems.clear();
           events.onOpen(how);
         },
         onSuspended(reason) {
           // A coordinator that has gone silent would let the next handshake time out too, so try another one.
-          if (reason === 'silent') addresses.leave();
+          if (reason === 'silent') addresses.skipCurrent();
           events.onSuspended?.(reason);
         },
         onUnreachable(error) {

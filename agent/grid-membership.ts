@@ -9,27 +9,32 @@ import { trustAuthoritiesOf } from '#runtime/net/system-authorities.ts';
 import type { AgentOptions } from './agent-options.ts';
 
 /** Rotates through the coordinators, starting with the one that last responded. */
-export function coordinatorsOf({ url, more = [] }: Membership): { current(): string; next(): URL; keep(): void; leave(): void } {
+export function coordinatorsOf({ url, more = [] }: Membership): {
+  current(): string;
+  next(): URL;
+  markConnected(): void;
+  skipCurrent(): void;
+} {
   const all = [url, ...more];
-  let at = 0;
-  let tried = -1;
+  let currentIndex = 0;
+  let lastTriedIndex = -1;
   return {
-    current: () => all[at] ?? url,
+    current: () => all[currentIndex] ?? url,
     next() {
       // The first try after a disconnect goes to the same coordinator.
-      tried = tried < 0 ? at : (tried + 1) % all.length;
-      const address = new URL('/agent', all[tried] ?? url);
+      lastTriedIndex = lastTriedIndex < 0 ? currentIndex : (lastTriedIndex + 1) % all.length;
+      const address = new URL('/agent', all[lastTriedIndex] ?? url);
       address.protocol = address.protocol === 'https:' ? 'wss:' : 'ws:';
       return address;
     },
     /** The last try has connected, so its coordinator becomes the current one. */
-    keep() {
-      at = Math.max(tried, 0);
-      tried = -1;
+    markConnected() {
+      currentIndex = Math.max(lastTriedIndex, 0);
+      lastTriedIndex = -1;
     },
     /** The next try goes to another coordinator. */
-    leave() {
-      tried = at;
+    skipCurrent() {
+      lastTriedIndex = currentIndex;
     },
   };
 }

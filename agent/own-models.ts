@@ -23,7 +23,7 @@ import type { AgentOptions } from './agent-options.ts';
 type UnsizedModel = Omit<OfferedModel, 'contextSize' | 'sequences'>;
 
 /** Gives a model of this machine the context of the options, or one that fits the machine. */
-export function sized(
+export function withContextSize(
   model: UnsizedModel,
   gpus: Capabilities['gpus'],
   { contextSize, sequences, maxMemoryBytes = Infinity }: AgentOptions,
@@ -125,13 +125,13 @@ export async function engineOf(
 }
 
 async function ggufFiles(given: string): Promise<string[]> {
-  const there = await stat(given).catch(() => null);
-  if (there === null)
+  const stats = await stat(given).catch(() => null);
+  if (stats === null)
     throw new GridError('BAD_CONFIGURATION', `there is no model file or folder ${given}`, {
       path: '--models',
       fix: 'give a .gguf file or a folder that contains such files',
     });
-  if (!there.isDirectory()) return [given];
+  if (!stats.isDirectory()) return [given];
   const names = await readdir(given);
   return names
     .filter((n) => n.endsWith('.gguf'))

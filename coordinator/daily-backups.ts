@@ -24,7 +24,7 @@ export class DailyBackups {
   #timer: { cancel(): void } | undefined;
   #running: Promise<void> | undefined;
   /** No backup starts before this monotonic time, so that a wall clock that keeps jumping cannot replace all backups within minutes. */
-  #restUntil = -Infinity;
+  #notBefore = -Infinity;
   /** The failure of this coordinator's last try, until there is a newer backup. */
   #failure: string | null = null;
 
@@ -63,7 +63,7 @@ export class DailyBackups {
     const { host, log, backUp } = this.#options;
     const lastAt = await this.#read();
     const ageMs = host.clock.wall() - (lastAt ?? -Infinity);
-    if ((ageMs > -HOUR_MS && ageMs < EVERY_MS) || host.clock.now() < this.#restUntil) return;
+    if ((ageMs > -HOUR_MS && ageMs < EVERY_MS) || host.clock.now() < this.#notBefore) return;
     try {
       const report = await backUp(this.#stopped.signal);
       if (report === null) return;
@@ -76,7 +76,7 @@ export class DailyBackups {
       await this.#read().catch(() => {});
       this.#failure = `the last try failed: ${messageOf(error)}`;
     }
-    this.#restUntil = host.clock.now() + HOUR_MS;
+    this.#notBefore = host.clock.now() + HOUR_MS;
     if (this.#failure !== null) this.#report(this.#failure);
   }
 

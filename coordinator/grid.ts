@@ -114,15 +114,15 @@ export function spawnGrid(
     restart: 'permanent',
     args: { services, onStart, jobs: () => allJobs, others, waitTimes },
   });
-  const wide = peers && spawnRelays(system, peers, { feed, placement });
+  const relays = peers && spawnRelays(system, peers, { feed, placement });
   const jobs = system.spawn({
     id: 'jobs',
     actor: jobsActor,
     restart: 'permanent',
     args: {
       services,
-      placement: wide?.placement ?? placement,
-      feed: wide?.feed ?? feed,
+      placement: relays?.placement ?? placement,
+      feed: relays?.feed ?? feed,
       devices: () => allDevices,
       created: (job) => void allJobs.created(job),
       createRegistry: createTrustRegistry,
@@ -142,7 +142,7 @@ export function spawnGrid(
       jobs: () => allJobs,
       placement: () => placement,
       models: () => models,
-      feed: wide?.feed ?? feed,
+      feed: relays?.feed ?? feed,
       revive,
     },
   });
@@ -166,8 +166,8 @@ export function spawnGrid(
       args: { cluster: peers, local: devices },
     });
   }
-  const allPlacement = wide?.placement ?? placement;
-  const allFeed = wide?.feed ?? feed;
+  const allPlacement = relays?.placement ?? placement;
+  const allFeed = relays?.feed ?? feed;
   return {
     tenants,
     knownKeys,

@@ -2,7 +2,7 @@ import type { NodeRow } from '#runtime/cluster/cluster-store.ts';
 import { isLoopback } from '#runtime/listen-url.ts';
 
 /** The settings of a coordinator that matter to other coordinators. */
-export interface Started {
+export interface CoordinatorSettings {
   readonly redisUrl?: string | undefined;
   /** Where others reach it. */
   readonly address: string;
@@ -11,10 +11,13 @@ export interface Started {
 }
 
 /** Warnings about what several coordinators need besides their common database, and these ones lack. */
-export function notShared({ redisUrl, address, host }: Started, others: readonly Pick<NodeRow, 'address' | 'host'>[]): string[] {
+export function notShared(
+  { redisUrl, address, host }: CoordinatorSettings,
+  others: readonly Pick<NodeRow, 'address' | 'host'>[],
+): string[] {
   if (others.length === 0) return [];
-  const away = others.filter((other) => other.host !== host);
-  const unreachable = away.length === 0 ? [] : [address, ...away.map((other) => other.address)].filter(isLoopback);
+  const onOtherMachines = others.filter((other) => other.host !== host);
+  const unreachable = onOtherMachines.length === 0 ? [] : [address, ...onOtherMachines.map((other) => other.address)].filter(isLoopback);
   return [
     ...(unreachable.length === 0
       ? []

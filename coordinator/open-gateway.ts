@@ -101,6 +101,7 @@ export async function openGateway(
   const isServing = (): boolean => cluster.standby === null && cluster.epochs.size > 0;
   const scheduling = { store, jobs, log, isServing, retentionTime: services.retentionTime };
   forGateway.actors.spawn({ id: 'schedules', actor: schedulesActor, restart: 'permanent', args: scheduling });
+  // The owner of partition 0 is the leader, because a partition has only one owner.
   const waking = { store, log, devices: grid.allDevices, waiting: demand.waiting, isLeader: () => isServing() && cluster.owned.has(0) };
   forGateway.actors.spawn({ id: 'waker', actor: wakerActor, restart: 'permanent', args: waking });
   if (renewCertificate !== undefined)

@@ -43,12 +43,12 @@ export async function checkSharedObjects({ objects, onDisk, others, mark, ask = 
     throw new GridError('BAD_CONFIGURATION', what, { path: 'S3_ENDPOINT', fix: FIX });
   };
   if (!onDisk) return check(UNSIGNED, 'GET', (status) => status !== 403);
-  const marked = await objects.put(Buffer.from(mark));
+  const testObject = await objects.put(Buffer.from(mark));
   try {
-    const { url } = await objects.presignGet(marked, TTL_SECONDS);
+    const { url } = await objects.presignGet(testObject, TTL_SECONDS);
     return await check(url, 'HEAD', (status) => status === 200);
   } finally {
-    await objects.delete(marked.sha256);
+    await objects.delete(testObject.sha256);
   }
 }
 

@@ -39,7 +39,7 @@ export async function openJobAccess(owner: OwnerAccess | undefined, context: Acc
     throw new GridError('BAD_CONFIGURATION', 'only Linux agents give jobs a network or shared folders', { path, fix: `leave ${path} out` });
   }
   const stateFolder = await realpath(context.stateFolder);
-  const check = createFolderCheck(context.scheduler);
+  const checkFolder = createFolderCheck(context.scheduler);
   const recipient = createRecipient();
   const offer = {
     hosts: [...hosts],
@@ -49,7 +49,7 @@ export async function openJobAccess(owner: OwnerAccess | undefined, context: Acc
 
   /** Checked again for every attempt, because a share can go away and a link can change. */
   async function locate({ name, path }: SharedFolder): Promise<{ name: string; path: string; problem: string | null }> {
-    const found = await check(path);
+    const found = await checkFolder(path);
     return found.state === 'ready'
       ? { name, path: found.path, problem: sharingProblem(found.path, stateFolder) }
       : { name, path, problem: FOLDER_PROBLEMS[found.state] };
@@ -62,7 +62,7 @@ export async function openJobAccess(owner: OwnerAccess | undefined, context: Acc
   }
 
   /** @throws for a fault of the machine, so that the attempt moves to another one */
-  async function grant(request: PreparedProcess, order: AccessOrder, job: string, gridUrl: () => string): Promise<PreparedProcess> {
+  async function grantAccess(request: PreparedProcess, order: AccessOrder, job: string, gridUrl: () => string): Promise<PreparedProcess> {
     // Placement has checked the rules of the machine's owner too, but the agent does not rely on that.
     if (accessBlock({ ...order, hasSecrets: false }, offer, false) !== null) {
       throw new Error('the owner of this machine does not allow the job’s hosts or shared folders');
@@ -80,7 +80,7 @@ export async function openJobAccess(owner: OwnerAccess | undefined, context: Acc
     applyTo: (runner, gridUrl) => ({
       async run({ access, ...request }): Promise<DriverResult> {
         if (access === undefined || request.process === undefined) return runner.run(request);
-        const process = await grant(request.process, access, request.job ?? '', gridUrl).catch((error: unknown) => error as Error);
+        const process = await grantAccess(request.process, access, request.job ?? '', gridUrl).catch((error: unknown) => error as Error);
         return process instanceof Error ? { ok: false, reason: process.message, machineFailed: true } : runner.run({ ...request, process });
       },
     }),

@@ -71,7 +71,7 @@ export class AttemptFiles {
   }
 
   /** Call it after the run. The driver writes a large piped output to a file, which `remove` must then delete. */
-  ran(result: DriverResult): void {
+  recordResult(result: DriverResult): void {
     this.#hasFilesOnDisk ||= result.ok && result.bytes === undefined;
   }
 

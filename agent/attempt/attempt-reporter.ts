@@ -80,7 +80,7 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
     return { type: 'attemptReport', fence, logs: [...buffers.stdout.take(stdoutBytes), ...stderr], ...progressOf(stderr) };
   }
 
-  function plan(): void {
+  function scheduleReport(): void {
     if (state !== 'idle' || (buffers.stdout.isEmpty && buffers.stderr.isEmpty && sample === undefined)) return;
     state = 'planned';
     after(pauseMs, () => {
@@ -96,14 +96,14 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
 
   function resume(): void {
     if (state === 'sending') state = 'idle';
-    plan();
+    scheduleReport();
   }
 
   return {
     log(stream, bytes) {
       if (state === 'ended') return;
       buffers[stream].write(bytes);
-      plan();
+      scheduleReport();
     },
     warn(warning) {
       if (!warnings.some(({ code }) => code === warning.code)) warnings.push(warning);
@@ -113,7 +113,7 @@ export function createAttemptReporter({ fence, after, send, resultLogBytes, isMa
     },
     sample(latest) {
       sample = latest;
-      plan();
+      scheduleReport();
     },
     resume,
     end(result, failedFiles) {

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 
-import { type BulkWork, shardWords } from '#agent/bulk/bulk-work.ts';
+import { type BulkWork, describeShard } from '#agent/bulk/bulk-work.ts';
 import { inputRule, outputRule } from '#agent/bulk/speed-rules.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
@@ -50,7 +50,7 @@ function refuseCheckpoint({ command, owner, log }: AttemptArgs, { sha256, size }
   owner.checkpoint({ type: 'checkpoint', fence, event: 'refused', checkpoint, steps: 1, reason: reason.slice(0, REASON_LIMIT) });
 }
 
-function confirmed<T>(outcome: Promise<T>, { confirmEnd }: AttemptArgs): Promise<T> {
+function afterEndConfirmed<T>(outcome: Promise<T>, { confirmEnd }: AttemptArgs): Promise<T> {
   return confirmEnd === undefined ? outcome : outcome.then(confirmEnd, confirmEnd).then(() => outcome);
 }
 
@@ -68,9 +68,9 @@ function transfersOf(
     random: () => context.random(),
     work: command,
     peers: args.peerService?.downloads,
-    pace: bulk?.pace(`the inputs of ${shardWords(command)}`, inputRule(command), command.fence),
+    pace: bulk?.pace(`the inputs of ${describeShard(command)}`, inputRule(command), command.fence),
   };
-  const pace = bulk?.pace(`a checkpoint or the outputs of ${shardWords(command)}`, outputRule(command, isLeaving));
+  const pace = bulk?.pace(`a checkpoint or the outputs of ${describeShard(command)}`, outputRule(command, isLeaving));
   return { transfer, outgoing: { ...transfer, pace } };
 }
 
@@ -145,7 +145,7 @@ export const attemptActor = defineActor({
       });
     }
 
-    function sampled(sample: ResourceSample | undefined): void {
+    function recordSample(sample: ResourceSample | undefined): void {
       if (sample !== undefined) args.onMemory?.(sample.memoryBytes);
       reporter.sample(sample);
     }
@@ -170,7 +170,7 @@ export const attemptActor = defineActor({
           sampling?.cancel();
           const measure = resourceMeter(process, () => context.clock.now());
           sampling = context.every(SAMPLE_EVERY_MS, () => {
-            if (suspension.needsSample()) context.pipe(measure(), (read) => void (read.ok && sampled(read.value)));
+            if (suspension.needsSample()) context.pipe(measure(), (read) => void (read.ok && recordSample(read.value)));
           });
         },
         checkpoints: {
@@ -182,7 +182,7 @@ export const attemptActor = defineActor({
       });
       const stored = result.ok ? undefined : await storeFailedFiles();
       finished = true;
-      files.ran(result);
+      files.recordResult(result);
       owner.vacated(fence);
       report = reporter.end(result, stored);
       if (!result.ok) throw new DriverFailure(result);
@@ -196,7 +196,7 @@ export const attemptActor = defineActor({
       return made.bytes === undefined ? { vote, report, output: files.outputPath } : { vote, report };
     }
 
-    const finishing = confirmed(finish(), args);
+    const finishing = afterEndConfirmed(finish(), args);
     context.pipe(finishing, (result) => {
       if (!result.ok) return fail(result.error);
       owner.finished(result.value);
@@ -216,7 +216,7 @@ export const attemptActor = defineActor({
       checkpointNow: () => suspension.makeCheckpoint(),
       uploadCheckpoint({ sha256, put }) {
         uploader.upload(sha256, put);
-        failedFiles.permitted(sha256, put);
+        failedFiles.receivePermission(sha256, put);
       },
       offerAgain() {
         uploader.offerAgain();

@@ -31,7 +31,7 @@ export interface CheckpointUploader {
   readonly possibleLosses: () => number;
 }
 
-interface Offered {
+interface OfferedCheckpoint {
   readonly file: string;
   readonly steps: number;
   readonly object: ObjectRef;
@@ -45,26 +45,26 @@ interface Offered {
  */
 export function createCheckpointUploader({ fence, transfer, tell, pipe, warn, onIdle }: UploaderOptions): CheckpointUploader {
   let latest: { readonly file: string; readonly steps: number } | null = null;
-  let offered: Offered | null = null;
+  let offered: OfferedCheckpoint | null = null;
   let busy = false;
   let losses = 0;
 
-  function next(): void {
+  function offerLatest(): void {
     if (busy || latest === null) return;
     const { file, steps } = latest;
     latest = null;
     busy = true;
-    if (offered !== null) forget(offered.file);
+    if (offered !== null) deleteFile(offered.file);
     offered = null;
-    pipe(measure(file, transfer), (result) => {
+    pipe(describeCheckpoint(file, transfer), (result) => {
       busy = false;
       if (result.ok) offered = { file, steps, object: result.value };
       else {
-        forget(file);
+        deleteFile(file);
         warn(result.error);
       }
       if (latest === null) offer();
-      else next();
+      else offerLatest();
       onIdle?.();
     });
   }
@@ -73,7 +73,7 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn, on
     if (offered !== null) tell({ type: 'checkpoint', fence, event: 'offered', checkpoint: offered.object, steps: offered.steps });
   }
 
-  function forget(file: string): void {
+  function deleteFile(file: string): void {
     pipe(rm(file, { force: true }), (result) => {
       if (!result.ok) warn(result.error);
     });
@@ -81,9 +81,9 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn, on
 
   return {
     made(checkpoint) {
-      if (latest !== null) forget(latest.file);
+      if (latest !== null) deleteFile(latest.file);
       latest = checkpoint;
-      next();
+      offerLatest();
     },
     upload(sha256, put) {
       if (offered === null || busy || offered.object.sha256 !== sha256) return;
@@ -92,13 +92,13 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn, on
       busy = true;
       pipe(put === null ? Promise.resolve() : uploadFile(file, put, transfer), (result) => {
         busy = false;
-        forget(file);
+        deleteFile(file);
         if (result.ok) tell({ type: 'checkpoint', fence, event: 'stored', checkpoint: object, steps });
         else {
           losses += 1;
           warn(result.error);
         }
-        next();
+        offerLatest();
         onIdle?.();
       });
     },
@@ -111,7 +111,7 @@ export function createCheckpointUploader({ fence, transfer, tell, pipe, warn, on
   };
 }
 
-async function measure(file: string, transfer: Transfer): Promise<ObjectRef> {
+async function describeCheckpoint(file: string, transfer: Transfer): Promise<ObjectRef> {
   const { size } = await stat(file);
   // Such an offer would violate the contract, and the grid would end the session.
   if (size > SINGLE_UPLOAD_LIMIT) throw new Error(`it has ${size} bytes, and the limit of a checkpoint is ${SINGLE_UPLOAD_LIMIT}`);

@@ -12,7 +12,7 @@ import { describeFile } from '#runtime/files/file-set-disk.ts';
 import { outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import { rename } from '#runtime/os/rename.ts';
 
-import { BadOutput, OutputFinder, quoted, readable, type Search } from './find-outputs.ts';
+import { BadOutput, OutputFinder, quoted, explainReadErrors, type Search } from './find-outputs.ts';
 import { type OutputFile, writeFileSet } from './write-file-set.ts';
 
 export interface Collection extends Search {
@@ -93,19 +93,19 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${raiseAdvice('outputMiB', Math.floor(maxBytes / MIB))}`);
   };
   for (const { name, location, original, time, isNamed, isLinked, isOptional } of files) {
-    const { size, mtimeMs, mode, nlink, ino } = await readable(name, lstat(location));
+    const { size, mtimeMs, mode, nlink, ino } = await explainReadErrors(name, lstat(location));
     const mayBeUnchanged = original?.type === 'file' && original.size === size && hasTime(mtimeMs, time);
-    const listed = LISTING_BYTES_PER_FILE + Buffer.byteLength(JSON.stringify(name));
+    const entryListingBytes = LISTING_BYTES_PER_FILE + Buffer.byteLength(JSON.stringify(name));
     const newFolders = parentsOf(name).filter((folder) => !folders.has(folder));
     const isTooMany = entries.length + folders.size + newFolders.length >= MAX_FILE_SET_ENTRIES;
-    if ((isOptional || isPartial) && (bytes + size + listingBytes + listed > maxBytes || isTooMany)) {
+    if ((isOptional || isPartial) && (bytes + size + listingBytes + entryListingBytes > maxBytes || isTooMany)) {
       const limit = isTooMany ? `${MAX_FILE_SET_ENTRIES} files and folders` : 'the outputs (--max-output)';
       if (!mayBeUnchanged) leaveOut(name, `${isOptional ? 'is the copy of a linked file, and ' : ''}would exceed the limit of ${limit}`);
       continue;
     }
     // The size is checked before hashing, because a sparse file can claim any size.
     if (!mayBeUnchanged) checkSize(bytes + size);
-    const entry = await readable(name, describeFile(location, name, { hashes: mayBeUnchanged }));
+    const entry = await explainReadErrors(name, describeFile(location, name, { hashes: mayBeUnchanged }));
     if (mayBeUnchanged && original.sha256 === entry.sha256) {
       if (!isNamed) continue;
       unchanged.push(name);
@@ -117,13 +117,14 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     }
     if (problem !== null) throw new BadOutput(`the output ${quoted(name)} cannot be collected: ${problem}`);
     bytes += size;
-    listingBytes += listed;
+    listingBytes += entryListingBytes;
     for (const folder of newFolders) folders.add(folder);
     // Through a hard or symbolic link, a later command could change the file after it is hashed.
-    const moves = movable !== undefined && size >= MIN_PART_BYTES && nlink === 1 && !linkTargets.has(location);
-    entries.push({ ...entry, location, moveFrom: moves ? path.join(movable, name) : undefined });
+    const isMoved = movable !== undefined && size >= MIN_PART_BYTES && nlink === 1 && !linkTargets.has(location);
+    entries.push({ ...entry, location, moveFrom: isMoved ? path.join(movable, name) : undefined });
     if (isLinked) links.push(name);
     else if (nlink > 1) hardLinks.push({ name, ino });
+    // Neither the group nor others may read the file.
     if ((mode & 0o044) === 0) privateFiles.push(name);
   }
   const converted = Object.entries({

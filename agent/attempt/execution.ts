@@ -30,7 +30,7 @@ import type { Body } from '#contract/primitives.ts';
 import type { AttemptFiles } from './attempt-files.ts';
 import { runChecked } from './checked-run.ts';
 import { moduleInWorkdir } from './module-in-workdir.ts';
-import { keepWorkerFiles, type ProcessPlace, withPreparedProcess } from './prepare-process.ts';
+import { keepWorkerFiles, type ProcessContext, withPreparedProcess } from './prepare-process.ts';
 
 export interface ExecutionArgs {
   readonly command: AttemptSpec;
@@ -50,7 +50,7 @@ export interface ExecutionArgs {
 }
 
 /** What an execution gets from its actor. */
-interface Surroundings extends Required<Pick<PreparedAttempt, 'buildCache' | 'log' | 'started'>> {
+interface ExecutionContext extends Required<Pick<PreparedAttempt, 'buildCache' | 'log' | 'started'>> {
   readonly files: AttemptFiles;
   readonly transfer: Transfer;
   readonly outgoing: Transfer;
@@ -75,20 +75,20 @@ export function buildCacheOf(args: ExecutionArgs, transfer: Transfer, now: () =>
 }
 
 /** Fetches what an attempt needs, waits for its slot and for room for its worker process (a seat), and runs it. */
-export async function execute(args: ExecutionArgs, around: Surroundings): Promise<DriverResult> {
+export async function execute(args: ExecutionArgs, context: ExecutionContext): Promise<DriverResult> {
   const { command, bundles, environments, onCollect } = args;
   const { job, kind, limits, kernel, gpus, process: order } = command;
-  const { files, transfer, log, warn, started, outgoing, buildCache } = around;
+  const { files, transfer, log, warn, started, outgoing, buildCache } = context;
   const { folder, inputPath, outputPath, failedPath } = files;
-  const place = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer, outgoing, buildCache, onCollect };
+  const processContext = { folder, outputPath, failedPath, warn, limits, bundles, environments, transfer, outgoing, buildCache, onCollect };
 
   async function runWhenStarted(process?: PreparedProcess): Promise<DriverResult> {
-    await around.mayStart;
+    await context.mayStart;
     transfer.signal.throwIfAborted();
     const seat = args.seats?.take(command);
     try {
       if (seat?.vacated !== undefined) await seat.vacated;
-      return await run(process && { ...process, record: around.record, exactCores: command.exactCores, worker: seat && workerIn(seat) });
+      return await run(process && { ...process, record: context.record, exactCores: command.exactCores, worker: seat && workerIn(seat) });
     } finally {
       seat?.leave();
     }
@@ -97,7 +97,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
   function workerIn(seat: WorkerSeat): PreparedWorker | undefined {
     if (order?.worker === undefined) return undefined;
     const keepFiles = (until: Promise<void>): void => {
-      const kept = keepWorkerFiles(order, place, until);
+      const kept = keepWorkerFiles(order, processContext, until);
       // An erasure waits until the job's files are unused. A worker that a group of jobs shares therefore holds them for the group.
       args.jobData?.holdings.use({ ...command, job: workerOwnerOf(command) })(() => kept);
     };
@@ -112,7 +112,7 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
   }
 
   async function run(process?: PreparedProcess): Promise<DriverResult> {
-    const cache = { folder: args.cacheFolder, now: around.now };
+    const cache = { folder: args.cacheFolder, now: context.now };
     using cached = process?.argv === undefined ? await cachedObject(command.module, cache, transfer) : undefined;
     const modulePath = cached?.file ?? '';
     const module = { ...command.module, file: modulePath, args: command.args };
@@ -136,29 +136,29 @@ export async function execute(args: ExecutionArgs, around: Surroundings): Promis
       started,
     };
     const runner: JobRunner = { run: (each) => runChecked(args.runner, each, { module: cached?.snapshot, input }) };
-    return await runWithCheckpoints(request, { ...args, runner }, around);
+    return await runWithCheckpoints(request, { ...args, runner }, context);
   }
 
   // A disk cleaner may have removed the parent folder.
   mkdirSync(path.dirname(folder), { recursive: true, mode: 0o700 });
   if (!files.isPiped) await files.writeInput(command, transfer, bundles);
   const input = files.isPiped ? undefined : await FileSnapshot.take(inputPath);
-  const session = order?.session && (await prepareSession(order.session.idleSeconds, args, around));
-  return order === undefined ? runWhenStarted() : withPreparedProcess(order, { ...place, session }, runWhenStarted);
+  const session = order?.session && (await prepareSession(order.session.idleSeconds, args, context));
+  return order === undefined ? runWhenStarted() : withPreparedProcess(order, { ...processContext, session }, runWhenStarted);
 }
 
 /** Fetches an interactive session's saved files. The attempt fails without them, because its first checkpoint would replace them. */
 async function prepareSession(
   idleSeconds: number,
   { command, user }: ExecutionArgs,
-  around: Surroundings,
-): Promise<ProcessPlace['session']> {
-  const { files, transfer, log, possibleLosses } = around;
+  context: ExecutionContext,
+): Promise<ProcessContext['session']> {
+  const { files, transfer, log, possibleLosses } = context;
   const body = command.checkpoint?.from;
   const folder = path.join(files.folder, 'restored');
   const entries = body && (await fetchTree({ body, listed: null }, folder, transfer));
   const tree = entries && { folder, entries, snapshot: await FileSnapshot.take(folder, entries) };
-  const time = 1_000 * around.now();
+  const time = 1_000 * context.now();
   if (tree !== undefined)
     log?.(
       'stderr',
@@ -173,9 +173,9 @@ async function prepareSession(
 async function runWithCheckpoints(
   request: Parameters<JobRunner['run']>[0],
   { command, runner, confirmEnd }: ExecutionArgs,
-  around: Surroundings,
+  context: ExecutionContext,
 ): Promise<DriverResult> {
-  const { files, transfer, refuse } = around;
+  const { files, transfer, refuse } = context;
   const { checkpoint } = command;
   if (checkpoint === undefined) return runner.run(request);
   const kept = path.join(files.folder, 'checkpoints');
@@ -186,10 +186,10 @@ async function runWithCheckpoints(
     folder: kept,
     module: command.module.sha256,
     inputDigest: command.inputDigest,
-    ...around.checkpoints,
+    ...context.checkpoints,
   };
   if (request.process?.session !== undefined) return runner.run({ ...request, checkpoints });
-  const from = checkpoint.from === undefined ? null : await fetchCheckpoint(checkpoint.from, command, around);
+  const from = checkpoint.from === undefined ? null : await fetchCheckpoint(checkpoint.from, command, context);
   if (checkpoint.from === undefined || from === null) return runner.run({ ...request, checkpoints });
   const result = await runner.run({ ...request, checkpoints: { ...checkpoints, from } });
   if (result.ok || result.machineFailed === true || transfer.signal.aborted) return result;
@@ -200,7 +200,7 @@ async function runWithCheckpoints(
 }
 
 /** Null if the checkpoint is invalid; the attempt then starts from the beginning. */
-async function fetchCheckpoint(from: Body, command: AttemptSpec, { files, transfer, refuse }: Surroundings): Promise<string | null> {
+async function fetchCheckpoint(from: Body, command: AttemptSpec, { files, transfer, refuse }: ExecutionContext): Promise<string | null> {
   const file = path.join(files.folder, 'from');
   await using handle = await open(file, 'wx', 0o600);
   try {

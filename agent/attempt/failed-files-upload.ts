@@ -37,7 +37,7 @@ export class FailedFilesUpload {
   }
 
   /** `put` is null if the store already has the object. */
-  permitted(sha256: string, put: SignedRequest | null): void {
+  receivePermission(sha256: string, put: SignedRequest | null): void {
     if (this.#offered?.files.sha256 === sha256) this.#offered.reply(put);
   }
 }

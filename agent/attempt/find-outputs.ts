@@ -45,8 +45,8 @@ export interface Search {
 
 export const quoted = (name: string): string => JSON.stringify(name.slice(0, 300));
 
-/** The program chooses the names and the modes of its files. */
-export async function readable<T>(name: string, read: Promise<T>): Promise<T> {
+/** Turns the errors that the program has caused, by the name or mode of a file, into `BadOutput`. */
+export async function explainReadErrors<T>(name: string, read: Promise<T>): Promise<T> {
   return read.catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'EACCES') throw new BadOutput(`the output ${quoted(name)} is not readable: do not remove its read permission`);
     if (error.code === 'ENOENT' || error.code === 'ENAMETOOLONG')
@@ -61,11 +61,11 @@ function ignoreUnreadable(error: NodeJS.ErrnoException): never[] {
 }
 
 /** A path as the patterns see it, and where it is in the working directory. The two differ below a link to a folder. */
-interface Place {
+interface VisitedPath {
   readonly name: string;
   readonly real: string;
   /** A pattern matches this path or a folder above it. */
-  readonly isTaken: boolean;
+  readonly isMatched: boolean;
 }
 
 /** One search. `leaveOut` is told of each match that cannot be collected; its reason continues a sentence that starts with the name. */
@@ -73,30 +73,30 @@ export class OutputFinder {
   readonly workdir: string;
   /** The empty folders that the program created among its outputs. A result has only files. */
   readonly emptyFolders: string[] = [];
-  readonly #given: ReadonlyMap<string, { readonly entry: Entry; readonly layer: Layer }>;
+  readonly #inputsByPath: ReadonlyMap<string, { readonly entry: Entry; readonly layer: Layer }>;
   readonly #changes: string | undefined;
   readonly #matches: (name: string) => boolean;
   readonly #literals: ReadonlySet<string>;
   /** The folders that patterns name before their first wildcard. */
-  readonly #named: ReadonlySet<string>;
+  readonly #namedFolders: ReadonlySet<string>;
   readonly #restored: ReadonlySet<string>;
   readonly #isPartial: boolean;
   /** A partial search is breadth-first, so that an unpacked data set does not use up the limits before a notebook is found. */
-  readonly #queued: Place[] = [];
+  readonly #queued: VisitedPath[] = [];
   readonly #leaveOut: (name: string, reason: string) => void;
   readonly #files = new Map<string, FoundOutput>();
   readonly #folders = new Set<string>();
   #requiredFileCount = 0;
   /** The entries that were visited below links. Many links to one folder must not multiply the work. */
-  #linked = 0;
+  #entriesBelowLinks = 0;
 
   constructor({ workdir, changes, layers, restored, patterns, isPartial }: Search, leaveOut: (name: string, reason: string) => void) {
     this.workdir = workdir;
     this.#changes = changes;
-    this.#given = new Map(layers.flatMap((layer) => layer.entries.map((entry) => [entry.path, { entry, layer }] as const)));
+    this.#inputsByPath = new Map(layers.flatMap((layer) => layer.entries.map((entry) => [entry.path, { entry, layer }] as const)));
     this.#matches = globMatcher(patterns);
     this.#literals = new Set(patterns.flatMap((pattern) => literalOf(pattern) ?? []));
-    this.#named = new Set(patterns.flatMap((pattern) => parentsOf(`${literalStartOf(pattern)}/`)));
+    this.#namedFolders = new Set(patterns.flatMap((pattern) => parentsOf(`${literalStartOf(pattern)}/`)));
     this.#restored = new Set(restored?.entries.flatMap((entry) => parentsOf(`${entry.path}/`)));
     this.#isPartial = isPartial === true;
     this.#leaveOut = leaveOut;
@@ -104,8 +104,8 @@ export class OutputFinder {
 
   /** The optional files come last. `missing` are the paths without wildcards that the program did not write. @throws BadOutput */
   async find(): Promise<{ readonly files: FoundOutput[]; readonly missing: string[] }> {
-    await this.#visit({ name: '', real: '', isTaken: this.#literals.has('') });
-    for (const folder of this.#queued) await this.#visit(folder);
+    await this.#visitFolder({ name: '', real: '', isMatched: this.#literals.has('') });
+    for (const folder of this.#queued) await this.#visitFolder(folder);
     const missing = [...this.#literals].filter((name) => !this.#files.has(name) && !this.#folders.has(name));
     return { files: [...this.#files.values()].sort((a, b) => Number(a.isOptional) - Number(b.isOptional)), missing };
   }
@@ -115,7 +115,7 @@ export class OutputFinder {
       return this.#leaveOut(name, `would exceed the limit of ${MAX_FILE_SET_ENTRIES} files and folders`);
     const isNamed = this.#literals.has(name);
     const isOptional = isLinked && !isNamed;
-    const time = original && this.#given.get(original.path)?.layer.timeOf?.(original.path);
+    const time = original && this.#inputsByPath.get(original.path)?.layer.timeOf?.(original.path);
     this.#files.set(name, { name, location, original, time, isNamed, isLinked, isOptional });
     if (!isOptional && original === undefined && (this.#requiredFileCount += 1) > MAX_FILE_SET_ENTRIES)
       throw new BadOutput(`there are more than ${MAX_FILE_SET_ENTRIES} output files: pack them into an archive`);
@@ -126,43 +126,44 @@ export class OutputFinder {
     throw new BadOutput(`the output ${quoted(name)} ${reason}: write a regular file there, or copy the contents instead`);
   }
 
-  async #visit(folder: Place): Promise<void> {
-    if (folder.isTaken) this.#folders.add(folder.name);
+  async #visitFolder(folder: VisitedPath): Promise<void> {
+    if (folder.isMatched) this.#folders.add(folder.name);
     const listing = readdir(path.join(this.workdir, folder.real), { withFileTypes: true });
-    const entries = await (folder.isTaken ? readable(folder.name, listing) : listing.catch(ignoreUnreadable));
-    if (folder.isTaken && entries.length === 0 && folder.real !== '' && !this.#given.has(folder.real)) this.emptyFolders.push(folder.name);
+    const entries = await (folder.isMatched ? explainReadErrors(folder.name, listing) : listing.catch(ignoreUnreadable));
+    if (folder.isMatched && entries.length === 0 && folder.real !== '' && !this.#inputsByPath.has(folder.real))
+      this.emptyFolders.push(folder.name);
     const changed =
       this.#changes === undefined ? undefined : new Set(await readdir(path.join(this.#changes, folder.real)).catch(ignoreUnreadable));
     for (const entry of entries) {
-      if (folder.name !== folder.real && (this.#linked += 1) > MAX_FILE_SET_ENTRIES)
+      if (folder.name !== folder.real && (this.#entriesBelowLinks += 1) > MAX_FILE_SET_ENTRIES)
         return this.#leaveOut(folder.name, `is behind a symbolic link, and links lead to more than ${MAX_FILE_SET_ENTRIES} files`);
       const below = (parent: string): string => (parent === '' ? entry.name : `${parent}/${entry.name}`);
       const name = below(folder.name);
-      if (changed?.has(entry.name) === false && !this.#named.has(name) && !this.#restored.has(name)) continue;
-      await this.#take({ name, real: below(folder.real), isTaken: folder.isTaken || this.#matches(name) }, entry);
+      if (changed?.has(entry.name) === false && !this.#namedFolders.has(name) && !this.#restored.has(name)) continue;
+      await this.#visitEntry({ name, real: below(folder.real), isMatched: folder.isMatched || this.#matches(name) }, entry);
     }
   }
 
-  async #take(place: Place, entry: Dirent): Promise<void> {
-    const { name, real, isTaken } = place;
-    if (entry.isDirectory()) return this.#isPartial ? void this.#queued.push(place) : this.#visit(place);
-    if (!isTaken && !this.#named.has(name)) return;
-    const original = this.#given.get(real)?.entry;
-    if (entry.isSymbolicLink()) return this.#follow(place, original);
-    if (!isTaken) return;
+  async #visitEntry(visited: VisitedPath, entry: Dirent): Promise<void> {
+    const { name, real, isMatched } = visited;
+    if (entry.isDirectory()) return this.#isPartial ? void this.#queued.push(visited) : this.#visitFolder(visited);
+    if (!isMatched && !this.#namedFolders.has(name)) return;
+    const original = this.#inputsByPath.get(real)?.entry;
+    if (entry.isSymbolicLink()) return this.#follow(visited, original);
+    if (!isMatched) return;
     if (entry.isFile()) return this.#add(name, path.join(this.workdir, real), original, name !== real);
     this.#skip(name, `is ${entry.isFIFO() ? 'a FIFO' : 'a socket or a device'}`);
   }
 
-  async #follow({ name, real, isTaken }: Place, original: Entry | undefined): Promise<void> {
-    const isGiven = original?.type === 'link' && original.target === (await readlink(path.join(this.workdir, real)));
-    if (isGiven && !this.#named.has(name)) return;
+  async #follow({ name, real, isMatched }: VisitedPath, original: Entry | undefined): Promise<void> {
+    const isUnchangedInput = original?.type === 'link' && original.target === (await readlink(path.join(this.workdir, real)));
+    if (isUnchangedInput && !this.#namedFolders.has(name)) return;
     const target = await resolveLink(this.workdir, real);
     if (target.kind === 'none') return this.#skip(name, `is a symbolic link that ${target.problem}`);
-    if (target.kind === 'file') return isTaken ? this.#add(name, target.location, undefined, true) : undefined;
+    if (target.kind === 'file') return isMatched ? this.#add(name, target.location, undefined, true) : undefined;
     const isAbove = target.name === '' || real.startsWith(`${target.name}/`);
-    if (!this.#named.has(name) && (isAbove || name !== real))
+    if (!this.#namedFolders.has(name) && (isAbove || name !== real))
       return this.#skip(name, `is a symbolic link to a folder ${isAbove ? 'that contains it' : 'behind another link'}`);
-    return this.#visit({ name, real: target.name, isTaken });
+    return this.#visitFolder({ name, real: target.name, isMatched });
   }
 }

@@ -20,7 +20,7 @@ import { windowsNamesProblem } from '#runtime/files/windows-names.ts';
 import { collectOutputs, collectPartialOutputs } from './collect-outputs.ts';
 import { type JobTimes, readJobTimes } from './job-times.ts';
 
-export interface ProcessPlace {
+export interface ProcessContext {
   /** The attempt's own folder. */
   readonly folder: string;
   readonly outputPath: string;
@@ -41,7 +41,7 @@ export interface ProcessPlace {
 /** Fetches the files of a process spec and calls `run` with the driver's request. The files stay cached until `run` has settled. */
 export async function withPreparedProcess<T>(
   order: ProcessSpec,
-  place: ProcessPlace,
+  place: ProcessContext,
   run: (request: PreparedProcess) => Promise<T>,
 ): Promise<T> {
   const { fileSet, fileTimes, environment: wanted } = order;
@@ -60,7 +60,7 @@ export async function withPreparedProcess<T>(
 
 function withBundles<T>(
   { bundles, fileTimes, worker }: ProcessSpec,
-  { bundles: cache, transfer }: ProcessPlace,
+  { bundles: cache, transfer }: ProcessContext,
   use: (layers: readonly Layer[], times: JobTimes | undefined) => Promise<T>,
 ): Promise<T> {
   return cache.with(fileTimes === undefined ? [] : [fileTimes.body], transfer, async ([list]) => {
@@ -80,7 +80,7 @@ function withBundles<T>(
 
 function withEnvironment<T>(
   order: EnvironmentOrder,
-  { environments, bundles, buildCache, transfer }: ProcessPlace,
+  { environments, bundles, buildCache, transfer }: ProcessContext,
   use: (environment: Environment) => Promise<T>,
 ): Promise<T> {
   const archive = remoteArchive(order.archive, transfer, bundles, buildCache);
@@ -91,7 +91,7 @@ function withEnvironment<T>(
  * Keeps a worker's mounted files in the caches until the worker has closed. Call it while the worker's first attempt still uses them. Never
  * rejects.
  */
-export async function keepWorkerFiles(order: ProcessSpec, place: ProcessPlace, until: Promise<void>): Promise<void> {
+export async function keepWorkerFiles(order: ProcessSpec, place: ProcessContext, until: Promise<void>): Promise<void> {
   const { bundles, environment, worker } = order;
   await Promise.allSettled([
     until,
@@ -111,7 +111,7 @@ export function preparedProcessOf(
     outgoing,
     onCollect,
     session,
-  }: Omit<ProcessPlace, 'folder' | 'bundles' | 'environments' | 'transfer'>,
+  }: Omit<ProcessContext, 'folder' | 'bundles' | 'environments' | 'transfer'>,
 ): PreparedProcess {
   const maxBytes = limits.outputMiB * MIB;
   const restored = session?.restored;
@@ -141,7 +141,7 @@ export function preparedProcessOf(
 
 async function withOwnTrees<T>(
   { file, fileSet }: ProcessSpec,
-  { folder, bundles, transfer }: ProcessPlace,
+  { folder, bundles, transfer }: ProcessContext,
   use: (trees: readonly Tree[]) => Promise<T>,
 ): Promise<T> {
   const target = path.join(folder, 'files');

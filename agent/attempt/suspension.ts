@@ -32,7 +32,7 @@ export class AttemptSuspension {
   readonly #args: SuspensionArgs;
   readonly #isUploaded: () => boolean;
   #process: RunningProcess | null = null;
-  #current: { readonly timer: Timer; isTaken?: true; problem?: string | undefined; samples: number } | null = null;
+  #current: { readonly timer: Timer; isCheckpointTaken?: true; problem?: string | undefined; samples: number } | null = null;
 
   constructor(context: Context<typeof AttemptProtocol>, args: SuspensionArgs, isUploaded: () => boolean) {
     this.#context = context;
@@ -42,7 +42,7 @@ export class AttemptSuspension {
 
   started(process: RunningProcess): void {
     this.#process = process;
-    this.#taken();
+    this.#finishSaving();
   }
 
   suspend(): void {
@@ -52,20 +52,20 @@ export class AttemptSuspension {
     const checkpointMs = isUnhurried?.() === true ? HANDLER_MS : CHECKPOINT_GRACE_MS[isStopping?.() === true ? 'stopping' : 'usual'];
     const ms =
       command.checkpoint === undefined || process === null ? 0 : command.checkpoint.signal === undefined ? checkpointMs : HANDLER_MS;
-    const timer = this.#context.after(ms, () => (process?.save === undefined ? this.#taken() : process.pause()));
+    const timer = this.#context.after(ms, () => (process?.save === undefined ? this.#finishSaving() : process.pause()));
     this.#current = { timer, samples: 0 };
     if (process?.save === undefined) return this.makeCheckpoint();
     this.#context.pipe(process.save(), (saved) => {
-      if (this.#current?.timer === timer) this.#taken(saved.ok ? saved.value : 'its checkpoint failed');
+      if (this.#current?.timer === timer) this.#finishSaving(saved.ok ? saved.value : 'its checkpoint failed');
     });
   }
 
   checkpointMade(): void {
-    if (this.#process?.save === undefined) this.#taken();
+    if (this.#process?.save === undefined) this.#finishSaving();
   }
 
   reportIfSaved(): void {
-    if (this.#current?.isTaken === true && this.#isUploaded()) this.#args.onSaved?.(this.#current.problem);
+    if (this.#current?.isCheckpointTaken === true && this.#isUploaded()) this.#args.onSaved?.(this.#current.problem);
   }
 
   /**
@@ -73,7 +73,7 @@ export class AttemptSuspension {
    * changes only by paging.
    */
   needsSample(): boolean {
-    return this.#current?.isTaken !== true || this.#current.samples++ % 60 < 2;
+    return this.#current?.isCheckpointTaken !== true || this.#current.samples++ % 60 < 2;
   }
 
   /** Takes samples again when the link has a new session, in which the coordinator does not know the attempt's memory. */
@@ -87,9 +87,9 @@ export class AttemptSuspension {
     this.#process?.resume();
   }
 
-  #taken(problem?: string): void {
+  #finishSaving(problem?: string): void {
     if (this.#current === null) return;
-    this.#current = { ...this.#current, isTaken: true, problem };
+    this.#current = { ...this.#current, isCheckpointTaken: true, problem };
     this.#process?.pause();
     this.reportIfSaved();
   }

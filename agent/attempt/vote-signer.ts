@@ -45,6 +45,7 @@ export function createVoteSigner({ key, slots, hasQueue, attemptsOf, after }: Vo
     const [first, second] = votes;
     // A single vote is signed directly, without a batch.
     if (first !== undefined && second === undefined) return first.signed.resolve({ signature: signatureOf(first.vote) });
+    // `bytes` stands for the whole batch, and each of `places` proves that one vote belongs to it.
     const { bytes, places } = batchVotes(
       votes.map(({ vote }) => vote),
       sha256,

@@ -50,9 +50,9 @@ export class WorkerLease implements LeasedCalls {
   reply(output: Uint8Array, seconds: number): void {
     const { confirm } = this.#options;
     if (confirm === undefined) return this.#send(output, seconds);
-    this.#confirming = confirm(MIN_CONFIRM_MS + 1_000 * seconds).then((counts) => {
+    this.#confirming = confirm(MIN_CONFIRM_MS + 1_000 * seconds).then((isValid) => {
       this.#confirming = undefined;
-      return counts ? this.#send(output, seconds) : this.close();
+      return isValid ? this.#send(output, seconds) : this.close();
     });
   }
 

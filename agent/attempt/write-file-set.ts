@@ -1,6 +1,6 @@
 import { chmod, open, truncate, writeFile } from 'node:fs/promises';
 
-import { onDisk, type Paced } from '#agent/bulk/paced.ts';
+import { throttledDiskWork, type Paced } from '#agent/bulk/paced.ts';
 import { hashFile } from '#agent/bundle/fetch-object.ts';
 import { partPath } from '#agent/bundle/output-parts.ts';
 import { hashedContents } from '#runtime/files/file-set-disk.ts';
@@ -35,7 +35,7 @@ export async function writeFileSet(target: string, files: readonly OutputFile[],
   }
   do {
     await using file = await open(target, hashed.length === 0 ? 'w' : 'a');
-    await writeChunks(file, onDisk(paced, bytesUntilNextMovedFile(), [target]), { flushesEarly: true });
+    await writeChunks(file, throttledDiskWork(paced, bytesUntilNextMovedFile(), [target]), { flushesEarly: true });
     await file.truncate(offset);
   } while (hashed.length < files.length);
   await writeFile(target, encodeListing(hashed), { flag: 'r+' });

@@ -122,6 +122,7 @@ async function installPackages(
 ): Promise<{ lock: object; variables?: Record<string, string> }> {
   const conda = request.lock?.conda ?? (await solveConda(workspace, request));
   done('solve');
+  // Conda installs only Python or Node here, so the installation of an earlier build can be copied.
   const isInterpreter = request.lock === undefined && (request.conda ?? []).every((name) => /^(python|nodejs)(?![\w.-])/.test(name));
   const variables = workspace.isCross
     ? await startCrossBuild(workspace, conda)

@@ -75,7 +75,7 @@ export class BuildNetwork {
   }
 
   /** Lets the relay keep the file at this address, if it has this hash. */
-  expect(address: string, sha256: string): void {
+  expectHash(address: string, sha256: string): void {
     this.#downloads?.hashes.set(decodedPath(address), sha256);
   }
 

@@ -24,7 +24,7 @@ import type { BuilderMachine } from './sources/settings.ts';
  */
 
 /** The start of a mounted path, but not a part of another path or of a web address. */
-const MOUNTED = /(?<=(?:^|[^\w.-])(?:-[A-Za-z]+)?)\/corpgrid(?=\/(?:env|build|tools|sources)\b)/g;
+const MOUNTED_PATH_PREFIX = /(?<=(?:^|[^\w.-])(?:-[A-Za-z]+)?)\/corpgrid(?=\/(?:env|build|tools|sources)\b)/g;
 const FILES_PATH = '/corpgrid/build';
 /** The folder for files that a build needs only while it runs. */
 export const SCRATCH_PATH = `${ENVIRONMENT_PATH}/.corpgrid-cross`;
@@ -157,7 +157,7 @@ export class BuildWorkspace {
         okExitCodes: [0],
         cores: 1,
         gpus: 0,
-        binds: await this.#prepare([...this.#binds, ...(network?.binds ?? [])]),
+        binds: await this.#prepareBinds([...this.#binds, ...(network?.binds ?? [])]),
         network: network?.proxyOptions((target) => (refused ??= target)),
       },
       log(stream, bytes) {
@@ -205,7 +205,7 @@ export class BuildWorkspace {
   }
 
   #withStandInPaths(text: string): string {
-    return text.replaceAll(MOUNTED, (mounted) => this.#options.standIn ?? mounted);
+    return text.replaceAll(MOUNTED_PATH_PREFIX, (mounted) => this.#options.standIn ?? mounted);
   }
 
   #asMounted(text: string): string {
@@ -213,7 +213,7 @@ export class BuildWorkspace {
   }
 
   /** In a stand-in, links take the place of mounts. */
-  async #prepare(binds: readonly Bind[]): Promise<readonly Bind[]> {
+  async #prepareBinds(binds: readonly Bind[]): Promise<readonly Bind[]> {
     if (this.#options.standIn === undefined) return binds;
     for (const { source, target } of binds) {
       const link = this.#withStandInPaths(target);

@@ -116,7 +116,8 @@ export async function installConda(
   { prefix = ENVIRONMENT_PATH, cache }: { readonly prefix?: string; readonly cache?: string } = {},
 ): Promise<void> {
   const { network, addresses } = openChannels(workspace, () => packages.map(({ channel }) => channel), workspace.cache);
-  for (const { channel, file, sha256 } of packages) if (sha256 !== undefined) network.expect(`${addresses.get(channel)}/${file}`, sha256);
+  for (const { channel, file, sha256 } of packages)
+    if (sha256 !== undefined) network.expectHash(`${addresses.get(channel)}/${file}`, sha256);
   const lines = packages.map(({ channel, file, sha256 }) => `${addresses.get(channel)}/${file}${sha256 === undefined ? '' : `#${sha256}`}`);
   const explicit = await workspace.write('explicit.txt', ['@EXPLICIT', ...lines, ''].join('\n'));
   const micromamba = await workspace.tool('micromamba');

@@ -44,6 +44,7 @@ async function openNpm(workspace: BuildWorkspace, variables: Readonly<Record<str
 export function npmLockOf(manifest: NpmManifest, packages: NpmPackages): NpmLock {
   const pinned = (name: string, range: string): string => {
     const version = packages[`node_modules/${name}`]?.['version'];
+    // A tag starts with a letter, but `v1` and `x` are version ranges.
     return /^(?!v\d|x$)[a-z][\w.-]*$/i.test(range) && typeof version === 'string' ? version : range;
   };
   const { overrides, peerDependenciesMeta, ...kinds } = manifest;

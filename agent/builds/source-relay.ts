@@ -5,7 +5,7 @@ import { createSecureContext } from 'node:tls';
 
 import type { Dispatcher, Response } from 'undici';
 
-import { limited } from '#agent/bulk/paced.ts';
+import { throttled } from '#agent/bulk/paced.ts';
 import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import type { Handler } from '#agent/network/proxy.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -76,21 +76,21 @@ export function createRelay(options: RelayOptions): Handler {
       note(`a request to ${base.host} was refused: a build may only download the packages of its source there`);
       return void response.writeHead(403).end();
     }
-    const left = new AbortController();
-    response.once('close', () => left.abort());
+    const clientClosed = new AbortController();
+    response.once('close', () => clientClosed.abort());
     const redirect = (): void => void response.writeHead(307, { location: base.origin + path }).end();
     try {
       const isWhole = request.method === 'GET' && request.headers.range === undefined && PACKAGE_FILE.test(pathname);
       const sha256 = isWhole ? downloads?.hashes.get(decodedPath(alias + pathname)) : undefined;
       const found = sha256 && (await downloads?.cache.find(sha256));
-      await using kept = found ? await open(found).catch(() => null) : null;
-      if (kept) response.writeHead(200, { ...CACHEABLE_HEADERS, 'content-length': (await kept.stat()).size });
-      if (kept) return await pipeline(kept.createReadStream({ highWaterMark: MIB }), response);
+      await using cachedFile = found ? await open(found).catch(() => null) : null;
+      if (cachedFile) response.writeHead(200, { ...CACHEABLE_HEADERS, 'content-length': (await cachedFile.stat()).size });
+      if (cachedFile) return await pipeline(cachedFile.createReadStream({ highWaterMark: MIB }), response);
       const url = new URL(base.origin + path.slice(0, tokenAt) + token + path.slice(tokenAt));
-      const reply = await fetchSource(url, request, options, { signal: left.signal, dispatchers });
+      const reply = await fetchSource(url, request, options, { signal: clientClosed.signal, dispatchers });
       if (isOptional && !reply.ok && reply.status !== 404) return redirect();
       if (reply.status === 401) note(`${base.host} refused the builder’s credentials`);
-      const body = limited(paced, 'download', reply.body ?? []);
+      const body = throttled(paced, 'download', reply.body ?? []);
       if (sha256 && downloads) return await sendFile(reply, downloads.cache.keeping(sha256, body), response, source);
       if (!hasLinks || !isPage(reply, request)) return await sendFile(reply, body, response, source);
       const text = await readPage(body, base.origin, alias);
@@ -106,7 +106,7 @@ export function createRelay(options: RelayOptions): Handler {
     } catch (error) {
       if (isOptional && !response.headersSent) return redirect();
       const { cause, code, name } = error as NodeJS.ErrnoException & { cause?: NodeJS.ErrnoException };
-      if (!left.signal.aborted) note(`cannot reach ${base.host}: ${cause?.code ?? code ?? name}`);
+      if (!clientClosed.signal.aborted) note(`cannot reach ${base.host}: ${cause?.code ?? code ?? name}`);
       if (response.headersSent) response.destroy();
       else response.writeHead(502).end();
     }

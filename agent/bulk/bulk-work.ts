@@ -42,7 +42,7 @@ const PIECE_MS = 100;
 /** Each piece wakes the agent, which is most of its CPU use while the machine's user is present. */
 const SLOW_PIECE_MS = 250;
 
-export function shardWords({ job, shard }: { readonly job: string; readonly shard: number }): string {
+export function describeShard({ job, shard }: { readonly job: string; readonly shard: number }): string {
   return `shard ${shard} of job ${job.slice(0, 8)}`;
 }
 
@@ -52,7 +52,7 @@ export class BulkWork {
   readonly isWatched: boolean;
   readonly host: Pick<Host, 'clock' | 'scheduler'>;
   #vitals = UNKNOWN_VITALS;
-  #measured = { rate: 0, at: 0 };
+  #lastUpload = { rate: 0, at: 0 };
   readonly #operations = new Set<Operation>();
   readonly #needs = new Set<{ readonly pace: Pace; readonly key: unknown }>();
   /** For each rate limit, the time from which it lets the next bytes pass. */
@@ -108,10 +108,10 @@ export class BulkWork {
     while (this.#speedOf(pace) === 'waiting') await once(this.#events, 'change', { signal }).catch(() => signal?.throwIfAborted());
   }
 
-  uploaded(bytes: number, ms: number): void {
+  recordUpload(bytes: number, ms: number): void {
     const rate = (1_000 * bytes) / Math.max(1, ms);
     // A short or slowed request says nothing about the link.
-    if (bytes >= SLOW.most && rate * SLOW.share > SLOW.least) this.#measured = { rate, at: this.host.clock.wall() };
+    if (bytes >= SLOW.most && rate * SLOW.share > SLOW.least) this.#lastUpload = { rate, at: this.host.clock.wall() };
   }
 
   /** Waits until some of these bytes may pass, and returns how many. @throws the signal's reason */
@@ -135,8 +135,8 @@ export class BulkWork {
   #slowRate(channel: BulkChannel): number {
     // A metered link is no reason to spare the disk.
     if (channel === 'disk') return this.#vitals.owner === 'present' ? SLOW.disk : Infinity;
-    const isKnown = this.#vitals.metered !== true && Math.abs(this.host.clock.wall() - this.#measured.at) < SLOW.validMs;
-    return Math.min(SLOW.most, Math.max(SLOW.least, isKnown ? SLOW.share * this.#measured.rate : 0));
+    const isKnown = this.#vitals.metered !== true && Math.abs(this.host.clock.wall() - this.#lastUpload.at) < SLOW.validMs;
+    return Math.min(SLOW.most, Math.max(SLOW.least, isKnown ? SLOW.share * this.#lastUpload.rate : 0));
   }
 
   #speedOf(pace: Pace): Speed {

@@ -15,7 +15,7 @@ export interface Paced {
 type Bytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
 /** Passes bytes on at the channel's rate. */
-export async function* limited({ pace, signal }: Paced, channel: BulkChannel, source: Bytes): AsyncGenerator<Uint8Array> {
+export async function* throttled({ pace, signal }: Paced, channel: BulkChannel, source: Bytes): AsyncGenerator<Uint8Array> {
   if (pace === undefined) return yield* source;
   for await (const chunk of source) {
     for (let at = 0; at < chunk.length;) yield chunk.subarray(at, (at += await pace.bulk.take(pace, channel, chunk.length - at, signal)));
@@ -23,11 +23,11 @@ export async function* limited({ pace, signal }: Paced, channel: BulkChannel, so
 }
 
 /** One direction of a job's connection, within the machine's bandwidth. As with `pipe`, the caller handles a failure of `source`. */
-export function limitedStream(paced: Paced, channel: BulkChannel, source: Readable): Readable {
+export function throttledStream(paced: Paced, channel: BulkChannel, source: Readable): Readable {
   const bulk = paced.pace?.bulk;
   if (bulk === undefined) return source;
   async function pass(chunk: Uint8Array): Promise<void> {
-    for await (const piece of limited(paced, channel, [chunk])) stream.push(piece);
+    for await (const piece of throttled(paced, channel, [chunk])) stream.push(piece);
   }
   const stream: Transform = new Transform({
     transform: (chunk: Uint8Array, _encoding, done) =>
@@ -59,11 +59,11 @@ export async function* interruptible<T>(
 }
 
 /** Throttles bytes that are hashed or copied on this machine. @param files the files to keep out of the page cache */
-export async function* onDisk(paced: Paced | undefined, source: Bytes, files: string[]): AsyncGenerator<Uint8Array> {
+export async function* throttledDiskWork(paced: Paced | undefined, source: Bytes, files: string[]): AsyncGenerator<Uint8Array> {
   if (paced?.pace === undefined) return yield* source;
   const { pace, signal } = paced;
   using _operation = pace.bulk.begin(pace, 'disk');
-  for await (const piece of limited(paced, 'disk', uncached(paced, source, files))) {
+  for await (const piece of throttled(paced, 'disk', withPageEviction(paced, source, files))) {
     await pace.bulk.untilAllowed(pace, signal);
     yield piece;
   }
@@ -82,10 +82,10 @@ export function evictionOf(pace: Pace | undefined, files: string[]): PageEvictio
 }
 
 /** Passes on bytes that are read from or written to these files, and keeps the files out of the page cache. */
-export async function* uncached({ pace }: Paced, source: Bytes, files: string[]): AsyncGenerator<Uint8Array> {
+export async function* withPageEviction({ pace }: Paced, source: Bytes, files: string[]): AsyncGenerator<Uint8Array> {
   await using eviction = evictionOf(pace, files);
   for await (const chunk of source) {
     yield chunk;
-    await eviction?.passed(chunk.length);
+    await eviction?.countBytes(chunk.length);
   }
 }

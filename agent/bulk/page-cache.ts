@@ -43,7 +43,7 @@ export class PageEviction implements AsyncDisposable {
   }
 
   /** Counts bytes that were read or written. It waits only if the previous eviction is still running when the next is due. */
-  async passed(bytes: number): Promise<void> {
+  async countBytes(bytes: number): Promise<void> {
     if ((this.#bytes += bytes) < WINDOW_BYTES) return;
     this.#bytes = 0;
     await this.#running;

@@ -17,9 +17,9 @@ export type BuildCache = ReturnType<typeof openBuildCache>;
  * What a builder keeps for one tenant and its pools: downloads, interpreters and finished archives. They are files of the object cache,
  * which no sandbox can write. A file's name ends in its SHA-256.
  *
- * @param hold records an entry as data of the job, so that it is erased and expires with that
+ * @param recordHolding records an entry as data of the job, so that it is erased and expires with that
  */
-export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: Transfer, hold: (entry: string) => void) {
+export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: Transfer, recordHolding: (entry: string) => void) {
   const entryOf = (key: string): string => cacheKeyOf(scopeText(scope), key);
 
   /** The path of the intact file with this key, if there is one. */
@@ -27,13 +27,13 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
     const start = entryOf(key) + BUILD_INFIX;
     const name = (await readdir(cache.folder).catch(() => [])).find((each) => each.startsWith(start));
     if (name === undefined) return undefined;
-    hold(entryOf(key));
+    recordHolding(entryOf(key));
     const file = path.join(cache.folder, name);
     return (await loadObject({ file, sha256: name.slice(start.length) }, cache, transfer).catch(() => null)) ? file : undefined;
   }
 
   async function keep(key: string, file: string, sha256?: string): Promise<void> {
-    hold(entryOf(key));
+    recordHolding(entryOf(key));
     const name = entryOf(key) + BUILD_INFIX + (sha256 ?? (await hashFile(file, transfer)));
     // Another build may have been first, and some file systems have no links.
     await link(file, path.join(cache.folder, name)).catch(() => undefined);
@@ -43,7 +43,7 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
   async function* keeping(sha256: string, bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     const partial = path.join(cache.folder, `${entryOf(sha256)}.${process.hrtime.bigint()}`);
     const hash = createHash('sha256');
-    hold(entryOf(sha256));
+    recordHolding(entryOf(sha256));
     using _pin = objectIndex.pin(partial);
     // The last chunk waits until the file is kept, because the client disconnects as soon as it has all bytes.
     let last: Uint8Array = new Uint8Array();

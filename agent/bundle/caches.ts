@@ -103,11 +103,11 @@ export class Caches {
     await this.#evict(() => Promise.resolve(false));
   }
 
-  async #evict(fits: () => Promise<boolean>, mayGo: (entry: CacheEntry) => boolean = () => true): Promise<boolean> {
+  async #evict(fits: () => Promise<boolean>, mayEvict: (entry: CacheEntry) => boolean = () => true): Promise<boolean> {
     if (await fits()) return true;
     return this.#serially(async () => {
       const entries = (await Promise.all(Array.from(this.#caches.values(), (cache) => cache.entries()))).flat();
-      return evictUntilFits({ idle: () => entries.filter(mayGo), fits, evict: (entry) => entry.evict() });
+      return evictUntilFits({ idle: () => entries.filter(mayEvict), fits, evict: (entry) => entry.evict() });
     });
   }
 }

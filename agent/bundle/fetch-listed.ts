@@ -47,7 +47,7 @@ export function isListed({ sha256, get }: Body, { work }: Transfer): boolean {
 }
 
 /** The job and the coordinator's grant with which the machine may exchange this object with peers. */
-export function useOf({ sha256 }: Body, { work }: Transfer): ObjectUse | undefined {
+export function peerUseOf({ sha256 }: Body, { work }: Transfer): ObjectUse | undefined {
   const found = work?.chunkLists?.find(({ object }) => object === sha256);
   return work && found?.grant !== undefined ? { job: work.job, list: found.list.sha256, grant: found.grant } : undefined;
 }
@@ -58,7 +58,7 @@ export async function listedOf(body: Body, transfer: Transfer): Promise<Listed |
   if (found === undefined || !isListed(body, transfer) || found.list.size > maxListBytes(body.size)) return null;
   try {
     const list = new ChunkList(await buffer(objectBytes(found.list, transfer)), body.size);
-    return { list, scope: scopeText(transfer.work?.terms?.scope ?? UNKNOWN_SCOPE), use: useOf(body, transfer) };
+    return { list, scope: scopeText(transfer.work?.terms?.scope ?? UNKNOWN_SCOPE), use: peerUseOf(body, transfer) };
   } catch (error) {
     if (error instanceof ChunkError || error instanceof TransferError) return null;
     throw error;
@@ -90,7 +90,7 @@ export async function receive<T>(
     },
   };
   let position = start;
-  async function* rest({ list }: Listed, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async function* fetchRemaining({ list }: Listed, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const sources = { origin, copies: async () => [...copies, ...((await download?.sources()) ?? [])], signal };
     try {
       for await (const piece of fetchSpan(list, position, end, sources)) {
@@ -104,7 +104,7 @@ export async function receive<T>(
       throw new TransferError(`${hasOtherBytes(sha256)}: ${error.message}`, { failure: { code: 'damaged-object', object: sha256 } });
     }
   }
-  const pieces = interruptible(transfer, 'download', (signal) => rest(listed, signal));
+  const pieces = interruptible(transfer, 'download', (signal) => fetchRemaining(listed, signal));
   // Another download of the object on this machine may read from this one.
   using _need = transfer.pace?.bulk.need(transfer.pace, sha256);
   let isWhole = false;

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 
-import { onDisk, type Paced, uncached } from '#agent/bulk/paced.ts';
+import { throttledDiskWork, type Paced, withPageEviction } from '#agent/bulk/paced.ts';
 import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
 import type { Body } from '#contract/primitives.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
@@ -42,7 +42,7 @@ export async function* checkedBytes(body: Body, source: AsyncIterable<Uint8Array
 
 /** Appends an object to an open file. */
 export async function appendObject(body: Body, file: FileHandle, transfer: Transfer, bytes = objectBytes(body, transfer)): Promise<void> {
-  await writeChunks(file, uncached(transfer, bytes, [`/proc/self/fd/${file.fd}`])).catch((cause: unknown) => {
+  await writeChunks(file, withPageEviction(transfer, bytes, [`/proc/self/fd/${file.fd}`])).catch((cause: unknown) => {
     const isWrite = cause instanceof Error && 'syscall' in cause;
     throw isWrite ? new TransferError(`object ${body.sha256} cannot be written`, { cause }) : cause;
   });
@@ -61,6 +61,6 @@ export async function downloadTo(file: string, body: Body, transfer: Transfer, m
 export async function hashFile(file: string, paced?: Paced): Promise<string> {
   const { size } = await stat(file);
   const hash = createHash('sha256');
-  for await (const chunk of onDisk(paced, diskFile(file, size).read(0, size), [file])) hash.update(chunk);
+  for await (const chunk of throttledDiskWork(paced, diskFile(file, size).read(0, size), [file])) hash.update(chunk);
   return hash.digest('hex');
 }

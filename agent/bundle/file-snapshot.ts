@@ -24,7 +24,7 @@ export class DamagedFileError extends Error {
   }
 }
 
-interface Expected {
+interface ExpectedFile {
   /** Relative to the snapshot's root, which is ''. */
   readonly path: string;
   readonly size?: number;
@@ -44,7 +44,7 @@ interface SnapshotOptions {
 /** `thorough` compares the paths even without an event. */
 export type ScanDepth = 'quick' | 'normal' | 'thorough';
 
-type Recorded = Pick<Stats, 'ino' | 'size' | 'mode' | 'nlink' | 'mtimeMs' | 'ctimeMs'> & Pick<Expected, 'sha256'>;
+type RecordedStats = Pick<Stats, 'ino' | 'size' | 'mode' | 'nlink' | 'mtimeMs' | 'ctimeMs'> & Pick<ExpectedFile, 'sha256'>;
 
 let lastId = 0;
 
@@ -57,7 +57,7 @@ export class FileSnapshot {
   readonly #root: string;
   readonly #onlyContents: boolean;
   readonly #watches: () => readonly FolderWatch[];
-  readonly #recorded = new Map<string, Recorded>();
+  readonly #recorded = new Map<string, RecordedStats>();
   readonly #serially = oneAtATime();
   #nextScan: Promise<void> | undefined;
   #scannedVersion: string | null = null;
@@ -76,7 +76,7 @@ export class FileSnapshot {
    *
    * @throws DamagedFileError if one is missing, or has another size
    */
-  static async take(root: string, entries: readonly Expected[] = [], options: SnapshotOptions = {}): Promise<FileSnapshot> {
+  static async take(root: string, entries: readonly ExpectedFile[] = [], options: SnapshotOptions = {}): Promise<FileSnapshot> {
     const { watches = () => [], onlyContents = false, verifiedMtimeMs } = options;
     const snapshot = new FileSnapshot(root, entries.length < MIN_WATCHED_PATHS ? () => [] : watches, onlyContents);
     snapshot.#scannedVersion = await FolderWatch.versionOf(snapshot.#watches());
@@ -91,12 +91,12 @@ export class FileSnapshot {
   }
 
   /** The first damage that was found, now or earlier. Never rejects. */
-  async damage(effort: ScanDepth = 'normal'): Promise<DamagedFileError | null> {
+  async damage(depth: ScanDepth = 'normal'): Promise<DamagedFileError | null> {
     if (this.#damage !== null) return this.#damage;
     const version = await FolderWatch.versionOf(this.#watches());
-    if (effort === 'quick' && version === null && performance.now() < this.#reusableUntil) return null;
+    if (depth === 'quick' && version === null && performance.now() < this.#reusableUntil) return null;
     // The move of a folder above the root causes no event.
-    if (effort === 'thorough' || version === null || version !== this.#scannedVersion || this.#compare('') !== 'same')
+    if (depth === 'thorough' || version === null || version !== this.#scannedVersion || this.#compare('') !== 'same')
       await this.#scan(version);
     else if (performance.now() - this.#scannedAt > RESCAN_MS) void this.#scan(version);
     return this.#damage;
@@ -112,10 +112,11 @@ export class FileSnapshot {
     if (state === 'damaged') throw this.#recordDamage(name);
     apply();
     const now = this.#read(name);
+    // A ctime of 0 keeps the file `touched`, so that the next scan hashes it.
     if (now !== undefined) this.#recorded.set(name, state === 'same' ? now : { ...now, ctimeMs: 0 });
   }
 
-  #add({ path: name, size, sha256 }: Expected): Recorded {
+  #add({ path: name, size, sha256 }: ExpectedFile): RecordedStats {
     const now = this.#read(name, sha256);
     if (now === undefined || now.size !== (size ?? now.size)) throw this.#recordDamage(name);
     this.#recorded.set(name, now);
@@ -124,7 +125,7 @@ export class FileSnapshot {
     return now;
   }
 
-  #read(name: string, sha256 = this.#recorded.get(name)?.sha256): Recorded | undefined {
+  #read(name: string, sha256 = this.#recorded.get(name)?.sha256): RecordedStats | undefined {
     try {
       const { ino, size, mode, nlink, mtimeMs, ctimeMs } = lstatSync(name === '' ? this.#root : `${this.#root}/${name}`);
       return { ino, size, mode, nlink, mtimeMs, ctimeMs, sha256 };

@@ -52,6 +52,7 @@ export class FolderWatch {
   #release(): void {
     for (const watcher of this.#watchers) watcher.close();
     watcherCount -= this.#watchers.length;
+    // Closing a watcher also queues an event in the kernel.
     this.#lastEvent = eventCount += this.#watchers.length + 1;
     this.#watchers = [];
     active.delete(this);

@@ -16,25 +16,25 @@ import type { Listed } from './fetch-listed.ts';
  */
 export const KEPT = {
   /** The object's scope (its tenant and pools) as a line of JSON, and the chunk list. It is written before the download. */
-  note: 'chunks',
+  chunkList: 'chunks',
   /** The bytes of an object that is not extracted. */
   object: 'object',
   /** A folder with a shard's own input file at its path in the working directory. `object` is then a symbolic link to it. */
   own: 'own',
-  /** The tree of a file set, and its listing. The listing is named `earlyListing` until the tree is complete. */
+  /** The tree of a file set, and its listing. The listing is named `partialListing` until the tree is complete. */
   files: 'files',
   listing: 'listing',
-  earlyListing: 'listing.part',
+  partialListing: 'listing.part',
 } as const;
 
-export function writeNote(entryFolder: string, { scope, list }: Listed): Promise<void> {
-  return writeFile(path.join(entryFolder, KEPT.note), [`${JSON.stringify(scope)}\n`, list.bytes], { mode: 0o600 });
+export function writeChunkList(entryFolder: string, { scope, list }: Listed): Promise<void> {
+  return writeFile(path.join(entryFolder, KEPT.chunkList), [`${JSON.stringify(scope)}\n`, list.bytes], { mode: 0o600 });
 }
 
-/** Null if the entry has no valid note. */
-export async function readNote(entryFolder: string, size: number): Promise<Listed | null> {
+/** Null if the entry has no valid chunk list. */
+export async function readChunkList(entryFolder: string, size: number): Promise<Listed | null> {
   try {
-    const bytes = await readFile(path.join(entryFolder, KEPT.note));
+    const bytes = await readFile(path.join(entryFolder, KEPT.chunkList));
     const end = bytes.indexOf('\n');
     return { scope: String(JSON.parse(bytes.toString('utf8', 0, end))), list: new ChunkList(bytes.subarray(end + 1), size) };
   } catch {
@@ -43,7 +43,7 @@ export async function readNote(entryFolder: string, size: number): Promise<Liste
 }
 
 /** Moves a folder whose file `name` is a hard link to the entry's object into the entry, where the file has no other link. Returns its new path. */
-export async function adoptFolder(entryFolder: string, folder: string, name: string): Promise<string> {
+export async function moveIntoEntry(entryFolder: string, folder: string, name: string): Promise<string> {
   await rename(folder, path.join(entryFolder, KEPT.own));
   await rm(path.join(entryFolder, KEPT.object));
   await symlink(path.join(KEPT.own, name), path.join(entryFolder, KEPT.object));
@@ -58,7 +58,7 @@ async function openKept(entryFolder: string, size: number): Promise<ByteFile> {
     () => false,
   );
   if (!isTree) return diskFile(at(KEPT.object), size);
-  const entries = await listingIn(KEPT.earlyListing).catch(() => listingIn(KEPT.listing));
+  const entries = await listingIn(KEPT.partialListing).catch(() => listingIn(KEPT.listing));
   const files = entries.flatMap((entry) => (entry.type === 'file' ? [diskFile(at(KEPT.files, entry.path), entry.size)] : []));
   return concatFiles([bytesFile(encodeListing(entries)), ...files]);
 }

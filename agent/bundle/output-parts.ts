@@ -39,17 +39,17 @@ export async function removeOutput(file: string, size: number): Promise<void> {
 
 export interface OpenedOutput extends ByteFile {
   /** Each read appends the files that it begins, as `PageEviction` needs them. */
-  readonly begun: string[];
+  readonly openedFiles: string[];
 }
 
 export async function openOutput(file: string): Promise<OpenedOutput> {
   const { size } = await stat(file);
   const ranges: ByteFile[] = [];
-  const begun: string[] = [];
+  const openedFiles: string[] = [];
   let at = 0;
   function add(source: string, from: number, to: number): void {
     function read(start: number, end: number): AsyncIterable<Uint8Array> {
-      begun.push(source);
+      openedFiles.push(source);
       return diskFile(source, to).read(from + start, from + end);
     }
     ranges.push({ size: to - from, read });
@@ -60,5 +60,5 @@ export async function openOutput(file: string): Promise<OpenedOutput> {
     add(part, 0, (await stat(part)).size);
   }
   add(file, at, size);
-  return { ...concatFiles(ranges), begun };
+  return { ...concatFiles(ranges), openedFiles };
 }

@@ -1,4 +1,4 @@
-import { interruptible, limited, type Paced } from '#agent/bulk/paced.ts';
+import { interruptible, throttled, type Paced } from '#agent/bulk/paced.ts';
 import type { PeerDownloads } from '#agent/peers/peer-downloads.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { FailureCause } from '#contract/agent/attempt-report.ts';
@@ -86,7 +86,7 @@ export function storedBytes(
   let { start } = span;
   return interruptible(transfer, 'download', async function* (signal) {
     const own = { ...transfer, signal };
-    for await (const piece of limited(own, 'download', download(retryPolicy(own), request, { ...span, start }))) {
+    for await (const piece of throttled(own, 'download', download(retryPolicy(own), request, { ...span, start }))) {
       start += piece.length;
       yield piece;
     }

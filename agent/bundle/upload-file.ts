@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises';
 import { ReadableStream } from 'node:stream/web';
 
-import { evictionOf, interruptible, limited, onDisk, type Paced } from '#agent/bulk/paced.ts';
+import { evictionOf, interruptible, throttled, throttledDiskWork, type Paced } from '#agent/bulk/paced.ts';
 import { isChunkedUpload, OUTPUTS_CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
@@ -30,17 +30,17 @@ const MAX_CACHED_CHUNK_LISTS = 16;
 /** The chunk lists of the outputs that wait for their upload, by hash. A missing one is made again. */
 const lists = new Map<string, ChunkList>();
 
-async function cutFile(file: string, paced: Paced | undefined): Promise<{ readonly ref: ObjectRef; readonly list: ChunkList }> {
+async function splitIntoChunks(file: string, paced: Paced | undefined): Promise<{ readonly ref: ObjectRef; readonly list: ChunkList }> {
   const { describeChunks } = await import('#runtime/chunks/cut-chunks.ts');
   const content = await openOutput(file);
-  return describeChunks(onDisk(paced, content.read(0, content.size), content.begun));
+  return describeChunks(throttledDiskWork(paced, content.read(0, content.size), content.openedFiles));
 }
 
 /** Hashes a file that will be uploaded. The same pass makes the chunk list of a large one. */
 export async function describeUpload(file: string, paced?: Paced): Promise<ObjectRef> {
   const { size } = await stat(file);
   if (size <= OUTPUTS_CHUNKED_ABOVE_BYTES) return { sha256: await hashFile(file, paced), size };
-  const { ref, list } = await cutFile(file, paced);
+  const { ref, list } = await splitIntoChunks(file, paced);
   evictOldest(lists.set(ref.sha256, list), MAX_CACHED_CHUNK_LISTS);
   return ref;
 }
@@ -67,35 +67,37 @@ async function upload(file: string, put: SignedRequest, transfer: Transfer): Pro
   const { pace } = transfer;
   const policy = retryPolicy(transfer);
   const content = await openOutput(file);
-  const { size, begun } = content;
-  await using eviction = evictionOf(pace, begun);
+  const { size, openedFiles } = content;
+  await using eviction = evictionOf(pace, openedFiles);
 
-  async function send({ method, url, body }: UploadRequest, one: Try): Promise<Response> {
-    const sending = body && { body: ReadableStream.from(piecesOf(body, one, pace)), ...STREAMED_BODY };
+  async function send({ method, url, body }: UploadRequest, currentTry: Try): Promise<Response> {
+    const sending = body && { body: ReadableStream.from(piecesOf(body, currentTry, pace)), ...STREAMED_BODY };
     const type = isChunkedUpload(put) ? { 'content-type': 'application/octet-stream' } : put.headers;
     const headers = body === undefined ? {} : { ...type, 'content-length': String(body.size) };
     const since = pace?.bulk.host.clock.now() ?? 0;
-    const response = await pinnedFetch(new URL(url, transfer.gridUrl), { method, headers, signal: one.signal, ...sending });
+    const response = await pinnedFetch(new URL(url, transfer.gridUrl), { method, headers, signal: currentTry.signal, ...sending });
     await expectOk(response, 'upload of the output');
-    pace?.bulk.uploaded(body?.size ?? 0, pace.bulk.host.clock.now() - since);
+    pace?.bulk.recordUpload(body?.size ?? 0, pace.bulk.host.clock.now() - since);
     return response;
   }
 
   if (!isChunkedUpload(put)) {
-    return withRetries(policy, async (one) => (await send({ ...put, body: { size, bytes: content.read(0, size) } }, one)).body?.cancel());
+    return withRetries(policy, async (currentTry) =>
+      (await send({ ...put, body: { size, bytes: content.read(0, size) } }, currentTry)).body?.cancel(),
+    );
   }
   const [sha256 = ''] = /[0-9a-f]{64}/.exec(put.url) ?? [];
   await uploadChunks({
     url: put.url,
-    list: lists.get(sha256) ?? (await cutFile(file, transfer)).list,
+    list: lists.get(sha256) ?? (await splitIntoChunks(file, transfer)).list,
     read: (start, end) => content.read(start, end),
     async send(request) {
-      const one = new Try(policy);
+      const currentTry = new Try(policy);
       try {
-        return (await (await send(request, one)).json()) as UploadState;
+        return (await (await send(request, currentTry)).json()) as UploadState;
       } finally {
-        one.end();
-        await eviction?.passed(request.body?.size ?? 0);
+        currentTry.end();
+        await eviction?.countBytes(request.body?.size ?? 0);
       }
     },
     recover(error, failures) {
@@ -106,15 +108,19 @@ async function upload(file: string, put: SignedRequest, transfer: Transfer): Pro
   lists.delete(sha256);
 }
 
-async function* piecesOf({ size, bytes }: NonNullable<UploadRequest['body']>, one: Try, pace: Paced['pace']): AsyncGenerator<Uint8Array> {
+async function* piecesOf(
+  { size, bytes }: NonNullable<UploadRequest['body']>,
+  currentTry: Try,
+  pace: Paced['pace'],
+): AsyncGenerator<Uint8Array> {
   // Waiting for the bandwidth limit must not count as a stall.
-  one.suspend();
-  for await (const chunk of limited({ pace, signal: one.signal }, 'upload', bytes)) {
+  currentTry.suspend();
+  for await (const chunk of throttled({ pace, signal: currentTry.signal }, 'upload', bytes)) {
     for (let at = 0; at < chunk.length; at += SEND_BYTES) {
-      one.progressed();
+      currentTry.progressed();
       yield chunk.subarray(at, at + SEND_BYTES);
     }
-    one.suspend();
+    currentTry.suspend();
   }
-  one.progressed(Math.min(RESPONSE_TIMEOUT_MS.most, RESPONSE_TIMEOUT_MS.least + size / SLOW_DISK_BYTES_PER_MS));
+  currentTry.progressed(Math.min(RESPONSE_TIMEOUT_MS.most, RESPONSE_TIMEOUT_MS.least + size / SLOW_DISK_BYTES_PER_MS));
 }

@@ -54,26 +54,26 @@ export function stateOf(
   isUnattended = false,
 ): Pick<AgentStatus, 'state' | 'reason' | 'until'> {
   const { vitals, isConnected, isDraining, isTooHot } = activity;
-  const is = (state: AgentState, reason: string, until: number | null = null): ReturnType<typeof stateOf> => ({ state, reason, until });
+  const status = (state: AgentState, reason: string, until: number | null = null): ReturnType<typeof stateOf> => ({ state, reason, until });
   const { paused, outsideHours, owner } = vitals;
   const power = vitals.worksOnBattery === true ? undefined : vitals.power;
-  if (paused !== undefined && outsideHours !== true) return is('paused', 'its user has paused it', paused.until);
-  if (!isConnected) return is('offline', 'the agent has no connection to the grid, and keeps trying');
+  if (paused !== undefined && outsideHours !== true) return status('paused', 'its user has paused it', paused.until);
+  if (!isConnected) return status('offline', 'the agent has no connection to the grid, and keeps trying');
   if (isWorking(activity, models)) {
-    if (isDraining) return is('working', 'it finishes its work, because the grid is draining it');
-    return is('working', owner === 'present' ? 'this work may run while the machine is in use' : 'the grid has work for it');
+    if (isDraining) return status('working', 'it finishes its work, because the grid is draining it');
+    return status('working', owner === 'present' ? 'this work may run while the machine is in use' : 'the grid has work for it');
   }
-  if (isDraining) return is('drained', 'the grid gives it no work, because an admin has drained it or it is being updated');
-  if (paused?.until === null) return is('outside-hours', 'the hours of its user and of its pool never overlap');
-  if (paused !== undefined) return is('outside-hours', 'it works only within its hours', paused.until);
-  if (owner === 'present' && isUnattended) return is('in-use', 'its user’s programs use half a core or more, and have priority');
-  if (owner === 'present') return is('in-use', 'its user is present, and has priority');
-  if (owner === 'unknown') return is('in-use', 'the agent cannot tell whether its user is present; `corpgrid doctor` says why');
-  if (power === 'battery') return is('paused', 'it runs on battery power');
-  if (isMeteredOut(vitals)) return is('paused', 'its network is metered; `corpgrid agent set --metered allow` permits work on it');
-  if (isTooHot) return is('paused', 'it is too hot, and cools down');
-  if (vitals.cannotWrite !== undefined) return is('paused', cannotWriteText(vitals.cannotWrite));
-  if (isDiskFull(vitals)) return is('paused', 'its disk is full');
-  if (power === 'unknown') return is('available', 'its power source is unknown, so it gets only jobs that may run on battery');
-  return is('available', 'it waits for work');
+  if (isDraining) return status('drained', 'the grid gives it no work, because an admin has drained it or it is being updated');
+  if (paused?.until === null) return status('outside-hours', 'the hours of its user and of its pool never overlap');
+  if (paused !== undefined) return status('outside-hours', 'it works only within its hours', paused.until);
+  if (owner === 'present' && isUnattended) return status('in-use', 'its user’s programs use half a core or more, and have priority');
+  if (owner === 'present') return status('in-use', 'its user is present, and has priority');
+  if (owner === 'unknown') return status('in-use', 'the agent cannot tell whether its user is present; `corpgrid doctor` says why');
+  if (power === 'battery') return status('paused', 'it runs on battery power');
+  if (isMeteredOut(vitals)) return status('paused', 'its network is metered; `corpgrid agent set --metered allow` permits work on it');
+  if (isTooHot) return status('paused', 'it is too hot, and cools down');
+  if (vitals.cannotWrite !== undefined) return status('paused', cannotWriteText(vitals.cannotWrite));
+  if (isDiskFull(vitals)) return status('paused', 'its disk is full');
+  if (power === 'unknown') return status('available', 'its power source is unknown, so it gets only jobs that may run on battery');
+  return status('available', 'it waits for work');
 }

@@ -32,6 +32,7 @@ function linuxAffinity(): Affinity {
 /** The last `count` of these CPUs. The first ones stay with the user, because they are the fast ones where a processor has two kinds. */
 export function lastCpus(cpus: bigint, count: number): bigint {
   let kept = cpus;
+  // Each step clears the lowest bit that is set.
   for (let excess = cpus.toString(2).replaceAll('0', '').length - count; excess > 0; excess--) kept &= kept - 1n;
   return kept;
 }
@@ -63,7 +64,7 @@ export class CoreLimit {
   /** Undefined until there is a limit; null if this machine cannot enforce one. */
   #affinity: Affinity | null | undefined = process.platform === 'linux' ? undefined : null;
   /** The CPUs of earlier limits that threads may still have. */
-  readonly #given = new Set<bigint>();
+  readonly #appliedMasks = new Set<bigint>();
 
   /** @param root the agent's process */
   constructor(root: number, log: Pick<Log, 'warn'>) {
@@ -73,7 +74,7 @@ export class CoreLimit {
 
   /** @param cores Infinity: no limit */
   apply(cores: number): void {
-    const affinity = cores === Infinity && this.#given.size === 0 ? null : this.#load();
+    const affinity = cores === Infinity && this.#appliedMasks.size === 0 ? null : this.#load();
     if (affinity === null) return;
     const all = affinity.get(this.#root);
     const allowed = lastCpus(all, cores);
@@ -81,13 +82,13 @@ export class CoreLimit {
     for (const thread of threadsBelow(this.#root)) {
       const cpus = affinity.get(thread);
       // A program may choose fewer of the allowed CPUs.
-      if (cpus === allowed || ((cpus & ~allowed) === 0n && !this.#given.has(cpus))) continue;
+      if (cpus === allowed || ((cpus & ~allowed) === 0n && !this.#appliedMasks.has(cpus))) continue;
       affinity.set(thread, allowed);
       hasChanged = true;
     }
     // A thread that started during a change may have inherited the earlier CPUs.
-    if (!hasChanged) this.#given.clear();
-    if (allowed !== all) this.#given.add(allowed);
+    if (!hasChanged) this.#appliedMasks.clear();
+    if (allowed !== all) this.#appliedMasks.add(allowed);
   }
 
   #load(): Affinity | null {

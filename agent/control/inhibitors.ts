@@ -11,38 +11,41 @@ import { loadWin32, type Win32 } from '#runtime/os/windows/win32.ts';
 
 /**
  * Stops the system from sleeping because it is idle, until the returned function is called or this process ends. The screen still locks,
- * and a closed lid still suspends the machine. `lost` is called if the system refuses or ends the inhibitor.
+ * and a closed lid still suspends the machine. `onLost` is called if the system refuses or ends the inhibitor.
  */
-export type Inhibit = (lost: (reason: string) => void) => () => void;
+export type Inhibit = (onLost: (reason: string) => void) => () => void;
 
 /** The inhibitors that keep the machine awake in its present state, by name. `wall` is in ms since 1970. */
 export type Inhibitors = (wall: number) => Promise<Readonly<Record<string, Inhibit>>>;
 
-const WHY = 'This machine is working for the grid';
+const INHIBIT_REASON = 'This machine is working for the grid';
 const logindLock = (what: string): Inhibit =>
-  heldBy('systemd-inhibit', [`--what=${what}`, '--mode=block', '--who=CorpGrid', `--why=${WHY}`, 'cat']);
+  inhibitWithProgram('systemd-inhibit', [`--what=${what}`, '--mode=block', '--who=CorpGrid', `--why=${INHIBIT_REASON}`, 'cat']);
 
 /**
  * Keyed by the name of the process that suspends an idle desktop, which the kernel cuts to 15 characters. Only the session's user can take
  * these locks.
  */
 const SESSION_LOCKS = new Map([
-  ['gsd-power', heldBy('gnome-session-inhibit', ['--app-id', 'CorpGrid', '--reason', WHY, '--inhibit', 'suspend', 'cat'])],
+  [
+    'gsd-power',
+    inhibitWithProgram('gnome-session-inhibit', ['--app-id', 'CorpGrid', '--reason', INHIBIT_REASON, '--inhibit', 'suspend', 'cat']),
+  ],
   // kde-inhibit does not pass its input on.
-  ['org_kde_powerde', heldBy('sh', ['-c', 'exec kde-inhibit --power -- sh -c "cat <&3" 3<&0'])],
+  ['org_kde_powerde', inhibitWithProgram('sh', ['-c', 'exec kde-inhibit --power -- sh -c "cat <&3" 3<&0'])],
 ]);
 
 const ES_CONTINUOUS = 0x80000000;
 const ES_SYSTEM_REQUIRED = 0x1;
 
 /** The program holds its lock while `cat` runs. `cat` ends with its input, so even a killed agent leaves no lock behind. */
-function heldBy(program: string, args: readonly string[]): Inhibit {
-  return (lost) => {
+function inhibitWithProgram(program: string, args: readonly string[]): Inhibit {
+  return (onLost) => {
     const child = spawn(program, args, { stdio: ['pipe', 'ignore', 'pipe'] });
     let isHeld = true;
     let stderr = '';
     const end = (reason: string): void => {
-      if (isHeld) lost(reason);
+      if (isHeld) onLost(reason);
       isHeld = false;
     };
     child.on('error', ({ message }) => end(message));
@@ -63,13 +66,13 @@ function heldBy(program: string, args: readonly string[]): Inhibit {
 
 /** The execution state belongs to the calling thread, which is the agent's main thread. */
 function executionState(load: () => Win32): Inhibit {
-  return (lost) => {
+  return (onLost) => {
     try {
       const win32 = load();
-      if (win32.call('SetThreadExecutionState', ES_CONTINUOUS + ES_SYSTEM_REQUIRED) === 0) lost('SetThreadExecutionState failed');
+      if (win32.call('SetThreadExecutionState', ES_CONTINUOUS + ES_SYSTEM_REQUIRED) === 0) onLost('SetThreadExecutionState failed');
       return () => void win32.call('SetThreadExecutionState', ES_CONTINUOUS);
     } catch (error) {
-      lost((error as Error).message);
+      onLost((error as Error).message);
       return () => undefined;
     }
   };
@@ -113,9 +116,9 @@ async function linuxInhibitors(root: string, wall: number): ReturnType<Inhibitor
 export function inhibitorsOf(platform: NodeJS.Platform, root?: string, load: () => Win32 = loadWin32): Inhibitors {
   return async (wall) => {
     if (platform === 'win32') return { system: executionState(load) };
-    if (platform === 'darwin') return { system: heldBy('caffeinate', ['-i', 'cat']) };
+    if (platform === 'darwin') return { system: inhibitWithProgram('caffeinate', ['-i', 'cat']) };
     const windows = windowsCommand('StayAwake', root);
-    if (windows !== undefined) return { system: heldBy(windows.program, windows.args) };
+    if (windows !== undefined) return { system: inhibitWithProgram(windows.program, windows.args) };
     return !isWsl(root) && hasLogind(root) ? linuxInhibitors(root ?? '/', wall) : {};
   };
 }

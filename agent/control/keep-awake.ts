@@ -21,9 +21,9 @@ export interface KeepAwakeOptions {
 export class KeepAwake {
   readonly #options: KeepAwakeOptions;
   readonly #releases = new Map<string, () => void>();
-  readonly #lost = new Map<string, { readonly at: number; readonly reason: string }>();
+  readonly #failures = new Map<string, { readonly at: number; readonly reason: string }>();
   #wanted: Awaited<ReturnType<Inhibitors>> = {};
-  #chosen: { readonly until: number; readonly owner: Vitals['owner'] } | undefined;
+  #lastChoice: { readonly until: number; readonly owner: Vitals['owner'] } | undefined;
   #workedAt = Number.NEGATIVE_INFINITY;
 
   constructor(options: KeepAwakeOptions) {
@@ -41,32 +41,33 @@ export class KeepAwake {
     const choices = limits.map(({ stayAwake }) => stayAwake);
     if (isWorking || (choices.includes('on') && !choices.includes('off'))) this.#workedAt = now;
     if (power !== 'mains' || paused !== undefined || now - this.#workedAt >= LINGER_MS) return this.stop();
-    if (this.#chosen?.owner === owner && now < this.#chosen.until) return;
-    const chosen = (this.#chosen = { until: now + (owner === 'present' ? CHOOSE_WHILE_PRESENT_MS : CHOOSE_MS), owner });
+    if (this.#lastChoice?.owner === owner && now < this.#lastChoice.until) return;
+    const chosen = (this.#lastChoice = { until: now + (owner === 'present' ? CHOOSE_WHILE_PRESENT_MS : CHOOSE_MS), owner });
     // If the login sessions cannot be read, no inhibitor is held, because a wrong one could keep the screen from locking.
-    const wanted = await inhibitors(clock.wall()).catch(({ message }: Error) => this.#lose('all', message));
-    if (chosen === this.#chosen) this.#hold(wanted ?? {});
+    const wanted = await inhibitors(clock.wall()).catch(({ message }: Error) => this.#recordFailure('all', message));
+    if (chosen === this.#lastChoice) this.#setInhibitors(wanted ?? {});
   }
 
   stop(): void {
-    this.#chosen = undefined;
-    this.#hold({});
+    this.#lastChoice = undefined;
+    this.#setInhibitors({});
   }
 
-  #hold(wanted: Readonly<Record<string, Inhibit>>): void {
+  #setInhibitors(wanted: Readonly<Record<string, Inhibit>>): void {
     this.#wanted = wanted;
     for (const [name, release] of this.#releases) if (!(name in wanted) && this.#releases.delete(name)) release();
     for (const [name, inhibit] of Object.entries(wanted)) {
-      const lost = this.#lost.get(name);
-      if (this.#releases.has(name) || (lost !== undefined && this.#options.clock.now() - lost.at < RETRY_MS)) continue;
-      const release = inhibit((reason) => this.#lose(name, reason));
-      if (this.#lost.get(name) === lost) this.#releases.set(name, release);
+      const failure = this.#failures.get(name);
+      if (this.#releases.has(name) || (failure !== undefined && this.#options.clock.now() - failure.at < RETRY_MS)) continue;
+      const release = inhibit((reason) => this.#recordFailure(name, reason));
+      // `inhibit` may have reported a new failure before it returned.
+      if (this.#failures.get(name) === failure) this.#releases.set(name, release);
     }
   }
 
-  #lose(name: string, reason: string): undefined {
-    if (reason !== this.#lost.get(name)?.reason) this.#options.log.warn({ reason }, 'this machine may sleep while it works');
-    this.#lost.set(name, { at: this.#options.clock.now(), reason });
+  #recordFailure(name: string, reason: string): undefined {
+    if (reason !== this.#failures.get(name)?.reason) this.#options.log.warn({ reason }, 'this machine may sleep while it works');
+    this.#failures.set(name, { at: this.#options.clock.now(), reason });
     this.#releases.delete(name);
   }
 }

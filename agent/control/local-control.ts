@@ -64,13 +64,13 @@ export class LocalControl {
   readonly #awake: KeepAwake;
   readonly #cores: CoreLimit;
   readonly #excess = new DiskExcess();
-  readonly #polls: (() => void)[] = [];
+  readonly #pollStoppers: (() => void)[] = [];
   readonly #tasks = new Set<Promise<void>>();
   #checkEnd: ReturnType<typeof watchEnding> | undefined;
   #isBusy = false;
-  #walkAt = -Infinity;
+  #nextMeasurementAt = -Infinity;
   /** The disk limit that the last measurement has exceeded. */
-  #exceededBytes: number | null = null;
+  #exceededLimitBytes: number | null = null;
 
   static async open(options: LocalControlOptions): Promise<LocalControl> {
     await openRequests(options.folder).catch((error: unknown) => options.log.warn({ error }, 'the folder of requests cannot be made'));
@@ -89,7 +89,7 @@ export class LocalControl {
 
   /** Whether this command must end, because running work exceeds the limit although nothing else is cached. */
   readonly isOverDiskLimit = (writtenBytes: number): boolean =>
-    this.#excess.mustEnd(writtenBytes, this.#exceededBytes === this.caches.limitBytes, this.#options.host.clock.now());
+    this.#excess.mustEnd(writtenBytes, this.#exceededLimitBytes === this.caches.limitBytes, this.#options.host.clock.now());
 
   /** @param sensed the vitals without limits */
   async readLimits(sensed: Vitals, admin?: MachineLimits): Promise<LimitsWatch> {
@@ -103,7 +103,7 @@ export class LocalControl {
     this.caches.add('modules', sharedObjects(path.join(folder, CACHE_FOLDERS.modules)));
     this.caches.limitBytes = ceilingsOf(limits.sets).diskMiB * MIB;
     const every = (ms: number, work: () => Promise<void>): void =>
-      void this.#polls.push(
+      void this.#pollStoppers.push(
         poll(
           host,
           ms,
@@ -122,7 +122,7 @@ export class LocalControl {
 
   /** Call it before the session stops, and `save` afterwards. */
   async stop(): Promise<void> {
-    for (const end of this.#polls.splice(0)) end();
+    for (const end of this.#pollStoppers.splice(0)) end();
     await Promise.all(this.#tasks);
     this.#awake.stop();
   }
@@ -161,10 +161,10 @@ export class LocalControl {
       });
     }
     const activity = await this.#readActivity(session);
-    const works = isWorking(activity, this.models.loaded()) || (activity.isConnected && activity.hasVotes);
-    void this.#awake.update(works, activity.vitals);
+    const hasWork = isWorking(activity, this.models.loaded()) || (activity.isConnected && activity.hasVotes);
+    void this.#awake.update(hasWork, activity.vitals);
     const { shards, modelRequests } = this.#contribution.total;
-    this.#checkEnd?.(works || this.#isBusy, shards + modelRequests);
+    this.#checkEnd?.(hasWork || this.#isBusy, shards + modelRequests);
   }
 
   /** Evicts cache entries in favour of running shards. Returns false if that is not enough for the disk limit. */
@@ -173,12 +173,12 @@ export class LocalControl {
     const { clock } = this.#options.host;
     const since = clock.now();
     if (caches.limitBytes === Infinity) caches.workBytes = 0;
-    else if (since >= this.#walkAt) {
+    else if (since >= this.#nextMeasurementAt) {
       caches.workBytes = await this.#workBytes();
-      this.#walkAt = since + (clock.now() - since) * WALK_INTERVAL_FACTOR;
+      this.#nextMeasurementAt = since + (clock.now() - since) * WALK_INTERVAL_FACTOR;
     }
     const fits = await caches.shrink();
-    this.#exceededBytes = fits ? null : caches.limitBytes;
+    this.#exceededLimitBytes = fits ? null : caches.limitBytes;
     return fits;
   }
 

@@ -19,19 +19,19 @@ const POLL_MS = 25;
 /** The agent looks for requests twice a second. */
 const TAKEN_WITHIN_MS = 5_000;
 
-const folderIn = (state: string): string => path.join(state, 'requests');
+const folderIn = (stateFolder: string): string => path.join(stateFolder, 'requests');
 
 /** Removes what earlier commands have left. Call it when the agent starts. */
-export async function openRequests(state: string): Promise<void> {
-  await rm(folderIn(state), { recursive: true, force: true });
-  await mkdir(folderIn(state), { recursive: true, mode: 0o700 });
+export async function openRequests(stateFolder: string): Promise<void> {
+  await rm(folderIn(stateFolder), { recursive: true, force: true });
+  await mkdir(folderIn(stateFolder), { recursive: true, mode: 0o700 });
 }
 
 /** Takes the waiting requests. Each `reply` rejects if it cannot be written. */
-export async function takeRequests(state: string): Promise<{ readonly verb: Verb; reply(value: unknown): Promise<void> }[]> {
-  const at = (name: string): string => path.join(folderIn(state), name);
+export async function takeRequests(stateFolder: string): Promise<{ readonly verb: Verb; reply(value: unknown): Promise<void> }[]> {
+  const at = (name: string): string => path.join(folderIn(stateFolder), name);
   const taken = [];
-  for (const name of await readdir(folderIn(state)).catch(() => [])) {
+  for (const name of await readdir(folderIn(stateFolder)).catch(() => [])) {
     const [, id, verb] = REQUEST.exec(name) ?? [];
     if (id === undefined) continue;
     try {
@@ -54,13 +54,13 @@ export async function takeRequests(state: string): Promise<{ readonly verb: Verb
 }
 
 /** The agent's reply; undefined if the agent does not take the request in time, ends, or cannot write the reply. */
-export async function askAgent(state: string, verb: Verb): Promise<unknown> {
+export async function askAgent(stateFolder: string, verb: Verb): Promise<unknown> {
   const id = randomUUID();
-  const at = (ending: string): string => path.join(folderIn(state), `${id}.${ending}`);
+  const at = (ending: string): string => path.join(folderIn(stateFolder), `${id}.${ending}`);
   const read = (ending: string): Promise<string | null> => readFile(at(ending), 'utf8').catch(() => null);
   const deadline = performance.now() + TAKEN_WITHIN_MS;
   try {
-    await mkdir(folderIn(state), { recursive: true, mode: 0o700 });
+    await mkdir(folderIn(stateFolder), { recursive: true, mode: 0o700 });
     await writeFile(at(verb), '', { flag: 'wx' });
     for (;;) {
       await sleep(POLL_MS);
@@ -69,7 +69,7 @@ export async function askAgent(state: string, verb: Verb): Promise<unknown> {
       const taken = await read('taken');
       const reply = await read('reply');
       if (reply !== null) return JSON.parse(reply);
-      const isPending = waiting === null ? taken !== null && (await agentIn(state)) !== null : performance.now() < deadline;
+      const isPending = waiting === null ? taken !== null && (await agentIn(stateFolder)) !== null : performance.now() < deadline;
       if (!isPending) return undefined;
     }
   } finally {

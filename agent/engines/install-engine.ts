@@ -5,7 +5,7 @@ import { copyFile, glob, mkdir, mkdtemp, readdir, rm, stat, symlink, writeFile }
 import path from 'node:path';
 import { promisify } from 'node:util';
 
-import { interruptible, type Paced, uncached } from '#agent/bulk/paced.ts';
+import { interruptible, type Paced, withPageEviction } from '#agent/bulk/paced.ts';
 import { storedBytes } from '#agent/bundle/transfer.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { realHost } from '#runtime/host.ts';
@@ -123,7 +123,7 @@ async function fetchPackages(packages: readonly EnginePackage[], files: string, 
     const file = `${files}.${index}`;
     const url = grid === undefined && 'url' in one ? addressOf(one) : new URL(`/join/packages/${digestOf(one)}`, grid).href;
     try {
-      await writeFile(file, uncached(options, downloadVerified(one, url, options), [file]));
+      await writeFile(file, withPageEviction(options, downloadVerified(one, url, options), [file]));
       await unpack(one, file, 'url' in one ? files : path.join(files, '..', one.folder), options);
       await rm(file);
     } catch (error) {

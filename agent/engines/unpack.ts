@@ -7,22 +7,23 @@ import { Readable } from 'node:stream';
 import { extract, ReadEntry } from 'tar';
 import yauzl from 'yauzl';
 
-import { onDisk, type Paced } from '#agent/bulk/paced.ts';
+import { throttledDiskWork, type Paced } from '#agent/bulk/paced.ts';
 import type { EnginePackage } from '#runtime/release/locked-packages.ts';
 
 /** Unpacks a verified package: an npm package as npm does, and the named files of an archive without their folders. */
 export async function unpack(one: EnginePackage, file: string, cwd: string, paced: Paced): Promise<void> {
   await mkdir(cwd, { recursive: true });
   if (!('url' in one) || one.url.endsWith('gz'))
-    return untar(onDisk(paced, createReadStream(file), [file]), cwd, 'url' in one ? one.files : undefined);
+    return untar(throttledDiskWork(paced, createReadStream(file), [file]), cwd, 'url' in one ? one.files : undefined);
   const zip = await yauzl.openPromise(file);
   for await (const entry of zip.eachEntry()) {
     const name = path.posix.basename(entry.fileName);
     const target = path.join(cwd, name);
     // A conda package is a zip file around a tarball.
-    if (/^pkg-.*\.tar\.zst$/.test(name)) await untar(onDisk(paced, await zip.openReadStreamPromise(entry), [file]), cwd, one.files);
+    if (/^pkg-.*\.tar\.zst$/.test(name))
+      await untar(throttledDiskWork(paced, await zip.openReadStreamPromise(entry), [file]), cwd, one.files);
     else if (!entry.fileName.endsWith('/') && path.matchesGlob(name, one.files))
-      await writeFile(target, onDisk(paced, await zip.openReadStreamPromise(entry), [file, target]));
+      await writeFile(target, throttledDiskWork(paced, await zip.openReadStreamPromise(entry), [file, target]));
   }
 }
 

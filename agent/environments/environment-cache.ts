@@ -23,7 +23,7 @@ import { diskOf, isOutOfSpace } from '#runtime/os/disk-space.ts';
 import { DiskThread } from './disk-thread.ts';
 import { fetchPacks } from './fetch-packs.ts';
 import { createStandIn, type StandIn } from './stand-in.ts';
-import type { TreeProgress, Touched } from './tree-builder.ts';
+import type { TreeProgress, TouchedFiles } from './tree-builder.ts';
 
 /**
  * The environments on one machine:
@@ -111,7 +111,7 @@ interface Installed {
 }
 
 const TREE_NAME = /^([0-9a-f]{32})-(\d+)-/;
-const FIX = 'give the agent more with --environments-disk, or use a smaller environment';
+const CACHE_SIZE_FIX = 'give the agent more with --environments-disk, or use a smaller environment';
 
 const filesOf = ({ folder }: Store): string => path.join(folder, 'files');
 const treesOf = ({ folder }: Store): string => path.join(folder, 'trees');
@@ -125,7 +125,7 @@ export class EnvironmentCache implements SharedCache {
   readonly #trees = new Set<Tree>();
   readonly #index = new CacheIndex<Installed>((installed) => this.#isIntact(installed));
   /** Held while stored files are linked or deleted, and while space is reserved. Never during a download. */
-  readonly #space = new Lock();
+  readonly #spaceLock = new Lock();
 
   constructor(options: EnvironmentCacheOptions) {
     this.#options = options;
@@ -170,17 +170,17 @@ export class EnvironmentCache implements SharedCache {
   }
 
   async bytes(): Promise<number> {
-    if (this.#inexact().length > 0) await this.#onThread((thread) => this.#measure(thread));
+    if (this.#storesToMeasure().length > 0) await this.#onThread((thread) => this.#measure(thread));
     const { used, reserved } = this.#usage();
     return used + reserved;
   }
 
   entries(): Promise<CacheEntry[]> {
     const evict = (tree: Tree): Promise<void> => this.#onThread((thread) => this.#evictUnused(tree, thread));
-    return Promise.resolve(this.#idle().map((tree) => ({ name: tree.key, usedAt: tree.usedAt, evict: () => evict(tree) })));
+    return Promise.resolve(this.#unusedTrees().map((tree) => ({ name: tree.key, usedAt: tree.usedAt, evict: () => evict(tree) })));
   }
 
-  #idle(): Tree[] {
+  #unusedTrees(): Tree[] {
     return [...this.#trees].filter(({ key }) => !this.#index.isPinned(key));
   }
 
@@ -189,7 +189,7 @@ export class EnvironmentCache implements SharedCache {
   }
 
   #onThread(task: (thread: DiskThread) => Promise<void>): Promise<void> {
-    return this.#space.run(async () => {
+    return this.#spaceLock.run(async () => {
       const thread = new DiskThread();
       try {
         await task(thread);
@@ -199,12 +199,12 @@ export class EnvironmentCache implements SharedCache {
     });
   }
 
-  #inexact(): Store[] {
+  #storesToMeasure(): Store[] {
     return [...this.#stores.values()].filter(({ isExact, reservedBytes }) => !isExact && reservedBytes === 0);
   }
 
   async #measure(thread: DiskThread): Promise<void> {
-    for (const store of this.#inexact()) await this.#sweep(store, thread);
+    for (const store of this.#storesToMeasure()) await this.#sweep(store, thread);
   }
 
   #usage(): { readonly used: number; readonly reserved: number } {
@@ -267,9 +267,9 @@ export class EnvironmentCache implements SharedCache {
     const touched: string[] = [];
     using _operation = pace?.bulk.begin(pace, 'disk');
     await using eviction = evictionOf(pace, touched);
-    async function passed({ bytes, files }: Touched): Promise<void> {
+    async function evictPages({ bytes, files }: TouchedFiles): Promise<void> {
       for (const file of files) touched.push(file);
-      await eviction?.passed(bytes);
+      await eviction?.countBytes(bytes);
     }
     const thread = new DiskThread();
     let tree: Tree | undefined;
@@ -278,9 +278,11 @@ export class EnvironmentCache implements SharedCache {
       const { description, ownBytes, fileBytes, streamBytes } = await thread.call('plan', head, id);
       const { maxBytes } = this.#options;
       if (ownBytes + fileBytes > maxBytes) {
-        throw new NoRoomError(`the environment needs ${mib(ownBytes + fileBytes)}, and this machine's cache has ${mib(maxBytes)}: ${FIX}`);
+        throw new NoRoomError(
+          `the environment needs ${mib(ownBytes + fileBytes)}, and this machine's cache has ${mib(maxBytes)}: ${CACHE_SIZE_FIX}`,
+        );
       }
-      const created = (await this.#stopped(key)) ?? (await this.#newTree(key, store, ownBytes));
+      const created = (await this.#findResumableTree(key)) ?? (await this.#newTree(key, store, ownBytes));
       const { folder, progress } = created;
       // This installation may store files that other stopped trees count as missing.
       for (const each of this.#trees) if (each.store === store) each.progress = null;
@@ -288,21 +290,21 @@ export class EnvironmentCache implements SharedCache {
       tree = created;
       await rm(place.partial, { recursive: true, force: true });
       await mkdir(place.partial);
-      const missingBytes = await this.#space.run(async () => {
+      const missingBytes = await this.#spaceLock.run(async () => {
         const missing = await (progress ? thread.call('resume', place, progress) : thread.call('linkStored', place));
         for (const earlier of this.#trees) if (earlier.key === key && earlier !== created) await this.#evict(earlier, thread);
         await this.#measure(thread);
         return missing;
       });
       await this.#options.admit?.(missingBytes);
-      await this.#space.run(async () => {
+      await this.#spaceLock.run(async () => {
         await this.#makeRoom(missingBytes, thread);
         store.reservedBytes = missingBytes;
       });
-      for (let step; (step = await thread.call('verifySome')); await passed(step)) await pace?.bulk.untilAllowed(pace, signal);
+      for (let step; (step = await thread.call('verifySome')); await evictPages(step)) await pace?.bulk.untilAllowed(pace, signal);
       const packs = await thread.call('neededPacks');
       try {
-        await fetchPacks(archive, head, { packs, streamBytes }, (pack, bytes) => thread.call('unpack', pack, bytes).then(passed));
+        await fetchPacks(archive, head, { packs, streamBytes }, (pack, bytes) => thread.call('unpack', pack, bytes).then(evictPages));
       } catch (error) {
         if (signal?.aborted === true) tree.progress = await thread.call('progress');
         throw error;
@@ -330,9 +332,9 @@ export class EnvironmentCache implements SharedCache {
   }
 
   /** The tree that a stopped attempt has left, unless the machine's owner has deleted it. */
-  #stopped(key: string): Promise<Tree | undefined> {
+  #findResumableTree(key: string): Promise<Tree | undefined> {
     // An eviction may have begun before the environment had a user again.
-    return this.#space.run(async () => {
+    return this.#spaceLock.run(async () => {
       const tree = [...this.#trees].find((each) => each.key === key && each.progress);
       return (
         tree &&
@@ -356,14 +358,14 @@ export class EnvironmentCache implements SharedCache {
   /** The verified files of an interrupted download stay for the next attempt. */
   #abandon(tree: Tree, error: unknown, thread: DiskThread): Promise<void> {
     const isFinal = error instanceof EnvironmentError || error instanceof NoRoomError || isOutOfSpace(error);
-    return isFinal ? this.#space.run(() => this.#evict(tree, thread)) : thread.call('remove', partialOf(tree));
+    return isFinal ? this.#spaceLock.run(() => this.#evict(tree, thread)) : thread.call('remove', partialOf(tree));
   }
 
   async #makeRoom(bytes: number, thread: DiskThread): Promise<void> {
     await this.#measure(thread);
     let problem = '';
     const fits = await evictUntilFits({
-      idle: () => this.#idle(),
+      idle: () => this.#unusedTrees(),
       fits: async () => (problem = await this.#shortage(bytes)) === '',
       evict: (tree) => this.#evictUnused(tree, thread),
     });
@@ -376,7 +378,7 @@ export class EnvironmentCache implements SharedCache {
     const { used, reserved } = this.#usage();
     if (used + reserved + bytes > maxBytes) {
       const shortage = `it needs ${mib(bytes)} more, and running jobs use the rest of its ${mib(maxBytes)}`;
-      return `this machine's cache is too full for the environment: ${shortage}; wait for them, ${FIX}`;
+      return `this machine's cache is too full for the environment: ${shortage}; wait for them, ${CACHE_SIZE_FIX}`;
     }
     const disk = await diskOf(folder);
     const shortage = `it needs ${mib(bytes)}, and only ${mib(disk.free)} are free`;

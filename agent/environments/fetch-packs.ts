@@ -1,6 +1,6 @@
 import { open } from 'node:fs/promises';
 
-import { onDisk } from '#agent/bulk/paced.ts';
+import { throttledDiskWork } from '#agent/bulk/paced.ts';
 import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { NoRoomError } from '#agent/bundle/disk-room.ts';
@@ -32,7 +32,7 @@ export function remoteArchive(body: Body, transfer: Transfer, cache?: Pick<Bundl
       await using file = await open(kept).catch(() => null);
       if (file !== null) {
         const bytes = file.createReadStream({ start, end: end - 1, highWaterMark: PACK_BYTES });
-        for await (const chunk of onDisk(transfer, bytes, [kept])) await take(chunk);
+        for await (const chunk of throttledDiskWork(transfer, bytes, [kept])) await take(chunk);
         return;
       }
       await receive({ body, listed: await (prepared ??= prepare()), span: { start, end } }, transfer, async (bytes) => {

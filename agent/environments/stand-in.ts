@@ -20,6 +20,7 @@ const REMOVE = 'rm -rf "$0" || { sleep 2; chmod -R u+rwX "$0"; rm -rf "$0"; }';
 
 /** The folder is removed at the latest when this process ends. */
 export async function createStandIn(): Promise<StandIn> {
+  // Always four digits in base 36.
   const shortPath = `/tmp/${randomInt(36 ** 3, 36 ** 4).toString(36)}`;
   try {
     await mkdir(shortPath, 0o700);

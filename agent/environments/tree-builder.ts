@@ -23,7 +23,7 @@ const NAME_BYTES = 256;
 const VERIFY_BYTES = 16 * 1024 ** 2;
 
 /** What a step has read or written. */
-export interface Touched {
+export interface TouchedFiles {
   bytes: number;
   readonly files: string[];
 }
@@ -37,7 +37,7 @@ export interface TreePlan {
   readonly streamBytes: number;
 }
 
-export interface TreePlace {
+export interface TreePaths {
   readonly store: string;
   /** Must not exist. */
   readonly root: string;
@@ -68,7 +68,7 @@ interface Content {
   readonly files: StoredFile[];
 }
 
-const onDisk = (size: number): number => Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
+const diskBytesOf = (size: number): number => Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
 const modeOf = (executable: boolean): number => (executable ? 0o755 : 0o644);
 
 /** An image gets mount points for the sandbox's own files in /etc, and loses the file that would inject a library into the supervisor. */
@@ -107,13 +107,13 @@ function linkOver(source: string, stored: string, temporary: string): void {
 export class TreeBuilder {
   #entries: readonly Entry[] = [];
   #contents: readonly Content[] = [];
-  #place: TreePlace = { store: '', root: '', partial: '' };
+  #paths: TreePaths = { store: '', root: '', partial: '' };
   /** The contents that are still to be written, the next one last. */
-  #wanted: Content[] = [];
+  #unwritten: Content[] = [];
   #writing: { readonly hash: Hash; readonly open: ReadonlyMap<StoredFile, number> } | null = null;
   #hasFailed = false;
   /** The number of contents that `verifySome` has handled. */
-  #verified = 0;
+  #verifiedCount = 0;
 
   /** Writes nothing. @throws EnvironmentError */
   plan(head: ArchiveHead, id: string): TreePlan {
@@ -136,7 +136,7 @@ export class TreeBuilder {
       if (known !== undefined) known.paths.push(path);
       else {
         files.push({ name: executable ? `${sha256}.x` : sha256, executable, paths: [path], isMissing: true });
-        fileBytes += onDisk(size);
+        fileBytes += diskBytesOf(size);
       }
     }
     this.#contents = [...contents.values()];
@@ -147,8 +147,8 @@ export class TreeBuilder {
    * Creates the folders, and links the files that the store has, which keeps them there. Returns the disk space that the remaining files
    * need.
    */
-  linkStored(place: TreePlace): number {
-    this.#place = place;
+  linkStored(place: TreePaths): number {
+    this.#paths = place;
     for (const folder of this.#folders()) {
       fs.mkdirSync(folder);
       fs.chmodSync(folder, 0o755);
@@ -159,7 +159,7 @@ export class TreeBuilder {
         const stored = `${place.store}/${file.name}`;
         const found = fs.lstatSync(stored, { throwIfNoEntry: false });
         file.isMissing = found?.size !== size || (process.platform !== 'win32' && (found.mode & 0o777) !== modeOf(file.executable));
-        if (file.isMissing) missingBytes += onDisk(size);
+        if (file.isMissing) missingBytes += diskBytesOf(size);
         else this.#link(stored, file);
       }
     }
@@ -167,24 +167,24 @@ export class TreeBuilder {
   }
 
   /** In place of `linkStored`, for a tree that another `TreeBuilder` has left at this progress. */
-  resume(place: TreePlace, { missing, missingBytes }: TreeProgress): number {
-    this.#place = place;
-    this.#verified = this.#contents.length;
+  resume(place: TreePaths, { missing, missingBytes }: TreeProgress): number {
+    this.#paths = place;
+    this.#verifiedCount = this.#contents.length;
     for (const { files } of this.#contents) for (const file of files) file.isMissing = missing.has(file.name);
     return missingBytes;
   }
 
   /** Hashes the linked files, because the store is written without fsync. Each call does a short part, and the last returns null. */
-  verifySome(): Touched | null {
-    const touched: Touched = { bytes: 0, files: [] };
-    for (let content; touched.bytes < VERIFY_BYTES && (content = this.#contents[this.#verified]); this.#verified++) {
+  verifySome(): TouchedFiles | null {
+    const touched: TouchedFiles = { bytes: 0, files: [] };
+    for (let content; touched.bytes < VERIFY_BYTES && (content = this.#contents[this.#verifiedCount]); this.#verifiedCount++) {
       const { sha256, size, files } = content;
       for (const file of files.filter(({ isMissing }) => !isMissing)) {
-        touched.bytes += onDisk(size);
-        touched.files.push(`${this.#place.store}/${file.name}`);
-        if (sha256Of(`${this.#place.store}/${file.name}`) === sha256) continue;
+        touched.bytes += diskBytesOf(size);
+        touched.files.push(`${this.#paths.store}/${file.name}`);
+        if (sha256Of(`${this.#paths.store}/${file.name}`) === sha256) continue;
         file.isMissing = true;
-        for (const path of file.paths) fs.unlinkSync(`${this.#place.root}/${path}`);
+        for (const path of file.paths) fs.unlinkSync(`${this.#paths.root}/${path}`);
       }
     }
     return touched.files.length === 0 ? null : touched;
@@ -196,10 +196,10 @@ export class TreeBuilder {
     for (const content of this.#contents) {
       const { start, size, files } = content;
       if (!files.some(({ isMissing }) => isMissing)) continue;
-      this.#wanted.push(content);
+      this.#unwritten.push(content);
       for (let pack = Math.floor(start / PACK_BYTES); pack * PACK_BYTES < start + size; pack++) packs.add(pack);
     }
-    this.#wanted.reverse();
+    this.#unwritten.reverse();
     return [...packs];
   }
 
@@ -208,7 +208,7 @@ export class TreeBuilder {
    *
    * @throws EnvironmentError
    */
-  unpack(pack: number, bytes: Uint8Array): Touched {
+  unpack(pack: number, bytes: Uint8Array): TouchedFiles {
     // Later packs are already queued when a write fails. They would complete the hash of a file that lacks a part.
     if (this.#hasFailed) throw new Error('an earlier pack of the environment could not be written');
     try {
@@ -224,8 +224,8 @@ export class TreeBuilder {
    * entries.
    */
   finish(): readonly Entry[] {
-    if (this.#wanted.length > 0) throw new Error('a pack of the environment was left out');
-    const { root } = this.#place;
+    if (this.#unwritten.length > 0) throw new Error('a pack of the environment was left out');
+    const { root } = this.#paths;
     for (const entry of this.#entries) {
       if (entry.type === 'file' && entry.size === 0) finishFile(fs.openSync(`${root}/${entry.path}`, 'wx', 0o600), entry.executable);
     }
@@ -238,7 +238,7 @@ export class TreeBuilder {
   progress(): TreeProgress | null {
     if (this.#hasFailed) return null;
     const missing = this.#contents.flatMap(({ size, files }) =>
-      files.flatMap(({ name, isMissing }) => (isMissing ? { name, size: onDisk(size) } : [])),
+      files.flatMap(({ name, isMissing }) => (isMissing ? { name, size: diskBytesOf(size) } : [])),
     );
     return { missing: new Set(missing.map(({ name }) => name)), missingBytes: totalSize(missing) };
   }
@@ -246,16 +246,20 @@ export class TreeBuilder {
   /** Returns the files that it has written to. */
   #writeFrom(from: number, bytes: Uint8Array): string[] {
     const written: string[] = [];
-    for (let content = this.#wanted.at(-1); content !== undefined && content.start < from + bytes.length; content = this.#wanted.at(-1)) {
+    for (
+      let content = this.#unwritten.at(-1);
+      content !== undefined && content.start < from + bytes.length;
+      content = this.#unwritten.at(-1)
+    ) {
       const { start, size } = content;
       const part = bytes.subarray(Math.max(0, start - from), start + size - from);
       const isComplete = start + size <= from + bytes.length;
       if (part.length === size) this.#writeWhole(content, part);
       else this.#writePart(content, part, isComplete);
-      for (const file of content.files) written.push(isComplete ? `${this.#place.store}/${file.name}` : this.#partialOf(file));
+      for (const file of content.files) written.push(isComplete ? `${this.#paths.store}/${file.name}` : this.#partialOf(file));
       if (!isComplete) break;
       for (const file of content.files) file.isMissing = false;
-      this.#wanted.pop();
+      this.#unwritten.pop();
     }
     return written;
   }
@@ -264,8 +268,8 @@ export class TreeBuilder {
   #writeWhole(content: Content, bytes: Uint8Array): void {
     checkHash(content, sha256Hex(bytes));
     for (const file of content.files.filter(({ isMissing }) => isMissing)) {
-      const location = `${this.#place.root}/${file.paths[0]}`;
-      const stored = `${this.#place.store}/${file.name}`;
+      const location = `${this.#paths.root}/${file.paths[0]}`;
+      const stored = `${this.#paths.store}/${file.name}`;
       const descriptor = fs.openSync(location, 'wx', 0o600);
       fs.writeFileSync(descriptor, bytes);
       finishFile(descriptor, file.executable);
@@ -288,29 +292,29 @@ export class TreeBuilder {
     for (const [file, descriptor] of open) {
       finishFile(descriptor, file.executable);
       this.#link(this.#partialOf(file), file);
-      renameSync(this.#partialOf(file), `${this.#place.store}/${file.name}`);
+      renameSync(this.#partialOf(file), `${this.#paths.store}/${file.name}`);
     }
     this.#writing = null;
   }
 
   #folders(): string[] {
-    const { root } = this.#place;
+    const { root } = this.#paths;
     return [root, ...this.#entries.flatMap(({ type, path }) => (type === 'folder' ? [`${root}/${path}`] : []))];
   }
 
   #partialOf({ executable }: StoredFile): string {
-    return `${this.#place.partial}/${executable ? 'executable' : 'file'}`;
+    return `${this.#paths.partial}/${executable ? 'executable' : 'file'}`;
   }
 
   #link(source: string, { paths, executable }: StoredFile): void {
     for (const path of paths) {
-      const location = `${this.#place.root}/${path}`;
+      const location = `${this.#paths.root}/${path}`;
       try {
         fs.linkSync(source, location);
       } catch (error) {
         // A file has at most 65,000 names on ext4, and 1,024 on NTFS, for whose error Node has no code. Further links go to a copy.
         if (!['EMLINK', 'UNKNOWN'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error;
-        const copy = `${this.#place.partial}/copy`;
+        const copy = `${this.#paths.partial}/copy`;
         fs.copyFileSync(source, copy);
         finishFile(fs.openSync(copy, 'r+'), executable);
         fs.linkSync(copy, location);
@@ -325,7 +329,7 @@ export function sweepStore(store: string): number {
   const used: { size: number }[] = [];
   for (const name of fs.existsSync(store) ? fs.readdirSync(store) : []) {
     const { nlink, size } = fs.lstatSync(`${store}/${name}`);
-    if (nlink > 1) used.push({ size: onDisk(size) });
+    if (nlink > 1) used.push({ size: diskBytesOf(size) });
     else fs.unlinkSync(`${store}/${name}`);
   }
   return totalSize(used);

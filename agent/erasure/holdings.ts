@@ -19,7 +19,7 @@ const entryOf = ({ sha256, size }: ObjectRef): string => `bundles/${sha256}-${si
 /** A holding with more entries is not rewritten for each new one, but only by the regular `save`. */
 const MAX_EAGER_ENTRIES = 256;
 
-const Saved = z.object({
+const SavedHolding = z.object({
   /** `job`: its cache entries and votes. `unknown`: an entry of no known job. */
   kind: z.enum(['job', 'unknown']),
   terms: DataTerms,
@@ -28,15 +28,15 @@ const Saved = z.object({
   /** Each is `CACHE/NAME`. */
   entries: z.array(z.string()),
 });
-type Saved = z.infer<typeof Saved>;
+type SavedHolding = z.infer<typeof SavedHolding>;
 
-export interface Holding extends Saved {
+export interface Holding extends SavedHolding {
   /** For the kind `job`, the id of the job or of a group of jobs that share their workers. */
   readonly id: string;
   /** One for each attempt that may still read or write its files. */
   readonly uses: Set<Promise<void>>;
   /** The removals of attempts' folders that have failed. */
-  readonly leftovers: Set<() => Promise<void>>;
+  readonly failedCleanUps: Set<() => Promise<void>>;
 }
 
 /** Ends a use. `cleanUp` resolves when the attempt has no files left; if it rejects, it is called again before an erasure. */
@@ -51,9 +51,9 @@ export class Holdings {
   readonly #now: () => number;
   readonly #all = new Map<string, Holding>();
   /** The entries of each use that has not ended. */
-  readonly #used = new Set<readonly string[]>();
+  readonly #entriesInUse = new Set<readonly string[]>();
   /** While `forgetEvicted` runs: the bundles that no attempt has used since it began. */
-  #idle = new Set<string>();
+  #unusedBundles = new Set<string>();
   readonly #unsaved = new Set<Holding>();
   /** Files are written and removed one at a time. */
   readonly #serially = oneAtATime();
@@ -69,7 +69,7 @@ export class Holdings {
     for (const id of await readdir(this.#folder).catch(() => [])) {
       const file = path.join(this.#folder, id);
       try {
-        this.add(id, Saved.parse(JSON.parse(await readFile(file, 'utf8'))));
+        this.add(id, SavedHolding.parse(JSON.parse(await readFile(file, 'utf8'))));
       } catch {
         await rm(file, { force: true, recursive: true });
       }
@@ -82,8 +82,8 @@ export class Holdings {
   }
 
   /** Returns the existing holding of this id, if there is one. */
-  add(id: string, saved: Saved): Holding {
-    const holding = this.#all.get(id) ?? { ...saved, id, uses: new Set(), leftovers: new Set() };
+  add(id: string, saved: SavedHolding): Holding {
+    const holding = this.#all.get(id) ?? { ...saved, id, uses: new Set(), failedCleanUps: new Set() };
     this.#all.set(id, holding);
     if (saved.kind !== 'unknown') this.#unsaved.add(holding);
     return holding;
@@ -103,36 +103,36 @@ export class Holdings {
     const { group, sharedBundles = 0 } = process?.worker ?? {};
     const own = group === undefined ? entries : bundles.slice(sharedBundles);
     if (group !== undefined)
-      this.#hold(
+      this.#recordEntries(
         group,
         terms,
         entries.filter((entry) => !own.includes(entry)),
       );
-    return this.#begin(this.#hold(job, terms, own), entries);
+    return this.#beginUse(this.#recordEntries(job, terms, own), entries);
   }
 
   /** Adds a file of the object cache while an attempt of the job runs. */
   addObject(job: string, terms: DataTerms, name: string): void {
-    this.#hold(job, terms, [`modules/${name}`]);
+    this.#recordEntries(job, terms, [`modules/${name}`]);
   }
 
   /** Call it before an object of the job is fetched for peers. */
   seed(job: string, terms: DataTerms, object: ObjectRef): EndUse {
     const entries = [entryOf(object)];
-    return this.#begin(this.#hold(job, terms, entries), entries);
+    return this.#beginUse(this.#recordEntries(job, terms, entries), entries);
   }
 
-  #begin(holding: Holding, entries: readonly string[]): EndUse {
+  #beginUse(holding: Holding, entries: readonly string[]): EndUse {
     const { promise, resolve } = Promise.withResolvers<void>();
     holding.uses.add(promise);
-    this.#used.add(entries);
-    for (const entry of entries) this.#idle.delete(entry);
+    this.#entriesInUse.add(entries);
+    for (const entry of entries) this.#unusedBundles.delete(entry);
     return (cleanUp) =>
       void cleanUp()
-        .catch(() => holding.leftovers.add(cleanUp))
+        .catch(() => holding.failedCleanUps.add(cleanUp))
         .then(() => {
           this.#touch(holding).uses.delete(promise);
-          this.#used.delete(entries);
+          this.#entriesInUse.delete(entries);
           resolve();
         });
   }
@@ -140,8 +140,8 @@ export class Holdings {
   /** Drops the bundles that their cache has evicted, because each shard of a long job may have its own. Returns what `list` returns. */
   async forgetEvicted(list: () => Promise<ReadonlySet<string>>): Promise<ReadonlySet<string>> {
     const jobs = this.all().filter(({ kind }) => kind === 'job');
-    const idle = (this.#idle = new Set(jobs.flatMap(({ entries }) => entries.filter((entry) => entry.startsWith('bundles/')))));
-    for (const entries of this.#used) for (const entry of entries) idle.delete(entry);
+    const idle = (this.#unusedBundles = new Set(jobs.flatMap(({ entries }) => entries.filter((entry) => entry.startsWith('bundles/')))));
+    for (const entries of this.#entriesInUse) for (const entry of entries) idle.delete(entry);
     const stored = await list();
     for (const holding of jobs) holding.entries = holding.entries.filter((entry) => stored.has(entry) || !idle.has(entry));
     idle.clear();
@@ -171,7 +171,7 @@ export class Holdings {
     return holding.kind === 'unknown' ? Promise.resolve() : this.#serially(() => rm(path.join(this.#folder, holding.id), { force: true }));
   }
 
-  #hold(id: string, terms: DataTerms, entries: readonly string[]): Holding {
+  #recordEntries(id: string, terms: DataTerms, entries: readonly string[]): Holding {
     const isNew = !this.#all.has(id);
     const holding = this.#touch(this.add(id, { kind: 'job', terms, usedAt: 0, entries: [] }));
     const added = entries.filter((entry) => !holding.entries.includes(entry));

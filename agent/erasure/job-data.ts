@@ -26,7 +26,7 @@ function noneIfFull(error: unknown): CacheEntry[] {
 }
 
 /** Whether one of the orders is about this job or scope. */
-export function concernOf(orders: readonly EraseOrder[]): (job: string, scope: DataScope) => boolean {
+export function erasureMatcher(orders: readonly EraseOrder[]): (job: string, scope: DataScope) => boolean {
   const names = new Set(orders.map((order) => ('job' in order ? order.job : scopeText(order.scope))));
   return (job, scope) => names.has(job) || names.has(scopeText(scope));
 }
@@ -66,7 +66,7 @@ export class JobData {
   /** The jobs that these orders are about. */
   jobsOf(orders: readonly EraseOrder[]): Set<string> {
     const named = orders.flatMap((order) => ('job' in order ? [order.job] : []));
-    return new Set([...named, ...this.#chosenBy(orders).flatMap(({ id, kind }) => (kind === 'job' ? [id] : []))]);
+    return new Set([...named, ...this.#holdingsSelectedBy(orders).flatMap(({ id, kind }) => (kind === 'job' ? [id] : []))]);
   }
 
   /**
@@ -75,7 +75,7 @@ export class JobData {
    * expires. It may be called again after it has rejected.
    */
   erase(orders: readonly EraseOrder[]): Promise<void> {
-    const chosen = this.#chosenBy(orders);
+    const chosen = this.#holdingsSelectedBy(orders);
     const jobs = this.jobsOf(orders);
     const ended = Promise.all(chosen.flatMap(({ uses }) => [...uses]));
     return this.#serially(async () => {
@@ -92,18 +92,18 @@ export class JobData {
       const { now, journal } = this.#options;
       const stored = await this.holdings.forgetEvicted(async () => new Set((await this.#entries()).map(({ name }) => name)));
       const inUse = new Set(this.holdings.all().flatMap(({ uses, entries }) => (uses.size > 0 ? entries : [])));
-      const voting = new Set(journal.pending().map(({ job }) => job));
-      const isOver = ({ id, kind, terms, usedAt, entries }: Holding): boolean => {
+      const jobsWithVotes = new Set(journal.pending().map(({ job }) => job));
+      const isExpired = ({ id, kind, terms, usedAt, entries }: Holding): boolean => {
         // An environment that is in use is not listed.
         if (kind === 'unknown' && !entries.some((name) => inUse.has(name)) && !entries.some((name) => stored.has(name))) return true;
         // The clock may have been set back.
-        return !voting.has(id) && Math.abs(now() - usedAt) >= terms.cacheSeconds * 1_000;
+        return !jobsWithVotes.has(id) && Math.abs(now() - usedAt) >= terms.cacheSeconds * 1_000;
       };
-      const over = new Set(this.holdings.all().filter((holding) => holding.uses.size === 0 && isOver(holding)));
-      const jobs = new Set([...over].flatMap(({ id, kind }) => (kind === 'job' ? [id] : [])));
+      const expired = new Set(this.holdings.all().filter((holding) => holding.uses.size === 0 && isExpired(holding)));
+      const jobs = new Set([...expired].flatMap(({ id, kind }) => (kind === 'job' ? [id] : [])));
       await this.holdings.save();
-      if (over.size > 0)
-        await this.#remove([...over], jobs, (holding) => holding.uses.size > 0 || (holding.kind !== 'unknown' && !over.has(holding)));
+      if (expired.size > 0)
+        await this.#remove([...expired], jobs, (holding) => holding.uses.size > 0 || (holding.kind !== 'unknown' && !expired.has(holding)));
     });
   }
 
@@ -112,8 +112,8 @@ export class JobData {
     await this.#serially(() => this.holdings.save());
   }
 
-  #chosenBy(orders: readonly EraseOrder[]): Holding[] {
-    const concerns = concernOf(orders);
+  #holdingsSelectedBy(orders: readonly EraseOrder[]): Holding[] {
+    const concerns = erasureMatcher(orders);
     return this.holdings.all().filter(({ id, kind, terms }) => kind === 'unknown' || concerns(id, terms.scope));
   }
 
@@ -121,13 +121,14 @@ export class JobData {
   async #remove(chosen: readonly Holding[], jobs: ReadonlySet<string>, keeps: (holding: Holding, name: string) => boolean): Promise<void> {
     const lastUses = chosen.map(({ usedAt }) => usedAt);
     const names = new Set(chosen.flatMap(({ entries }) => entries));
-    const mustGo = ({ name }: NamedEntry): boolean =>
+    const mustEvict = ({ name }: NamedEntry): boolean =>
       names.has(name) && !this.holdings.all().some((one) => keeps(one, name) && one.entries.includes(name));
     // The caches go first, because replacing the journal needs free space.
-    for (const entry of await this.#entries()) if (mustGo(entry)) await entry.evict();
+    for (const entry of await this.#entries()) if (mustEvict(entry)) await entry.evict();
     await this.#options.journal.erase(jobs);
-    for (const { leftovers } of chosen) for (const cleanUp of leftovers) await cleanUp().then(() => leftovers.delete(cleanUp));
-    if ((await this.#entries()).some(mustGo)) throw Object.assign(new Error('a cache entry could not be removed'), { code: 'EBUSY' });
+    for (const { failedCleanUps } of chosen)
+      for (const cleanUp of failedCleanUps) await cleanUp().then(() => failedCleanUps.delete(cleanUp));
+    if ((await this.#entries()).some(mustEvict)) throw Object.assign(new Error('a cache entry could not be removed'), { code: 'EBUSY' });
     for (const [at, holding] of chosen.entries())
       if (holding.uses.size === 0 && holding.usedAt === lastUses[at]) await this.holdings.remove(holding);
   }

@@ -12,7 +12,7 @@ import type { HashedRange, SlicePart } from '#contract/gguf/slice-plan.ts';
 import type { SignedRequest } from '#contract/primitives.ts';
 import { ChunkError, listOfFixedChunks, maxListBytes } from '#runtime/chunks/chunk-list.ts';
 import { type ChunkSource, fetchChunks } from '#runtime/chunks/fetch-chunks.ts';
-import { uncached } from '#agent/bulk/paced.ts';
+import { withPageEviction } from '#agent/bulk/paced.ts';
 
 /** Writes a model file, or a slice of one. A partial file is continued after its last intact part. */
 
@@ -75,7 +75,7 @@ async function complete(
   await truncate(path, size);
   onProgress(size);
   await fetch(parts.slice(done), size, async (pieces) => {
-    for await (const bytes of uncached(transfer, pieces, [path])) {
+    for await (const bytes of withPageEviction(transfer, pieces, [path])) {
       await file.writeFile(bytes).catch((cause: unknown) => {
         throw new TransferError('the model cannot be written', { cause });
       });

@@ -3,7 +3,7 @@ import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { defaultThreads } from '#agent/inference/host-options.ts';
 import type { InferenceHost } from '#agent/inference/inference-host.ts';
-import { LIMITED } from '#agent/session/within-limits.ts';
+import { OVER_LIMITS_REASON } from '#agent/session/within-limits.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
 import { MIB } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
@@ -156,7 +156,7 @@ export const modelsActor = defineActor({
         const hasServer = engineFor !== undefined || engines().some(([, engine]) => engine?.device?.server !== undefined);
         const hasTooManyThreads = hasServer && room().maxCores < Math.min(threads, maxCores);
         ({ maxCores } = room());
-        if (hasTooManyThreads || mainMemoryOf(engines(), gpus.gpus) > room().memoryMiB * MIB) unloadAll(LIMITED);
+        if (hasTooManyThreads || mainMemoryOf(engines(), gpus.gpus) > room().memoryMiB * MIB) unloadAll(OVER_LIMITS_REASON);
         else shareThreads();
       },
       generate: (order) => generations.generate(order, engineOf(order.model)),

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
-import { limited, limitedStream, type Paced } from '#agent/bulk/paced.ts';
+import { throttled, throttledStream, type Paced } from '#agent/bulk/paced.ts';
 import { FULL_SPEED } from '#agent/bulk/speed-rules.ts';
 import { NETWORK_PORT, type SandboxProxy } from '#agent/sandbox/process-tree.ts';
 import { canonicalPattern } from '#contract/jobs/host-pattern.ts';
@@ -150,8 +150,8 @@ export function createProxy(options: ProxyOptions): SandboxProxy {
       const headers = { ...endToEndHeaders(incoming), ...framingHeaders(incoming), host: url.host, ...(proxy && upstreamHeaders(proxy)) };
       const path = `${proxy === null ? '' : url.origin}${url.pathname}${url.search}`;
       const outgoing = httpRequest({ method, path, headers, createConnection: () => socket });
-      await relayRequest(limitedStream(paced, 'upload', incoming), outgoing, response, undefined, (body) =>
-        limited(paced, 'download', body),
+      await relayRequest(throttledStream(paced, 'upload', incoming), outgoing, response, undefined, (body) =>
+        throttled(paced, 'download', body),
       );
     });
     if (rejection === null) return;
@@ -230,8 +230,8 @@ function establish(client: Duplex, target: string): Duplex {
 /** Copies both ways, each until its own end, and resolves when both sockets are closed. */
 async function splice(server: Socket, client: Duplex, paced: Paced): Promise<void> {
   client.once('close', () => server.setTimeout(LINGER_MS, () => server.destroy()));
-  limitedStream(paced, 'upload', client).pipe(server);
-  limitedStream(paced, 'download', server).pipe(client);
+  throttledStream(paced, 'upload', client).pipe(server);
+  throttledStream(paced, 'download', server).pipe(client);
   const closed = (from: Duplex, other: Duplex): Promise<void> =>
     new Promise((resolve) => {
       const finish = (): void => {

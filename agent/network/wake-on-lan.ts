@@ -27,7 +27,7 @@ function masked(address: string, netmask: string, fill: 0 | 255): string {
 }
 
 /** The IPv4 interfaces that have a broadcast address. @param root a test's fake tree, which hides the interfaces that it lacks */
-export function ownLinks(root = '/', all = networkInterfaces()): LanInterface[] {
+export function lanInterfaces(root = '/', all = networkInterfaces()): LanInterface[] {
   return Object.entries(all).flatMap(([name, addresses = []]) =>
     addresses.flatMap(({ family, internal, address, netmask, mac, cidr }) => {
       const bits = Number(cidr?.split('/')[1]);
@@ -55,11 +55,11 @@ export async function readWakeInfo(
   platform: NodeJS.Platform,
   root = '/',
   ask: Ask = run,
-  links = ownLinks(root),
+  interfaces = lanInterfaces(root),
 ): Promise<WakeInfo | undefined> {
-  if (links.length === 0) return undefined;
+  if (interfaces.length === 0) return undefined;
   const [routers = [], neighbours = ''] = await readRouters(platform, root, ask).catch(() => []);
-  const lans = links.map(({ address, netmask, mac, subnet }) => {
+  const lans = interfaces.map(({ address, netmask, mac, subnet }) => {
     const router = routers.find((one) => masked(one, netmask, 0) === masked(address, netmask, 0));
     const line = router && neighbours.split('\n').find((one) => one.split(/[\s()]/).includes(router));
     // macOS omits leading zeros, and Windows writes hyphens.
@@ -81,25 +81,26 @@ export function wakeReporter(
   read = readWakeInfo,
 ): (vitals: Vitals, sets: readonly MachineLimits[]) => Promise<Vitals> {
   const readOnce = async (): Promise<WakeInfo | undefined> => read(process.platform, root).catch(() => undefined);
-  const held = inBackground(cacheReading(clock, readOnce, (info) => (info ? 60_000 : 10_000)));
+  const readCached = inBackground(cacheReading(clock, readOnce, (info) => (info ? 60_000 : 10_000)));
   return async (vitals, sets) => {
     const choices = sets.map(({ wake }) => wake);
-    const wake = !choices.includes('off') && (vitals.owner === 'unwatched' || choices.includes('on')) && (await held());
+    const wake = !choices.includes('off') && (vitals.owner === 'unwatched' || choices.includes('on')) && (await readCached());
     return wake ? { ...vitals, wake } : vitals;
   };
 }
 
 /** The order only chooses among the machine's own interfaces, so no coordinator can direct a packet to another address or port. */
 export async function sendWakePacket({ mac, subnet }: WakeOrder, root?: string): Promise<void> {
-  const link = ownLinks(root).find((one) => one.subnet === subnet);
-  if (link === undefined) throw new Error(`this machine has no interface in ${subnet}`);
+  const lanInterface = lanInterfaces(root).find((one) => one.subnet === subnet);
+  if (lanInterface === undefined) throw new Error(`this machine has no interface in ${subnet}`);
   await using socket = createSocket('udp4');
-  await once(socket.bind(0, link.address), 'listening');
+  await once(socket.bind(0, lanInterface.address), 'listening');
   socket.setBroadcast(true);
+  // The Wake-on-LAN "magic packet".
   const packet = Buffer.from('ff'.repeat(6) + mac.replaceAll(':', '').repeat(16), 'hex');
   await new Promise<void>((resolve, reject) => {
     socket
       .on('error', reject)
-      .send(packet, DISCARD_PORT, masked(link.address, link.netmask, 255), (error) => (error ? reject(error) : resolve()));
+      .send(packet, DISCARD_PORT, masked(lanInterface.address, lanInterface.netmask, 255), (error) => (error ? reject(error) : resolve()));
   });
 }

@@ -43,8 +43,8 @@ interface Entry {
   readonly copy: ChunkSource;
   peer?: { given: PeerSource; readonly source: ChunkSource; readonly replaced: AbortController } | undefined;
   /** While the download waits for the coordinator's choice. */
-  asking?: PromiseWithResolvers<void> | undefined;
-  failed?: string | undefined;
+  pendingChoice?: PromiseWithResolvers<void> | undefined;
+  failedPeer?: string | undefined;
   timer?: Cancellable;
 }
 
@@ -71,12 +71,12 @@ export class PeerDownloads {
     return this.#entries.get(sha256)?.object.file !== undefined;
   }
 
-  /** Lets peers read a complete object, as part of this work. With `isAsked` it is reported even if nothing has changed. */
-  offer(offered: ObjectOfWork, isAsked = false): void {
+  /** Lets peers read a complete object, as part of this work. With `forcesReport` it is reported even if nothing has changed. */
+  offer(offered: ObjectOfWork, forcesReport = false): void {
     if (!this.#options.mayServe) return;
     const known = this.#entries.get(offered.sha256);
     if (known === undefined) return this.#complete(this.#entryOf(offered, offered.size));
-    if (!known.object.isComplete || (!isAsked && isDeepStrictEqual(known.object.use, offered.use))) return;
+    if (!known.object.isComplete || (!forcesReport && isDeepStrictEqual(known.object.use, offered.use))) return;
     known.object.use = offered.use;
     this.#report(known);
   }
@@ -84,10 +84,10 @@ export class PeerDownloads {
   begin({ position, ...wanted }: ObjectOfWork & { readonly position: number }): PeerDownload {
     const entry = this.#entryOf(wanted, position);
     const sources = async (): Promise<ChunkSource[]> => {
-      const first = this.#entries.get(wanted.sha256);
-      if (first !== undefined && first !== entry) return first.object.file === undefined ? [] : [first.copy];
-      if (first === undefined) this.#ask(this.#publish(entry));
-      await entry.asking?.promise;
+      const published = this.#entries.get(wanted.sha256);
+      if (published !== undefined && published !== entry) return published.object.file === undefined ? [] : [published.copy];
+      if (published === undefined) this.#requestPeer(this.#publish(entry));
+      await entry.pendingChoice?.promise;
       return entry.peer === undefined ? [] : [entry.peer.source];
     };
     return {
@@ -99,9 +99,9 @@ export class PeerDownloads {
       withdraw: () => this.#withdraw(entry),
       end: (isWhole) => {
         entry.timer?.cancel();
-        const first = this.#entries.get(wanted.sha256) ?? entry;
+        const published = this.#entries.get(wanted.sha256) ?? entry;
         const isKept = isWhole && this.#options.mayServe && entry.object.file !== undefined;
-        if (isKept && (first === entry || first.object.isComplete)) this.#complete(entry);
+        if (isKept && (published === entry || published.object.isComplete)) this.#complete(entry);
         else this.#drop(entry);
       },
     };
@@ -111,15 +111,19 @@ export class PeerDownloads {
   chosen(object: string, given: PeerSource | undefined): void {
     const entry = this.#entries.get(object);
     // The reply to a report from before the failure may still name that peer.
-    if (entry === undefined || entry.object.isComplete || (entry.asking && given !== undefined && given.ticket.source === entry.failed))
+    if (
+      entry === undefined ||
+      entry.object.isComplete ||
+      (entry.pendingChoice && given !== undefined && given.ticket.source === entry.failedPeer)
+    )
       return;
     if (given !== undefined && entry.peer?.given.key === given.key) entry.peer.given = given;
     else {
       entry.peer?.replaced.abort();
       entry.peer = given && this.#peerOf(entry, given);
     }
-    entry.asking?.resolve();
-    entry.asking = undefined;
+    entry.pendingChoice?.resolve();
+    entry.pendingChoice = undefined;
   }
 
   /**
@@ -177,24 +181,24 @@ export class PeerDownloads {
   #withdraw(entry: Entry): void {
     if (this.#entries.get(entry.object.sha256) !== entry) return;
     entry.timer?.cancel();
-    entry.asking?.resolve();
+    entry.pendingChoice?.resolve();
     this.#entries.delete(entry.object.sha256);
     this.#report(entry, 'dropped');
   }
 
   /** Reports the download now and then regularly. Without a reply it goes on with the store at the next report. */
-  #ask(entry: Entry, failed?: string): void {
+  #requestPeer(entry: Entry, failed?: string): void {
     const report = (failure?: string): void => {
       this.#report(entry, 'fetching', failure);
       entry.timer = this.#options.scheduler.after(REPORT_MS, () => {
-        entry.asking?.resolve();
-        entry.asking = undefined;
+        entry.pendingChoice?.resolve();
+        entry.pendingChoice = undefined;
         report();
       });
     };
     entry.timer?.cancel();
-    entry.failed = failed;
-    entry.asking = this.#send === null ? undefined : Promise.withResolvers();
+    entry.failedPeer = failed;
+    entry.pendingChoice = this.#send === null ? undefined : Promise.withResolvers();
     report(failed);
   }
 
@@ -229,7 +233,7 @@ export class PeerDownloads {
       if (entry.peer !== peer) return;
       log.warn({ peer: given.ticket.source, reason: messageOf(error) }, 'a peer failed; the download goes on from another source');
       entry.peer = undefined;
-      if (this.#entries.get(entry.object.sha256) === entry) this.#ask(entry, given.ticket.source);
+      if (this.#entries.get(entry.object.sha256) === entry) this.#requestPeer(entry, given.ticket.source);
     };
     const peer = { given, source: { read, onFailure }, replaced };
     return peer;

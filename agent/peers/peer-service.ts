@@ -1,7 +1,7 @@
 import { networkInterfaces } from 'node:os';
 
 import { withoutJobData } from '#agent/attempt/without-job-data.ts';
-import { limited } from '#agent/bulk/paced.ts';
+import { throttled } from '#agent/bulk/paced.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { listedOf } from '#agent/bundle/fetch-listed.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
@@ -60,9 +60,9 @@ export class PeerService {
   #isAllowed = false;
   #isIdle = false;
   #clockOffset = 0;
-  #listenAt = -Infinity;
+  #nextListenAt = -Infinity;
   #server: PeerServer | null = null;
-  #unconfirmed: Cancellable | undefined;
+  #confirmationTimer: Cancellable | undefined;
 
   constructor(options: PeerServiceOptions) {
     const { port, key, host, transfer, log } = options;
@@ -73,7 +73,7 @@ export class PeerService {
       log,
       mayServe: port !== undefined,
       readPeer: (peer, start, end, signal) =>
-        limited(
+        throttled(
           { ...transfer(), signal },
           'download',
           readPeer({ key, scheduler, gridUrl: transfer().gridUrl }, peer, { start, end, signal }),
@@ -84,8 +84,8 @@ export class PeerService {
   /** A new session has started. Responses go on meanwhile, so that the restart of a coordinator breaks no transfer. */
   restart(): void {
     this.downloads.connect((this.#send = null));
-    this.#unconfirmed?.cancel();
-    if (this.#isAllowed) this.#unconfirmed = this.#options.host.scheduler.after(CONFIRM_MS, () => void this.#allow(false));
+    this.#confirmationTimer?.cancel();
+    if (this.#isAllowed) this.#confirmationTimer = this.#options.host.scheduler.after(CONFIRM_MS, () => void this.#setAllowed(false));
   }
 
   obey(command: PeerCommand, send: (report: PeerReport) => void): void {
@@ -95,13 +95,13 @@ export class PeerService {
     this.#send = command.serve ? send : null;
     this.#reportServing();
     this.downloads.connect(this.#send);
-    void this.#allow(command.serve);
+    void this.#setAllowed(command.serve);
   }
 
   /** Starts or stops serving as the machine's state requires. A user whose presence is unknown counts as present. */
   review(vitals: Vitals, isDraining: boolean): void {
     this.#isIdle = !isWantedBack(vitals) && !isMeteredOut(vitals) && vitals.owner !== 'unknown' && !isDraining;
-    void this.#apply();
+    void this.#updateServer();
   }
 
   /** Ends the downloads for peers that an erasure concerns. */
@@ -110,22 +110,22 @@ export class PeerService {
   }
 
   close(): Promise<void> {
-    return this.#allow(false);
+    return this.#setAllowed(false);
   }
 
-  #allow(isAllowed: boolean): Promise<void> {
-    this.#unconfirmed?.cancel();
+  #setAllowed(isAllowed: boolean): Promise<void> {
+    this.#confirmationTimer?.cancel();
     this.#isAllowed = isAllowed;
-    return this.#apply();
+    return this.#updateServer();
   }
 
   /** Never rejects. */
-  async #apply(): Promise<void> {
+  async #updateServer(): Promise<void> {
     const { port, host, log, ...identity } = this.#options;
     if (port === undefined) return;
     await this.#serially(async () => {
       const isWanted = this.#isAllowed && this.#isIdle;
-      if (isWanted === (this.#server !== null) || (isWanted && host.clock.now() < this.#listenAt)) return;
+      if (isWanted === (this.#server !== null) || (isWanted && host.clock.now() < this.#nextListenAt)) return;
       this.#server?.close();
       for (const abort of this.#seeds.values()) abort.abort();
       const now = (): number => host.clock.now() + this.#clockOffset;
@@ -134,7 +134,7 @@ export class PeerService {
         : undefined;
       this.#server =
         (await starting?.catch((error: unknown) => {
-          this.#listenAt = host.clock.now() + LISTEN_AGAIN_MS;
+          this.#nextListenAt = host.clock.now() + LISTEN_AGAIN_MS;
           log.warn({ reason: messageOf(error) }, 'the agent cannot listen for peers; free the port, or give another with --peers');
         })) ?? null;
       this.downloads.isServing = this.#server !== null;
@@ -148,7 +148,7 @@ export class PeerService {
   async *#serve(sha256: string, start: number, end: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { pace } = this.#options.transfer();
     using _operation = pace?.bulk.begin(pace, 'upload');
-    yield* limited({ pace, signal }, 'upload', this.downloads.read(sha256, start, end, signal));
+    yield* throttled({ pace, signal }, 'upload', this.downloads.read(sha256, start, end, signal));
   }
 
   #addresses(): string[] {

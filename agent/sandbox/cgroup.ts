@@ -61,6 +61,7 @@ export interface CgroupSearch {
  * @throws an error of the file system if a delegated cgroup cannot be set up
  */
 export function claimCgroups({ root = '/', isMarked }: CgroupSearch): Cgroups | null {
+  // The line `0::PATH` names the process's cgroup v2.
   const own = /^0::(\/.+)$/m.exec(readKernelFile(path.join(root, 'proc/self/cgroup')))?.[1];
   if (own === undefined) return null;
   const folder = path.join(root, 'sys/fs/cgroup', path.basename(own) === AGENT_LEAF ? path.dirname(own) : own);

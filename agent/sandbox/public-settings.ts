@@ -50,7 +50,7 @@ export class PublicSettings {
   }
 
   /** Changes with the contents and permissions of these paths. Empty if none exists. */
-  #stampOf(paths: readonly string[]): string {
+  #changeTimesOf(paths: readonly string[]): string {
     const times = paths.map((file) => {
       try {
         return lstatSync(this.#root + file).ctimeMs;
@@ -63,11 +63,11 @@ export class PublicSettings {
 
   async #listPackaged(): Promise<PackagedSetting[]> {
     const packages = await installedPackages(this.#root);
-    return packages.length === 0 && this.#stampOf(RPM_DATABASES) !== '' ? rpmSettings(this.#root) : settingsOf(packages, this.#root);
+    return packages.length === 0 && this.#changeTimesOf(RPM_DATABASES) !== '' ? rpmSettings(this.#root) : settingsOf(packages, this.#root);
   }
 
   async #refresh(): Promise<SettingsView> {
-    const databases = this.#stampOf([DPKG_STATUS, ...RPM_DATABASES]);
+    const databases = this.#changeTimesOf([DPKG_STATUS, ...RPM_DATABASES]);
     if (this.#packaged?.stamp !== databases) {
       // Commands also run on a machine whose package database is closed to the agent.
       const listed = await this.#listPackaged().catch(() => []);
@@ -75,7 +75,7 @@ export class PublicSettings {
       const paths = new Set(settings.flatMap((setting) => [...foldersAbove(setting.path), setting.path]));
       this.#packaged = { stamp: databases, settings, paths: [...paths] };
     }
-    const stamp = databases + this.#stampOf(this.#packaged.paths);
+    const stamp = databases + this.#changeTimesOf(this.#packaged.paths);
     if ((await this.#verified?.snapshot.isIntact()) !== true) for (const file of this.#copied.keys()) this.#copied.set(file, '');
     else if (this.#verified?.stamp === stamp) return this.#verified.view;
     const view = await this.#verify(this.#packaged.settings);

@@ -3,13 +3,13 @@ import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 /** For each slot of a job, this many queued attempts fetch their files ahead. */
 const PREPARED_PER_SLOT = 2;
 
-interface Queued {
+interface QueuedAttempt {
   readonly command: Pick<AttemptSpec, 'job' | 'fence' | 'slots'>;
   /** Set while the attempt is displaced, and so does not occupy its slot. */
   readonly displacement?: string | undefined;
 }
 
-interface OfJob<T> {
+interface JobAttempts<T> {
   /** In the order of their arrival. */
   readonly waiting: Set<T>;
   readonly running: Set<T>;
@@ -18,8 +18,8 @@ interface OfJob<T> {
 }
 
 /** Decides when attempts start. An attempt with `slots` waits until fewer than that many attempts of its job run; any other starts at once. */
-export class AttemptQueue<T extends Queued> {
-  readonly #jobs = new Map<string, OfJob<T>>();
+export class AttemptQueue<T extends QueuedAttempt> {
+  readonly #jobs = new Map<string, JobAttempts<T>>();
 
   /** The jobs with running or waiting attempts. */
   jobs(): string[] {
@@ -41,23 +41,23 @@ export class AttemptQueue<T extends Queued> {
 
   add(attempt: T): void {
     const { job, fence, slots } = attempt.command;
-    const ofJob = this.#jobs.get(job) ?? { waiting: new Set(), running: new Set(), newest: undefined };
-    this.#jobs.set(job, ofJob);
-    const { fence: newest, slots: granted = Infinity } = ofJob.newest?.command ?? {};
+    const jobAttempts = this.#jobs.get(job) ?? { waiting: new Set(), running: new Set(), newest: undefined };
+    this.#jobs.set(job, jobAttempts);
+    const { fence: newest, slots: granted = Infinity } = jobAttempts.newest?.command ?? {};
     // Queued commands that overtook this one may have taken its slot.
-    const isOvertaken = fence.seq < (newest?.seq ?? 0) && ofJob.running.size >= granted;
-    if (slots === undefined && !isOvertaken) return void ofJob.running.add(attempt);
-    ofJob.waiting.add(attempt);
-    if (fence.seq >= (ofJob.newest?.command.fence.seq ?? 0)) ofJob.newest = attempt;
+    const isOvertaken = fence.seq < (newest?.seq ?? 0) && jobAttempts.running.size >= granted;
+    if (slots === undefined && !isOvertaken) return void jobAttempts.running.add(attempt);
+    jobAttempts.waiting.add(attempt);
+    if (fence.seq >= (jobAttempts.newest?.command.fence.seq ?? 0)) jobAttempts.newest = attempt;
   }
 
   /** Frees the attempt's slot, or its place in the queue. */
   remove(attempt: T): void {
     const { job } = attempt.command;
-    const ofJob = this.#jobs.get(job);
-    ofJob?.waiting.delete(attempt);
-    ofJob?.running.delete(attempt);
-    if (ofJob?.waiting.size === 0 && ofJob.running.size === 0) this.#jobs.delete(job);
+    const jobAttempts = this.#jobs.get(job);
+    jobAttempts?.waiting.delete(attempt);
+    jobAttempts?.running.delete(attempt);
+    if (jobAttempts?.waiting.size === 0 && jobAttempts.running.size === 0) this.#jobs.delete(job);
   }
 
   /** Gives the job's free slots to its first waiting attempts, as far as each `fits` beside the running ones. `next` are those that follow them. */

@@ -53,7 +53,7 @@ export function createDrain({ now, after, unfinished, hasHandler, close, release
     drained();
   }
 
-  function closeSoon(): void {
+  function scheduleClosing(): void {
     const left = Math.max(0, deadline - now());
     state = 'finishing';
     const closingMs = hasHandler() ? Math.min(LAST_CHECKPOINT_MS, left) : Math.min(CLOSING_MS, left / 2);
@@ -78,7 +78,7 @@ export function createDrain({ now, after, unfinished, hasHandler, close, release
     begin(graceMs) {
       timer?.cancel();
       deadline = Math.min(deadline, now() + graceMs);
-      closeSoon();
+      scheduleClosing();
       check();
     },
     end() {

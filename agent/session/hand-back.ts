@@ -34,11 +34,11 @@ export function handBackStep(
     const { outsideHours: _outsideHours, ...vitals } = heartbeat.vitals;
     if (isSaving) log.info({}, 'the agent stops after its shards have saved their checkpoints');
     attempts.isStopping = true;
-    heartbeat.read(pausedBy(vitals, { until: null }));
+    heartbeat.updateVitals(pausedBy(vitals, { until: null }));
     attempts.conditionChanged();
   }
   if (isSaving && uplink.isConnected) return 'saving';
   if (isLastRun && results.fences().length > 0) return 'delivering';
-  if (isLastRun) heartbeat.read({ ...heartbeat.vitals, isDone: true });
+  if (isLastRun) heartbeat.updateVitals({ ...heartbeat.vitals, isDone: true });
   return attempts.isStopping && uplink.isConnected && uplink.link.unacknowledged() > 0 ? 'sending' : 'done';
 }

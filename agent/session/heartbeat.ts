@@ -39,7 +39,7 @@ export class Heartbeat {
   #isIdle = false;
   #timer: Timer;
   /** The vitals that were last sent on this connection. */
-  #reported: Vitals | null = null;
+  #lastReported: Vitals | null = null;
 
   constructor(context: SessionContext, { vitals, readLoad, bulk }: SessionArgs, uplink: Uplink, work: CurrentWork) {
     this.vitals = vitals;
@@ -54,19 +54,19 @@ export class Heartbeat {
 
   /** The link has a new connection. */
   opened(): void {
-    this.#reported = null;
+    this.#lastReported = null;
     this.#send();
   }
 
   /** Switches to fast heartbeats, which the grid expects as soon as there is work. */
-  hurry(): void {
+  useBusyInterval(): void {
     if (!this.#isIdle) return;
     this.#uplink.link.rest(false);
-    this.#pace(false);
+    this.#setIdle(false);
   }
 
   /** Takes a new reading. Changes that affect placement are reported at once. */
-  read(now: Vitals): void {
+  updateVitals(now: Vitals): void {
     const { vitals: before, isTooHot: wasTooHot } = this;
     this.vitals = now;
     this.isTooHot = isTooHot(now, wasTooHot);
@@ -81,7 +81,7 @@ export class Heartbeat {
   }
 
   /** The vitals as they are reported: with the suspended and displaced attempts, and whether an update's download waits. */
-  get stated(): Vitals {
+  get vitalsToReport(): Vitals {
     const suspended = this.#work.suspended();
     const displaced = this.#work.displaced();
     const updateWaits = UPDATE_RULE(this.vitals, this.#isWatched) === 'waiting';
@@ -95,20 +95,21 @@ export class Heartbeat {
 
   /** Reports at once that attempts were suspended or resumed. */
   reportSuspended(): void {
-    const { suspended, displaced } = this.stated;
-    const isReported = isDeepStrictEqual([suspended, displaced], [this.#reported?.suspended, this.#reported?.displaced]);
+    const { suspended, displaced } = this.vitalsToReport;
+    const isReported = isDeepStrictEqual([suspended, displaced], [this.#lastReported?.suspended, this.#lastReported?.displaced]);
     if (this.#uplink.isConnected && !isReported) this.#send();
   }
 
   #beat(): void {
-    this.#pace(this.#work.unfinished() === 0);
+    this.#setIdle(this.#work.unfinished() === 0);
     this.#work.tick(this.#isIdle ? IDLE_MS : BUSY_MS);
     if (!this.#uplink.isConnected) return;
+    // `rest` tells the link whether the agent is idle.
     this.#uplink.link.rest(this.#isIdle);
     this.#send();
   }
 
-  #pace(isIdle: boolean): void {
+  #setIdle(isIdle: boolean): void {
     if (isIdle === this.#isIdle) return;
     this.#isIdle = isIdle;
     this.#timer.cancel();
@@ -118,8 +119,8 @@ export class Heartbeat {
   #send(): void {
     const { load, memoryFreeBytes: freeBytes } = this.#readLoad();
     const { memoryFreeBytes, gpuUsedBytes } = this.#work.available({ memoryFreeBytes: freeBytes, gpuUsedBytes: this.vitals.gpuUsedBytes });
-    const vitals = { ...this.stated, gpuUsedBytes };
-    const usual = { type: 'beat', load, memoryFreeBytes, running: this.#work.running() } as const;
-    if (this.#uplink.send(isDeepStrictEqual(vitals, this.#reported) ? usual : { ...usual, vitals })) this.#reported = vitals;
+    const vitals = { ...this.vitalsToReport, gpuUsedBytes };
+    const beat = { type: 'beat', load, memoryFreeBytes, running: this.#work.running() } as const;
+    if (this.#uplink.send(isDeepStrictEqual(vitals, this.#lastReported) ? beat : { ...beat, vitals })) this.#lastReported = vitals;
   }
 }

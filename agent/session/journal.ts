@@ -70,7 +70,7 @@ interface Settings extends Required<JournalOptions> {
   readonly onErased: (jobs: ReadonlySet<string>) => Promise<void>;
 }
 
-interface Pending extends LoggedVote {
+interface PendingVote extends LoggedVote {
   readonly bytes: number;
   /** The file of its output. */
   readonly file: string | null;
@@ -89,17 +89,17 @@ export async function openJournal(stateFolder: string, log: Log, options: Journa
   const outputs = path.join(stateFolder, 'outputs');
   await mkdir(outputs, { recursive: true, mode: 0o700 });
   const { votes, found } = await VoteLog.open(path.join(stateFolder, 'votes.journal'), log);
-  const older = await readVoteFiles(stateFolder, log, options.clock.wall());
-  const copied = older.flatMap((one) => [
+  const legacyVotes = await readVoteFiles(stateFolder, log, options.clock.wall());
+  const copied = legacyVotes.flatMap((one) => [
     votes.add(one),
     ...(one.isAcknowledged ? [votes.mark(fenceText(one.vote.fence), 'acknowledged')] : []),
   ]);
-  function notTakenOver(error: unknown): false {
+  function warnOfLegacyFiles(error: unknown): false {
     log.warn({ error }, 'the vote files of an older release stay until the next start');
     return false;
   }
-  let hasOlder = older.length > 0 && (await Promise.all(copied).then(() => true, notTakenOver));
-  const olderJobs = older.map(({ vote }) => vote.job);
+  let hasLegacyFiles = legacyVotes.length > 0 && (await Promise.all(copied).then(() => true, warnOfLegacyFiles));
+  const legacyJobs = legacyVotes.map(({ vote }) => vote.job);
   const journal = new DiskJournal(votes, outputs, log, {
     maxBytes: Math.max(MAX_BYTES, (await diskOf(outputs)).total / 2),
     maxVotes: MAX_VOTES,
@@ -107,13 +107,13 @@ export async function openJournal(stateFolder: string, log: Log, options: Journa
     ...options,
     // An update that never reaches the grid is rolled back, and an agent up to data format 2 then needs its files.
     async onSettled() {
-      if (!hasOlder) return;
-      hasOlder = false;
-      await removeVoteFiles(stateFolder).catch(notTakenOver);
+      if (!hasLegacyFiles) return;
+      hasLegacyFiles = false;
+      await removeVoteFiles(stateFolder).catch(warnOfLegacyFiles);
     },
-    onErased: async (jobs) => (olderJobs.some((job) => jobs.has(job)) ? removeVoteFiles(stateFolder) : undefined),
+    onErased: async (jobs) => (legacyJobs.some((job) => jobs.has(job)) ? removeVoteFiles(stateFolder) : undefined),
   });
-  await journal.restore([...found, ...older]);
+  await journal.restore([...found, ...legacyVotes]);
   return journal;
 }
 
@@ -123,7 +123,7 @@ class DiskJournal implements Journal {
   readonly #log: Log;
   readonly #options: Settings;
   /** By fence, oldest first. */
-  readonly #pending = new Map<string, Pending>();
+  readonly #pending = new Map<string, PendingVote>();
   #pendingBytes = 0;
   /** The time of each acknowledged vote, by fence, oldest first. */
   readonly #acknowledged = new Map<string, number>();
@@ -141,7 +141,7 @@ class DiskJournal implements Journal {
     for (const [key, one] of [...latest].sort(([, a], [, b]) => a.at - b.at || a.vote.fence.seq - b.vote.fence.seq)) {
       if (one.isAcknowledged) this.#acknowledged.set(key, one.at);
       // A missing output was uploaded already, or another program has removed it. The reply to its offer tells which.
-      else this.#keep(one, files.has(key) || one.vote.bytes === undefined ? path.join(this.#outputs, key) : null);
+      else this.#setPending(one, files.has(key) || one.vote.bytes === undefined ? path.join(this.#outputs, key) : null);
     }
     for (const name of files) if (!this.#pending.get(wholeOf(name))?.file) await rm(path.join(this.#outputs, name), { force: true });
     await this.tidy();
@@ -172,7 +172,7 @@ class DiskJournal implements Journal {
       await removeOutput(file, vote.output.size).catch(() => undefined);
       throw error;
     }
-    this.#keep(entry, output === undefined ? null : file);
+    this.#setPending(entry, output === undefined ? null : file);
     await this.#evict(key, dropped);
   }
 
@@ -199,14 +199,14 @@ class DiskJournal implements Journal {
       this.#votes.mark(key, 'pending'),
     ]);
     // A large output is not needed: it was uploaded before the vote was sent.
-    if (entry && !this.#pending.has(key)) this.#keep(entry, null);
+    if (entry && !this.#pending.has(key)) this.#setPending(entry, null);
   }
 
   async tidy(awaited: readonly string[] = []): Promise<void> {
     const now = this.#options.clock.wall();
     const due = awaited.flatMap((key) => this.#pending.get(key) ?? []).filter(({ at }) => now - at >= RENEW_MS);
     const marks = due.map(({ vote, file }) => {
-      this.#keep({ vote, at: now }, file);
+      this.#setPending({ vote, at: now }, file);
       return this.#votes.add({ vote, at: now }).catch((error: unknown) => this.#log.warn({ error }, 'the time of a vote was not written'));
     });
     // Without this, expired outputs would keep a full disk full.
@@ -227,7 +227,7 @@ class DiskJournal implements Journal {
     for (const [key, { vote, file }] of this.#pending) {
       if (!jobs.has(vote.job)) continue;
       if (file !== null) await removeOutput(file, vote.output.size);
-      this.#forget(key);
+      this.#deletePending(key);
     }
     await this.#options.onErased(jobs);
     for (const key of await this.#votes.erase(jobs)) this.#acknowledged.delete(key);
@@ -249,15 +249,15 @@ class DiskJournal implements Journal {
     return this.#options.clock.wall() - at > KEEP_MS;
   }
 
-  #keep({ vote, at }: LoggedVote, file: string | null): void {
+  #setPending({ vote, at }: LoggedVote, file: string | null): void {
     const key = fenceText(vote.fence);
-    this.#forget(key);
+    this.#deletePending(key);
     const bytes = file === null ? (vote.bytes?.length ?? 0) : vote.output.size;
     this.#pending.set(key, { vote, at, bytes, file });
     this.#pendingBytes += bytes;
   }
 
-  #forget(key: string): Pending | undefined {
+  #deletePending(key: string): PendingVote | undefined {
     const one = this.#pending.get(key);
     this.#pendingBytes -= one?.bytes ?? 0;
     this.#pending.delete(key);
@@ -266,7 +266,7 @@ class DiskJournal implements Journal {
 
   /** The vote is marked first, because an output without a vote is cleaned up at the next start. */
   async #remove(key: string, state: 'acknowledged' | 'removed'): Promise<void> {
-    const one = this.#forget(key);
+    const one = this.#deletePending(key);
     if (one === undefined) return;
     if (state === 'acknowledged') this.#acknowledged.set(key, one.at);
     await this.#votes.mark(key, state);

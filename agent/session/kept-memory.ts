@@ -10,7 +10,7 @@ const RESERVE = { share: 0.1, minBytes: 256 * MIB, maxBytes: 4096 * MIB };
  */
 const GPU = { atOnce: 0.9, afterGrace: 0.5, graceMs: 120_000 };
 
-export interface KeptAttempt {
+export interface SuspendedAttempt {
   readonly bytes: number;
   /** The part of the attempt's memory that is not paged out. Default: all of it. */
   readonly residentBytes?: number | undefined;
@@ -20,7 +20,7 @@ export interface KeptAttempt {
   readonly gpus: readonly number[];
 }
 
-interface KeepingMachine extends Pick<Capabilities, 'memoryBytes' | 'gpus'> {
+interface MachineMemory extends Pick<Capabilities, 'memoryBytes' | 'gpus'> {
   readonly vitals: Vitals;
   /** Null if it is unknown. */
   readonly freeBytes: number | null;
@@ -31,9 +31,9 @@ interface KeepingMachine extends Pick<Capabilities, 'memoryBytes' | 'gpus'> {
 /**
  * The suspended attempts whose memory the machine's user needs or has forbidden, with the reasons. The least progress per byte goes first.
  */
-export function toRelease<T extends KeptAttempt>(suspended: readonly T[], machine: KeepingMachine): { attempt: T; reason: string }[] {
+export function toRelease<T extends SuspendedAttempt>(suspended: readonly T[], machine: MachineMemory): { attempt: T; reason: string }[] {
   const { vitals, memoryBytes, gpus, freeBytes } = machine;
-  const fallingBytes = Math.max(0, (machine.earlierFreeBytes ?? 0) - (freeBytes ?? 0));
+  const recentlyAllocatedBytes = Math.max(0, (machine.earlierFreeBytes ?? 0) - (freeBytes ?? 0));
   const isInUse = vitals.owner === 'present';
   const allowedBytes = MIB * Math.min(...(vitals.limits ?? []).map(({ suspendedMemoryMiB = Infinity }) => suspendedMemoryMiB));
   const reserveBytes = Math.min(RESERVE.maxBytes, Math.max(RESERVE.minBytes, RESERVE.share * memoryBytes));
@@ -45,11 +45,13 @@ export function toRelease<T extends KeptAttempt>(suspended: readonly T[], machin
     const isFull = (index: number): boolean => {
       const used = vitals.gpuUsedBytes[index] ?? null;
       const total = gpus[index]?.memoryBytes ?? 0;
+      // A GPU whose use is unknown counts as full once the grace period is over.
       return used === null ? share === GPU.afterGrace : used >= share * total;
     };
     if (isInUse && attempt.gpus.some(isFull)) return 'its machine’s user needed the GPU';
     const isPagedOut = (attempt.residentBytes ?? Infinity) < attempt.bytes / 10;
-    if (isInUse && !isPagedOut && freeBytes !== null && freeBytes - fallingBytes + freedBytes < reserveBytes) return NEEDED_MEMORY;
+    if (isInUse && !isPagedOut && freeBytes !== null && freeBytes - recentlyAllocatedBytes + freedBytes < reserveBytes)
+      return NEEDED_MEMORY;
     return allowedBytes === 0 || totalBytes - freedBytes > allowedBytes ? 'its machine limits the memory of suspended work' : null;
   }
 

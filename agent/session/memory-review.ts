@@ -37,21 +37,29 @@ export function createMemoryReview({ capabilities, readLoad }: SessionArgs, hear
 
   /** Releases the suspended attempts whose memory may not be kept. Memory that the user needs does not wait for a checkpoint. */
   function reviewSuspended(): void {
-    const suspended = attempts.running().filter(({ preemption, isFinishing }) => preemption?.kept != null && !isFinishing);
+    const suspended = attempts.running().filter(({ preemption, isFinishing }) => preemption?.userSuspensionTimes != null && !isFinishing);
     if (suspended.length === 0) return void (earlierFreeBytes = null);
     const { vitals } = heartbeat;
+    // A free memory of 0 means that it is unknown.
     const machine = { ...capabilities, vitals, freeBytes: readLoad().memoryFreeBytes || null, earlierFreeBytes };
     earlierFreeBytes = machine.freeBytes;
     const freeShare = vitals.owner === 'present' ? (machine.freeBytes ?? Infinity) / machine.memoryBytes : 1;
-    const kept = suspended.flatMap(({ command, preemption, memoryBytes, process, paging }) => {
-      if (preemption?.kept == null) return [];
+    const candidates = suspended.flatMap(({ command, preemption, memoryBytes, process, paging }) => {
+      if (preemption?.userSuspensionTimes == null) return [];
       const bytes = memoryBytes ?? reservedBy([command]).memoryMiB * MIB;
       // A checkpoint's handler may still be running.
       if (process?.isPaused?.() === true && mayPageOut(command, vitals)) paging?.review(process.sandbox?.(), freeShare);
       const residentBytes = paging?.residentBytes;
-      return { ...preemption.kept, command, preemption, bytes, residentBytes, gpus: command.gpus?.map(({ index }) => index) ?? [] };
+      return {
+        ...preemption.userSuspensionTimes,
+        command,
+        preemption,
+        bytes,
+        residentBytes,
+        gpus: command.gpus?.map(({ index }) => index) ?? [],
+      };
     });
-    for (const { attempt, reason } of toRelease(kept, machine)) {
+    for (const { attempt, reason } of toRelease(candidates, machine)) {
       // An attempt that is still ending is chosen again, so that no other is released for the same memory.
       if (!attempts.has(attempt.command.fence)) continue;
       if (reason === NEEDED_MEMORY) attempts.release(attempt.command, reason);
@@ -60,10 +68,10 @@ export function createMemoryReview({ capabilities, readLoad }: SessionArgs, hear
   }
 
   /** Records an attempt's memory. If the machine is short of memory, it releases attempts that use more than they have reserved. */
-  function measured(held: MeasuredAttempt, bytes: number): void {
+  function measured(attempt: MeasuredAttempt, bytes: number): void {
     // Paging does not make a suspended attempt smaller.
-    held.memoryBytes = Math.max(bytes, held.preemption?.isSuspended === true ? (held.memoryBytes ?? 0) : 0);
-    if (!isOverReservation(held)) return;
+    attempt.memoryBytes = Math.max(bytes, attempt.preemption?.isSuspended === true ? (attempt.memoryBytes ?? 0) : 0);
+    if (!isOverReservation(attempt)) return;
     const memoryMiB = Math.min(ceilingsOf(heartbeat.vitals.limits).memoryMiB, capabilities.memoryBytes / MIB);
     for (const { command } of crowdedOut(attempts.running(), memoryMiB, readLoad().memoryFreeBytes || Infinity))
       if (attempts.has(command.fence)) attempts.release(command, CROWDED);

@@ -40,11 +40,11 @@ export interface ResultOutbox {
   /** A new session has started, so everything must be sent again. */
   restart(): void;
   /** The coordinator has sent a batch of commands in this session, so it understands batches of votes. */
-  takesBatches(): void;
+  enableBatches(): void;
   /** The grid's permission to upload this vote's output; `put` is null if the store already has it. */
   upload(fence: Fence, put: SignedRequest | null): void;
   /** Whether the output of this pending vote still has to be uploaded. */
-  owes(fence: Fence): boolean;
+  needsUpload(fence: Fence): boolean;
   /** The votes whose outputs are being uploaded, or wait for that, by `fenceText`. */
   uploading(): string[];
   /** The grid has no record of these votes, so they are sent again, even if they were acknowledged. */
@@ -64,7 +64,7 @@ export interface ResultOutbox {
 export function createOutbox(options: OutboxOptions): ResultOutbox {
   const { journal, log, now, after, pipe, send, isConnected, upload, refused, outgoing = (vote) => vote } = options;
   /** When each vote was offered or sent in this session. The others are sent as soon as the link accepts them. */
-  const sent = new Map<string, number>();
+  const sentAt = new Map<string, number>();
   const uploads = new Map<string, AbortController>();
   /** Outputs that the grid has. */
   const stored = new Set<string>();
@@ -72,36 +72,36 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
   const withRefusedUrl = new Set<string>();
   /** How many votes of each incomplete batch are in the journal, by signature. */
   const arrived = new Map<string, number>();
-  let batches = false;
-  let gathering: Timer | null = null;
+  let sendsBatches = false;
+  let batchTimer: Timer | null = null;
   let recalling: Promise<unknown> | null = null;
 
-  function owes(fence: Fence): boolean {
+  function needsUpload(fence: Fence): boolean {
     return journal.outputOf(fence) !== null && !stored.has(fenceText(fence));
   }
 
   function isDue({ fence }: VoteMessage): boolean {
-    const at = sent.get(fenceText(fence));
+    const at = sentAt.get(fenceText(fence));
     return !uploads.has(fenceText(fence)) && (at === undefined || now() - at >= RESEND_MS);
   }
 
   function sendDue(): void {
     const due = journal.pending().filter(isDue);
-    const owed = due.filter(({ fence }) => owes(fence));
-    const votes = due.filter(({ fence }) => !owes(fence)).map(outgoing);
-    const offers = owed.map(({ fence, job, shard, output }) => {
+    const awaitingUpload = due.filter(({ fence }) => needsUpload(fence));
+    const votes = due.filter(({ fence }) => !needsUpload(fence)).map(outgoing);
+    const offers = awaitingUpload.map(({ fence, job, shard, output }) => {
       return { message: { type: 'offer' as const, fence, job, shard, output }, fences: [fence] };
     });
-    const messages = batches ? inBatches(votes) : votes.map((vote) => ({ message: vote, fences: [vote.fence] }));
+    const messages = sendsBatches ? inBatches(votes) : votes.map((vote) => ({ message: vote, fences: [vote.fence] }));
     for (const { message, fences } of [...offers, ...messages]) {
       if (!send(message)) return;
-      for (const fence of fences) sent.set(fenceText(fence), now());
+      for (const fence of fences) sentAt.set(fenceText(fence), now());
     }
   }
 
   function markStored(key: string): void {
     stored.add(key);
-    sent.delete(key);
+    sentAt.delete(key);
     if (isConnected()) sendDue();
   }
 
@@ -109,24 +109,24 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
     send: sendDue,
     added(vote) {
       const { batch, signature } = vote;
-      if (!batches || batch === undefined) return sendDue();
+      if (!sendsBatches || batch === undefined) return sendDue();
       const count = (arrived.get(signature) ?? 0) + 1;
       arrived.set(signature, count);
       if (count === batch.size) {
         arrived.delete(signature);
         return sendDue();
       }
-      gathering ??= after(GATHER_MS, () => {
-        gathering = null;
+      batchTimer ??= after(GATHER_MS, () => {
+        batchTimer = null;
         arrived.clear();
         if (isConnected()) sendDue();
       });
     },
     restart() {
-      batches = false;
-      sent.clear();
+      sendsBatches = false;
+      sentAt.clear();
     },
-    takesBatches: () => void (batches = true),
+    enableBatches: () => void (sendsBatches = true),
     upload(fence, put) {
       const key = fenceText(fence);
       const file = journal.outputOf(fence);
@@ -152,7 +152,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
         log.warn({ fence: key, error }, 'an output is not stored yet');
       });
     },
-    owes,
+    needsUpload,
     uploading: () => [...uploads.keys()],
     recall(fences) {
       const reading = Promise.all([recalling, ...fences.map((fence) => journal.recall(fence))]);
@@ -160,14 +160,14 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       pipe(reading, (recalled) => {
         if (!recalled.ok) throw recalled.error;
         if (recalling === reading) recalling = null;
-        for (const fence of fences) sent.delete(fenceText(fence));
+        for (const fence of fences) sentAt.delete(fenceText(fence));
         if (isConnected()) sendDue();
       });
     },
     recalling: () => recalling,
     forget(fence) {
       const key = fenceText(fence);
-      sent.delete(key);
+      sentAt.delete(key);
       stored.delete(key);
       withRefusedUrl.delete(key);
       uploads.get(key)?.abort();

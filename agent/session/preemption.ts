@@ -6,12 +6,12 @@ export const SHORT_SUSPENSION_MS = 120_000;
 /** The most time for a last checkpoint, with its handler and its upload. systemd and launchd kill a stopping agent after 60 s. */
 export const LAST_CHECKPOINT_MS = 50_000;
 /** A checkpoint is made this long before the grid's result timeout. */
-const ENDING_MS = 30_000;
+const CHECKPOINT_LEAD_MS = 30_000;
 
 /** Why an attempt is suspended: the machine is needed by its user or is on battery, it has to cool down, or the grid has ordered it. */
 type Cause = 'wanted' | 'hot' | 'displaced';
 
-export const RELEASED_FOR: Readonly<Record<Cause, string>> = {
+export const RELEASE_REASONS: Readonly<Record<Cause, string>> = {
   wanted: 'its machine was reclaimed by its user',
   hot: 'its machine was too hot',
   displaced: 'it made room for other work',
@@ -48,20 +48,21 @@ export interface PreemptionOptions {
  */
 export class Preemption {
   readonly #options: PreemptionOptions;
-  readonly #ending: Timer | null;
+  readonly #finalCheckpointTimer: Timer | null;
   #suspensionLeftMs = SHORT_SUSPENSION_MS;
   #ranMs = 0;
   /** Set once the checkpoint of this suspension needs no more time. */
   #saved: { readonly problem: string | undefined } | undefined;
   /** When the attempt started, or when its cause last changed. */
   #since: number;
-  #suspension: { readonly cause: Cause; timer: Timer | null; leavingFor?: string } | null = null;
+  #suspension: { readonly cause: Cause; timer: Timer | null; releaseReason?: string } | null = null;
 
   constructor(options: PreemptionOptions) {
     this.#options = options;
     const { now, after, leavesCheckpoint, checkpointNow, resultTimeoutMs } = options;
     this.#since = now();
-    this.#ending = leavesCheckpoint && resultTimeoutMs !== undefined ? after(resultTimeoutMs - ENDING_MS, checkpointNow) : null;
+    this.#finalCheckpointTimer =
+      leavesCheckpoint && resultTimeoutMs !== undefined ? after(resultTimeoutMs - CHECKPOINT_LEAD_MS, checkpointNow) : null;
   }
 
   get isSuspended(): boolean {
@@ -69,7 +70,7 @@ export class Preemption {
   }
 
   get isLeaving(): boolean {
-    return this.#suspension?.leavingFor !== undefined;
+    return this.#suspension?.releaseReason !== undefined;
   }
 
   /** The attempt is leaving, and the machine can wait for its last checkpoint. */
@@ -78,14 +79,14 @@ export class Preemption {
   }
 
   /** The times of an attempt that is suspended for the machine's user; null for any other. */
-  get kept(): { readonly ranMs: number; readonly suspendedMs: number } | null {
+  get userSuspensionTimes(): { readonly ranMs: number; readonly suspendedMs: number } | null {
     return this.#suspension?.cause === 'wanted' ? { ranMs: this.#ranMs, suspendedMs: this.#options.now() - this.#since } : null;
   }
 
   /** Call it when the grid has every checkpoint that the suspended attempt could make. A leaving attempt is then released. */
   saved(problem?: string): void {
     this.#saved = { problem };
-    const reason = this.#suspension?.leavingFor;
+    const reason = this.#suspension?.releaseReason;
     if (reason !== undefined) this.#options.release(problem === undefined ? reason : `${reason}; ${problem}`);
   }
 
@@ -102,7 +103,7 @@ export class Preemption {
     const timeoutMs = resultTimeoutMs === undefined ? MAX_SUSPENSION_MS : cause === 'hot' ? SHORT_SUSPENSION_MS : this.#suspensionLeftMs;
     const wasUnhurried = this.isUnhurried;
     // A job may be paused for any time.
-    this.#suspension = cause && { cause, timer: cause === 'displaced' ? null : after(timeoutMs, () => release(RELEASED_FOR[cause])) };
+    this.#suspension = cause && { cause, timer: cause === 'displaced' ? null : after(timeoutMs, () => release(RELEASE_REASONS[cause])) };
     if (cause === null) resume();
     else if (before === null || wasUnhurried) suspend();
   }
@@ -113,18 +114,18 @@ export class Preemption {
     // The earlier suspension may have left too little time for a checkpoint.
     if (cause === 'displaced' && leavesCheckpoint && !this.isLeaving) this.update(null);
     this.update(cause);
-    if (this.#suspension === null || this.#suspension.leavingFor !== undefined) return;
+    if (this.#suspension === null || this.#suspension.releaseReason !== undefined) return;
     this.#suspension.timer?.cancel();
     this.#suspension.timer =
       leavesCheckpoint && this.#saved === undefined
         ? after(LAST_CHECKPOINT_MS, () => this.saved('its last checkpoint was not stored in time'))
         : after(0, () => this.saved(this.#saved?.problem));
-    this.#suspension.leavingFor = reason;
+    this.#suspension.releaseReason = reason;
   }
 
   /** Cancels the timers when the attempt has ended. */
   end(): void {
-    this.#ending?.cancel();
+    this.#finalCheckpointTimer?.cancel();
     this.#suspension?.timer?.cancel();
   }
 }

@@ -12,8 +12,8 @@ import { renameSync } from '#runtime/programs/rename-sync.js';
 import type { Membership } from './enrol.ts';
 
 const REPLY_LIMIT_MS = 15_000;
-const NEXT = 'device-next';
-const RETRY = 'start the agent again when the grid is reachable: the new key is kept';
+const NEXT_KEY_NAME = 'device-next';
+const RETRY_FIX = 'start the agent again when the grid is reachable: the new key is kept';
 
 export interface Rotation {
   /** Where the keys are. */
@@ -36,7 +36,7 @@ export interface Rotation {
  * @throws GridError UNREACHABLE if no coordinator responds, CONFLICT if the grid refuses the new key
  */
 export async function rotateKey({ folder, key, membership, unsettled, wanted, log }: Rotation): Promise<KeyPair> {
-  const file = path.join(folder, `${NEXT}.key`);
+  const file = path.join(folder, `${NEXT_KEY_NAME}.key`);
   if (!wanted && !existsSync(file)) return key;
   if (unsettled > 0 && !existsSync(file)) {
     log.warn(
@@ -45,28 +45,29 @@ export async function rotateKey({ folder, key, membership, unsettled, wanted, lo
     );
     return key;
   }
-  const next = loadOrCreateKey(folder, NEXT);
+  const next = loadOrCreateKey(folder, NEXT_KEY_NAME);
   const { device } = membership;
   const statement = { device, from: key.publicKey, to: next.publicKey };
   const bytes = rotateBytes(statement);
   const sign = (by: KeyPair): string => Buffer.from(by.sign(bytes)).toString('hex');
-  await askAny([membership.url, ...(membership.more ?? [])], { ...statement, leave: sign(key), enter: sign(next) });
+  // `leave` is the signature of the old key, and `enter` that of the new one.
+  await requestRotationFromAny([membership.url, ...(membership.more ?? [])], { ...statement, leave: sign(key), enter: sign(next) });
   renameSync(file, path.join(folder, 'device.key'));
   log.info({ device }, 'this machine has a new key');
   return next;
 }
 
 /** Tries the grid's coordinators in turn until one responds. */
-async function askAny([url = '', ...others]: readonly string[], request: object): Promise<void> {
+async function requestRotationFromAny([url = '', ...others]: readonly string[], request: object): Promise<void> {
   try {
-    await ask(url, request);
+    await requestRotation(url, request);
   } catch (error) {
     if (others.length === 0 || !(error instanceof GridError) || error.code !== 'UNREACHABLE') throw error;
-    await askAny(others, request);
+    await requestRotationFromAny(others, request);
   }
 }
 
-async function ask(url: string, request: object): Promise<void> {
+async function requestRotation(url: string, request: object): Promise<void> {
   const response = await pinnedFetch(new URL('/api/rotate', url), {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
@@ -76,7 +77,7 @@ async function ask(url: string, request: object): Promise<void> {
     throw (
       tlsProblem(cause, url) ??
       new GridError('UNREACHABLE', `no grid answers at ${url}`, {
-        fix: RETRY,
+        fix: RETRY_FIX,
         cause,
       })
     );
@@ -85,7 +86,7 @@ async function ask(url: string, request: object): Promise<void> {
   if (response.ok) return;
   // These are no refusals, and the grid may already have accepted the new key.
   if (response.status >= 500 || [408, 429].includes(response.status))
-    throw new GridError('UNREACHABLE', `the grid at ${url} responded with status ${response.status}`, { fix: RETRY });
+    throw new GridError('UNREACHABLE', `the grid at ${url} responded with status ${response.status}`, { fix: RETRY_FIX });
   throw new GridError('CONFLICT', `the grid rejected the new key: ${answer}`, {
     fix: 'remove device-next.key from the state folder to stay with the old one',
   });

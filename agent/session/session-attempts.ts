@@ -20,11 +20,11 @@ import type { Drain } from './drain.ts';
 import type { Heartbeat } from './heartbeat.ts';
 import { createMemoryReview, type MeasuredAttempt } from './memory-review.ts';
 import { Paging } from './paging.ts';
-import { Preemption, RELEASED_FOR } from './preemption.ts';
+import { Preemption, RELEASE_REASONS } from './preemption.ts';
 import type { SessionArgs } from './session-args.ts';
 import type { RunningShard, SessionContext } from './session.protocol.ts';
 import type { AttemptName, Uplink } from './uplink.ts';
-import { excessOf, isWithin, LIMITED, type Reserved, reservedBy } from './within-limits.ts';
+import { excessOf, isWithin, OVER_LIMITS_REASON, type Reserved, reservedBy } from './within-limits.ts';
 import { WorkerSeats } from './worker-seats.ts';
 
 /** Why a paused machine hands work back. */
@@ -68,6 +68,7 @@ interface Parts {
  * No queued attempt starts while the machine may not work or has no connection. Placement sees that too, and reclaims them.
  */
 export class SessionAttempts {
+  /** The worker processes that are kept between attempts. */
   readonly seats: WorkerSeats;
   readonly memory: ReturnType<typeof createMemoryReview>;
   /** The agent is stopping. Its vitals show a pause meanwhile. */
@@ -75,7 +76,7 @@ export class SessionAttempts {
   readonly #context: SessionContext;
   readonly #args: SessionArgs;
   readonly #parts: Parts;
-  readonly #held = new Map<string, SessionAttempt>();
+  readonly #attempts = new Map<string, SessionAttempt>();
   readonly #queue = new AttemptQueue<SessionAttempt>();
   readonly #signer: VoteSigner;
   readonly #owner: AttemptOwner;
@@ -104,7 +105,7 @@ export class SessionAttempts {
       },
       freeBytes: () => args.readLoad().memoryFreeBytes,
       mayKeep: (command) => this.#mayWork(command),
-      isDisplaced: ({ fence }) => this.heldOf(fence)?.displacement !== undefined,
+      isDisplaced: ({ fence }) => this.attemptOf(fence)?.displacement !== undefined,
       after: (ms, run) => context.after(ms, run),
     });
     this.memory = createMemoryReview(args, parts.heartbeat, {
@@ -122,31 +123,31 @@ export class SessionAttempts {
   }
 
   get size(): number {
-    return this.#held.size;
+    return this.#attempts.size;
   }
 
   has(fence: Fence): boolean {
-    return this.#held.has(fenceText(fence));
+    return this.#attempts.has(fenceText(fence));
   }
 
   refOf(fence: Fence): AttemptRef | undefined {
-    return this.#held.get(fenceText(fence))?.ref;
+    return this.#attempts.get(fenceText(fence))?.ref;
   }
 
-  heldOf(fence: Fence): SessionAttempt | undefined {
-    return this.#held.get(fenceText(fence));
+  attemptOf(fence: Fence): SessionAttempt | undefined {
+    return this.#attempts.get(fenceText(fence));
   }
 
   leaseOf(fence: Fence): WorkerLease | undefined {
-    return this.#held.get(fenceText(fence))?.lease;
+    return this.#attempts.get(fenceText(fence))?.lease;
   }
 
   commands(): AttemptSpec[] {
-    return Array.from(this.#held.values(), ({ command }) => command);
+    return Array.from(this.#attempts.values(), ({ command }) => command);
   }
 
   started(): SessionAttempt[] {
-    return [...this.#held.values()].filter((held) => !this.#queue.isWaiting(held));
+    return [...this.#attempts.values()].filter((attempt) => !this.#queue.isWaiting(attempt));
   }
 
   /** What the running attempts have reserved. */
@@ -163,52 +164,52 @@ export class SessionAttempts {
     });
   }
 
-  /** The cores that a held attempt has reserved. */
+  /** The cores that an attempt has reserved. */
   coresOf(fence: Fence): number {
-    const held = this.#held.get(fenceText(fence));
-    return reservedBy(held === undefined ? [] : [held.command]).cores;
+    const attempt = this.#attempts.get(fenceText(fence));
+    return reservedBy(attempt === undefined ? [] : [attempt.command]).cores;
   }
 
   /** Hands back the newest attempts until the others fit the machine's limits. */
   limitsChanged(): void {
     const ceilings = ceilingsOf(this.#parts.heartbeat.vitals.limits);
-    for (const command of excessOf(this.#running(), ceilings)) this.release(command, LIMITED);
+    for (const command of excessOf(this.#running(), ceilings)) this.release(command, OVER_LIMITS_REASON);
     let freeMiB = ceilings.memoryMiB - this.reserved.memoryMiB;
     for (const { command, memoryBytes } of this.displaced()) {
       const keptMiB = Math.min((memoryBytes ?? Infinity) / MIB, reservedBy([command]).memoryMiB);
       if (keptMiB <= freeMiB && isWithin([command], ceilings)) freeMiB -= keptMiB;
-      else this.release(command, LIMITED);
+      else this.release(command, OVER_LIMITS_REASON);
     }
   }
 
   displace(order: DisplaceOrder): void {
     const suspended = new Set(order.suspended.map(fenceText));
     const released = new Set(order.released.map(fenceText));
-    for (const [key, held] of this.#held) {
+    for (const [key, attempt] of this.#attempts) {
       const next = released.has(key) ? 'released' : suspended.has(key) ? 'suspended' : undefined;
-      if (held.displacement === next || held.displacement === 'released') continue;
-      held.displacement = next;
+      if (attempt.displacement === next || attempt.displacement === 'released') continue;
+      attempt.displacement = next;
       const event = next === undefined ? 'may continue' : `is ${next}: it makes room for other work, or its job is paused`;
-      this.#args.log.info({ job: held.command.job, shard: held.command.shard }, `a shard ${event}`);
+      this.#args.log.info({ job: attempt.command.job, shard: attempt.command.shard }, `a shard ${event}`);
     }
     this.conditionChanged();
   }
 
   displaced(): SessionAttempt[] {
-    return [...this.#held.values()].filter(
+    return [...this.#attempts.values()].filter(
       ({ displacement, preemption }) => displacement !== undefined && preemption?.isSuspended === true,
     );
   }
 
   countRunTime(ms: number): void {
-    for (const held of this.#queue.running()) if (held.preemption?.isSuspended !== true) held.ranMs = (held.ranMs ?? 0) + ms;
+    for (const attempt of this.#queue.running()) if (attempt.preemption?.isSuspended !== true) attempt.ranMs = (attempt.ranMs ?? 0) + ms;
   }
 
   /** What a new session is told. The queue is not part of it. */
   inventory(): Pick<AgentHello, 'held' | 'heldGpus' | 'heldMemory' | 'ranMs'> {
     const commands = this.started().map(({ command }) => command);
     const granted = commands.flatMap(({ fence, gpus }) => (gpus ? [[fenceText(fence), gpus.map(({ index }) => index)] as const] : []));
-    const ranMs = Object.fromEntries(this.started().map((held) => [held.command.fence.seq, held.ranMs ?? 0]));
+    const ranMs = Object.fromEntries(this.started().map((attempt) => [attempt.command.fence.seq, attempt.ranMs ?? 0]));
     const memoryOf = (command: AttemptSpec) => ({ limitMiB: command.limits.memoryMiB, reservedMiB: reservedBy([command]).memoryMiB });
     const facts = { ranMs, heldMemory: Object.fromEntries(commands.map((command) => [fenceText(command.fence), memoryOf(command)])) };
     return { held: commands.map(({ fence }) => fence), ...facts, ...(granted.length > 0 && { heldGpus: Object.fromEntries(granted) }) };
@@ -218,6 +219,7 @@ export class SessionAttempts {
   refusalOf({ through }: AttemptSpec): string | null {
     const { vitals } = this.#parts.heartbeat;
     if (this.#parts.drain.on) return 'the machine is draining and accepts no new work';
+    // `through` lists the conditions, such as a present user, that do not suspend the attempt. Without it, only a drain refuses it.
     if (through === undefined) return null;
     if (vitals.paused !== undefined) return this.#pauseReason();
     return isDiskFull(vitals) ? 'disk full: its machine takes no jobs' : null;
@@ -225,41 +227,42 @@ export class SessionAttempts {
 
   add(command: AttemptSpec): void {
     // Placement keeps to the limits, but may have leased this attempt before it learnt of new limits.
-    if (!this.#fits(command, command.slots === undefined ? undefined : [])) return this.release(command, LIMITED);
-    const held = { command, lease: this.#leaseFor(command), input: command.process?.session && new UserInput() };
-    this.#held.set(fenceText(command.fence), held);
-    this.#queue.add(held);
-    if (this.#queue.isWaiting(held)) this.#advance(command.job);
-    else this.#start(held);
-    this.#parts.heartbeat.hurry();
+    // An attempt with `slots` waits in the queue, so it only has to fit an empty machine.
+    if (!this.#fits(command, command.slots === undefined ? undefined : [])) return this.release(command, OVER_LIMITS_REASON);
+    const attempt = { command, lease: this.#leaseFor(command), input: command.process?.session && new UserInput() };
+    this.#attempts.set(fenceText(command.fence), attempt);
+    this.#queue.add(attempt);
+    if (this.#queue.isWaiting(attempt)) this.#advanceQueue(command.job);
+    else this.#start(attempt);
+    this.#parts.heartbeat.useBusyInterval();
   }
 
   /** The attempt's process has ended. */
   vacate(fence: Fence): void {
-    const held = this.#held.get(fenceText(fence));
-    if (held === undefined) return;
-    held.isFinishing = true;
-    this.#free(held);
+    const attempt = this.#attempts.get(fenceText(fence));
+    if (attempt === undefined) return;
+    attempt.isFinishing = true;
+    this.#freeSlot(attempt);
   }
 
   /** The attempt has a result or has failed. Returns false if that does not count: it was stopped before, or must run again. */
   ended(fence: Fence): boolean {
-    const held = this.heldOf(fence);
-    if (held?.runsAgain === true) this.release(held.command, this.isStopping ? this.#pauseReason() : ENTERED);
+    const attempt = this.attemptOf(fence);
+    if (attempt?.runsAgain === true) this.release(attempt.command, this.isStopping ? this.#pauseReason() : ENTERED);
     this.vacate(fence);
-    return this.#held.delete(fenceText(fence));
+    return this.#attempts.delete(fenceText(fence));
   }
 
   /** Stops an attempt. Its folder is removed in the background, because a slow disk could delay the heartbeat too long. */
   stop(fence: Fence): void {
     const key = fenceText(fence);
-    const held = this.#held.get(key);
-    if (held === undefined) return;
-    this.#held.delete(key);
-    held.lease?.close();
-    if (this.#queue.isWaiting(held)) this.#queue.remove(held);
+    const attempt = this.#attempts.get(key);
+    if (attempt === undefined) return;
+    this.#attempts.delete(key);
+    attempt.lease?.close();
+    if (this.#queue.isWaiting(attempt)) this.#queue.remove(attempt);
     this.stopActor(fence, () => {
-      this.#free(held);
+      this.#freeSlot(attempt);
       this.#parts.drain.check();
     });
   }
@@ -278,22 +281,22 @@ export class SessionAttempts {
   }
 
   endSession(fence: Fence): void {
-    const held = this.heldOf(fence);
-    if (held?.input === undefined) return;
-    if (held.process === undefined) this.release(held.command, 'the session was ended before its program started');
-    else held.process.finish?.();
+    const attempt = this.attemptOf(fence);
+    if (attempt?.input === undefined) return;
+    if (attempt.process === undefined) this.release(attempt.command, 'the session was ended before its program started');
+    else attempt.process.finish?.();
   }
 
   releaseAll(reason: string): void {
     this.seats.end();
-    for (const { command } of this.#held.values()) this.release(command, reason);
+    for (const { command } of this.#attempts.values()) this.release(command, reason);
   }
 
   /** Drops the given attempts that have not started, and returns them. */
-  dropQueued(fences: readonly Fence[] = Array.from(this.#held.values(), ({ command }) => command.fence)): Fence[] {
+  dropQueued(fences: readonly Fence[] = Array.from(this.#attempts.values(), ({ command }) => command.fence)): Fence[] {
     const queued = fences.filter((fence) => {
-      const held = this.#held.get(fenceText(fence));
-      return held !== undefined && this.#queue.isWaiting(held);
+      const attempt = this.#attempts.get(fenceText(fence));
+      return attempt !== undefined && this.#queue.isWaiting(attempt);
     });
     for (const fence of queued) this.stop(fence);
     return queued;
@@ -301,23 +304,23 @@ export class SessionAttempts {
 
   checkpoint(message: CheckpointMessage): void {
     const { uplink, drain } = this.#parts;
-    const held = this.#held.get(fenceText(message.fence));
-    if (held === undefined || held.runsAgain === true) return;
+    const attempt = this.#attempts.get(fenceText(message.fence));
+    if (attempt === undefined || attempt.runsAgain === true) return;
     uplink.send(message);
     if (message.event !== 'stored') return;
-    if (drain.closing) this.release(held.command, 'the machine is drained; it left a checkpoint');
-    else held.hasCheckpoint = true;
+    if (drain.closing) this.release(attempt.command, 'the machine is drained; it left a checkpoint');
+    else attempt.hasCheckpoint = true;
   }
 
   /** Called when the vitals, the drain or the connection have changed. */
   conditionChanged(): void {
     this.seats.review();
     const { uplink, drain } = this.#parts;
-    for (const held of this.#held.values()) {
-      this.#preempt(held);
-      if (drain.on || !uplink.isConnected) held.lease?.recall();
+    for (const attempt of this.#attempts.values()) {
+      this.#updatePreemption(attempt);
+      if (drain.on || !uplink.isConnected) attempt.lease?.recall();
     }
-    for (const job of this.#queue.jobs()) this.#advance(job);
+    for (const job of this.#queue.jobs()) this.#advanceQueue(job);
     this.#parts.heartbeat.reportSuspended();
     this.memory.reviewSuspended();
   }
@@ -338,21 +341,22 @@ export class SessionAttempts {
     const context = this.#context;
     const terms = process?.worker?.lease;
     const send = this.#parts.uplink.report;
-    const confirm = this.#args.awaitHostSignal && ((maxMs: number) => this.#outlives(maxMs));
+    const confirm = this.#args.awaitHostSignal && ((maxMs: number) => this.#isProgramEndValid(maxMs));
     return (
       terms && new WorkerLease({ fence, terms, send, confirm, now: () => context.clock.now(), after: (ms, run) => context.after(ms, run) })
     );
   }
 
   /** False if the agent is being stopped, in which case the same signal may have ended a program early (host-signal.ts). */
-  async #outlives(maxMs?: number): Promise<boolean> {
+  async #isProgramEndValid(maxMs?: number): Promise<boolean> {
     return (await this.#args.awaitHostSignal?.(maxMs)) === true && !this.isStopping;
   }
 
-  #free(held: SessionAttempt): void {
-    this.#queue.remove(held);
+  #freeSlot(attempt: SessionAttempt): void {
+    this.#queue.remove(attempt);
     // Under a limit, the attempts of other jobs may be waiting for these cores.
-    for (const job of this.#parts.heartbeat.vitals.limits === undefined ? [held.command.job] : this.#queue.jobs()) this.#advance(job);
+    for (const job of this.#parts.heartbeat.vitals.limits === undefined ? [attempt.command.job] : this.#queue.jobs())
+      this.#advanceQueue(job);
   }
 
   /** The commands of the attempts that occupy a slot and were not stopped, the oldest first. */
@@ -373,25 +377,26 @@ export class SessionAttempts {
     return !isTooHot && !isWantedBack(vitals, command.through) && this.refusalOf(command) === null;
   }
 
-  #advance(job: string): void {
+  #advanceQueue(job: string): void {
     const mayStart = ({ command }: SessionAttempt): boolean => this.#parts.uplink.isConnected && this.#mayWork(command);
     const { started, next } = this.#queue.advance(job, mayStart, ({ command }) => this.#fits(command));
-    for (const held of started) this.#start(held);
-    for (const held of next) held.ref ??= this.#spawn(held, true);
+    for (const attempt of started) this.#start(attempt);
+    for (const attempt of next) attempt.ref ??= this.#spawn(attempt, true);
   }
 
-  #start(held: SessionAttempt): void {
-    held.startedAt = this.#context.clock.wall();
-    held.ref?.start();
-    const ref = (held.ref ??= this.#spawn(held, false));
-    const { command } = held;
+  #start(attempt: SessionAttempt): void {
+    attempt.startedAt = this.#context.clock.wall();
+    attempt.ref?.start();
+    const ref = (attempt.ref ??= this.#spawn(attempt, false));
+    const { command } = attempt;
+    // Without `through`, the coordinator does not allow preemption.
     if (command.through === undefined) return;
-    held.preemption = new Preemption({
+    attempt.preemption = new Preemption({
       now: () => this.#context.clock.now(),
       after: (ms, then) => this.#context.after(ms, then),
       suspend: () => {
-        held.suspendedAt = this.#context.clock.wall();
-        held.paging = new Paging();
+        attempt.suspendedAt = this.#context.clock.wall();
+        attempt.paging = new Paging();
         ref.suspend();
       },
       resume: () => void ref.resume(),
@@ -399,54 +404,73 @@ export class SessionAttempts {
       checkpointNow: () => void ref.checkpointNow(),
       resultTimeoutMs: command.longSuspensions === true ? undefined : resultTimeoutMs(command.limits, command.process?.worker),
       release: (reason) => {
-        if (this.has(command.fence)) this.release(command, held.hasCheckpoint ? `${reason}; it left a checkpoint` : reason);
+        if (this.has(command.fence)) this.release(command, attempt.hasCheckpoint ? `${reason}; it left a checkpoint` : reason);
       },
     });
-    this.#preempt(held);
+    this.#updatePreemption(attempt);
   }
 
-  #spawn(held: SessionAttempt, isQueued: boolean): AttemptRef {
-    const { command } = held;
+  #spawn(attempt: SessionAttempt, isQueued: boolean): AttemptRef {
+    const { command } = attempt;
     const { fence, job, shard } = command;
-    const onStarted = (process: RunningProcess): void => void (held.process = process);
-    const onMemory = (bytes: number): void => this.memory.measured(held, bytes);
+    const onStarted = (process: RunningProcess): void => void (attempt.process = process);
+    const onMemory = (bytes: number): void => this.memory.measured(attempt, bytes);
     const onSaved = (problem?: string): void => void this.#context.self.saved({ fence, problem });
-    const isLeaving = (): boolean => held.preemption?.isLeaving === true || this.#parts.drain.closing;
-    const isUnhurried = (): boolean => held.preemption?.isUnhurried === true;
-    const confirm = (): Promise<void> => this.#outlives().then((counts) => void (held.runsAgain ||= !counts));
-    let collected: Promise<void> | undefined;
-    const confirmEnd = this.#args.awaitHostSignal && (() => collected ?? confirm());
+    const isLeaving = (): boolean => attempt.preemption?.isLeaving === true || this.#parts.drain.closing;
+    const isUnhurried = (): boolean => attempt.preemption?.isUnhurried === true;
+    const confirm = (): Promise<void> => this.#isProgramEndValid().then((isValid) => void (attempt.runsAgain ||= !isValid));
+    let endConfirmation: Promise<void> | undefined;
+    const confirmEnd = this.#args.awaitHostSignal && (() => endConfirmation ?? confirm());
     const onCollect = (): void => {
-      held.isFinishing = true;
-      collected = confirmEnd?.();
+      attempt.isFinishing = true;
+      endConfirmation = confirmEnd?.();
     };
-    const user = { inputs: () => held.input?.count ?? 0, isConnected: () => this.#parts.uplink.isConnected };
-    const own = { command, isQueued, isLeaving, onSaved, isStopping: () => this.isStopping, onStarted, onMemory, calls: held.lease, user };
+    const user = { inputs: () => attempt.input?.count ?? 0, isConnected: () => this.#parts.uplink.isConnected };
+    const attemptArgs = {
+      command,
+      isQueued,
+      isLeaving,
+      onSaved,
+      isStopping: () => this.isStopping,
+      onStarted,
+      onMemory,
+      calls: attempt.lease,
+      user,
+    };
     const ref = this.#context.spawn({
       id: `attempt-${fenceText(fence)}`,
       actor: this.#args.attempt,
       restart: 'temporary',
-      args: { ...this.#args, ...own, isUnhurried, onCollect, confirmEnd, owner: this.#owner, signer: this.#signer, seats: this.seats },
+      args: {
+        ...this.#args,
+        ...attemptArgs,
+        isUnhurried,
+        onCollect,
+        confirmEnd,
+        owner: this.#owner,
+        signer: this.#signer,
+        seats: this.seats,
+      },
     });
     // A crash of the attempt's actor is a failed attempt, never a silent one.
     this.#context.watch(ref, ({ reason }) => {
-      held.preemption?.end();
+      attempt.preemption?.end();
       if (reason === 'crashed') this.#owner.failed({ fence, job, shard, reason: 'the agent could not carry it out' });
     });
     return ref;
   }
 
-  #preempt({ preemption, command, isFinishing, displacement, hasCheckpoint }: SessionAttempt): void {
+  #updatePreemption({ preemption, command, isFinishing, displacement, hasCheckpoint }: SessionAttempt): void {
     const { vitals, isTooHot } = this.#parts.heartbeat;
     const order = isFinishing === true ? undefined : displacement;
     const cause = isWantedBack(vitals, command.through) ? 'wanted' : isTooHot ? 'hot' : order === undefined ? null : 'displaced';
     // A drain need not wait for an attempt that can continue elsewhere.
-    const leaves = order === 'released' || (order === 'suspended' && hasCheckpoint === true && this.#parts.drain.on);
-    const delivers = isFinishing === true && (!this.isStopping || this.#args.isLastRun === true);
-    const stays = (vitals.outsideHours === true || delivers) && command.longSuspensions === true;
-    if (vitals.paused !== undefined && !stays) preemption?.leave(this.#pauseReason());
-    else if (cause !== null && leaves) preemption?.leave(RELEASED_FOR.displaced, cause);
-    else if (cause !== null && command.process?.worker?.leavesAtOnce === true) preemption?.leave(RELEASED_FOR[cause]);
+    const mustRelease = order === 'released' || (order === 'suspended' && hasCheckpoint === true && this.#parts.drain.on);
+    const willDeliverResult = isFinishing === true && (!this.isStopping || this.#args.isLastRun === true);
+    const isKeptDuringPause = (vitals.outsideHours === true || willDeliverResult) && command.longSuspensions === true;
+    if (vitals.paused !== undefined && !isKeptDuringPause) preemption?.leave(this.#pauseReason());
+    else if (cause !== null && mustRelease) preemption?.leave(RELEASE_REASONS.displaced, cause);
+    else if (cause !== null && command.process?.worker?.leavesAtOnce === true) preemption?.leave(RELEASE_REASONS[cause]);
     else preemption?.update(cause);
   }
 }

@@ -47,14 +47,15 @@ export class SessionCommands {
   async carryOut(message: ToAgent): Promise<void> {
     const { uplink, heartbeat, attempts, results, erasures, models, logs } = this.#parts;
     const { outbox } = results;
-    const bar = modelBarOf(heartbeat.vitals);
-    const reason = heartbeat.vitals.paused ? pauseReason(heartbeat.vitals) : bar && MODEL_BARS[bar];
+    // A pause or the machine's limits may forbid loading a model.
+    const modelRestriction = modelBarOf(heartbeat.vitals);
+    const reason = heartbeat.vitals.paused ? pauseReason(heartbeat.vitals) : modelRestriction && MODEL_BARS[modelRestriction];
     const refusal = reason && ({ state: 'failed', memoryBytes: 0, reason } as const);
     switch (message.type) {
       case 'run':
         return this.#run(message);
       case 'runs':
-        outbox.takesBatches();
+        outbox.enableBatches();
         for (const command of commandsOf(message)) await this.#run(command);
         return;
       case 'reclaim':
@@ -72,7 +73,7 @@ export class SessionCommands {
       case 'stop':
         // A stop from a lower epoch may come from a deposed coordinator; the current one would send its own. A stop whose epoch cannot be
         // written to disk is still obeyed, because stopping is always safe.
-        if ((await this.#admits(message.partition, message.epoch ?? message.fence.epoch)) !== false) this.#stop(message.fence);
+        if ((await this.#admitEpoch(message.partition, message.epoch ?? message.fence.epoch)) !== false) this.#stop(message.fence);
         return;
       case 'voteSettled':
         if (message.outcome === 'refused') this.#args.log.warn({ fence: fenceText(message.fence) }, 'the grid refused a vote');
@@ -100,7 +101,7 @@ export class SessionCommands {
         return tellModels(message, models, logs);
       case 'generate':
       case 'compute':
-        erasures.prompted(message.model, message.tenant);
+        erasures.recordPrompt(message.model, message.tenant);
         return tellModels(message, models, logs);
       case 'exec':
         // The request may wait for the command, which must not delay other messages.
@@ -131,20 +132,20 @@ export class SessionCommands {
   /** Replies only in the same session of the link: a later coordinator has not asked, and may be too old to understand the reply. */
   async #exec({ request, order }: Extract<ToAgent, { type: 'exec' }>): Promise<void> {
     const { uplink, execs } = this.#parts;
-    const session = uplink.sessions;
+    const session = uplink.sessionCount;
     const answer = await execs.answer(order);
-    if (session === uplink.sessions) uplink.report({ type: 'execReply', request, answer });
+    if (session === uplink.sessionCount) uplink.report({ type: 'execReply', request, answer });
   }
 
   async #run(command: AttemptSpec): Promise<void> {
     const { uplink, attempts, results } = this.#parts;
     const { fence, partition, reports, codes, voteReports, anyUsage } = command;
     uplink.accepts = { reports, codes, voteReports, anyUsage };
-    if (voteReports === true) results.outbox.takesBatches();
+    if (voteReports === true) results.outbox.enableBatches();
     if (attempts.has(fence) || this.#stoppedEarly.delete(fenceText(fence))) return;
     const refusal = attempts.refusalOf(command);
     if (refusal !== null) return attempts.release(command, refusal);
-    const admitted = await this.#admits(partition, fence.epoch);
+    const admitted = await this.#admitEpoch(partition, fence.epoch);
     if (admitted === null) return uplink.failed(command, CANNOT_WRITE);
     if (!admitted) {
       this.#args.log.warn({ fence: fenceText(fence), partition }, 'refused a command with a stale epoch');
@@ -176,7 +177,7 @@ export class SessionCommands {
   }
 
   /** Null if the epoch cannot be written to disk, so fencing would not survive a restart. */
-  #admits(partition: number, epoch: number): Promise<boolean | null> {
+  #admitEpoch(partition: number, epoch: number): Promise<boolean | null> {
     return this.#args.epochs.admit(partition, epoch).catch((error: unknown) => {
       this.#args.log.error(
         { error },

@@ -1,5 +1,5 @@
 import { withoutJobData } from '#agent/attempt/without-job-data.ts';
-import { concernOf } from '#agent/erasure/job-data.ts';
+import { erasureMatcher } from '#agent/erasure/job-data.ts';
 import type { GenerationLogs } from '#agent/models/generation-logs.ts';
 import type { ModelsRef } from '#agent/models/models.protocol.ts';
 import type { AgentHello } from '#contract/agent/agent-link.ts';
@@ -32,7 +32,7 @@ export class SessionErasures {
   readonly #args: SessionArgs;
   readonly #parts: Parts;
   /** By tenant: the models whose engines may have its prompts in their memory. */
-  readonly #prompted = new Map<string, Set<string>>();
+  readonly #promptedModels = new Map<string, Set<string>>();
 
   constructor(context: SessionContext, args: SessionArgs, parts: Parts) {
     const { jobData, log } = args;
@@ -49,19 +49,19 @@ export class SessionErasures {
   }
 
   inventory(): Pick<AgentHello, 'scopes'> {
-    const scopes = [...(this.#args.jobData?.scopes() ?? []), ...Array.from(this.#prompted.keys(), (tenant) => ({ tenant }))];
+    const scopes = [...(this.#args.jobData?.scopes() ?? []), ...Array.from(this.#promptedModels.keys(), (tenant) => ({ tenant }))];
     return scopes.length === 0 ? {} : { scopes: scopes.slice(0, MAX_HELD_SCOPES) };
   }
 
-  prompted(model: string, tenant = UNKNOWN_SCOPE.tenant): void {
-    this.#prompted.set(tenant, (this.#prompted.get(tenant) ?? new Set<string>()).add(model));
+  recordPrompt(model: string, tenant = UNKNOWN_SCOPE.tenant): void {
+    this.#promptedModels.set(tenant, (this.#promptedModels.get(tenant) ?? new Set<string>()).add(model));
   }
 
   erase(orders: readonly EraseOrder[]): void {
     const { jobData, log } = this.#args;
     const { uplink, attempts, results } = this.#parts;
     if (jobData === undefined) return;
-    const concerns = concernOf(orders);
+    const concerns = erasureMatcher(orders);
     for (const command of attempts.commands()) {
       if (!concerns(command.job, command.terms?.scope ?? UNKNOWN_SCOPE)) continue;
       uplink.failed(command, ERASED);
@@ -84,13 +84,13 @@ export class SessionErasures {
 
   /** Unloads the models that have seen the tenant's prompts. Only the end of an engine's process removes all that it has of a prompt. */
   async #erasePrompts(tenant: string): Promise<void> {
-    const names = [...(this.#prompted.get(tenant) ?? [])];
+    const names = [...(this.#promptedModels.get(tenant) ?? [])];
     if (names.length === 0) return;
-    this.#prompted.delete(tenant);
+    this.#promptedModels.delete(tenant);
     try {
       await this.#parts.models.unloadNow(names, UNLOAD);
     } catch (error) {
-      for (const model of names) this.prompted(model, tenant);
+      for (const model of names) this.recordPrompt(model, tenant);
       throw error;
     }
     this.#parts.logs.forgetModels(names);

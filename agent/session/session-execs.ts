@@ -23,7 +23,7 @@ export interface Execs {
 export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, after: Scheduler['after'], report: Uplink['report']): Execs {
   const sessions = new Map<string, ExecSession & { readonly idle: Cancellable }>();
 
-  function keep(name: string, session: ExecSession): void {
+  function keepAlive(name: string, session: ExecSession): void {
     sessions.get(name)?.idle.cancel();
     sessions.set(name, { ...session, idle: after(EXEC_IDLE_MS, () => close(name)) });
   }
@@ -35,25 +35,25 @@ export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, aft
   }
 
   function enter({ fence, start, ports }: Exclude<ExecOrder, { step: unknown }>): ExecAnswer {
-    const held = attempts.heldOf(fence);
-    const sandbox = held?.process?.sandbox?.();
-    if (held === undefined || sandbox?.enter === undefined) return { refusal: 'not-running' };
-    if (held.preemption?.isSuspended === true) return { refusal: 'suspended' };
+    const attempt = attempts.attemptOf(fence);
+    const sandbox = attempt?.process?.sandbox?.();
+    if (attempt === undefined || sandbox?.enter === undefined) return { refusal: 'not-running' };
+    if (attempt.preemption?.isSuspended === true) return { refusal: 'suspended' };
     if (sessions.size >= MAX_SESSIONS) return { refusal: 'busy' };
     if (ports?.some((port) => sandbox.isProxyPort?.(port)) === true) return { refusal: 'proxy-port' };
     if (start === undefined) return {};
     const { session } = start;
-    const { input } = held;
-    if (ports === undefined) keep(session, { channel: sandbox.enter(start), input });
+    const { input } = attempt;
+    if (ports === undefined) keepAlive(session, { channel: sandbox.enter(start), input });
     else {
       const loopback = sandbox.loopback?.();
       if (!loopback) return { refusal: 'not-running' };
       const send = (frame: Uint8Array): void => report({ type: 'tunnel', session, frame });
-      keep(session, publishPorts(loopback, ports, { send, onData: input?.received.bind(input) }));
+      keepAlive(session, publishPorts(loopback, ports, { send, onData: input?.received.bind(input) }));
     }
-    held.runsAgain ||= start.runsAgain;
+    attempt.runsAgain ||= start.runsAgain;
     // A worker in which someone has used `corpgrid exec` serves no further call.
-    held.lease?.recall();
+    attempt.lease?.recall();
     return {};
   }
 
@@ -67,10 +67,10 @@ export function createExecs(attempts: SessionAttempts, heartbeat: Heartbeat, aft
     if (session === undefined) return { refusal: 'unknown' };
     if (order.step.action === 'write' && session.input !== undefined) session.input.count += 1;
     if (order.step.action === 'close') close(order.session);
-    else keep(order.session, session);
-    const late = Promise.withResolvers<ExecAnswer>();
-    const timer = after(EXEC_WAIT_MS, () => late.resolve({ pending: true }));
-    return Promise.race([session.channel(order.step), late.promise]).finally(() => timer.cancel());
+    else keepAlive(order.session, session);
+    const timeout = Promise.withResolvers<ExecAnswer>();
+    const timer = after(EXEC_WAIT_MS, () => timeout.resolve({ pending: true }));
+    return Promise.race([session.channel(order.step), timeout.promise]).finally(() => timer.cancel());
   }
 
   return {

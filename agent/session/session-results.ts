@@ -1,6 +1,6 @@
 import type { AttemptFailure } from '#agent/attempt/attempt-failure.ts';
 import type { FinishedAttempt, OnlyReport } from '#agent/attempt/attempt.protocol.ts';
-import { shardWords } from '#agent/bulk/bulk-work.ts';
+import { describeShard } from '#agent/bulk/bulk-work.ts';
 import { resultRule, type SpeedRule } from '#agent/bulk/speed-rules.ts';
 import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
@@ -30,7 +30,7 @@ export class SessionResults {
   readonly #onEnd: () => void;
   readonly #unwritten = new Map<string, Fence>();
   /** The upload speed of each result. One from an earlier run of the agent has no entry, and yields to the machine's user. */
-  readonly #rules = new WeakMap<VoteMessage, SpeedRule>();
+  readonly #speedRules = new WeakMap<VoteMessage, SpeedRule>();
   readonly #writes = new Set<Promise<unknown>>();
   /** The reports that travel with their votes. Each is sent alone if its vote does not reach the grid in this session, or is refused. */
   readonly #reports = new Map<string, AttemptReportMessage>();
@@ -53,7 +53,7 @@ export class SessionResults {
           file,
           put,
           signal,
-          bulk?.pace(`the result of ${shardWords(vote)}`, this.#rules.get(vote) ?? resultRule(), vote.fence),
+          bulk?.pace(`the result of ${describeShard(vote)}`, this.#speedRules.get(vote) ?? resultRule(), vote.fence),
           vote.output,
         ),
       now: () => context.clock.now(),
@@ -61,11 +61,11 @@ export class SessionResults {
       pipe: (work, then) => context.pipe(work, then),
       send: uplink.send,
       isConnected: () => uplink.isConnected,
-      outgoing: (vote) => this.#outgoing(vote),
+      outgoing: (vote) => this.#voteToSend(vote),
       refused: (vote, error) => {
         const reason = error.message.slice(0, REASON_LIMIT);
         log.warn({ job: vote.job, shard: vote.shard, fence: fenceText(vote.fence), reason }, 'the object store refused an output');
-        this.#lost(vote, error instanceof DamagedFileError ? { reason, fault: 'machine' } : { reason, cause: error.failure });
+        this.#reportLost(vote, error instanceof DamagedFileError ? { reason, fault: 'machine' } : { reason, cause: error.failure });
         this.settle(vote.fence);
       },
     });
@@ -83,7 +83,7 @@ export class SessionResults {
     if (report !== undefined) this.#reports.set(key, report.message);
     if (this.#uplink.accepts.voteReports !== true) this.#reportAlone(key);
     const vote = report !== undefined && this.#reports.has(key) ? withReport(bare, report) : bare;
-    if (output !== undefined) this.#rules.set(vote, resultRule(command));
+    if (output !== undefined) this.#speedRules.set(vote, resultRule(command));
     const written = this.#write(vote, output);
     this.#writes.add(written);
     this.#context.pipe(written, (settled) => {
@@ -92,7 +92,7 @@ export class SessionResults {
       if (!settled.ok) throw settled.error;
       onMoved();
       if (settled.value === 'kept') return this.outbox.added(vote);
-      if (settled.value === 'failed') this.#lost(vote, CANNOT_WRITE);
+      if (settled.value === 'failed') this.#reportLost(vote, CANNOT_WRITE);
       this.#onEnd();
     });
   }
@@ -101,7 +101,7 @@ export class SessionResults {
   stop(fence: Fence): boolean {
     const key = fenceText(fence);
     const isUnwritten = this.#unwritten.delete(key);
-    if (!isUnwritten && !this.outbox.owes(fence)) return false;
+    if (!isUnwritten && !this.outbox.needsUpload(fence)) return false;
     this.#reportAlone(key);
     if (!isUnwritten) this.settle(fence);
     return true;
@@ -109,7 +109,7 @@ export class SessionResults {
 
   /** Removes a vote that was accepted, refused or is no longer needed. */
   settle(fence: Fence, isAccepted = false): void {
-    const how = this.outbox.owes(fence) ? 'discard' : isAccepted ? 'acknowledge' : 'settle';
+    const how = this.outbox.needsUpload(fence) ? 'discard' : isAccepted ? 'acknowledge' : 'settle';
     this.outbox.forget(fence);
     // The grid stores no report of a vote that it refuses.
     if (isAccepted) this.#reports.delete(fenceText(fence));
@@ -136,7 +136,7 @@ export class SessionResults {
     for (const vote of this.#args.journal.pending()) {
       if (!jobs.has(vote.job)) continue;
       this.#reports.delete(fenceText(vote.fence));
-      this.#lost(vote, failure);
+      this.#reportLost(vote, failure);
       this.settle(vote.fence);
     }
   }
@@ -152,7 +152,7 @@ export class SessionResults {
     try {
       await journal.add(vote, output, (evicted) => {
         this.outbox.forget(evicted.fence);
-        this.#lost(evicted, { reason: 'its machine had no space left for pending results', fault: 'machine' });
+        this.#reportLost(evicted, { reason: 'its machine had no space left for pending results', fault: 'machine' });
       });
     } catch (error) {
       // On a full disk only this result is lost. The other attempts continue.
@@ -164,14 +164,14 @@ export class SessionResults {
     return 'stopped';
   }
 
-  #outgoing({ report, ...vote }: VoteMessage): VoteMessage {
+  #voteToSend({ report, ...vote }: VoteMessage): VoteMessage {
     const unsent = this.#reports.get(fenceText(vote.fence));
     if (unsent === undefined || report === undefined) return vote;
     const { usage } = this.#uplink.accepts.anyUsage === true ? unsent : report;
     return { ...vote, report: { ...report, usage, ...(unsent.record && { record: unsent.record }) } };
   }
 
-  #lost(vote: VoteMessage, failure: AttemptFailure): void {
+  #reportLost(vote: VoteMessage, failure: AttemptFailure): void {
     this.#reportAlone(fenceText(vote.fence));
     this.#uplink.failed(vote, failure);
   }

@@ -19,7 +19,7 @@ import { SessionResults } from './session-results.ts';
 import { type SessionContext, SessionProtocol } from './session.protocol.ts';
 import { Uplink } from './uplink.ts';
 import { availabilityOf } from './vitals-log.ts';
-import { LIMITED } from './within-limits.ts';
+import { OVER_LIMITS_REASON } from './within-limits.ts';
 
 function createParts(context: SessionContext, args: SessionArgs): SessionParts {
   const unfinished = (): number => attempts.size + results.fences().length;
@@ -40,7 +40,7 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
     available: (readings) => attempts.seats.withoutIdle(readings),
     suspended() {
       const delayed = args.bulk?.delayed() ?? [];
-      const uploads = delayed.filter((fence) => results.outbox.owes(fence)).map(({ seq }) => seq);
+      const uploads = delayed.filter((fence) => results.outbox.needsUpload(fence)).map(({ seq }) => seq);
       return [...attempts.suspended(new Set(delayed.map(({ seq }) => seq))), ...new Set(uploads)];
     },
     displaced: () => attempts.displaced().map(({ command }) => command.fence.seq),
@@ -67,10 +67,15 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
 
   /** Lists what the agent still holds, which the grid compares with its leases. */
   function hello(): AgentHello {
-    const { held, ...gpus } = attempts.inventory();
+    const { held, ...attemptDetails } = attempts.inventory();
     const stages = args.modelArgs.stages?.stageStore.inventory();
-    const state = { vitals: heartbeat.stated, held: [...held, ...results.fences()], epochs: args.epochs.all(), generations: logs.ids() };
-    return { capabilities: args.capabilities, ...state, ...gpus, ...erasures.inventory(), ...(stages && { stages }) };
+    const state = {
+      vitals: heartbeat.vitalsToReport,
+      held: [...held, ...results.fences()],
+      epochs: args.epochs.all(),
+      generations: logs.ids(),
+    };
+    return { capabilities: args.capabilities, ...state, ...attemptDetails, ...erasures.inventory(), ...(stages && { stages }) };
   }
 
   return { uplink, heartbeat, drain, attempts, results, erasures, execs, models, logs };
@@ -124,8 +129,8 @@ export const sessionActor = defineActor({
       message({ message, consumed }) {
         const carryOut = (): Promise<void> => commands.carryOut(message).finally(consumed);
         // A new lease may be for the shard of a recalled vote, which is sent first. Heartbeats and other commands do not wait.
-        const isOfLeases = ['run', 'runs', 'reclaim', 'displace', 'endLease'].includes(message.type);
-        const recalling = isOfLeases ? results.outbox.recalling() : null;
+        const affectsLeases = ['run', 'runs', 'reclaim', 'displace', 'endLease'].includes(message.type);
+        const recalling = affectsLeases ? results.outbox.recalling() : null;
         return recalling === null ? carryOut() : context.pipe(recalling, carryOut);
       },
       suspended() {
@@ -140,13 +145,13 @@ export const sessionActor = defineActor({
         if (final) args.onRefused(reason);
       },
       checkpoint: (message) => attempts.checkpoint(message),
-      saved: ({ fence, problem }) => attempts.heldOf(fence)?.preemption?.saved(problem),
+      saved: ({ fence, problem }) => attempts.attemptOf(fence)?.preemption?.saved(problem),
       handBack: () => handBackStep(parts, args),
       vacated: (fence) => attempts.vacate(fence),
       finished(result) {
         const { fence, seconds } = result.vote;
         if (attempts.has(fence)) args.contribute?.({ shards: 1, coreSeconds: seconds * attempts.coresOf(fence) });
-        const command = attempts.heldOf(fence)?.command;
+        const command = attempts.attemptOf(fence)?.command;
         // The lease may have been taken back while the last byte was written. An attempt keeps its files until its output is moved.
         if (attempts.ended(fence)) results.add(result, command, () => result.output !== undefined && attempts.stopActor(fence));
       },
@@ -161,7 +166,7 @@ export const sessionActor = defineActor({
         const ownerChanged = reading.owner !== before.owner;
         const pauseChanged = reading.paused?.until !== before.paused?.until;
         args.bulk?.update(reading);
-        heartbeat.read(reading);
+        heartbeat.updateVitals(reading);
         args.peerService?.review(reading, drain.on);
         if (!isDeepStrictEqual(reading.limits, before.limits)) {
           args.log.info({ limits: (reading.limits ?? []).flatMap(limitWords) }, 'the limits of this machine have changed');
@@ -172,8 +177,9 @@ export const sessionActor = defineActor({
         if (ownerChanged || pauseChanged) args.log.info({}, availabilityOf(reading));
         if (ownerChanged) models.inUse();
         if (pauseChanged && reading.paused !== undefined) models.unloadAll(pauseReason(reading));
-        const bar = modelBarOf(reading);
-        if (bar !== undefined && bar !== modelBarOf(before)) models[bar === 'models' ? 'unloadAll' : 'cancelLoads'](MODEL_BARS[bar]);
+        const restriction = modelBarOf(reading);
+        if (restriction !== undefined && restriction !== modelBarOf(before))
+          models[restriction === 'models' ? 'unloadAll' : 'cancelLoads'](MODEL_BARS[restriction]);
       },
       activity: () => ({
         isConnected: uplink.isConnected,
@@ -186,8 +192,8 @@ export const sessionActor = defineActor({
       }),
       unloadIdleModels: () => void models.unloadIdle(),
       diskExceeded() {
-        attempts.releaseAll(LIMITED);
-        models.unloadAll(LIMITED);
+        attempts.releaseAll(OVER_LIMITS_REASON);
+        models.unloadAll(OVER_LIMITS_REASON);
       },
       report: () => ({ connected: uplink.isConnected, running: attempts.started().length, unsettledVotes: results.fences().length }),
     };

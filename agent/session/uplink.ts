@@ -16,7 +16,7 @@ export type AttemptName = Pick<AttemptSpec, 'fence' | 'job' | 'shard'>;
 /** The agent's end of the link. It passes the link's events to the session, and knows which fields the coordinator accepts. */
 export class Uplink {
   isConnected = false;
-  sessions = 0;
+  sessionCount = 0;
   /** The optional fields that the coordinator accepts, according to its last `run` command. */
   accepts: Pick<AttemptSpec, 'reports' | 'codes' | 'voteReports' | 'anyUsage'> = {};
   readonly link: LinkClient<FromAgent>;
@@ -57,7 +57,7 @@ export class Uplink {
 
   /** A new session has started. Its coordinator may have data format 1 or 2, and then recognises the causes of failures by their texts. */
   restart(): void {
-    this.sessions += 1;
+    this.sessionCount += 1;
     this.accepts = { reports: this.accepts.reports };
     this.#backlog.clear();
   }

@@ -41,7 +41,7 @@ type Mark = z.infer<typeof Mark>;
 const Entry = z.object({ vote: VoteMessage, at: z.number() });
 const Body = z.union([Mark, Entry]);
 
-interface Place {
+interface RecordLocation {
   readonly job: string;
   readonly start: number;
   readonly end: number;
@@ -58,18 +58,18 @@ export class VoteLog {
   readonly #file: string;
   readonly #log: Log;
   /** The record of each vote that is not removed, by fence, in the order of the file. */
-  #places = new Map<string, Place>();
+  #locations = new Map<string, RecordLocation>();
   #liveBytes = 0;
   /** The jobs that have bytes in the file, including those of removed votes. */
   #jobs = new Set<string>();
   /** The file has bytes that cannot be read, and may be those of any job. */
-  #hasDebris = false;
+  #hasUnreadableBytes = false;
   /** The end of the last complete record. */
   #end = 0;
   /** False until a write has succeeded: the file may be missing, or have an incomplete record at its end. */
   #isClean = false;
   #handle: FileHandle | undefined;
-  #group: { readonly bodies: (LoggedVote | Mark)[]; readonly written: Promise<void> } | null = null;
+  #nextBatch: { readonly bodies: (LoggedVote | Mark)[]; readonly written: Promise<void> } | null = null;
   readonly #serially = oneAtATime();
 
   private constructor(file: string, log: Log) {
@@ -93,8 +93,8 @@ export class VoteLog {
       else if ('vote' in body) entries.set(fenceText(body.vote.fence), body);
       votes.#apply(body, size);
     }
-    votes.#hasDebris ||= votes.#end < bytes.length;
-    const found = [...votes.#places].flatMap(([key, { isAcknowledged }]) => {
+    votes.#hasUnreadableBytes ||= votes.#end < bytes.length;
+    const found = [...votes.#locations].flatMap(([key, { isAcknowledged }]) => {
       const entry = entries.get(key);
       return entry === undefined ? [] : [{ ...entry, isAcknowledged }];
     });
@@ -116,12 +116,12 @@ export class VoteLog {
   /** Null if the vote is removed or damaged. */
   read(key: string): Promise<LoggedVote | null> {
     return this.#serially(async () => {
-      const place = this.#places.get(key);
-      if (place === undefined) return null;
-      const record = Buffer.alloc(place.end - place.start);
+      const location = this.#locations.get(key);
+      if (location === undefined) return null;
+      const record = Buffer.alloc(location.end - location.start);
       const handle = await open(this.#file, 'r');
       try {
-        await handle.read(record, 0, record.length, place.start);
+        await handle.read(record, 0, record.length, location.start);
       } finally {
         await handle.close();
       }
@@ -137,9 +137,9 @@ export class VoteLog {
   /** Removes the votes of these jobs and their bytes. Returns their keys. If it rejects, the bytes stay until it is called again. */
   erase(jobs: ReadonlySet<string>): Promise<string[]> {
     return this.#serially(async () => {
-      const keys = [...this.#places].flatMap(([key, { job }]) => (jobs.has(job) ? [key] : []));
+      const keys = [...this.#locations].flatMap(([key, { job }]) => (jobs.has(job) ? [key] : []));
       for (const key of keys) this.#apply({ key, state: 'removed' }, 0);
-      if (!this.#hasDebris && ![...jobs].some((job) => this.#jobs.has(job))) return keys;
+      if (!this.#hasUnreadableBytes && ![...jobs].some((job) => this.#jobs.has(job))) return keys;
       await this.#compact();
       await syncFolder(path.dirname(this.#file));
       return keys;
@@ -147,19 +147,19 @@ export class VoteLog {
   }
 
   #append(body: LoggedVote | Mark): Promise<void> {
-    if (this.#group === null) {
+    if (this.#nextBatch === null) {
       const bodies: (LoggedVote | Mark)[] = [];
       const written = this.#serially(async () => {
         await yieldToEventLoop();
-        this.#group = null;
+        this.#nextBatch = null;
         await this.#write(bodies);
         if (this.#end > 2 * this.#liveBytes + SLACK_BYTES)
           await this.#compact().catch((error: unknown) => this.#log.warn({ error }, 'the journal of votes was not compacted'));
       });
-      this.#group = { bodies, written };
+      this.#nextBatch = { bodies, written };
     }
-    this.#group.bodies.push(body);
-    return this.#group.written;
+    this.#nextBatch.bodies.push(body);
+    return this.#nextBatch.written;
   }
 
   async #write(bodies: readonly (LoggedVote | Mark)[]): Promise<void> {
@@ -210,17 +210,17 @@ export class VoteLog {
   #apply(body: LoggedVote | Mark | null, size: number): void {
     const start = this.#end;
     this.#end += size;
-    if (body === null) return void (this.#hasDebris = true);
+    if (body === null) return void (this.#hasUnreadableBytes = true);
     const key = 'vote' in body ? fenceText(body.vote.fence) : body.key;
-    const known = this.#places.get(key);
+    const known = this.#locations.get(key);
     if ('state' in body && body.state !== 'removed') {
       if (known !== undefined) known.isAcknowledged = body.state === 'acknowledged';
       return;
     }
     this.#liveBytes -= known === undefined ? 0 : known.end - known.start;
-    this.#places.delete(key);
+    this.#locations.delete(key);
     if ('state' in body) return;
-    this.#places.set(key, { job: body.vote.job, start, end: this.#end, isAcknowledged: false });
+    this.#locations.set(key, { job: body.vote.job, start, end: this.#end, isAcknowledged: false });
     this.#jobs.add(body.vote.job);
     this.#liveBytes += size;
   }
@@ -228,20 +228,20 @@ export class VoteLog {
   async #compact(): Promise<void> {
     await this.#close();
     const bytes = (await readFile(this.#file).catch(nullIfMissing)) ?? Buffer.alloc(0);
-    for (const [key, { end }] of this.#places) if (end > bytes.length) this.#apply({ key, state: 'removed' }, 0);
+    for (const [key, { end }] of this.#locations) if (end > bytes.length) this.#apply({ key, state: 'removed' }, 0);
     const records: Uint8Array[] = [];
-    const places = new Map<string, Place>();
+    const locations = new Map<string, RecordLocation>();
     let size = 0;
-    for (const [key, { job, start, end, isAcknowledged }] of this.#places) {
+    for (const [key, { job, start, end, isAcknowledged }] of this.#locations) {
       const mark = isAcknowledged ? encode({ key, state: 'acknowledged' }) : new Uint8Array();
       records.push(bytes.subarray(start, end), mark);
-      places.set(key, { job, start: size, end: size + end - start, isAcknowledged });
+      locations.set(key, { job, start: size, end: size + end - start, isAcknowledged });
       size += end - start + mark.length;
     }
     await replaceFile(this.#file, Buffer.concat(records));
-    this.#places = places;
-    this.#jobs = new Set(Array.from(places.values(), ({ job }) => job));
-    this.#hasDebris = false;
+    this.#locations = locations;
+    this.#jobs = new Set(Array.from(locations.values(), ({ job }) => job));
+    this.#hasUnreadableBytes = false;
     this.#end = size;
     // The next write flushes the folder before it reports a vote as stored in the new file.
     this.#isClean = false;

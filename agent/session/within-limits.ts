@@ -5,7 +5,7 @@ import { MIB } from '#contract/primitives.ts';
 /** Cores and main memory. */
 export type Reserved = Pick<Ceilings, 'cores' | 'memoryMiB'>;
 
-export const LIMITED = 'it exceeds the limits that the user or the pool of its machine has set';
+export const OVER_LIMITS_REASON = 'it exceeds the limits that the user or the pool of its machine has set';
 
 /** Fractions of cores do not add up exactly. */
 const TOLERANCE = 1e-6;

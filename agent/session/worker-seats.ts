@@ -72,13 +72,13 @@ export class WorkerSeats {
 
   /** Call it for every attempt, just before it runs. */
   take(command: AttemptSpec): Seat {
-    const fits = ({ command: last }: Occupant): boolean =>
+    const isReusable = ({ command: last }: Occupant): boolean =>
       workerOwnerOf(last) === workerOwnerOf(command) &&
       last.limits.memoryMiB === command.limits.memoryMiB &&
       gpusOf(last).join() === gpusOf(command).join();
     // The worker that was used last has the warmest caches, and surplus ones reach their idle time.
-    const warm = [...this.#idle.keys()].findLast(fits);
-    if (warm !== undefined) this.#forget(warm);
+    const warm = [...this.#idle.keys()].findLast(isReusable);
+    if (warm !== undefined) this.#removeFromIdle(warm);
     const occupant = { command, worker: warm?.worker ?? null, isRetired: false };
     this.#running.add(occupant);
     if (warm === undefined && this.#idle.size > 0) this.#makeRoom(command);
@@ -89,7 +89,7 @@ export class WorkerSeats {
   /** Ends the idle workers that the machine may no longer keep. */
   review(): void {
     for (const occupant of this.#idle.keys()) if (!this.#options.mayKeep(occupant.command)) this.#close(occupant);
-    this.#shrink();
+    this.#closeExcessIdle();
   }
 
   /** Ends the idle workers whose last attempt is `chosen`, and the busy ones after their shard. */
@@ -116,10 +116,10 @@ export class WorkerSeats {
       freeBytes += occupant.worker?.memoryBytes ?? 0;
       this.#close(occupant);
     }
-    this.#shrink();
+    this.#closeExcessIdle();
   }
 
-  #shrink(): void {
+  #closeExcessIdle(): void {
     for (const occupant of this.#idle.keys()) {
       const capacity = this.#options.capacity();
       const running = [...this.#running].filter(({ command }) => this.#options.isDisplaced?.(command) !== true);
@@ -141,13 +141,13 @@ export class WorkerSeats {
     );
   }
 
-  #forget(occupant: Occupant): void {
+  #removeFromIdle(occupant: Occupant): void {
     this.#idle.get(occupant)?.cancel();
     this.#idle.delete(occupant);
   }
 
   #close(occupant: Occupant): void {
-    this.#forget(occupant);
+    this.#removeFromIdle(occupant);
     const closing = occupant.worker?.close().finally(() => closing && this.#closing.delete(closing));
     if (closing !== undefined) this.#closing.add(closing);
   }

@@ -48,7 +48,7 @@ export function watchOwner(options: OwnerOptions): OwnerWatch {
   const poll = sessionReader(options, (ms) => (ms >= 0 && clock.now() - ms <= resumedAt + RESUME_MS ? AWAY_AFTER_MS : ms));
   let session: Owner = 'unknown';
   let awayAt = clock.now();
-  const holdsMs = (): number => PRESENT_CACHE_MS * (clock.now() - awayAt < LONG_VISIT_MS ? 1 : 2);
+  const cacheMs = (): number => PRESENT_CACHE_MS * (clock.now() - awayAt < LONG_VISIT_MS ? 1 : 2);
   const hostCores = (): number => wsl?.read()?.cores ?? 0;
   const isBusy = inBackground(watchLoad(clock, tableOf(options), () => session !== 'away', hostCores));
   async function read(): Promise<Owner> {
@@ -59,8 +59,8 @@ export function watchOwner(options: OwnerOptions): OwnerWatch {
     return session !== 'unwatched' && (await isBusy()) ? 'present' : session;
   }
   // Nothing is cached on Windows, where the agent's service must empty the pipe of the sessions' reports at each reading.
-  const held = cacheReading(clock, read, (owner) => (owner === 'away' || windows || wsl ? 0 : holdsMs()));
-  return { read: held, isUnattended: () => session === 'away' };
+  const readCached = cacheReading(clock, read, (owner) => (owner === 'away' || windows || wsl ? 0 : cacheMs()));
+  return { read: readCached, isUnattended: () => session === 'away' };
 }
 
 function sessionReader(

@@ -26,6 +26,8 @@ const CORPGRID = /(?:^|[/\0])(?:corpgrid(?:\.[jt]s)?|machine\.[jt]s|start\.mjs)\
 export const MODEL_SERVER = /^(?:ollama|llama-server|vllm)/i;
 /** Followed by a process id, this names the mutex that marks an agent on Windows, whose list of processes has no arguments. */
 export const AGENT_MUTEX = String.raw`Local\corpgrid-agent-`;
+/** The numbers of the fields in proc_pid_stat(5). */
+const STAT = { parent: 4, flags: 9, utime: 14, stime: 15, cutime: 16, cstime: 17, nice: 19 };
 const LOW_NICE = 10;
 const TICK_MS = 10;
 const PF_KTHREAD = 0x20_0000;
@@ -45,23 +47,26 @@ export function linuxTable(root: string): ProcessTable {
       if (stat === '') continue;
       const name = stat.slice(stat.indexOf('(') + 1, stat.lastIndexOf(')'));
       const fields = statFields(stat);
-      /** By its number in proc_pid_stat(5). */
+      /** `fields` starts with field 3, after the name. */
       const field = (number: number): number => Number(fields[number - 3]);
       // A build's short processes appear only in the times of their parents. An init process also reaps the remains of sandboxes.
-      const ticks = field(14) + field(15) + (pid === 1 || /^(?:systemd$|init|Relay)/.test(name) ? 0 : field(16) + field(17));
+      const ticks =
+        field(STAT.utime) +
+        field(STAT.stime) +
+        (pid === 1 || /^(?:systemd$|init|Relay)/.test(name) ? 0 : field(STAT.cutime) + field(STAT.cstime));
       const isSystem = (): boolean => /\/(?:system|machine|kubepods|corpgrid)\.slice\//.test(read(pid, 'cgroup'));
       table.set(pid, {
-        parent: field(4),
+        parent: field(STAT.parent),
         ticks,
         cores: ((ticks - (last.get(pid)?.ticks ?? 0)) * TICK_MS) / elapsedMs,
-        isBackground: () => field(19) >= LOW_NICE || (field(9) & PF_KTHREAD) !== 0 || isSystem(),
+        isBackground: () => field(STAT.nice) >= LOW_NICE || (field(STAT.flags) & PF_KTHREAD) !== 0 || isSystem(),
         isGrid: () => MODEL_SERVER.test(name) || CORPGRID.test(read(pid, 'cmdline')),
       });
     }
     // The parent of an ended process has received all its time, including what was counted before.
     for (const [pid, { parent, ticks }] of last) {
-      const heir = table.has(pid) ? undefined : table.get(parent);
-      if (heir !== undefined) heir.cores -= (ticks * TICK_MS) / elapsedMs;
+      const parentLoad = table.has(pid) ? undefined : table.get(parent);
+      if (parentLoad !== undefined) parentLoad.cores -= (ticks * TICK_MS) / elapsedMs;
     }
     last = table;
     return table;
@@ -97,6 +102,7 @@ export function windowsTable(wall: () => number): ProcessTable {
       const ageMs = Math.max(100, wall() - startedAt);
       const cores = ageMs < elapsedMs ? cpuMs / ageMs : (cpuMs - (last.get(pid) ?? cpuMs)) / elapsedMs;
       const isGrid = (): boolean => MODEL_SERVER.test(name) || isAgent(pid);
+      // Session 0 has the services, and 8 is the normal priority.
       return [pid, { parent, cores, isBackground: () => session === 0 || priority < 8, isGrid }];
     });
     last = new Map(all.map(({ pid, cpuMs }) => [pid, cpuMs]));

@@ -82,15 +82,15 @@ export function openSensors({ clock, folder, root, gpus, whileInUse, isLocal, lo
     };
   };
   // On a Mac these readings start two programs, so they are also cached while it runs on battery.
-  const held = cacheReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
-  const whilePresent = cacheReading(clock, held, () => USER_PRESENT_CACHE_MS);
-  const logged = logFullDisk(folder.root, log);
+  const readCached = cacheReading(clock, readMachine, ({ power }) => (platform === 'darwin' && power === 'battery' ? 5_000 : 0));
+  const readWhilePresent = cacheReading(clock, readCached, () => USER_PRESENT_CACHE_MS);
+  const logDiskState = logFullDisk(folder.root, log);
   return {
     async read(environments) {
       // `root` is not passed: the memory counters always come from the real machine, so the cgroup's files must too.
       if (platform !== 'darwin') memoryFreeBytes = await readFreeMemory({ platform });
       const owner = (await user?.read()) ?? 'unwatched';
-      return logged({ ...(await (owner === 'present' ? whilePresent() : held())), ...environments.vitals(), owner });
+      return logDiskState({ ...(await (owner === 'present' ? readWhilePresent() : readCached())), ...environments.vitals(), owner });
     },
     readLoad: () => ({ load: busyCores?.() ?? loadavg()[0] ?? 0, memoryFreeBytes }),
     isUnattended: () => user?.isUnattended() === true,

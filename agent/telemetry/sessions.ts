@@ -28,7 +28,7 @@ export function watchSessions(
   const reports = new Map<{ readonly session: number; readonly pipe: { readonly isOpen: boolean } }, { idleMs: number; at: number }>();
   let listed = { sessions: [] as number[], at: -Infinity };
 
-  function judge(now: number): Reading {
+  function shortestIdleTime(now: number): Reading {
     if (now - listed.at >= LIST_MS) listed = { sessions: list(), at: now };
     for (const [caller, { at }] of reports) if (!caller.pipe.isOpen || now - at >= SILENT_MS) reports.delete(caller);
     const missing = listed.sessions.find((id) => ![...reports.keys()].some(({ session }) => session === id));
@@ -42,9 +42,9 @@ export function watchSessions(
       try {
         server.poll((message, caller) => {
           if (/^\d{1,10}$/.test(message)) reports.set(caller, { idleMs: Number(message), at: now });
-          else caller.pipe.write(JSON.stringify(judge(now)));
+          else caller.pipe.write(JSON.stringify(shortestIdleTime(now)));
         });
-        const reading = judge(now);
+        const reading = shortestIdleTime(now);
         // The result is 0 rather than unknown, which would keep new work away but let running work continue.
         return typeof reading === 'number' ? reading : 0;
       } catch {

@@ -5,7 +5,7 @@ import type { ProcessLoad, ProcessTable } from './process-tables.ts';
 const BUSY_CORES = 0.5;
 const EVERY_MS = 10_000;
 /** Reading a process takes about 40 µs, so a machine with many is read less often. */
-const REST_MS_PER_PROCESS = 20;
+const INTERVAL_MS_PER_PROCESS = 20;
 /** This many equal samples in a row change the verdict. */
 const SAMPLES = 3;
 
@@ -25,25 +25,30 @@ export function userCores(table: ReadonlyMap<number, ProcessLoad>): number {
 /**
  * Returns a function that tells whether the user's programs cause sustained load. It never rejects.
  *
- * @param isRelaxed the user is present anyway, so fewer samples are taken
+ * @param isUserPresent the user is present anyway, so fewer samples are taken
  * @param hostCores the load outside this virtual machine
  */
-export function watchLoad(clock: Clock, read: ProcessTable, isRelaxed: () => boolean, hostCores = (): number => 0): () => Promise<boolean> {
+export function watchLoad(
+  clock: Clock,
+  read: ProcessTable,
+  isUserPresent: () => boolean,
+  hostCores = (): number => 0,
+): () => Promise<boolean> {
   let at = -Infinity;
-  let restMs = EVERY_MS;
-  let contrary = 0;
+  let intervalMs = EVERY_MS;
+  let contrarySamples = 0;
   let isBusy = false;
   return async () => {
     const elapsedMs = clock.now() - at;
-    if (elapsedMs < restMs * (isRelaxed() ? 3 : 1)) return isBusy;
+    if (elapsedMs < intervalMs * (isUserPresent() ? 3 : 1)) return isBusy;
     at = clock.now();
     const table = await read(elapsedMs).catch(() => new Map<number, ProcessLoad>());
-    restMs = Math.max(EVERY_MS, table.size * REST_MS_PER_PROCESS);
+    intervalMs = Math.max(EVERY_MS, table.size * INTERVAL_MS_PER_PROCESS);
     const isLoaded = userCores(table) + hostCores() >= BUSY_CORES;
-    contrary = isLoaded === isBusy ? 0 : contrary + 1;
-    if (contrary === SAMPLES) {
+    contrarySamples = isLoaded === isBusy ? 0 : contrarySamples + 1;
+    if (contrarySamples === SAMPLES) {
       isBusy = isLoaded;
-      contrary = 0;
+      contrarySamples = 0;
     }
     return isBusy;
   };

@@ -32,8 +32,8 @@ export function poll<T>(
   let ended = false;
   let next = readAfter(0);
 
-  function readAfter(restMs: number): Cancellable {
-    return scheduler.after(Math.max(restMs, everyMs - (clock.now() % everyMs)), readOnce);
+  function readAfter(minDelayMs: number): Cancellable {
+    return scheduler.after(Math.max(minDelayMs, everyMs - (clock.now() % everyMs)), readOnce);
   }
 
   function readOnce(): void {

@@ -92,6 +92,7 @@ export function watchWindowsHost(clock: Clock, root?: string): WindowsHost | und
       program.keepRunning();
       const [idleMs = -1, atScreen, percent = 0, cost = 0] = last.line.split(' ').map(Number);
       if (clock.now() - last.at >= SILENT_MS) return undefined;
+      // The cost hints 2 (fixed) and 3 (variable) mean a metered network.
       return { idleMs, isAtScreen: atScreen === 1, cores: percent / 100, isMetered: cost >= 2 };
     },
     stop: () => program.stop(),

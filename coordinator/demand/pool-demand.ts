@@ -55,15 +55,21 @@ export class PoolDemand implements DemandService {
     const now = clock.wall();
     const known = stored.get(name);
     const current = { ...report, requested, machines: devices.length, seenAt: now };
+    // `run` changes when the autoscaler restarts.
     const before: Autoscaler = known?.run === report.run ? known : { ...current, startedAt: now, unused: {}, declined: {} };
-    const own = devices.filter(({ enrolledAt }) => enrolledAt >= before.startedAt).map(({ id }) => id);
+    const startedByThisRun = devices.filter(({ enrolledAt }) => enrolledAt >= before.startedAt).map(({ id }) => id);
     const isWorking = new Map(
       connected
-        .filter(({ id }) => own.includes(id))
+        .filter(({ id }) => startedByThisRun.includes(id))
         .map(({ id, running, models }) => [id, running > 0 || models.some(({ state }) => state !== 'failed')]),
     );
     const work = all.filter((one) => one.mayRunIn({ pools: [name], rules }));
-    const autoscaler = { ...before, ...current, ...observe(before, isWorking, work, now), sample: own.at(-1) ?? before.sample };
+    const autoscaler = {
+      ...before,
+      ...current,
+      ...observe(before, isWorking, work, now),
+      sample: startedByThisRun.at(-1) ?? before.sample,
+    };
     await store.setAutoscaler(name, autoscaler);
     const pool = await this.#scaledPool(name, autoscaler, rules);
     const served = work.filter((one) => whyUnserved(pool, one, now) === null);
@@ -97,6 +103,7 @@ export class PoolDemand implements DemandService {
     const { name, autoscaler } = pool;
     const why = whyUnserved(pool, work, now);
     if (why !== null) return { ...wait, text: `${wait.text}; the pool ${name} starts none for it, because its machines ${why}` };
+    // `unused` has null for a machine that has worked, and otherwise the jobs that have waited since it connected.
     const hasIdle = Object.values(autoscaler.unused).some((one) => one !== null && (job === undefined || one.jobs.includes(job)));
     if (autoscaler.machines >= autoscaler.max || hasIdle) return wait;
     const failing = autoscaler.isFailing ? ', but the autoscaler’s command fails; an admin finds the cause in its output' : '';
@@ -111,6 +118,7 @@ export class PoolDemand implements DemandService {
   }
 
   async #scaledPool(name: string, autoscaler: Autoscaler, rules: PoolRules): Promise<ScaledPool> {
+    // The sample is the last device that the autoscaler has started. The next is expected to be like it.
     const row = autoscaler.sample === undefined ? null : await this.#sources.store.findDevice(autoscaler.sample);
     const sample = row === null ? undefined : idleNodeOf({ ...row, builder: true, trusted: false, pools: [name] }, rules);
     return { name, autoscaler, sample, builds: rules.settings?.get(name)?.temporaryBuilders === true };

@@ -44,7 +44,7 @@ export function observe(
   const declined = new Map(Object.entries(before.declined).filter(([job, at]) => waiting.has(job) || now - at < DECLINED_MS));
   const unused = new Map<string, Autoscaler['unused'][string]>();
   for (const device of new Set([...Object.keys(before.unused), ...isWorking.keys()])) {
-    const fresh = (): string[] =>
+    const jobsToWatch = (): string[] =>
       [...waiting].filter((job) => now - (declined.get(job) ?? -Infinity) >= DECLINED_MS).slice(0, MAX_WATCHED_JOBS);
     const known = before.unused[device];
     if (known === null || isWorking.get(device) === true) {
@@ -52,9 +52,10 @@ export function observe(
       continue;
     }
     const { since, jobs } = { since: known?.since ?? now, jobs: known?.jobs.filter((job) => waiting.has(job)) ?? [] };
-    const isOver = before.seenAt - since >= IDLE_MS[isWorking.has(device) ? 'connected' : 'ended'];
-    if (isOver) for (const job of jobs) declined.set(job, now);
-    if (isWorking.has(device)) unused.set(device, isOver || jobs.length === 0 ? { since: now, jobs: fresh() } : { since, jobs });
+    const hasIdledTooLong = before.seenAt - since >= IDLE_MS[isWorking.has(device) ? 'connected' : 'ended'];
+    if (hasIdledTooLong) for (const job of jobs) declined.set(job, now);
+    if (isWorking.has(device))
+      unused.set(device, hasIdledTooLong || jobs.length === 0 ? { since: now, jobs: jobsToWatch() } : { since, jobs });
   }
   return { unused: Object.fromEntries(unused), declined: Object.fromEntries(declined) };
 }
@@ -64,9 +65,14 @@ export function machinesWanted({ autoscaler, sample }: ScaledPool, work: readonl
   const { max, requested, machines, unused, declined } = autoscaler;
   // Another machine would stay idle too.
   if (Object.values(unused).some((one) => one !== null)) return 0;
-  const needs = work.map((one) =>
+  // The requests for a model, which have no job, and a declined job get at most one machine.
+  const machinesPerItem = work.map((one) =>
     Math.min(one.count / (sample ? one.capacityOf(sample) : 1), one.job === undefined || one.job in declined ? 1 : Infinity),
   );
-  const needed = Math.min(Math.ceil(needs.reduce((sum, one) => sum + one, 0) - 1e-9), sample ? Infinity : MAX_MACHINES_OF_UNKNOWN_SIZE);
+  // The 1e-9 keeps a rounding error from adding a machine.
+  const needed = Math.min(
+    Math.ceil(machinesPerItem.reduce((sum, one) => sum + one, 0) - 1e-9),
+    sample ? Infinity : MAX_MACHINES_OF_UNKNOWN_SIZE,
+  );
   return Math.max(0, Math.min(needed, max - machines) - requested);
 }

@@ -72,8 +72,8 @@ export function waitingShards(job: string, demand: Demand, count: number): Waiti
       const ownCores = Math.min(node.cores, node.ceilings.cores);
       const ownMiB = Math.min(node.memoryMiB, node.ceilings.memoryMiB);
       const suitable = node.gpus.filter((gpu) => suitsGpu(demand, gpu));
-      const times = Math.min(node.slots, ownCores / cores, ownMiB / memoryMiB, gpus > 0 ? suitable.length / gpus : Infinity);
-      return Math.max(1, Math.floor(times));
+      const concurrentShards = Math.min(node.slots, ownCores / cores, ownMiB / memoryMiB, gpus > 0 ? suitable.length / gpus : Infinity);
+      return Math.max(1, Math.floor(concurrentShards));
     },
   };
 }
@@ -117,6 +117,7 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
       const row = await store.findJob(id);
       if (row?.state !== 'running') continue;
       const demand = demandOf(row.spec, row.tenant);
+      // Jobs are of one kind if their demands are equal apart from the field `work`.
       jobs.set(id, { outline: outlineOf(row), demand, kind: JSON.stringify({ ...demand, work: '' }) });
     }
   }
@@ -133,11 +134,11 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
     const found: WaitingItem[] = [];
     for (const [id, { outline, demand, kind }] of jobs) {
       const counts = tallies.get(id)?.counts;
-      const held = attempts.get(id) ?? 0;
+      const attemptCount = attempts.get(id) ?? 0;
       if (counts === undefined) continue;
       // A shard stays `leased` when it loses its attempt.
-      const open = counts.pending + Math.max(0, counts.leased + counts.voting - held);
-      const count = Math.min(open, (outline.maxParallel ?? Infinity) - held, quotas.allowed(id));
+      const unassigned = counts.pending + Math.max(0, counts.leased + counts.voting - attemptCount);
+      const count = Math.min(unassigned, (outline.maxParallel ?? Infinity) - attemptCount, quotas.allowed(id));
       if (count <= 0) continue;
       const key = counts.pending > 0 ? kind : id;
       if (!lacksMachine.has(key)) {

@@ -18,19 +18,19 @@ const SENDERS = 3;
 /** Returns a function that chooses the senders for each interface of a machine. Each further try gets other senders. */
 export function routesAmong(rows: readonly DeviceRow[]): (sleeper: Sleeper) => { readonly sender: string; readonly lan: Lan }[] {
   const awake = rows.filter(({ state }) => state === 'present' || state === 'draining');
-  const links = awake.flatMap(
+  const interfaces = awake.flatMap(
     ({ id, sleep, capabilities }) => sleep?.wake?.lans.map((lan) => ({ ...lan, id, site: capabilities?.site })) ?? [],
   );
-  const bySubnet = Map.groupBy(links, ({ subnet }) => subnet);
+  const bySubnet = Map.groupBy(interfaces, ({ subnet }) => subnet);
   const mayEqual = (a?: string, b?: string): boolean => a === undefined || b === undefined || a === b;
   return ({ sleep: { wake, tries }, capabilities }) => {
     // An interface without a router may be a bridge for containers, which has the same range on every machine.
     const lans = wake?.lans.filter(({ router }) => router !== undefined || wake.lans.every((lan) => lan.router === undefined)) ?? [];
     return lans.flatMap((lan) => {
-      const near =
+      const inSubnet =
         bySubnet.get(lan.subnet)?.filter(({ router, site }) => mayEqual(router, lan.router) && mayEqual(site, capabilities?.site)) ?? [];
-      const certain = near.filter(({ router }) => router === lan.router);
-      const senders = certain.length > 0 ? certain : near;
+      const withSameRouter = inSubnet.filter(({ router }) => router === lan.router);
+      const senders = withSameRouter.length > 0 ? withSameRouter : inSubnet;
       const first = ((tries?.count ?? 0) * SENDERS) % senders.length;
       return [...senders.slice(first), ...senders.slice(0, first)].slice(0, SENDERS).map(({ id }) => ({ sender: id, lan }));
     });
@@ -47,7 +47,7 @@ function isWithin(hours: readonly string[], timeZone: string, now: number): bool
 }
 
 /** Returns a function that says why a machine must not be woken at this time, in ms since 1970. */
-export function barsAt(now: number, rules: PoolRules): (sleeper: Sleeper) => string | undefined {
+export function wakeObstaclesAt(now: number, rules: PoolRules): (sleeper: Sleeper) => string | undefined {
   const within = new Map<string, boolean>();
   return (row) => {
     const { wake, power, paused } = row.sleep;

@@ -84,17 +84,19 @@ function unplaceable({ demand, devices, barred, rules }: WaitFacts): JobWait | n
     if (reason in REQUIREMENTS) unsuitable.push({ name: device.name, capabilities, reason, ownBar });
   }
   const { scope } = demand;
-  const hasOutsiders = reasons.delete('pool');
+  const hasDevicesOutsidePools = reasons.delete('pool');
   const reason = FILTER_ORDER.findLast((one) => reasons.has(one));
   if (reason === undefined) {
-    const lack = hasOutsiders && reasons.size === 0 ? poolLack({ rules, scope, devices }, reasons) : null;
+    const lack = hasDevicesOutsidePools && reasons.size === 0 ? poolLack({ rules, scope, devices }, reasons) : null;
     return lack === null ? null : { status: 'unplaceable', reason: 'pool', text: lack };
   }
   const requirement = REQUIREMENTS[reason]?.(demand);
-  const where = hasOutsiders ? `${insideText(rules, scope)} ` : '';
+  const where = hasDevicesOutsidePools ? `${insideText(rules, scope)} ` : '';
   const which = `${where}${reasons.size > 1 ? 'that meets its other requirements ' : ''}`;
-  const bar = hasOutsiders ? `${VERIFICATION_OBSTACLES[reason]} (only devices ${where}count)` : VERIFICATION_OBSTACLES[reason];
-  const text = requirement === undefined ? bar : `no device ${which}${requirement}`;
+  const obstacle = hasDevicesOutsidePools
+    ? `${VERIFICATION_OBSTACLES[reason]} (only devices ${where}count)`
+    : VERIFICATION_OBSTACLES[reason];
+  const text = requirement === undefined ? obstacle : `no device ${which}${requirement}`;
   const lacks = lacksOf(unsuitable, demand.kind);
   return text === undefined ? null : { status: 'unplaceable', reason, text, ...(lacks.length > 0 && { lacks }) };
 }
@@ -107,12 +109,13 @@ export interface WaitFacts extends ExplainedWait {
 /** Condenses the explanation of `--why` into one line for lists. */
 export function describeWait(facts: WaitFacts): JobWait {
   const { why, blocks } = facts;
+  // `hold` is a cause other than the devices, such as a full disk. `eligible` counts the devices that could take the shard.
   if (why.hold !== 'none' || why.eligible > 0) return { status: 'waiting', reason: why.hold, text: why.text };
   const busy = why.reasons.find(({ reason }) => BUSY_REASONS.has(reason));
-  const idle = remediesText(blocks);
-  if (busy !== undefined) return { status: 'waiting', reason: busy.reason, text: `the suitable devices ${busy.text}${idle}` };
-  const never = unplaceable(facts);
-  if (never !== null) return { ...never, text: never.text + idle };
+  const remedies = remediesText(blocks);
+  if (busy !== undefined) return { status: 'waiting', reason: busy.reason, text: `the suitable devices ${busy.text}${remedies}` };
+  const permanentObstacle = unplaceable(facts);
+  if (permanentObstacle !== null) return { ...permanentObstacle, text: permanentObstacle.text + remedies };
   const temporary = why.reasons.find(({ reason }) => reason !== 'revoked' && reason !== 'pool' && !(reason in REQUIREMENTS));
   return { status: 'waiting', reason: temporary?.reason ?? 'none', text: why.text };
 }

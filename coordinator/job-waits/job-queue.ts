@@ -18,7 +18,7 @@ const MAX_HOLDERS = 20;
 const MAX_PRIORITY = 100;
 const CACHE_MS = 10_000;
 /** After a job has waited this long, its description no longer predicts a start. */
-const PROMISED_MS = 60_000;
+const PREDICTION_MS = 60_000;
 
 const OBSTACLES: Readonly<Record<Obstacle, string>> = {
   share: 'with this job’s next shard, its owner would have more than a fair share of the machines',
@@ -58,15 +58,16 @@ export class JobQueue {
   /** Undefined unless other jobs run on the suitable devices. */
   async describe(id: string, waitedMs: number): Promise<Pick<JobWait, 'text' | 'ahead' | 'queue'> | undefined> {
     const blocks = await this.#placement.blocks({ job: id, shard: null, barred: new Map(), machineClass: null }, SLOW_ASK);
-    const { holders: held = new Map<string, number>(), ahead = [], obstacles } = blocks ?? {};
-    const shardsOf = (job: string): number => held.get(job) ?? 0;
-    const holding = [...held.keys()].filter((other) => other !== id).sort((a, b) => shardsOf(b) - shardsOf(a));
-    const holders = await this.#read(holding.slice(0, MAX_HOLDERS));
-    const [job] = await this.#read([id]);
+    const { holders: shardsByJob = new Map<string, number>(), ahead = [], obstacles } = blocks ?? {};
+    const shardsOf = (job: string): number => shardsByJob.get(job) ?? 0;
+    const holderIds = [...shardsByJob.keys()].filter((other) => other !== id).sort((a, b) => shardsOf(b) - shardsOf(a));
+    const holders = await this.#readJobs(holderIds.slice(0, MAX_HOLDERS));
+    const [job] = await this.#readJobs([id]);
     if (job === undefined || holders.length === 0) return undefined;
     const isVisible = (other: KnownJob): boolean => other.tenant === job.tenant && !isPrivateJob(other.id);
     const visible = holders.filter(isVisible);
     const sumOf = (jobs: readonly KnownJob[]): number => jobs.reduce((sum, other) => sum + shardsOf(other.id), 0);
+    // A job is named only if the jobs that the user may see have at least half of the running shards.
     const largest = 2 * sumOf(visible) >= sumOf(holders) ? visible[0] : undefined;
     const hidden = holders.some(({ tenant }) => tenant !== job.tenant) ? 'the jobs of another tenant' : 'transcriptions';
     const withShards = (other: KnownJob): string =>
@@ -90,13 +91,14 @@ export class JobQueue {
     const people = new Set(holders.map((other) => JSON.stringify(ownerOf(other)))).size;
     const limitsOf = (this.#cache.limitsOf ??= await this.#store.personLimits());
     const advice = priorityAdvice(job, visible, shardsOf, limitsOf(ownerOf(job)).maxPriority);
-    const isPromised = obstacles?.length === 0 && waitedMs < PROMISED_MS;
+    const isStartPredicted = obstacles?.length === 0 && waitedMs < PREDICTION_MS;
     const queue = {
       place: ahead.length + 1,
-      ...(ahead.length > 0 && { ahead: listOf(await this.#read(ahead.slice(0, MAX_NAMED_JOBS)), ahead.length) }),
-      holders: listOf(holders, holding.length, withShards),
+      ...(ahead.length > 0 && { ahead: listOf(await this.#readJobs(ahead.slice(0, MAX_NAMED_JOBS)), ahead.length) }),
+      holders: listOf(holders, holderIds.length, withShards),
+      // The person's own jobs are the only holders, or use enough cores for this job and at least an equal share of the shards.
       isBehindOwn: sumOf(own) > 0 && (people === 1 || (ownCores >= job.cores && sumOf(own) >= Math.floor(sumOf(holders) / people))),
-      start: isPromised ? promisedStart(ahead.length) : unknownStart(visible, visible.length === holding.length),
+      start: isStartPredicted ? predictedStart(ahead.length) : unknownStart(visible, visible.length === holderIds.length),
       obstacles: (obstacles ?? []).map((reason) => ({
         reason,
         text: OBSTACLES[reason] + (reason === 'share' || reason === 'priority' ? advice : ''),
@@ -106,7 +108,7 @@ export class JobQueue {
     return { text, ...(largest && { ahead: { id: largest.id, name: largest.name } }), queue };
   }
 
-  async #read(ids: readonly string[]): Promise<KnownJob[]> {
+  async #readJobs(ids: readonly string[]): Promise<KnownJob[]> {
     if (this.#clock.now() >= this.#cache.until) this.#cache = { jobs: new Map(), until: this.#clock.now() + CACHE_MS };
     const { jobs } = this.#cache;
     for (const id of ids) {
@@ -133,12 +135,12 @@ function titleOf({ name, submittedBy }: KnownJob): string {
   return `${name} (${submittedBy})`.replaceAll(/[`\p{Cc}]/gu, '\ufffd');
 }
 
-function promisedStart(ahead: number): string {
+function predictedStart(ahead: number): string {
   return `within about 20 s, when running shards make room for it${ahead === 0 ? '' : ', unless the jobs ahead take that room'}`;
 }
 
-function unknownStart(holders: readonly KnownJob[], areAll: boolean): string {
-  const whose = areAll ? 'their time limit' : 'the time limit of those in its tenant';
+function unknownStart(holders: readonly KnownJob[], areAllVisible: boolean): string {
+  const whose = areAllVisible ? 'their time limit' : 'the time limit of those in its tenant';
   const limit = Math.max(0, ...holders.map(({ limitSeconds }) => limitSeconds));
   return `not known, because it waits for running shards to end${limit === 0 ? '' : `; ${whose} is ${roughDuration(limit)}`}`;
 }

@@ -25,7 +25,7 @@ const MAX_DEVICE_CHECKS = 100_000;
 const MAX_EXPLANATIONS = 20;
 const MAX_JOB_LOADS = 200;
 /** The list of devices is reused for this long per device: 20 s for 10,000. */
-const DEVICES_TTL_MS = 2;
+const LIST_TTL_MS_PER_DEVICE = 2;
 
 export interface WaitMonitorArgs {
   readonly store: Store;
@@ -66,7 +66,7 @@ export class WaitMonitor {
   readonly #args: WaitMonitorArgs;
   readonly #idle = new Map<string, IdleJob>();
   /** When each wait began, and the job's votes then. Unlike `#idle`, it outlasts an update in the live feed. */
-  readonly #since = new Map<string, { readonly at: number; readonly votes: number }>();
+  readonly #waitingSince = new Map<string, { readonly at: number; readonly votes: number }>();
   readonly #queue: JobQueue;
   #devices: { readonly rows: readonly DeviceRow[]; readonly until: number } | null = null;
   #timer: { cancel(): void } | null = null;
@@ -97,7 +97,7 @@ export class WaitMonitor {
 
   annotate(summary: JobSummary): JobSummary {
     const waiting = summary.state === 'running' ? this.waitOf(summary.id) : undefined;
-    return waiting === undefined ? summary : { ...summary, waiting, waitingSince: this.#since.get(summary.id)?.at };
+    return waiting === undefined ? summary : { ...summary, waiting, waitingSince: this.#waitingSince.get(summary.id)?.at };
   }
 
   /** The jobs of which no shard runs. */
@@ -107,7 +107,7 @@ export class WaitMonitor {
 
   placeOf(id: string): ReturnType<JobQueue['describe']> {
     const now = this.#args.host.clock.wall();
-    return this.#queue.describe(id, now - (this.#since.get(id)?.at ?? now));
+    return this.#queue.describe(id, now - (this.#waitingSince.get(id)?.at ?? now));
   }
 
   /** Passes the live feed on to `audience`, and notes which jobs are active. */
@@ -124,9 +124,10 @@ export class WaitMonitor {
   async #poll(): Promise<void> {
     const { placement } = this.#args;
     const attempts = new Map(await placement.attemptCounts(undefined, SLOW_ASK));
+    // A job whose attempts are all displaced counts as having none.
     for (const [id, { displaced }] of attempts.size > 1 ? await placement.jobUsage(undefined, SLOW_ASK) : [])
       if (attempts.get(id) === displaced) attempts.set(id, 0);
-    for (const id of this.#since.keys()) if (attempts.get(id) !== 0) this.#since.delete(id);
+    for (const id of this.#waitingSince.keys()) if (attempts.get(id) !== 0) this.#waitingSince.delete(id);
     for (const [id, job] of this.#idle) {
       if (attempts.get(id) === 0) continue;
       // A further attempt of a leased shard changes no count, so the feed may not report it.
@@ -143,7 +144,7 @@ export class WaitMonitor {
     const maxExplanations = Math.min(MAX_EXPLANATIONS, Math.ceil(MAX_DEVICE_CHECKS / Math.max(1, devices.length)));
     const explained = new Map<string, JobWait | undefined>();
     let loads = 0;
-    let places = 0;
+    let queueLookups = 0;
     for (const [id, job] of due) {
       if (this.#isStopped) return;
       if (job.loaded === undefined && loads++ < MAX_JOB_LOADS) await this.#load(id, job);
@@ -156,7 +157,7 @@ export class WaitMonitor {
       let wait = explained.get(loaded.key);
       if (wait !== undefined && isBusy(wait)) {
         // Jobs with the same key have different places in the queue.
-        if (places++ >= maxExplanations) {
+        if (queueLookups++ >= maxExplanations) {
           this.#update(id, job, job.wait ?? wait);
           continue;
         }
@@ -200,7 +201,7 @@ export class WaitMonitor {
     const { store, host } = this.#args;
     if (this.#devices === null || host.clock.now() >= this.#devices.until) {
       const rows = await store.listDevices();
-      this.#devices = { rows, until: host.clock.now() + rows.length * DEVICES_TTL_MS };
+      this.#devices = { rows, until: host.clock.now() + rows.length * LIST_TTL_MS_PER_DEVICE };
     }
     return this.#devices.rows;
   }
@@ -210,8 +211,8 @@ export class WaitMonitor {
     if (this.#idle.get(id) !== job || job.loaded === undefined || JSON.stringify(wait) === JSON.stringify(job.wait)) return;
     job.wait = wait;
     const { votes } = job.loaded.summary;
-    if (wait === undefined) this.#since.delete(id);
-    else if (this.#since.get(id)?.votes !== votes) this.#since.set(id, { at: this.#args.host.clock.wall(), votes });
+    if (wait === undefined) this.#waitingSince.delete(id);
+    else if (this.#waitingSince.get(id)?.votes !== votes) this.#waitingSince.set(id, { at: this.#args.host.clock.wall(), votes });
     this.#args.onChange(this.annotate(job.loaded.summary));
   }
 }

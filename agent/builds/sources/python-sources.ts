@@ -31,14 +31,14 @@ const UvToml = Indexes.extend({
 });
 
 /** An index may be written `NAME=URL`. */
-interface Configured {
+interface IndexSettings {
   readonly main: string | undefined;
   readonly extra: readonly string[];
   readonly findLinks: readonly string[];
   readonly hasNoIndex: boolean;
 }
 
-function ofUv(machine: BuilderMachine): Configured & Pick<PythonSources, 'indexStrategy'> {
+function uvSettings(machine: BuilderMachine): IndexSettings & Pick<PythonSources, 'indexStrategy'> {
   const { env } = machine;
   const given = env['UV_CONFIG_FILE'];
   const files = parseFiles(machine, given ? [given] : [path.join(configFolder(machine), 'uv/uv.toml'), '/etc/uv/uv.toml'], (text) =>
@@ -81,7 +81,7 @@ function pipSettings(machine: BuilderMachine): (name: string) => string | undefi
 /** uv's settings, or pip's on a machine where uv has no sources of its own. */
 export function readPythonSources(machine: BuilderMachine): PythonSources {
   const pip = pipSettings(machine);
-  const uv = ofUv(machine);
+  const uv = uvSettings(machine);
   const { main, extra, findLinks, hasNoIndex } =
     uv.main !== undefined || uv.extra.length + uv.findLinks.length > 0
       ? uv

@@ -42,17 +42,17 @@ export interface Containers {
 const NAME = /^corpgrid\.job\.(\d+)\.[0-9a-f]+$/;
 const READ = WIN.FILE_GENERIC_READ | WIN.FILE_GENERIC_EXECUTE;
 const WRITE = READ | WIN.FILE_GENERIC_WRITE;
-const BELOW = WIN.SUB_CONTAINERS_AND_OBJECTS_INHERIT;
+const INHERITED_BY_CHILDREN = WIN.SUB_CONTAINERS_AND_OBJECTS_INHERIT;
 
 type Entry = readonly [rights: number, inheritance: number];
 
 /** The container may delete what is in a writable folder, but not the folder, in whose place it could put a junction. */
 function entriesFor(isWritable: boolean, isFolder: boolean): Entry[] {
   if (!isFolder) return [[isWritable ? WRITE : READ, WIN.NO_INHERITANCE]];
-  if (!isWritable) return [[READ, BELOW]];
+  if (!isWritable) return [[READ, INHERITED_BY_CHILDREN]];
   return [
     [WRITE, WIN.NO_INHERITANCE],
-    [WRITE | WIN.DELETE, BELOW | WIN.INHERIT_ONLY],
+    [WRITE | WIN.DELETE, INHERITED_BY_CHILDREN | WIN.INHERIT_ONLY],
   ];
 }
 
@@ -73,7 +73,7 @@ export function openContainers(win32: Win32): Containers {
     return done;
   }
 
-  async function must(name: Parameters<Win32['callAsync']>[0], subject: string, ...args: unknown[]): Promise<void> {
+  async function callOrThrow(name: Parameters<Win32['callAsync']>[0], subject: string, ...args: unknown[]): Promise<void> {
     const code = await win32.callAsync(name, ...args);
     if (code !== 0) throw new Win32Error(`${name} for ${subject}`, code);
   }
@@ -85,7 +85,7 @@ export function openContainers(win32: Win32): Containers {
     const name = path.toNamespacedPath(file);
     const kind = [WIN.SE_FILE_OBJECT, WIN.DACL_SECURITY_INFORMATION];
     try {
-      await must('GetNamedSecurityInfoW', file, name, ...kind, null, null, list, null, descriptor);
+      await callOrThrow('GetNamedSecurityInfoW', file, name, ...kind, null, null, list, null, descriptor);
       // A missing access list allows everything, and a new list with only these entries would lock the user out.
       if (list[0] === null) return;
       const Trustee = { TrusteeForm: WIN.TRUSTEE_IS_SID, ptstrName: sid };
@@ -94,7 +94,7 @@ export function openContainers(win32: Win32): Containers {
       );
       const code = win32.call('SetEntriesInAclW', access.length, Buffer.concat(access), list[0], changed);
       if (code !== 0) throw new Win32Error(`SetEntriesInAclW for ${file}`, code);
-      await must('SetNamedSecurityInfoW', file, wideString(name), ...kind, null, null, changed[0], null);
+      await callOrThrow('SetNamedSecurityInfoW', file, wideString(name), ...kind, null, null, changed[0], null);
     } finally {
       for (const [memory] of [changed, descriptor]) win32.call('LocalFree', memory);
     }
@@ -114,7 +114,7 @@ export function openContainers(win32: Win32): Containers {
     const capability = shared === undefined ? undefined : await share(shared);
     const name = `corpgrid.job.${process.pid}.${randomBytes(8).toString('hex')}`;
     const sid: [Pointer] = [null];
-    await must('CreateAppContainerProfile', name, name, 'CorpGrid job', 'The sandbox of one CorpGrid job', null, 0, sid);
+    await callOrThrow('CreateAppContainerProfile', name, name, 'CorpGrid job', 'The sandbox of one CorpGrid job', null, 0, sid);
     const granted: string[] = [];
     async function remove(): Promise<void> {
       // Most of the files are gone by now.

@@ -77,7 +77,7 @@ export function runInJob(win32: Win32, plan: JobPlan, attributes: readonly Attri
     if (exceeded === 'memory') mustCall(win32, 'TerminateJobObject', job, 1);
   }
 
-  function processesAfter(withinMs: number): number {
+  function waitAndCountProcesses(withinMs: number): number {
     for (let waited = 0; ; waited += EMPTY_POLL_MS) {
       const active = query<'ActiveProcesses'>(
         WIN.JobObjectBasicAccountingInformation,
@@ -92,10 +92,10 @@ export function runInJob(win32: Win32, plan: JobPlan, attributes: readonly Attri
   const code: [number] = [0];
   mustCall(win32, 'GetExitCodeProcess', main, code);
   win32.call('CloseHandle', main);
-  const leftovers = processesAfter(GRACE_MS);
+  const leftovers = waitAndCountProcesses(GRACE_MS);
   sample();
   mustCall(win32, 'TerminateJobObject', job, 1);
-  processesAfter(EMPTY_WITHIN_MS);
+  waitAndCountProcesses(EMPTY_WITHIN_MS);
   report({ type: 'exit', code: code[0], leftovers });
   return code[0];
 }

@@ -18,4 +18,5 @@ const code = serveLaunch((win32, container, capability) => {
   const members = { AppContainerSid: sid[0], ...(own && { Capabilities: own, CapabilityCount: 1 }) };
   return [[WIN.PROC_THREAD_ATTRIBUTE_SECURITY_CAPABILITIES, encodeStruct(win32, 'SECURITY_CAPABILITIES', members)]];
 });
+// Converts the unsigned exit code of Windows to a signed 32-bit integer.
 process.exit(code | 0);

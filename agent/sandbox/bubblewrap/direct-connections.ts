@@ -39,7 +39,7 @@ export class DirectConnections {
     try {
       const env = { PLAN: [arch, pid, ...this.#addresses.steps].join(' ') };
       const child = spawn(perl, args, { env, stdio: ['pipe', 'ignore', 'pipe', 'ipc'] });
-      child.on('message', (kind, handle) => (kind === 'net' ? this.#listen(handle) : this.#answer(handle)));
+      child.on('message', (kind, handle) => (kind === 'net' ? this.#listen(handle) : this.#serveDns(handle)));
       if (child.pid === undefined) await once(child, 'spawn');
       pipeOf(child, 0).on('error', () => undefined).end(SCRIPT); // prettier-ignore
       const [[code], stderr] = await Promise.all([once(child, 'close'), text(pipeOf(child, 2))]);
@@ -91,7 +91,7 @@ export class DirectConnections {
     this.#listeners.push(server.on('error', () => undefined).listen(handle));
   }
 
-  #answer(handle: unknown): void {
+  #serveDns(handle: unknown): void {
     const socket = createSocket('udp4', (query, { address, port }) => {
       const response = this.#addresses.answer(query);
       if (response !== null && port !== 0) socket.send(response, port, address);

@@ -21,7 +21,7 @@ export class HostAddresses {
   readonly #patterns: readonly string[];
   readonly #addresses = new Map<string, string>();
   readonly #names = new Map<string, string>();
-  #last = 0;
+  #lastHostNumber = 0;
 
   /** `patterns` are canonical. */
   constructor(patterns: readonly string[]) {
@@ -47,8 +47,8 @@ export class HostAddresses {
   /** The `host:port` that a connection to this address means. */
   targetOf(address: string, port: number): string {
     const target = `${this.#names.get(address) ?? (address.includes(':') ? `[${address}]` : address)}:${port}`;
-    const names = (each: string): boolean => this.#patterns.some((pattern) => !pattern.startsWith('*') && covers(pattern, each));
-    return address === '127.0.0.1' && !names(target) ? `localhost:${port}` : target;
+    const isNamedExactly = (each: string): boolean => this.#patterns.some((pattern) => !pattern.startsWith('*') && covers(pattern, each));
+    return address === '127.0.0.1' && !isNamedExactly(target) ? `localhost:${port}` : target;
   }
 
   /** The response to a DNS query (RFC 1035), or null for a malformed one. */
@@ -69,15 +69,16 @@ export class HostAddresses {
       address !== undefined && query.readUInt16BE(at + 1) === TYPE_A
         ? [0xc0, DNS_HEADER_BYTES, 0, TYPE_A, 0, 1, 0, 0, 0x0e, 0x10, 0, 4, ...address.split('.').map(Number)]
         : [];
+    // The flags of an authoritative response, and the numbers of questions, answers and other records.
     const header = [0x85, 0x80 | code, 0, 1, 0, record.length > 0 ? 1 : 0, 0, 0, 0, 0];
     return Buffer.from([...query.subarray(0, 2), ...header, ...query.subarray(DNS_HEADER_BYTES, at + 5), ...record]);
   }
 
   /** An address is never given to a second name, because a program may have kept it. */
   #addressOf(name: string): string | undefined {
-    while (!this.#addresses.has(name) && this.#last < MAX_NAMES) {
-      this.#last += 1;
-      const address = `198.18.${this.#last >> 8}.${this.#last & 0xff}`;
+    while (!this.#addresses.has(name) && this.#lastHostNumber < MAX_NAMES) {
+      this.#lastHostNumber += 1;
+      const address = `198.18.${this.#lastHostNumber >> 8}.${this.#lastHostNumber & 0xff}`;
       if (this.#patterns.some((pattern) => pattern.startsWith(`${address}:`))) continue;
       this.#addresses.set(name, address);
       this.#names.set(address, name);

@@ -10,7 +10,7 @@ import type { Cgroup } from '../cgroup.ts';
 /** The descriptor from which bubblewrap reads the seccomp filter. */
 const FILTER = 3;
 /** The descriptor of a pipe that stays open as long as both the agent and the sandbox live. */
-const LIFELINE = 4;
+const LIVENESS_PIPE = 4;
 /** The number of the first of `Launch.extraPipes`. */
 export const FIRST_EXTRA_PIPE = 5;
 /** The descriptor of `Launch.hasChannel`. */
@@ -19,10 +19,10 @@ export const CHANNEL = 8;
 export const WORKER_PIPES = { replies: 9, requests: 10 };
 
 /** `--die-with-parent` does not cover bubblewrap's first milliseconds, so a shell in its process group kills the group when the agent ends. */
-const GUARD = `(read -r _ <&${LIFELINE}; kill -s KILL 0) </dev/null >/dev/null 2>&1 ${FILTER}<&- 5<&- 6<&- 7<&- ${CHANNEL}<&- 9<&- &`;
+const GUARD = `(read -r _ <&${LIVENESS_PIPE}; kill -s KILL 0) </dev/null >/dev/null 2>&1 ${FILTER}<&- 5<&- 6<&- 7<&- ${CHANNEL}<&- 9<&- &`;
 /** The guard stays outside the cgroup, where it cannot be frozen. */
 const JOIN_CGROUP = '[ -z "$1" ] || echo 0 >"$1" || exit; shift;';
-const SCRIPT = `${GUARD} ${JOIN_CGROUP} exec "$@" ${LIFELINE}<&-`;
+const SCRIPT = `${GUARD} ${JOIN_CGROUP} exec "$@" ${LIVENESS_PIPE}<&-`;
 
 /** New namespaces of every kind and no capabilities. */
 const ISOLATION = ['--unshare-user', '--unshare-all', '--cap-drop', 'ALL', '--die-with-parent', '--hostname', 'job'];
@@ -46,14 +46,14 @@ export type Launcher = (launch: Launch) => ChildProcess;
 export function createLauncher(bubblewrap: string): Launcher {
   const inherited = inheritedDescriptors();
   // Node cannot close a descriptor for a child, only replace it. This one stays open as long as the agent runs.
-  const nothing = inherited.length === 0 ? 'ignore' : openSync('/dev/null', 'r');
+  const nullDescriptor = inherited.length === 0 ? 'ignore' : openSync('/dev/null', 'r');
   return ({ args, filter, cgroup, extraPipes = 0, hasChannel = false, hasWorkerPipes = false, hasNormalPriority = false }) => {
     const pipes = FIRST_EXTRA_PIPE + extraPipes;
     const workerPipes = hasWorkerPipes ? Object.values(WORKER_PIPES) : [];
     const stdio = Array.from({ length: Math.max(hasChannel ? CHANNEL : pipes - 1, ...workerPipes, ...inherited) + 1 }, (_, n) => {
       if (n < pipes || workerPipes.includes(n)) return 'pipe';
       if (n === CHANNEL && hasChannel) return 'ipc';
-      return inherited.includes(n) ? nothing : 'ignore';
+      return inherited.includes(n) ? nullDescriptor : 'ignore';
     });
     // The priority is set first, because bubblewrap may start the program before the agent could lower it.
     const nice = hasNormalPriority ? [] : ['nice', '-n', String(constants.priority.PRIORITY_BELOW_NORMAL)];
@@ -64,7 +64,7 @@ export function createLauncher(bubblewrap: string): Launcher {
     // The pipes break if bubblewrap ends early, which its exit reports.
     for (const pipe of child.stdio) pipe?.on('error', () => undefined);
     pipeOf(child, FILTER).end(filter);
-    child.once('exit', () => pipeOf(child, LIFELINE).destroy());
+    child.once('exit', () => pipeOf(child, LIVENESS_PIPE).destroy());
     return child;
   };
 }
@@ -81,6 +81,6 @@ function inheritedDescriptors(): readonly number[] {
     .map(Number)
     .filter((descriptor) => {
       const flags = /^flags:\s*(\d+)/m.exec(readKernelFile(`/proc/self/fdinfo/${descriptor}`))?.[1];
-      return descriptor > LIFELINE && flags !== undefined && (Number.parseInt(flags, 8) & CLOSE_ON_EXEC) === 0;
+      return descriptor > LIVENESS_PIPE && flags !== undefined && (Number.parseInt(flags, 8) & CLOSE_ON_EXEC) === 0;
     });
 }

@@ -31,7 +31,7 @@ export interface StartedSupervisor {
 
 type State = 'idle' | 'preparing' | 'running' | 'ended';
 /** Returns the limit that a command has exceeded. It gets no report if the supervisor has died. */
-type Judge = (report?: ExitReport) => CommandEnd['exceeded'];
+type FindExceededLimit = (report?: ExitReport) => CommandEnd['exceeded'];
 type ExitReport = Extract<Report, { type: 'exit' }>;
 
 /**
@@ -46,21 +46,21 @@ export class Supervisor {
   systemVBytes = 0;
   readonly #started: StartedSupervisor;
   readonly #scheduler: TreeOptions['scheduler'];
-  readonly #judge: Judge;
+  readonly #findExceededLimit: FindExceededLimit;
   /** The running commands of `corpgrid exec`, by id. Ended ones are removed, because they may hold megabytes of unread output. */
   readonly #entered = new Map<number, EnteredProcess>();
   readonly #ready = Promise.withResolvers<void>();
   #enteredSoFar = 0;
   #state: State = 'idle';
   #current: { readonly command: TreeCommand; readonly resolve: (end: CommandEnd) => void } | null = null;
-  #drained: (() => void) | undefined;
+  #onDrained: (() => void) | undefined;
   #isFrozen = false;
-  #killing: Cancellable | undefined;
+  #killTimer: Cancellable | undefined;
 
-  constructor(started: StartedSupervisor, scheduler: TreeOptions['scheduler'], judge: Judge) {
+  constructor(started: StartedSupervisor, scheduler: TreeOptions['scheduler'], findExceededLimit: FindExceededLimit) {
     this.#started = started;
     this.#scheduler = scheduler;
-    this.#judge = judge;
+    this.#findExceededLimit = findExceededLimit;
     this.lost = this.#serve(lowerSessionPriority(scheduler, started.child.pid ?? started.pid));
   }
 
@@ -101,7 +101,7 @@ export class Supervisor {
     if (this.#state !== 'ended') pipeOf(this.#started.child, 0).write(encodeMessage(fields));
   }
 
-  hold(isFrozen: boolean): void {
+  setFrozen(isFrozen: boolean): void {
     const { cgroup } = this.#started;
     if (this.#isFrozen === isFrozen) return;
     this.#isFrozen = isFrozen;
@@ -112,37 +112,37 @@ export class Supervisor {
   async drainOutput(): Promise<void> {
     if (this.#state !== 'running') return;
     this.send(['drain']);
-    await new Promise<void>((resolve) => (this.#drained = resolve));
+    await new Promise<void>((resolve) => (this.#onDrained = resolve));
   }
 
   kill(): void {
     const { child } = this.#started;
     if (this.#state !== 'running') return killSandbox(child);
     this.send(['kill']);
-    this.hold(false);
-    this.#killing ??= this.#scheduler.after(KILL_MS, () => killSandbox(child));
+    this.setFrozen(false);
+    this.#killTimer ??= this.#scheduler.after(KILL_MS, () => killSandbox(child));
   }
 
   #finish(report: ExitReport): void {
-    const exceeded = this.#judge(report);
-    this.#killing?.cancel();
+    const exceeded = this.#findExceededLimit(report);
+    this.#killTimer?.cancel();
     this.#started.port?.serve(undefined);
-    this.hold(false);
+    this.setFrozen(false);
     this.#state = 'idle';
-    this.#drained?.();
+    this.#onDrained?.();
     for (const entered of this.#entered.values()) entered.receive('X');
     this.#current?.resolve({ ...report.exit, exceeded });
     this.#current = null;
   }
 
-  async #serve(lowering: Cancellable): Promise<CommandEnd> {
+  async #serve(priorityTimer: Cancellable): Promise<CommandEnd> {
     const { child, pid, port, ended } = this.#started;
     try {
       for await (const report of readReports(pipeOf(child, 1))) {
         if (report.type === 'exit') this.#finish(report);
         else if (report.type === 'ready') this.#ready.resolve();
         else if (report.type === 'staleFolder') this.#current?.command.onStaleFolder?.();
-        else if (report.type === 'drained') this.#drained?.();
+        else if (report.type === 'drained') this.#onDrained?.();
         else if (report.type === 'observed') this.#current?.command.observed?.(report);
         else if (report.type === 'systemV') this.systemVBytes = report.bytes;
         else if (report.type === 'entered') {
@@ -159,16 +159,16 @@ export class Supervisor {
     }
     this.#state = 'ended';
     this.#ready.resolve();
-    this.#drained?.();
+    this.#onDrained?.();
     for (const entered of this.#entered.values()) entered.receive('X');
     port?.close();
     const reason = await ended;
-    lowering.cancel();
-    this.#killing?.cancel();
+    priorityTimer.cancel();
+    this.#killTimer?.cancel();
     // Bubblewrap exits before the namespace is empty. The supervisor ends only after all other processes have.
     for (let waited = 0; waited < EMPTY_WITHIN_MS && isAlive(pid); waited += 2) await sleep(2);
     for (const pipe of child.stdio) pipe?.destroy();
-    const end = { kind: 'lost', reason, exceeded: this.#judge() } as const;
+    const end = { kind: 'lost', reason, exceeded: this.#findExceededLimit() } as const;
     this.#current?.resolve(end);
     return end;
   }

@@ -108,6 +108,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     if (supervisor === null) throw new Error(await ended);
     if (asNobody) mapUsers(supervisor, groups);
     preferForOomKill(supervisor);
+    // Any byte tells a waiting bubblewrap that the users are mapped.
     pipeOf(child, USERS_PIPE).end('x');
     const limits = { ...RESOURCE_LIMITS, ...(kernelLimitsTasks() && { nproc: tasks + 2 }) };
     const shared = entryFields(entries, (file) => folder.sourceOf(file));
@@ -131,7 +132,12 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
     const overlay = options.overlay && new WorkOverlay(perl, tools.arch, supervisor, options.overlay.length);
     const isProxyPort = (each: number): boolean => (hasNetwork && each === NETWORK_PORT) || addresses?.redirects(each) === true;
     const openConnector = (): LoopbackConnector => new LoopbackConnector(perl, tools.arch, supervisor);
-    const tree = control({ child, pid: supervisor, ended, cgroup, port }, { direct, overlay, isProxyPort, openConnector }, folder, options);
+    const tree = createProcessTree(
+      { child, pid: supervisor, ended, cgroup, port },
+      { direct, overlay, isProxyPort, openConnector },
+      folder,
+      options,
+    );
     return Object.assign(tree, { unplaced: system.unplaced });
   } catch (error) {
     if (child !== undefined) killSandbox(child);
@@ -205,16 +211,16 @@ export async function endOf(child: ChildProcess): Promise<string> {
 }
 
 /** What serves a sandbox from outside. */
-interface Outside {
+interface HostServices {
   readonly direct: DirectConnections | undefined;
   readonly overlay: WorkOverlay | undefined;
   readonly isProxyPort: (port: number) => boolean;
   readonly openConnector: () => LoopbackConnector;
 }
 
-function control(
+function createProcessTree(
   started: StartedSupervisor,
-  { direct, overlay, isProxyPort, openConnector }: Outside,
+  { direct, overlay, isProxyPort, openConnector }: HostServices,
   folder: TreeFolder,
   options: TreeOptions,
 ): ProcessTree {
@@ -303,13 +309,13 @@ function control(
       hasLowestPriority = isLowest;
       cgroup?.setLowestPriority(isLowest);
     },
-    freeze: () => supervisor.hold(isRunning()),
+    freeze: () => supervisor.setFrozen(isRunning()),
     async isFrozen() {
       if (!isRunning()) return supervisor.state === 'idle';
       return cgroup === undefined ? areStopped(() => listProcesses(root)) : cgroup.isFrozen();
     },
     pageOut: cgroup && (() => cgroup.pageOut()),
-    thaw: () => supervisor.hold(false),
+    thaw: () => supervisor.setFrozen(false),
     kill() {
       isClean = false;
       direct?.serve(undefined);

@@ -46,6 +46,7 @@ export class WorkOverlay {
    */
   async renew(): Promise<string | null> {
     this.#release();
+    // One byte asks for a mount, and any output confirms it.
     this.#mounter.stdin.write('m');
     const problem = this.#problem ?? (await new Promise<string | null>((resolve) => (this.#answer = resolve)));
     try {

@@ -53,17 +53,17 @@ const PID_MAX_LIMIT = 2 ** 22;
 /**
  * A command's processes inherit this as their limit of file locks, which Linux does not use. It names their PID namespace and supervisor.
  */
-function markOf(supervisor: number): number {
+function processTagOf(supervisor: number): number {
   return (2 ** 28 + (statSync('/proc/self/ns/pid').ino % 2 ** 28)) * PID_MAX_LIMIT + supervisor;
 }
 
 /** Kills this user's commands whose supervisor was killed, also together with an earlier agent. */
 export function killOrphans(): Promise<void> {
-  const first = markOf(0);
+  const baseTag = processTagOf(0);
   const user = `\nUid:\t${process.getuid?.()}\t`;
   const liveStatus = (pid: number): string => readKernelFile(`/proc/${pid}/status`).replace(/^.*\(zombie\).*$/s, '');
   function isOrphan(pid: number): boolean {
-    const supervisor = Number(/^Max file locks +\d+ +(\d+) /m.exec(readKernelFile(`/proc/${pid}/limits`))?.[1]) - first;
+    const supervisor = Number(/^Max file locks +\d+ +(\d+) /m.exec(readKernelFile(`/proc/${pid}/limits`))?.[1]) - baseTag;
     return (
       supervisor > 0 &&
       supervisor < PID_MAX_LIMIT &&
@@ -113,8 +113,9 @@ export async function startCommand(
     };
     const view = { work: folders.work };
     const { filter, listening } = ownFilter(arch, sharedMachineRules(facts), options, listens ? view : null);
+    // The number after the slash in /proc/loadavg counts the machine's threads.
     const nproc = Number(/\/(\d+)/.exec(readKernelFile('/proc/loadavg'))?.[1] ?? 0) + tasks + SPARE_TASKS;
-    const limits = { ...RESOURCE_LIMITS, nproc, fsize: command.maxFileBytes, locks: markOf(supervisor) };
+    const limits = { ...RESOURCE_LIMITS, nproc, fsize: command.maxFileBytes, locks: processTagOf(supervisor) };
     const lists = [command.argv, Object.entries(command.env).flat(), Object.entries(limits).flat(), ruleset, listening].flatMap(listOf);
     input.write(
       encodeMessage(['run', folders.work, folders.tmp, tmpOf(folders), stdinPath, stdoutPath, stdio.length - 1, filter, ...lists]),

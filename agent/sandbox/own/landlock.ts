@@ -36,6 +36,7 @@ const DEVICES = ['null', 'zero', 'full', 'random', 'urandom', 'tty'].map((name) 
 
 /** The version of this kernel's Landlock, or 0 if it has none that is usable. */
 export async function landlockAbi([perl = '', ...args]: readonly string[]): Promise<number> {
+  // Call 444 is landlock_create_ruleset, which returns the version for the flag 1.
   // A container's filter may kill a process for this call.
   const { stdout } = await promisify(execFile)(perl, [...args, '-e', 'print syscall 444, 0, 0, 1'], { env: {} }).catch(() => ({
     stdout: '',

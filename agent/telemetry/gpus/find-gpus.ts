@@ -27,21 +27,21 @@ const WITHIN_MS = 20_000;
 
 /** Detects this machine's GPUs once, and may extend this process's search paths. It never throws: failures are returned as `problems`. */
 export async function findGpus({ platform, root = '/', withinMs = WITHIN_MS }: GpuSearch): Promise<GpusFound> {
-  const ask = ([program, ...args]: readonly [string, ...string[]]): Promise<string> => run(program, args, withinMs);
+  const runQuery = ([program, ...args]: readonly [string, ...string[]]): Promise<string> => run(program, args, withinMs);
   const problems: string[] = [];
-  const asked = async (query: readonly [string, ...string[]], parse: (text: string) => FoundGpu[]): Promise<FoundGpu[]> => {
+  const queryGpus = async (query: readonly [string, ...string[]], parse: (text: string) => FoundGpu[]): Promise<FoundGpu[]> => {
     try {
-      return parse(await ask(query));
+      return parse(await runQuery(query));
     } catch (error) {
       problems.push(`${query[0]} ${describeFailure(error, withinMs)}`);
       return [];
     }
   };
-  if (platform === 'darwin') return { gpus: await asked(MAC_QUERY, parseMacDisplays), problems };
+  if (platform === 'darwin') return { gpus: await queryGpus(MAC_QUERY, parseMacDisplays), problems };
   if (platform === 'linux') addDriverToSearchPaths(root);
   const [{ gpus: others, hasNvidia }, nvidia] = await Promise.all([
-    platform === 'win32' ? asked(WINDOWS_QUERY, parseWindowsAdapters).then((gpus) => ({ gpus, hasNvidia: false })) : findPciGpus(root),
-    findNvidiaGpus((args) => ask(['nvidia-smi', ...args])).catch((error: unknown) => error),
+    platform === 'win32' ? queryGpus(WINDOWS_QUERY, parseWindowsAdapters).then((gpus) => ({ gpus, hasNvidia: false })) : findPciGpus(root),
+    findNvidiaGpus((args) => runQuery(['nvidia-smi', ...args])).catch((error: unknown) => error),
   ]);
   if (Array.isArray(nvidia)) return { gpus: [...nvidia, ...others], problems };
   // A missing NVIDIA driver is a problem only if the machine has an NVIDIA GPU.

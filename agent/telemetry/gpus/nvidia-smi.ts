@@ -43,10 +43,10 @@ export function parseNvidiaLine(line: string): { readonly gpu: FoundGpu; readonl
   const pci = /([0-9a-f]{4}:[0-9a-f]{2}:[0-9a-f]{2}\.[0-9a-f])$/i.exec(address)?.[1]?.toLowerCase() ?? null;
   // In MIG mode the figures are those of the whole GPU, or `[Insufficient Permissions]` in a container. A GPU with unified memory, such as the
   // GB10, has no size.
-  const isSizeUnknown = mig === 'Enabled' || (figure(total) === null && !/^\[?(?:N\/A|Not Supported)\]?$/.test(total));
-  const size = isSizeUnknown ? { memoryBytes: 0, isSizeUnknown } : { memoryBytes: (figure(total) ?? 0) * MIB };
-  const reservedBytes = size.memoryBytes - ((figure(used) ?? Infinity) + (figure(free) ?? Infinity)) * MIB;
-  const watts = times(figure(power), 1);
+  const isSizeUnknown = mig === 'Enabled' || (parseNumber(total) === null && !/^\[?(?:N\/A|Not Supported)\]?$/.test(total));
+  const size = isSizeUnknown ? { memoryBytes: 0, isSizeUnknown } : { memoryBytes: (parseNumber(total) ?? 0) * MIB };
+  const reservedBytes = size.memoryBytes - ((parseNumber(used) ?? Infinity) + (parseNumber(free) ?? Infinity)) * MIB;
+  const watts = multiplyRounded(parseNumber(power), 1);
   return {
     gpu: {
       name,
@@ -58,7 +58,11 @@ export function parseNvidiaLine(line: string): { readonly gpu: FoundGpu; readonl
       pci,
       ...(reservedBytes > 0 && { reservedBytes }),
     },
-    reading: { usedBytes: isSizeUnknown ? null : times(figure(used), MIB), celsius: figure(celsius), ...(watts !== null && { watts }) },
+    reading: {
+      usedBytes: isSizeUnknown ? null : multiplyRounded(parseNumber(used), MIB),
+      celsius: parseNumber(celsius),
+      ...(watts !== null && { watts }),
+    },
   };
 }
 
@@ -68,7 +72,7 @@ export async function findNvidiaGpus(ask: (args: readonly string[]) => Promise<s
   // Drivers before 510 refuse a query with this field.
   const capabilities = await ask(['--query-gpu=uuid,compute_cap', '--format=csv,noheader']).catch(() => '');
   const gpus = listed.map((gpu) => {
-    const computeCapability = figure(capabilities.split(`${gpu.uuid}, `)[1]?.split(/\s/)[0] ?? '');
+    const computeCapability = parseNumber(capabilities.split(`${gpu.uuid}, `)[1]?.split(/\s/)[0] ?? '');
     return computeCapability === null ? gpu : { ...gpu, computeCapability };
   });
   if (!gpus.some(({ isSizeUnknown }) => isSizeUnknown)) return gpus;
@@ -81,7 +85,7 @@ export async function findNvidiaGpus(ask: (args: readonly string[]) => Promise<s
 }
 
 /** Unavailable values appear as `[N/A]`, `[Not Supported]` or an error in brackets. */
-function figure(text: string): number | null {
+function parseNumber(text: string): number | null {
   return /^\d+(\.\d+)?$/.test(text) ? Number(text) : null;
 }
 
@@ -89,7 +93,7 @@ function availableText(text: string): string | null {
   return text === '' || text.startsWith('[') ? null : text;
 }
 
-function times(value: number | null, factor: number): number | null {
+function multiplyRounded(value: number | null, factor: number): number | null {
   return value === null ? null : Math.round(value * factor);
 }
 

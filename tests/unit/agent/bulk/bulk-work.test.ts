@@ -5,7 +5,7 @@ import { buffer } from 'node:stream/consumers';
 import { expect, it } from 'vitest';
 
 import { BulkWork } from '#agent/bulk/bulk-work.ts';
-import { limited, onDisk } from '#agent/bulk/paced.ts';
+import { throttled, throttledDiskWork } from '#agent/bulk/paced.ts';
 import { inputRule, outputRule, resultRule, UPDATE_RULE } from '#agent/bulk/speed-rules.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { listedOf, receive } from '#agent/bundle/fetch-listed.ts';
@@ -69,11 +69,11 @@ it.each<[string, Vitals, number, number]>([
   ['the least rate when the measurement is old', PRESENT, DAY_MS, 32_000],
 ])('all uploads together keep to %s', async (_name, vitals, ageMs, rate) => {
   const { host, bulk } = desk(vitals);
-  bulk.uploaded(20e6, 1_000);
+  bulk.recordUpload(20e6, 1_000);
   await host.advance(ageMs);
   let sent = 0;
   const uploads = Array.from({ length: 4 }, async () => {
-    for await (const { length } of limited({ pace: bulk.pace('', resultRule()), signal }, 'upload', [DATA, DATA])) sent += length;
+    for await (const { length } of throttled({ pace: bulk.pace('', resultRule()), signal }, 'upload', [DATA, DATA])) sent += length;
   });
   await host.advance(1_950);
   expect(sent).toBe(2 * rate);
@@ -141,7 +141,7 @@ it('a waiting download holds up neither permitted work nor a stopped attempt tha
 
 it('hashing waits for the user, and ends with its attempt', async () => {
   const [{ host, bulk, inputs }, stop] = [desk(PRESENT), new AbortController()];
-  const hashed = buffer(onDisk({ ...inputs(), signal: stop.signal }, [DATA], []));
+  const hashed = buffer(throttledDiskWork({ ...inputs(), signal: stop.signal }, [DATA], []));
   await host.advance(DAY_MS);
   stop.abort(new Error('stopped'));
   await expect(hashed).rejects.toThrow('stopped');

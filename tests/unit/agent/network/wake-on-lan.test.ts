@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { ownLinks, readWakeInfo, wakeReporter } from '#agent/network/wake-on-lan.ts';
+import { lanInterfaces, readWakeInfo, wakeReporter } from '#agent/network/wake-on-lan.ts';
 import { readToAgent } from '#contract/agent/agent-link-readers.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
 import { systemTree } from '#tests/support/system-tree.ts';
@@ -10,7 +10,7 @@ const ETH = { family: 'IPv4', internal: false, address: '10.1.3.7', netmask: '25
 
 it('reports the same subnet and router on Linux, macOS and Windows, and no tunnel', async () => {
   const others = [{ internal: true }, { mac: '00:00:00:00:00:00' }, { cidr: '10.1.3.7/31' }].map((change) => ({ ...ETH, ...change }));
-  const links = ownLinks('/', { eth0: [ETH], others });
+  const links = lanInterfaces('/', { eth0: [ETH], others });
   const { root } = await systemTree({
     'proc/net/route': 'Iface\tDestination\tGateway\neth0\t00000000\t0102010A\t0003\n',
     'proc/net/arp': '10.1.2.11  0x1  0x2  02:00:00:00:00:99  *  eth0\n10.1.2.1  0x1  0x2  00:0a:5e:00:01:0b  *  eth0\n',

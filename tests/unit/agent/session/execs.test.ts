@@ -23,7 +23,7 @@ function machine() {
     now += ms;
     for (const timer of timers) if (timer.at <= now && timers.delete(timer)) timer.run();
   }
-  const attempts = { heldOf: ({ seq }: typeof fence) => (seq === 1 ? held : undefined) };
+  const attempts = { attemptOf: ({ seq }: typeof fence) => (seq === 1 ? held : undefined) };
   return { exec: createExecs(attempts as never, { vitals } as never, after, () => {}).answer, held, vitals, steps, pass };
 }
 

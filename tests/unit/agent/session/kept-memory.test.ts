@@ -1,15 +1,15 @@
 import { expect, it } from 'vitest';
 
-import { type KeptAttempt, toRelease } from '#agent/session/kept-memory.ts';
+import { type SuspendedAttempt, toRelease } from '#agent/session/kept-memory.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import { MIB } from '#contract/primitives.ts';
 
-const kept = (mib: number, ranMs: number): KeptAttempt => ({ bytes: mib * MIB, ranMs, suspendedMs: 0, gpus: [] });
+const kept = (mib: number, ranMs: number): SuspendedAttempt => ({ bytes: mib * MIB, ranMs, suspendedMs: 0, gpus: [] });
 /** The second has run longer, but has less progress per byte. */
 const TWO = [kept(100, 10), kept(400, 20)];
 
-function released(attempts: KeptAttempt[], vitals: Partial<Vitals>, freeMiB: number | null = null, totalMiB = 10_000): number[] {
+function released(attempts: SuspendedAttempt[], vitals: Partial<Vitals>, freeMiB: number | null = null, totalMiB = 10_000): number[] {
   const gpus = [{ memoryBytes: 100 }, { memoryBytes: 100 }] as Capabilities['gpus'];
   const machine = { gpus, memoryBytes: totalMiB * MIB, freeBytes: freeMiB && freeMiB * MIB };
   return toRelease(attempts, { ...machine, vitals: { ...UNKNOWN_VITALS, owner: 'present', ...vitals } }).map(({ attempt }) =>
