@@ -101,14 +101,11 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       settingsFolder: folder.settings,
       listSoftware,
     });
-    const runsStages = options.modelsDiskBytes > 0 && options.llamaServer === undefined;
-    const stages = runsStages
-      ? { stageStore: new StageStore(await listSlices(modelFolder)), start: stageStarter(options, compute) }
-      : undefined;
+    const stages = await openStages(options, compute, modelFolder);
     const capabilities = readCapabilities({
       ...offerOf(options, compute),
       models,
-      runsStages,
+      runsStages: stages !== undefined,
       sequences,
       kinds: runner.kinds,
       driverFeatures: runner.features,
@@ -120,7 +117,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const cacheOptions = { now: () => host.clock.wall(), admit: caches.admit };
     const { bundles, environments, jobData } = await openCaches(
       options,
-      { folder, journal, compute, cool: () => runner.closeIdle() },
+      { folder, journal, compute, closeIdle: () => runner.closeIdle() },
       cacheOptions,
     );
     const modelFiles = { folder: modelFolder, quotaBytes: options.modelsDiskBytes, own: own.map(({ file }) => file), admit: caches.admit };
@@ -247,7 +244,7 @@ async function openBulkWork(host: Host, isWatched: boolean, log: AgentOptions['l
 /** Opens the caches of jobs' files, and the record of whose data they hold. */
 async function openCaches(
   { bundlesDiskBytes = DEFAULT_BUNDLES_DISK_BYTES, environmentsDiskBytes = DEFAULT_ENVIRONMENTS_DISK_BYTES }: AgentOptions,
-  { folder, journal, compute, cool }: { folder: StateFolder; journal: Journal; compute: Compute; cool: () => Promise<void> },
+  { folder, journal, compute, closeIdle }: { folder: StateFolder; journal: Journal; compute: Compute; closeIdle: () => Promise<void> },
   cacheOptions: { now: () => number; admit: Caches['admit'] },
 ): Promise<{ readonly bundles: BundleCache; readonly environments: EnvironmentCache; readonly jobData: JobData }> {
   const { now } = cacheOptions;
@@ -264,7 +261,7 @@ async function openCaches(
     now,
     caches: { bundles, environments, modules: sharedObjects(folder.cache) },
     journal,
-    cool,
+    closeIdle,
   });
   return { bundles, environments, jobData };
 }
@@ -308,4 +305,14 @@ function createAgentSystem({ log, onFailed }: AgentOptions, host: Host, tracing:
     onGaveUp: onFailed,
     onDeadLetter: ({ error: _error, ...letter }) => log.debug(letter, 'dead letter'),
   });
+}
+
+/** What the agent needs to compute stages of split models. Undefined if it has no model cache, or uses a llama-server. */
+async function openStages(
+  options: AgentOptions,
+  compute: Compute,
+  modelFolder: string,
+): Promise<{ stageStore: StageStore; start: ReturnType<typeof stageStarter> } | undefined> {
+  if (options.modelsDiskBytes <= 0 || options.llamaServer !== undefined) return undefined;
+  return { stageStore: new StageStore(await listSlices(modelFolder)), start: stageStarter(options, compute) };
 }

@@ -14,7 +14,7 @@ export interface JobDataOptions {
   readonly caches: Readonly<Record<'bundles' | 'modules' | 'environments', Pick<SharedCache, 'entries'>>>;
   readonly journal: Pick<Journal, 'jobs' | 'pending' | 'erase'>;
   /** Ends the idle sandboxes, which have files of their jobs. */
-  readonly cool: () => Promise<void>;
+  readonly closeIdle: () => Promise<void>;
 }
 
 type NamedEntry = Required<CacheEntry>;
@@ -80,7 +80,7 @@ export class JobData {
     const ended = Promise.all(chosen.flatMap(({ uses }) => [...uses]));
     return this.#serially(async () => {
       await ended;
-      if (chosen.length > 0) await this.#options.cool();
+      if (chosen.length > 0) await this.#options.closeIdle();
       const erased = new Set(chosen);
       await this.#remove(chosen, jobs, (one, name) => one.uses.size > 0 || (name.startsWith(ENVIRONMENT) && !erased.has(one)));
     });

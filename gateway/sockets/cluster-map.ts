@@ -95,8 +95,9 @@ function openWatchPeriod(options: ClusterMapOptions, onClosed: () => void): Watc
     let index = 0;
     for (const device of latest.values()) {
       const { id, name, site = null } = device;
-      // Lists a device that is new at this index, or whose site has changed.
-      if (devices[index]?.[2] !== site) listed.push([index, (devices[index] = [id, name, site])]);
+      // Lists a device that is new at this index, or whose name or site has changed.
+      const [, listedName, listedSite] = devices[index] ?? [];
+      if (listedName !== name || listedSite !== site) listed.push([index, (devices[index] = [id, name, site])]);
       const cell = cellOf(device, undefined);
       const reputation = reputations.get(id);
       writeCell(next.tenant, index * CELL_BYTES, cell);

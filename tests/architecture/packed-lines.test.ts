@@ -12,7 +12,7 @@ const TUPLE =
 const UNFORMATTED = /(?:prettier|oxfmt)-ignore/;
 /** Tables of words, which would take a line for each word. */
 const TABLES = ['actors/services/buckets/content-type.ts', 'contract/speech/languages.ts'];
-const UNCHECKED = ['tests', '*/built/*', 'agent/sandbox/bubblewrap', ...TABLES];
+const UNCHECKED = ['tests', '*/built/*', ...TABLES];
 
 function isPacked(line: string): boolean {
   const tuple = line.includes(' = [') ? TUPLE.exec(line)?.groups : undefined;

@@ -41,7 +41,9 @@ export class DirectConnections {
       const child = spawn(perl, args, { env, stdio: ['pipe', 'ignore', 'pipe', 'ipc'] });
       child.on('message', (kind, handle) => (kind === 'net' ? this.#listen(handle) : this.#serveDns(handle)));
       if (child.pid === undefined) await once(child, 'spawn');
-      pipeOf(child, 0).on('error', () => undefined).end(SCRIPT); // prettier-ignore
+      pipeOf(child, 0)
+        .on('error', () => undefined)
+        .end(SCRIPT);
       const [[code], stderr] = await Promise.all([once(child, 'close'), text(pipeOf(child, 2))]);
       if (code !== 0) this.#problem = stderr.trim();
     } catch (error) {

@@ -47,7 +47,8 @@ export function imageMounts(folder: string, hasSharedFolders: boolean, machineFo
   const hidden = new Set([...OWN_FOLDERS, ...(hasSharedFolders ? [SHARED_FOLDERS_PATH] : []), machineFolder]);
   function entriesOf(parent: string): string[] {
     return readdirSync(path.join(folder, parent), { withFileTypes: true }).flatMap((entry) => {
-      const [source, target] = [path.join(folder, parent, entry.name), path.join(parent, entry.name)];
+      const source = path.join(folder, parent, entry.name);
+      const target = path.join(parent, entry.name);
       if (hidden.has(target)) return [];
       // A mount point cannot be created in a read-only folder, so the folders above it are rebuilt from their entries.
       if (machineFolder?.startsWith(`${target}/`) === true) return entry.isDirectory() ? entriesOf(target) : [];

@@ -63,7 +63,9 @@ export async function findPerl({ perlFolder = '/usr/bin', installForSandbox }: L
   return systemPerl ?? (ownPerl === undefined ? undefined : findHostPerl(ownPerl));
 }
 
-const [RUNS_NOTHING, RUNS_PROCESSES, RUNS_COMMANDS] = [0, 1, 2];
+const RUNS_NOTHING = 0;
+const RUNS_PROCESSES = 1;
+const RUNS_COMMANDS = 2;
 
 function rankOf({ sandbox }: FoundSandbox): number {
   return sandbox.takesPrograms ? RUNS_COMMANDS : sandbox === bareProcess ? RUNS_NOTHING : RUNS_PROCESSES;

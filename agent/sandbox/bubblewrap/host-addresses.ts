@@ -5,7 +5,11 @@ import { bare } from '#runtime/net/route.ts';
 
 /** Names get addresses in 198.18.0.0/16, which RFC 2544 reserves for benchmarks. */
 const MAX_NAMES = 65_000;
-const [DNS_HEADER_BYTES, TYPE_A, NO_ERROR, SERVER_FAILURE, NO_SUCH_NAME] = [12, 1, 0, 2, 3];
+const DNS_HEADER_BYTES = 12;
+const TYPE_A = 1;
+const NO_ERROR = 0;
+const SERVER_FAILURE = 2;
+const NO_SUCH_NAME = 3;
 
 /**
  * The addresses that stand for a job's hosts inside one sandbox. Nothing is resolved here, so a lookup carries no data out: the proxy

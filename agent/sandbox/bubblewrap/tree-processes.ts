@@ -56,7 +56,8 @@ export async function listProcesses(root: string): Promise<TreeProcess[]> {
 
 /** The processes below a supervisor that has no namespace, with the machine's ids. */
 export async function listDescendants(supervisor: number): Promise<TreeProcess[]> {
-  const [pids, processes] = [new Set([supervisor]), [] as TreeProcess[]];
+  const pids = new Set([supervisor]);
+  const processes = [] as TreeProcess[];
   let visited = 0;
   for (const pid of pids) {
     const folder = `/proc/${pid}`;

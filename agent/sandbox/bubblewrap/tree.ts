@@ -39,7 +39,9 @@ import {
 } from './tree-processes.ts';
 import { WorkOverlay } from './work-overlay.ts';
 
-const [OPTIONS_PIPE, INFO_PIPE, USERS_PIPE] = [FIRST_EXTRA_PIPE, FIRST_EXTRA_PIPE + 1, FIRST_EXTRA_PIPE + 2];
+const OPTIONS_PIPE = FIRST_EXTRA_PIPE;
+const INFO_PIPE = FIRST_EXTRA_PIPE + 1;
+const USERS_PIPE = FIRST_EXTRA_PIPE + 2;
 
 /** The memory of bubblewrap and the supervisor, which share the job's cgroup. */
 const OVERHEAD_BYTES = 16 * MIB;

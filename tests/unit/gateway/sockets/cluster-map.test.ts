@@ -76,6 +76,9 @@ describe('the cluster map', () => {
     expect(changesOf(first)).toMatchObject({ 0: { load: 50, reputation: null }, 100: { status: 'idle' } });
     expect(changesOf(sent.admin[0])[0]).toMatchObject({ load: 50, reputation: 99 });
     expect([second?.seq, second?.changes.length, second?.totals.connected]).toEqual([tenant.seq + 2, 0, 101]);
+    map.update(device(100, { site: 'lab', name: 'renamed' }));
+    await host.advance(1_000);
+    expect(sent.tenant[2]?.devices).toEqual([[100, ['dev-100', 'renamed', 'lab']]]);
     map.close();
     expect(host.pendingTimers).toBe(0);
   });

@@ -283,7 +283,7 @@ describe('a burst', () => {
     await host.settle();
     post('slow');
     one.note('x');
-    two.act(() => void post('meanwhile'));
+    two.act(() => post('meanwhile'));
     await host.settle();
     expect(log.slice(2)).toEqual(['slow', 'meanwhile', 'one:x']);
     await Promise.all([system.shutdown(), host.advance(1_000)]);
