@@ -13,7 +13,9 @@ export function ownBytes(pid: number = process.pid): number {
 /** Makes Linux's OOM killer prefer this restartable process over the agent and the user's programs. */
 export function preferForOomKill(pid: number = process.pid): void {
   try {
-    writeFileSync(`/proc/${pid}/oom_score_adj`, '800');
+    const file = `/proc/${pid}/oom_score_adj`;
+    // The kubelet gives a pod whose requests are below its limits a score of up to 999, which the process has inherited.
+    writeFileSync(file, Number(readFileSync(file, 'utf8')) > 800 ? '1000' : '800');
   } catch {
     // Not Linux, or not permitted. The killer then picks the largest process, which is usually this one.
   }

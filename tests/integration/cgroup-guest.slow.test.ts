@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import { expectedEnd, LIMIT_CASES } from '#tests/support/limit-cases.ts';
 import { runInGuest } from '#tests/support/linux-guest.ts';
 import { allocateBesideJob } from '#tests/support/memory-guest.ts';
+import { MEMORY_HOGS } from '#tests/support/memory-hogs.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 /** Delegates as systemd does: to a user by ownership, and to root by an extended attribute. */
@@ -42,4 +43,15 @@ it('a user gets the memory of a suspended job, which is paged out unless it has 
     whilePaging: { survived: true },
     secrets: { survived: true, job: 'released', swappedBytes: 0 },
   });
+});
+
+it('in a cgroup that is killed as a whole, like a pod’s container, a command that fills the memory ends alone', async () => {
+  const script = `cd /sys/fs/cgroup && echo +memory >cgroup.subtree_control && mkdir pod
+    echo 1 >pod/memory.oom.group && echo 1G >pod/memory.max
+    pod() { sh -c 'echo 0 >pod/cgroup.procs && setpriv --reuid 1000 --regid 1000 --clear-groups "$@"; exit 0' sh "$@"; }
+    pod python3 -c '${MEMORY_HOGS['one process']}'; echo "without the driver: $?"
+    pod node --no-warnings /src/tests/support/group-kill-process.ts; echo "with the driver: $?"`;
+  const text = await runInGuest(process.env['CORPGRID_TEST_GUEST'] ?? '', await temporaryFolder('guest'), script);
+  expect(text).toMatch(/without the driver: 137[^]*with the driver: 0/);
+  for (const name of Object.keys(MEMORY_HOGS)) expect(text).toContain(`limited, ${name}: the program exceeded its memory limit of 768 MiB`);
 });

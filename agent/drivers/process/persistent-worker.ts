@@ -227,7 +227,16 @@ class PersistentWorker implements KeptWorker {
         started: () => {
           this.#sandbox.copied?.();
           const isPaused = (): boolean => this.#shard?.suspension.isPaused() === true;
-          this.#watch = watchLimits(this.#host, { tree, limits, scratch, output, oomKills, isPaused, end: (cause) => this.#end(cause) });
+          this.#watch = watchLimits(this.#host, {
+            tree,
+            limits,
+            scratch,
+            output,
+            oomKills,
+            isPaused,
+            hold: () => this.#shard?.suspension.hold(),
+            end: (cause) => this.#end(cause),
+          });
           this.#shard?.attach(tree);
           reading = this.#read();
         },

@@ -176,6 +176,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       output,
       oomKills: borrowed.oomKills,
       end: endFor,
+      hold: () => suspension.hold(),
       isPaused: () => suspension.isPaused(),
     });
     const note = (text: string): void => output.note(text);

@@ -22,6 +22,8 @@ const PAUSED_INTERVAL_MS = 500;
 const MAX_INTERVAL_MS = 1000;
 /** The time between two samples of a large tree, as a multiple of the last one's duration. */
 const SAMPLE_INTERVAL_FACTOR = 10;
+/** The share of a container's free memory that may be filled while a running program is sampled. */
+const MAX_FILLED_SHARE = 0.1;
 
 export interface Watched {
   readonly tree: ProcessTree;
@@ -30,6 +32,8 @@ export interface Watched {
   readonly output: Pick<ProgramOutput, 'stdoutPath' | 'follow' | 'resultBytes'>;
   readonly oomKills: OomKills | null;
   readonly isPaused?: () => boolean;
+  /** Suspends the program until the returned function is called. */
+  readonly hold: () => (() => void) | undefined;
   readonly end: (cause: Cause) => void;
 }
 
@@ -43,7 +47,7 @@ export interface LimitWatch {
 
 /** Polls a running program, and ends it when it exceeds a limit. The checks run independently, because each may be slow. */
 export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched, groupKill = GROUP_KILL): LimitWatch {
-  const { tree, limits, scratch, output, oomKills, isPaused, end } = watched;
+  const { tree, limits, scratch, output, oomKills, isPaused, hold, end } = watched;
   const within = (ms: number): number => Math.min(INTERVAL_MS, Math.max(MIN_INTERVAL_MS, ms));
   const untilFullMs = (bytes: number): number => within((limits.memoryMiB * MIB - bytes) / GROWTH_BYTES_PER_MS);
   let peakBytes = 0;
@@ -61,10 +65,29 @@ export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched, 
     return Math.min(MAX_INTERVAL_MS, Math.max(MIN_STEADY_INTERVAL_MS, untilFullMs(0), (clock.now() - since) * SAMPLE_INTERVAL_FACTOR));
   }
 
-  /** Returns the delay until the next check: at most half the time in which the agent's container could run out of memory. */
+  /**
+   * Returns the delay until the next check: at most half the time in which the agent's container could run out of memory.
+   * A sample of many processes that allocate waits for the memory lock of each, long enough for them to fill the container. They are then
+   * suspended for the rest of the sample.
+   */
   async function checkWithinContainer(): Promise<number> {
-    const [ownMs, containerMs = Infinity] = await Promise.all([checkProcesses(), groupKill?.untilFullMs()]);
-    return Math.min(ownMs, Math.max(MIN_INTERVAL_MS, containerMs / 2));
+    if (groupKill === null) return checkProcesses();
+    const firstMs = await groupKill.untilFullMs();
+    let containerMs = firstMs;
+    let release: (() => void) | undefined;
+    const holdIfFilling = async (): Promise<number> => {
+      containerMs = await groupKill.untilFullMs();
+      if (containerMs < firstMs * (1 - MAX_FILLED_SHARE)) release ??= hold();
+      return MIN_INTERVAL_MS;
+    };
+    const guard = repeat(scheduler, MIN_INTERVAL_MS, holdIfFilling, failed);
+    try {
+      const ownMs = await checkProcesses();
+      return Math.min(ownMs, Math.max(MIN_INTERVAL_MS, containerMs / 2));
+    } finally {
+      await guard.stop();
+      release?.();
+    }
   }
 
   async function checkScratch(): Promise<number> {

@@ -33,6 +33,8 @@ sub set_up_listening {
 # Runs in a command's first process.
 sub confine {
   my $filter = shift;
+  # Many processes that fill the container must not delay the agent and the supervisor, which have to end them first.
+  setpriority 0, 0, 19 if $HAS_GROUP_KILL;
   my $program = pack 'S x6 P', length($filter) / 8, $filter;
   return call('seccomp', $SET_MODE_FILTER, 0, $program) unless $to_supervisor;
   # From Linux 5.19 on, a signal need not interrupt a call that the supervisor has received.

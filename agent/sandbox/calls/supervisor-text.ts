@@ -2,6 +2,8 @@ import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 
+import { GROUP_KILL } from '#agent/telemetry/group-kill.ts';
+
 import { always, assemble, type FilteredArch, NOTIFY, numbered } from './filter-program.ts';
 
 const SHARED = [
@@ -14,7 +16,8 @@ const SHARED = [
 
 /** A Perl program that consists of the supervisors' shared parts and these files of agent/sandbox. */
 export function supervisorText(...files: readonly string[]): string {
-  return [...SHARED, ...files].map((file) => readFileSync(new URL(`../${file}`, import.meta.url), 'utf8')).join('');
+  const parts = [...SHARED, ...files].map((file) => readFileSync(new URL(`../${file}`, import.meta.url), 'utf8'));
+  return `my $HAS_GROUP_KILL = ${Number(GROUP_KILL !== null)};\n${parts.join('')}`;
 }
 
 const PROBE = supervisorText('calls/probe.pl');

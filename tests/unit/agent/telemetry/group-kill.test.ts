@@ -2,6 +2,7 @@ import { expect, it } from 'vitest';
 
 import { programLimits } from '#agent/drivers/process/program-limits.ts';
 import { type Watched, watchLimits } from '#agent/drivers/process/watch-limits.ts';
+import type { TreeUsage } from '#agent/sandbox/process-tree.ts';
 import { findGroupKill } from '#agent/telemetry/group-kill.ts';
 import { MIB } from '#contract/primitives.ts';
 import { realHost } from '#runtime/host.ts';
@@ -25,11 +26,12 @@ it.each([
   [0, 15],
   [10_000, 200],
 ])('a shard that could fill its container in %i ms is sampled again after %i ms', async (ms, expected) => {
-  const timers: { ms: number; run: () => void }[] = [];
+  let timers: { ms: number; run: () => void }[] = [];
   const { clock, scheduler } = realHost();
   const after: typeof scheduler.after = (delay, run) => {
-    timers.push({ ms: delay, run });
-    return { cancel() {} };
+    const timer = { ms: delay, run };
+    timers.push(timer);
+    return { cancel: () => void (timers = timers.filter((each) => each !== timer)) };
   };
   const watched = {
     tree: { sample: async () => ({ memoryBytes: 0, exceeded: null }) },
@@ -41,4 +43,29 @@ it.each([
   timers.splice(0)[0]?.run();
   await expect.poll(() => timers[0]?.ms).toBe(expected);
   await watch.stop();
+});
+
+it.each([
+  [91, ['memory']],
+  [89, ['hold', 'memory', 'release']],
+])('a shard is suspended during a slow sample only if the container fills: %i percent stays free', async (laterMs, expected) => {
+  const events: string[] = [];
+  const sample = Promise.withResolvers<TreeUsage>();
+  const watched = {
+    tree: { sample: () => sample.promise },
+    limits: programLimits({ memoryMiB: 4096, timeoutSeconds: 60, outputMiB: 1 }),
+    scratch: { check: async () => null },
+    output: { resultBytes: () => 0 },
+    end: (cause: string) => events.push(cause),
+    hold() {
+      events.push('hold');
+      return () => events.push('release');
+    },
+  } as unknown as Watched;
+  let reads = 0;
+  const watch = watchLimits(realHost(), watched, { marginBytes: 0, untilFullMs: async () => ((reads += 1) === 1 ? 100 : laterMs) });
+  await expect.poll(() => reads).toBeGreaterThan(2);
+  sample.resolve({ memoryBytes: 0, exceeded: 'memory' });
+  await watch.stop();
+  expect(events).toEqual(expected);
 });
