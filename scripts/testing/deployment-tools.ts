@@ -32,6 +32,34 @@ export const DEPLOYMENT: readonly Tool[] = [
     recipe: { conda: 'docker-compose=5.5.1' },
   },
   {
+    name: 'docker',
+    check: '"${CORPGRID_DOCKER:?}/sbin/dockerd" --version',
+    files: [/CORPGRID_DOCKER\b/],
+    variable: ['CORPGRID_DOCKER', 'usr'],
+    needs: ['podman'],
+    recipe: { unpack: 'docker.io containerd tini' },
+  },
+  // Pods with user namespaces need containerd 2 and runc 1.2, which neither Debian 13 nor conda-forge has.
+  {
+    name: 'containerd',
+    check: 'cd "${CORPGRID_CONTAINERD:?}" && bin/containerd --version && bin/runc --version',
+    files: [/CORPGRID_CONTAINERD/],
+    needs: ['podman'],
+    variable: ['CORPGRID_CONTAINERD', '.'],
+    recipe: {
+      apt: 'gcc libseccomp-dev pkgconf',
+      conda: 'go-nocgo=1.26.3',
+      unpack: 'containernetworking-plugins',
+      script: `unset GOROOT; export GOBIN="$PWD/bin" PATH="$PWD/bin:$PATH" CC=gcc CGO_ENABLED=1
+        build() {
+          go mod download $1
+          go -C "$(go list -m -f '{{.Dir}}' $1)" install -mod=readonly -tags seccomp,no_btrfs -gcflags 'all=-N -l -dwarf=false' -ldflags -s $2
+        }
+        build github.com/opencontainers/runc@v1.3.0 .
+        build github.com/containerd/containerd/v2@v2.1.5 './cmd/containerd ./cmd/containerd-shim-runc-v2 ./cmd/ctr'`,
+    },
+  },
+  {
     name: 'kubernetes',
     check: 'cd "${CORPGRID_KUBERNETES:?}" && ls etcd kube-apiserver kube-controller-manager kubectl helm',
     files: [/CORPGRID_KUBERNETES/],
