@@ -198,7 +198,7 @@ var BULK = [
 	"u",
 	"u"
 ];
-var FAMILIES = new Map([
+var REFUSED_FEATURES = new Map([
 	[6, "exceptions"],
 	[7, "exceptions"],
 	[8, "exceptions"],
@@ -213,7 +213,7 @@ var FAMILIES = new Map([
 function skipInstruction(body) {
 	const at = body.at;
 	const opcode = body.byte();
-	if (opcode === 253) return skipVector(body, at);
+	if (opcode === 253) return skipSimdInstruction(body, at);
 	if (opcode === 252) {
 		const sub = body.u32();
 		const immediates = BULK[sub];
@@ -222,12 +222,12 @@ function skipInstruction(body) {
 	}
 	const immediates = IMMEDIATES[opcode];
 	if (immediates === void 0) {
-		const family = FAMILIES.get(opcode);
+		const family = REFUSED_FEATURES.get(opcode);
 		throw new ModuleRefused(family === void 0 ? `instruction ${hex(opcode)} at byte ${at} is not in WebAssembly 2.0` : `it uses ${family} (instruction ${hex(opcode)} at byte ${at}), which cannot run here`);
 	}
 	if (immediates !== "") skipImmediates(body, immediates);
 }
-function skipVector(body, at) {
+function skipSimdInstruction(body, at) {
 	const sub = body.u32();
 	if (sub >= 256) throw new ModuleRefused(`it uses relaxed SIMD (instruction 0xfd ${hex(sub)} at byte ${at}), whose results differ between processors`);
 	if (sub <= 11 || sub === 92 || sub === 93) skipImmediates(body, "m");
@@ -297,6 +297,10 @@ var SECTION_ORDER = [
 	10,
 	11
 ];
+var EXTERNAL_KIND = {
+	function: 0,
+	memory: 2
+};
 var SECTION = {
 	custom: 0,
 	type: 1,
@@ -340,7 +344,7 @@ function inspect(bytes, memoryMiB) {
 		0,
 		0
 	]) if (reader.done || reader.byte() !== expected) throw new ModuleRefused("this is not a core WebAssembly module (version 1)");
-	const seen = {
+	const declared = {
 		types: [],
 		functions: [],
 		memories: 0
@@ -366,7 +370,7 @@ function inspect(bytes, memoryMiB) {
 		if (place <= last) throw new ModuleRefused(`section ${id} comes twice or too late`);
 		last = place;
 		parts.push(inspectSection(id, section, {
-			seen,
+			seen: declared,
 			exported,
 			memoryMiB
 		}) ?? original);
@@ -375,26 +379,26 @@ function inspect(bytes, memoryMiB) {
 	if (!exported.memory) throw new ModuleRefused("it exports no memory named `memory`");
 	return concatenate(parts);
 }
-function inspectSection(id, section, { seen, exported, memoryMiB }) {
+function inspectSection(id, section, { seen: declared, exported, memoryMiB }) {
 	let replacement;
 	switch (id) {
 		case SECTION.type:
-			readTypes(section, seen);
+			readTypes(section, declared);
 			break;
 		case SECTION.import:
-			readImports(section, seen);
+			readImports(section, declared);
 			break;
 		case SECTION.function:
-			readFunctions(section, seen);
+			readFunctions(section, declared);
 			break;
 		case SECTION.table:
 			replacement = boundTables(section);
 			break;
 		case SECTION.memory:
-			replacement = boundMemory(section, seen, memoryMiB * PAGES_PER_MIB);
+			replacement = boundMemory(section, declared, memoryMiB * PAGES_PER_MIB);
 			break;
 		case SECTION.export:
-			readExports(section, seen, exported);
+			readExports(section, declared, exported);
 			break;
 		case SECTION.start: throw new ModuleRefused("it has a start section; build it so that everything begins in `_start` (AssemblyScript: --exportStart _start)");
 		case SECTION.code:
@@ -410,10 +414,10 @@ function countOf(section, limit, what) {
 	if (count > limit) throw new ModuleRefused(`it has ${count} ${what}; the limit is ${limit}`);
 	return count;
 }
-function readTypes(section, seen) {
+function readTypes(section, declared) {
 	const count = countOf(section, MAX_TYPES, "types");
 	for (let i = 0; i < count; i++) {
-		seen.types.push(section.at);
+		declared.types.push(section.at);
 		readType(section);
 	}
 }
@@ -426,32 +430,32 @@ function readType(section) {
 	};
 	return typeText(list(), list());
 }
-function typeOf(section, seen, type) {
-	const at = type === void 0 ? void 0 : seen.types[type];
+function typeOf(section, declared, type) {
+	const at = type === void 0 ? void 0 : declared.types[type];
 	if (at === void 0) throw new ModuleRefused("a function has a type that does not exist");
 	return readType(new WasmReader(section.bytes, at));
 }
-function readImports(section, seen) {
+function readImports(section, declared) {
 	const unknown = [];
 	for (let n = countOf(section, MAX_IMPORTS, "imports"); n > 0; n--) {
 		const module = section.name();
 		const name = section.name();
 		const kind = section.byte();
 		const wanted = module === "wasi_snapshot_preview1" ? WASI_TYPES.get(name) : void 0;
-		if (kind !== 0) throw new ModuleRefused(`it imports ${module}.${name}, which is not a function; only functions of ${WASI_MODULE} are offered`);
+		if (kind !== EXTERNAL_KIND.function) throw new ModuleRefused(`it imports ${module}.${name}, which is not a function; only functions of ${WASI_MODULE} are offered`);
 		const type = section.u32();
-		seen.functions.push(type);
+		declared.functions.push(type);
 		if (wanted === void 0) {
 			unknown.push(`${module}.${name}`);
 			continue;
 		}
-		const actual = typeOf(section, seen, type);
+		const actual = typeOf(section, declared, type);
 		if (actual !== wanted) throw new ModuleRefused(`it imports ${name} as ${actual}; WASI preview 1 has ${wanted}`);
 	}
 	if (unknown.length > 0) throw new ModuleRefused(`it imports ${unknown.slice(0, 10).join(", ") + (unknown.length > 10 ? ` and ${unknown.length - 10} more` : "")}; only functions of ${WASI_MODULE} are offered`);
 }
-function readFunctions(section, seen) {
-	for (let n = countOf(section, MAX_FUNCTIONS, "functions"); n > 0; n--) seen.functions.push(section.u32());
+function readFunctions(section, declared) {
+	for (let n = countOf(section, MAX_FUNCTIONS, "functions"); n > 0; n--) declared.functions.push(section.u32());
 }
 function readLimits(section, what) {
 	const flags = section.byte();
@@ -475,10 +479,10 @@ function boundTables(section) {
 	}
 	return sectionOf(SECTION.table, body);
 }
-function boundMemory(section, seen, maxPages) {
+function boundMemory(section, declared, maxPages) {
 	const count = section.u32();
 	if (count !== 1) throw new ModuleRefused(`it has ${count} memories; exactly one is needed`);
-	seen.memories = count;
+	declared.memories = count;
 	const { min, max } = readLimits(section, "memory");
 	if (min > maxPages) throw new ModuleRefused(`it requires ${Math.ceil(min / PAGES_PER_MIB)} MiB of initial memory; limits.memoryMiB is ${maxPages / PAGES_PER_MIB}`);
 	return sectionOf(SECTION.memory, [
@@ -488,19 +492,19 @@ function boundMemory(section, seen, maxPages) {
 		...leb(Math.min(max, maxPages))
 	]);
 }
-function readExports(section, seen, exported) {
+function readExports(section, declared, exported) {
 	for (let n = countOf(section, MAX_EXPORTS, "exports"); n > 0; n--) {
 		const name = section.name();
 		const kind = section.byte();
 		const index = section.u32();
-		if (name === "memory" && kind === 2 && seen.memories === 1) exported.memory = true;
-		if (name === "_start" && kind === 0) {
-			const actual = typeOf(section, seen, seen.functions[index]);
+		if (name === "memory" && kind === EXTERNAL_KIND.memory && declared.memories === 1) exported.memory = true;
+		if (name === "_start" && kind === EXTERNAL_KIND.function) {
+			const actual = typeOf(section, declared, declared.functions[index]);
 			if (actual !== typeText([], [])) throw new ModuleRefused(`its _start is ${actual}; it must have no parameters and no results`);
 			exported.start = true;
 		}
-		const wanted = kind === 0 ? STEP_TYPES.get(name) : void 0;
-		const actual = wanted === void 0 ? void 0 : typeOf(section, seen, seen.functions[index]);
+		const wanted = kind === EXTERNAL_KIND.function ? STEP_TYPES.get(name) : void 0;
+		const actual = wanted === void 0 ? void 0 : typeOf(section, declared, declared.functions[index]);
 		if (actual !== wanted) throw new ModuleRefused(`its ${name} is ${actual}; it must be ${wanted}`);
 	}
 }

@@ -29,7 +29,7 @@ function relay(isHead = false) {
     context: anybody({ clock: { now: () => 0 }, watch: () => () => {}, answerLater: (start: (reply: never) => void) => start(anybody()) }),
     device: 'device',
     hello: { capabilities: { features: [STAGES], gpus: [] }, stages: { loaded: [{ spec, memoryBytes: 1, gpus: [], route: 0 }] } },
-    models: { shareLedger: () => ({ memory: anybody(), pools: [] }) },
+    models: { shareLedger: () => ({ memory: anybody(), memoryPools: [] }) },
     command: (message: ToAgent) => unsent.push(message) > 0,
     withdraw: (wanted: (message: ToAgent) => boolean) => unsent.some(wanted) && unsent.splice(unsent.findIndex(wanted), 1).length > 0,
     condition: () => ({ avoided: false, draining: false, isDisconnected: false }),

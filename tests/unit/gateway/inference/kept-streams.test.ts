@@ -61,7 +61,7 @@ it('a completion longer than the retention limit is not cancelled while its clie
   const streams = new KeptStreams(host);
   const stream = keep(streams, 'a');
   let cancelled = false;
-  stream.giveUp = () => void (cancelled = true);
+  stream.cancelGenerations = () => void (cancelled = true);
   const received: string[] = [];
   const leave = stream.listen([], { event: (text) => void received.push(text), ended() {} });
   for (let n = 0; n < 9; n++) stream.append(eventOf(MIB));
