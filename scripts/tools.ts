@@ -391,6 +391,9 @@ const MODELS: readonly Tool[] = [
   },
 ];
 
+const GUEST_PACKAGES = 'qemu-utils mmdebstrap e2fsprogs openssh-client netcat-openbsd';
+const BUILD_GUEST = '$SUDO "$ROOT/scripts/build-debian-guest.sh" "$PWD"';
+
 const PLATFORMS: readonly Tool[] = [
   {
     name: 'qemu',
@@ -405,12 +408,23 @@ const PLATFORMS: readonly Tool[] = [
   {
     name: 'debian-guest',
     check: `${onPath('qemu-system-x86_64 qemu-img ssh nc ansible-playbook lintian')}; ${IS_X64} && test -e "$CORPGRID_TEST_DEBIAN/root.img"`,
-    files: [/CORPGRID_TEST_DEBIAN/],
+    files: [/CORPGRID_TEST_DEBIAN\b/],
     variable: ['CORPGRID_TEST_DEBIAN', '.'],
-    recipe: {
-      apt: 'qemu-system-x86 qemu-utils debootstrap e2fsprogs openssh-client netcat-openbsd ansible-core lintian',
-      script: '$SUDO "$ROOT/scripts/build-debian-guest.sh" "$PWD"',
-    },
+    recipe: { apt: `qemu-system-x86 ${GUEST_PACKAGES} ansible-core lintian`, script: BUILD_GUEST },
+  },
+  {
+    name: 'debian-13-guest',
+    check: `${onPath('qemu-system-x86_64 qemu-img ssh nc')}; ${IS_X64} && test -e "$CORPGRID_TEST_DEBIAN_13/root.img"`,
+    files: [/CORPGRID_TEST_DEBIAN_13/],
+    variable: ['CORPGRID_TEST_DEBIAN_13', '.'],
+    recipe: { apt: `qemu-system-x86 ${GUEST_PACKAGES}`, script: `${BUILD_GUEST} trixie` },
+  },
+  {
+    name: 'arm64-guest',
+    check: `${onPath('qemu-system-aarch64 qemu-img ssh nc')}; ${IS_X64} && test -e "$CORPGRID_TEST_ARM64/root.img"`,
+    files: [/CORPGRID_TEST_ARM64/],
+    variable: ['CORPGRID_TEST_ARM64', '.'],
+    recipe: { apt: `qemu-system-arm ipxe-qemu qemu-user-static ${GUEST_PACKAGES}`, script: `${BUILD_GUEST} bookworm arm64` },
   },
   {
     name: 'debootstrap',

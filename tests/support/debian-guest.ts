@@ -9,7 +9,7 @@ import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import { waitUntil } from './wait-until.ts';
 
 /**
- * A Debian machine with systemd and logind under qemu, from the image of scripts/build-debian-guest.sh. It has one core, root's SSH on a
+ * A Debian machine with systemd and logind under qemu, from an image of scripts/build-debian-guest.sh. It has one core, root's SSH on a
  * loopback port, and a user `ann`. It reaches nothing but one loopback port of this machine.
  */
 export interface Guest {
@@ -26,6 +26,12 @@ export interface Guest {
 }
 
 export interface GuestOptions {
+  /** The folder that scripts/build-debian-guest.sh has filled. */
+  readonly image: string;
+  /** That of the image. Default: amd64. */
+  readonly architecture?: 'amd64' | 'arm64';
+  /** Default: 2048, which is too little for a command without `--memory`. */
+  readonly memoryMiB?: number;
   /** Holds the machine's disk. */
   readonly folder: string;
   /** The folder of a guest that is off, whose disk this one starts with. It has other hardware. Default: the image. */
@@ -37,7 +43,6 @@ export interface GuestOptions {
 }
 
 export const HOST_ADDRESS = '10.0.2.100';
-const IMAGE = process.env['CORPGRID_TEST_DEBIAN'] ?? '';
 const BOOT_MS = 600_000;
 /** qemu translates code again at each new address, and clears memory and reads the other clocks slowly. */
 const FOR_EMULATION = 'norandmaps nokaslr init_on_alloc=0 transparent_hugepage=never tsc=reliable mitigations=off cryptomgr.notests';
@@ -50,11 +55,25 @@ function accelerators(): string[] {
   return [...(hasSupport ? ['-accel', 'kvm'] : []), '-accel', 'tcg', '-cpu', 'Nehalem'];
 }
 
+function machineFor(architecture: GuestOptions['architecture']): { program: string; args: string[]; terminal: string } {
+  if (architecture === 'amd64') return { program: 'qemu-system-x86_64', args: accelerators(), terminal: 'ttyS0' };
+  // This CPU has no pointer authentication, which is slow to emulate.
+  return { program: 'qemu-system-aarch64', args: ['-machine', 'virt', '-cpu', 'neoverse-n1'], terminal: 'ttyAMA0' };
+}
+
 /** Boots the disk in the folder, which is created if it is missing. */
-export async function startGuest({ folder, cloneOf, hostPort, shared = {} }: GuestOptions): Promise<Guest> {
+export async function startGuest({
+  image,
+  architecture = 'amd64',
+  memoryMiB = 2048,
+  folder,
+  cloneOf,
+  hostPort,
+  shared = {},
+}: GuestOptions): Promise<Guest> {
   const at = (name: string): string => path.join(folder, name);
   if (!existsSync(diskIn(folder))) {
-    const base = cloneOf === undefined ? ['-F', 'raw', '-b', path.join(IMAGE, 'root.img')] : ['-F', 'qcow2', '-b', diskIn(cloneOf)];
+    const base = cloneOf === undefined ? ['-F', 'raw', '-b', path.join(image, 'root.img')] : ['-F', 'qcow2', '-b', diskIn(cloneOf)];
     execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', ...base, diskIn(folder)]);
     execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', at('key')]);
   }
@@ -69,12 +88,13 @@ export async function startGuest({ folder, cloneOf, hostPort, shared = {} }: Gue
   writeFileSync(sshConfig, settings.join('\n'));
 
   const forwards = `hostfwd=tcp:127.0.0.1:${sshPort}-:22,guestfwd=tcp:${HOST_ADDRESS}:${hostPort}-cmd:nc -N 127.0.0.1 ${hostPort}`;
+  const machine = machineFor(architecture);
   const args = [
-    accelerators(),
-    '-smp 1 -m 2048 -nodefaults -display none -serial stdio -device virtio-rng-pci'.split(' '),
+    machine.args,
+    `-smp 1 -m ${memoryMiB} -nodefaults -display none -serial stdio -device virtio-rng-pci`.split(' '),
     ['-uuid', randomUUID(), '-fw_cfg', `name=opt/key,file=${at('key.pub')}`],
-    ['-kernel', path.join(IMAGE, 'vmlinuz'), '-initrd', path.join(IMAGE, 'initrd.img')],
-    ['-append', `root=/dev/vda rw console=ttyS0 quiet ${FOR_EMULATION}`],
+    ['-kernel', path.join(image, 'vmlinuz'), '-initrd', path.join(image, 'initrd.img')],
+    ['-append', `root=/dev/vda rw console=${machine.terminal} quiet ${FOR_EMULATION}`],
     ['-drive', `file=${diskIn(folder)},if=virtio,cache=unsafe`],
     ['-nic', `user,model=virtio-net-pci,restrict=on,ipv6=off,${forwards}`],
     ...Object.entries(shared).map(([tag, from]) => [
@@ -82,7 +102,7 @@ export async function startGuest({ folder, cloneOf, hostPort, shared = {} }: Gue
       `local,path=${from},mount_tag=${tag},security_model=none,readonly=on,multidevs=remap`,
     ]),
   ].flat();
-  const qemu = spawn('qemu-system-x86_64', args, { stdio: ['ignore', 'pipe', 'pipe'] });
+  const qemu = spawn(machine.program, args, { stdio: ['ignore', 'pipe', 'pipe'] });
   const exited = once(qemu, 'exit');
   let serial = '';
   for (const stream of [qemu.stdout, qemu.stderr]) stream.on('data', (chunk: Buffer) => void (serial += chunk.toString()));

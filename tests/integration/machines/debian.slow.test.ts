@@ -21,6 +21,7 @@ import { compileModules } from '../../../scripts/package/compile.ts';
 vi.setConfig({ testTimeout: 1_200_000, hookTimeout: 1_200_000 });
 /** An emulated machine is slow, and each look at it costs it time. */
 const SLOWLY = { timeout: 600_000, interval: 4_000 };
+const IMAGE = process.env['CORPGRID_TEST_DEBIAN'] ?? '';
 const CONFIGURATION = '/etc/corpgrid/agent.conf';
 const CGROUP = '/sys/fs/cgroup/corpgrid.slice/corpgrid-agent.service';
 const execute = promisify(execFile);
@@ -41,7 +42,13 @@ async function buildPackage(version: string): Promise<string> {
 
 async function boot(name: string, cloneOf?: string): Promise<void> {
   mkdirSync(at(name));
-  guest = await startGuest({ folder: at(name), hostPort: Number(new URL(url).port), shared, ...(cloneOf && { cloneOf: at(cloneOf) }) });
+  guest = await startGuest({
+    image: IMAGE,
+    folder: at(name),
+    hostPort: Number(new URL(url).port),
+    shared,
+    ...(cloneOf && { cloneOf: at(cloneOf) }),
+  });
 }
 
 /** Returns the number of tasks that changed something. */
