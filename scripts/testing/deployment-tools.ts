@@ -51,12 +51,12 @@ export const DEPLOYMENT: readonly Tool[] = [
       conda: 'go-nocgo=1.26.3',
       unpack: 'containernetworking-plugins',
       script: `unset GOROOT; export GOBIN="$PWD/bin" PATH="$PWD/bin:$PATH" CC=gcc CGO_ENABLED=1
-        build() {
-          go mod download $1
-          go -C "$(go list -m -f '{{.Dir}}' $1)" install -mod=readonly -tags seccomp,no_btrfs -gcflags 'all=-N -l -dwarf=false' -ldflags -s $2
-        }
-        build github.com/opencontainers/runc@v1.3.0 .
-        build github.com/containerd/containerd/v2@v2.1.5 './cmd/containerd ./cmd/containerd-shim-runc-v2 ./cmd/ctr'`,
+        build() { go install -tags seccomp,no_btrfs -gcflags 'all=-N -l -dwarf=false' -ldflags -s "$@"; }
+        build github.com/opencontainers/runc@v1.3.0
+        # Go installs a module with exclude directives only as a dependency of another.
+        mkdir module && cd module && go mod init tools
+        go mod edit -require github.com/containerd/containerd/v2@v2.1.5
+        for name in containerd containerd-shim-runc-v2 ctr; do build -mod=mod github.com/containerd/containerd/v2/cmd/$name; done`,
     },
   },
   {
