@@ -8,7 +8,7 @@ import type { ScheduleRow } from '#store/schedules/schedules.ts';
 
 import { nextDue } from './due-times.ts';
 import { specOfRun } from './run-spec.ts';
-import { type Advancing, jobIdOf, trimRuns } from './schedule-runs.ts';
+import { type ScheduleContext, jobIdOf, trimRuns } from './schedule-runs.ts';
 
 /**
  *   active ──due, and missed or skipped──▶ active, with a later `nextAt`
@@ -26,7 +26,7 @@ import { type Advancing, jobIdOf, trimRuns } from './schedule-runs.ts';
 const LATE_MS = 300_000;
 
 /** Makes one transition. Returns the new row, or null if there was none to make or another coordinator has made it. */
-export async function advanceSchedule(parts: Advancing, row: ScheduleRow): Promise<ScheduleRow | null> {
+export async function advanceSchedule(parts: ScheduleContext, row: ScheduleRow): Promise<ScheduleRow | null> {
   const { store, now } = parts;
   const { state, nextAt: dueAt, lastRun, timeZone } = row;
   const key = await store.findApiKey(row.key.id);
@@ -75,7 +75,11 @@ function afterClockJump(row: ScheduleRow, now: number): Partial<ScheduleRow> | n
 }
 
 /** Makes the transition that a user requests. Returns null if the schedule has changed meanwhile. @throws GridError CONFLICT */
-export async function controlSchedule(parts: Advancing, row: ScheduleRow, action: 'run' | 'pause' | 'resume'): Promise<ScheduleRow | null> {
+export async function controlSchedule(
+  parts: ScheduleContext,
+  row: ScheduleRow,
+  action: 'run' | 'pause' | 'resume',
+): Promise<ScheduleRow | null> {
   const { now } = parts;
   const { name, state } = row;
   if (state === 'stopped') throw new GridError('CONFLICT', `the schedule ${name} has stopped, because ${row.reason}`);
@@ -90,18 +94,18 @@ export async function controlSchedule(parts: Advancing, row: ScheduleRow, action
   return save(parts, row, { state: 'starting', lastRun: { dueAt: at % 60_000 === 0 ? at + 1 : at, jobs: [] } });
 }
 
-async function isRunning({ store, now }: Advancing, { tenant, lastRun }: ScheduleRow): Promise<boolean> {
+async function isRunning({ store, now }: ScheduleContext, { tenant, lastRun }: ScheduleRow): Promise<boolean> {
   return (await store.listJobs({ tenant, ids: lastRun?.jobs ?? [], limit: 1_000 }, now)).some((job) => !isFinal(job.state));
 }
 
-async function save({ store, now }: Advancing, row: ScheduleRow, change: Partial<ScheduleRow>): Promise<ScheduleRow | null> {
+async function save({ store, now }: ScheduleContext, row: ScheduleRow, change: Partial<ScheduleRow>): Promise<ScheduleRow | null> {
   const next = { ...row, ...change, revision: row.revision + 1 };
   const notice = { type: next.state === 'stopped' ? 'schedule.stopped' : 'schedule.failed', reason: next.reason, at: now } as const;
   return (await store.saveSchedule(next, next.reason === null || next.reason === row.reason ? {} : { notice })) ? next : null;
 }
 
 /** The ids of the jobs follow from the due time, so a repetition on any coordinator only adds those that are missing. */
-async function startRun(parts: Advancing, row: ScheduleRow, dueAt: number, key: ApiKeyRow): Promise<ScheduleRow | null> {
+async function startRun(parts: ScheduleContext, row: ScheduleRow, dueAt: number, key: ApiKeyRow): Promise<ScheduleRow | null> {
   const steps = await parts.store.scheduleSteps(row);
   const idOf = (step: string): string => jobIdOf(row, dueAt, steps?.findIndex(({ id }) => id === step) ?? 0);
   const jobs: string[] = [];

@@ -7,10 +7,10 @@ import type { Log } from '#runtime/observe/log.ts';
 import type { ScheduleRow } from '#store/schedules/schedules.ts';
 
 import { advanceSchedule } from './advance-schedule.ts';
-import type { Advancing } from './schedule-runs.ts';
+import type { ScheduleContext } from './schedule-runs.ts';
 
 /** `isServing` is false on standby, when this coordinator may not reach the objects. */
-type SchedulesArgs = Omit<Advancing, 'now'> & Readonly<{ log: Pick<Log, 'warn'>; isServing: () => boolean; pollMs?: number }>;
+type SchedulesArgs = Omit<ScheduleContext, 'now'> & Readonly<{ log: Pick<Log, 'warn'>; isServing: () => boolean; pollMs?: number }>;
 
 /** Polls for the schedules that are due. Every coordinator runs this actor, and the state of the schedules is in the store. */
 export const schedulesActor = defineActor({

@@ -1,7 +1,7 @@
 import { listedSummary } from '#actors/job/views/job-view.ts';
 import { advanceSchedule, controlSchedule } from '#actors/schedule/advance-schedule.ts';
 import { cronWarnings } from '#actors/schedule/due-times.ts';
-import { type Advancing, latestRuns } from '#actors/schedule/schedule-runs.ts';
+import { type ScheduleContext, latestRuns } from '#actors/schedule/schedule-runs.ts';
 import { isOver, type JobStatus, jobStatus } from '#contract/api/job-status.ts';
 import { shownTargets } from '#contract/api/notices.ts';
 import { previousOwner } from '#contract/api/person.ts';
@@ -29,7 +29,7 @@ function statusOfRun(listed: readonly ListedJob[]): JobStatus | null {
 
 export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, randomId }: GatewayArgs): void {
   const { store } = services;
-  const parts = (): Advancing => ({ store, jobs, now: clock.wall() });
+  const parts = (): ScheduleContext => ({ store, jobs, now: clock.wall() });
 
   async function summaryOf(row: ScheduleRow): Promise<ScheduleSummary> {
     const {
