@@ -3,6 +3,7 @@
 
   import { bytes } from '../../parts/format.ts';
   import Section from '../../parts/Section.svelte';
+  import Sentence from '../../parts/Sentence.svelte';
   import Column from '../../parts/table/Column.svelte';
   import DataTable from '../../parts/table/DataTable.svelte';
   import { withUnit } from './device-labels.ts';
@@ -28,8 +29,8 @@
     {/snippet}
   </DataTable>
   {#each gpus as gpu, index (index)}
-    {#if gpu.notOffered !== undefined}<p class="quiet">GPU {index} is not offered: {gpu.notOffered}</p>{/if}
-    {#if gpu.unused !== null}<p class="quiet">GPU {index} runs no models: {gpu.unused}</p>{/if}
+    {#if gpu.notOffered !== undefined}<p class="quiet">GPU {index} is not offered: <Sentence text={gpu.notOffered} isFragment /></p>{/if}
+    {#if gpu.unused !== null}<p class="quiet">GPU {index} runs no models: <Sentence text={gpu.unused} isFragment /></p>{/if}
   {/each}
 </Section>
 
