@@ -55,7 +55,7 @@ export const ONNX_MODELS = 'onnx-models';
 /** The agent understands `anyUsage` in a command. */
 export const ANY_USAGE = 'any-usage';
 
-/** The features that each level adds, starting with level 1. Never change a level that has been released. */
+/** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, and 0.3.0 has 2. */
 const LEVELS: readonly (readonly string[])[] = [
   [
     REGULAR_INPUTS,

@@ -146,7 +146,7 @@ const requestFields = {
   /** More variables for the chat template, as a JSON object. Only with `nativeTemplate`. */
   templateArguments: z.string().max(MAX_TEMPLATE_ARGUMENTS).optional(),
   /**
-   * Selects the prompts and grammars that are newer than version 0.2.0: the nearest effort that the template has, numbers with all their
+   * Selects the prompts and grammars that version 0.3.0 introduced: the nearest effort that the template has, numbers with all their
    * digits, `\u` escapes, documents and MiniMax M3's calls. Only for agents with the feature `chat-revision-2`. The next three fields and
    * the efforts beyond `COMMON_LEVELS` need it.
    */

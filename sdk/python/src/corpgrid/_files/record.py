@@ -116,7 +116,7 @@ def notes_on(record: Mapping[str, Any], has_failed: bool) -> Iterator[str]:
         fix = "`corpgrid doctor` on its machine says how to get the full sandbox"
         yield f'before a failure, the sandbox grade "own" refused to write {named(denied)}. {fix}'
     if record["unwatched"]:
-        yield "a worker was not watched for missing files. That needs Linux 5.8, an agent newer than 0.2.0, and permission to use ptrace"
+        yield "a worker was not watched for missing files. That needs Linux 5.8, agent 0.3.0 or later, and permission to use ptrace"
     if "bound" in subjects("incomplete", True):
         yield "the record of a worker reached its bound, so further missing files are not named"
     if "hidden" in subjects("incomplete", True):
