@@ -4,7 +4,7 @@ import { MIB } from '#contract/primitives.ts';
 import { readKernelFile } from '#runtime/os/processes.ts';
 
 import { allocatedCores } from './allocation.ts';
-import { memoryBytes, readFreeMemory } from './memory.ts';
+import { freeBytes, memoryBytes } from './memory.ts';
 
 /**
  * Since Kubernetes 1.28, the kernel kills all processes of a container that reaches its memory limit. The agent must therefore end a shard
@@ -22,7 +22,7 @@ export interface GroupKill {
   /** The part of the container's memory that the agent does not offer. */
   readonly marginBytes: number;
   /** The time in which all cores together could fill the container. */
-  untilFullMs(): Promise<number>;
+  untilFullMs(): number;
 }
 
 /** Null unless the agent's cgroup has a memory limit at which it is killed as a whole. */
@@ -34,7 +34,7 @@ export function findGroupKill(read: (file: string) => string = readKernelFile, c
   const bytesPerMs = cores * GROWTH_BYTES_PER_MS;
   return {
     marginBytes: Math.floor(Math.min(AGENT_BYTES + REACTION_MS * bytesPerMs, limitBytes * MAX_MARGIN_SHARE)),
-    untilFullMs: async () => (await readFreeMemory({ platform: 'linux' })) / bytesPerMs,
+    untilFullMs: () => freeBytes() / bytesPerMs,
   };
 }
 

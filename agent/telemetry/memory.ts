@@ -1,6 +1,7 @@
-import { readFile } from 'node:fs/promises';
 import { freemem, totalmem } from 'node:os';
 import path from 'node:path';
+
+import { readKernelFile } from '#runtime/os/processes.ts';
 
 import { run } from './run.ts';
 
@@ -37,12 +38,17 @@ export function memoryBytes({ total, limit }: MemoryCounts = SYSTEM): number {
 }
 
 /** The bytes available for new work; 0 if that cannot be read, which the coordinator treats as unknown. Never rejects. */
-export async function readFreeMemory({ platform, root = '/', ask = run, counts = SYSTEM }: FreeMemoryOptions): Promise<number> {
+export async function readFreeMemory({ platform, root, ask = run, counts }: FreeMemoryOptions): Promise<number> {
   // macOS fills its memory with cached files, and reports only the rest as free.
   if (platform === 'darwin') return ask('vm_stat', []).then(macFreeBytes, () => 0);
+  return freeBytes(root, counts);
+}
+
+/** `readFreeMemory` outside macOS. It is synchronous, because reads in the thread pool take half a second while many processes allocate. */
+export function freeBytes(root = '/', counts = SYSTEM): number {
   if (memoryBytes(counts) === counts.total()) return counts.free();
   // A full container must not be reported as unknown (0).
-  return Math.max(1, Math.min(counts.free(), counts.belowLimit() + (await cachedBytes(root))));
+  return Math.max(1, Math.min(counts.free(), counts.belowLimit() + cachedBytes(root)));
 }
 
 /** The bytes of pages that are free or reclaimable; 0 if the text lists none. */
@@ -53,14 +59,14 @@ export function macFreeBytes(text: string): number {
 }
 
 /** The reclaimable page cache of the agent's cgroup; 0 if it is not reported. */
-async function cachedBytes(root: string): Promise<number> {
-  const groups = await readFile(path.join(root, 'proc/self/cgroup'), 'utf8').catch(() => '');
+function cachedBytes(root: string): number {
+  const groups = readKernelFile(path.join(root, 'proc/self/cgroup'));
   // `0::/here` in cgroup v2, and `4:memory:/here` in v1. A container may see its own cgroup as the root.
   const own = /^\d+:memory:(.*)$/m.exec(groups)?.[1] ?? /^0::(.*)$/m.exec(groups)?.[1] ?? '/';
   for (const folder of [`memory${own}`, 'memory', own, '.']) {
-    const text = await readFile(path.join(root, 'sys/fs/cgroup', folder, 'memory.stat'), 'utf8').catch(() => null);
+    const text = readKernelFile(path.join(root, 'sys/fs/cgroup', folder, 'memory.stat'));
     // cgroup v1 has a second line that includes child groups.
-    if (text !== null) return Number((/^total_inactive_file (\d+)$/m.exec(text) ?? /^inactive_file (\d+)$/m.exec(text))?.[1] ?? 0);
+    if (text !== '') return Number((/^total_inactive_file (\d+)$/m.exec(text) ?? /^inactive_file (\d+)$/m.exec(text))?.[1] ?? 0);
   }
   return 0;
 }

@@ -23,7 +23,7 @@ const MAX_INTERVAL_MS = 1000;
 /** The time between two samples of a large tree, as a multiple of the last one's duration. */
 const SAMPLE_INTERVAL_FACTOR = 10;
 /** The share of a container's free memory that may be filled while a running program is sampled. */
-const MAX_FILLED_SHARE = 0.1;
+const MAX_FILLED_SHARE = 0.02;
 
 export interface Watched {
   readonly tree: ProcessTree;
@@ -66,24 +66,24 @@ export function watchLimits({ clock, scheduler }: DriverHost, watched: Watched, 
   }
 
   /**
-   * Returns the delay until the next check: at most half the time in which the agent's container could run out of memory.
+   * Returns the delay until the next check: at most a quarter of the time in which the agent's container could run out of memory.
    * A sample of many processes that allocate waits for the memory lock of each, long enough for them to fill the container. They are then
    * suspended for the rest of the sample.
    */
   async function checkWithinContainer(): Promise<number> {
     if (groupKill === null) return checkProcesses();
-    const firstMs = await groupKill.untilFullMs();
+    const firstMs = groupKill.untilFullMs();
     let containerMs = firstMs;
     let release: (() => void) | undefined;
     const holdIfFilling = async (): Promise<number> => {
-      containerMs = await groupKill.untilFullMs();
+      containerMs = groupKill.untilFullMs();
       if (containerMs < firstMs * (1 - MAX_FILLED_SHARE)) release ??= hold();
       return MIN_INTERVAL_MS;
     };
     const guard = repeat(scheduler, MIN_INTERVAL_MS, holdIfFilling, failed);
     try {
       const ownMs = await checkProcesses();
-      return Math.min(ownMs, Math.max(MIN_INTERVAL_MS, containerMs / 2));
+      return Math.min(ownMs, Math.max(MIN_INTERVAL_MS, containerMs / 4));
     } finally {
       await guard.stop();
       release?.();

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { release } from 'node:os';
 import type { Readable } from 'node:stream';
 
+import { GROUP_KILL } from '#agent/telemetry/group-kill.ts';
 import { MIB } from '#contract/primitives.ts';
 import { lowerSession } from '#runtime/os/priority.ts';
 import { preferForOomKill } from '#runtime/os/process-memory.ts';
@@ -99,6 +100,8 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
       args: ['--args', String(OPTIONS_PIPE), '--', ...system.perl, SUPERVISOR_PATH, tools.arch],
       filter: supervisorFilter(tools.arch),
       cgroup,
+      // Under a group kill, only the commands get a low priority (calls/listener.pl).
+      hasNormalPriority: GROUP_KILL !== null,
       extraPipes: 3,
       hasChannel: hasNetwork,
       hasWorkerPipes: options.hasChannel,

@@ -4,6 +4,7 @@ import { constants, openSync, readdirSync, statSync } from 'node:fs';
 import { Socket } from 'node:net';
 import path from 'node:path';
 
+import { GROUP_KILL } from '#agent/telemetry/group-kill.ts';
 import { messageOf } from '#runtime/errors.ts';
 import { lowerPriority, lowerSession } from '#runtime/os/priority.ts';
 import { preferForOomKill } from '#runtime/os/process-memory.ts';
@@ -90,7 +91,8 @@ export async function startCommand(
   if (child.pid === undefined) await once(child, 'spawn');
   const supervisor = Number(child.pid);
   const gone = endOf(child);
-  lowerPriority(supervisor);
+  // Under a group kill, only the command gets a low priority (calls/listener.pl).
+  if (GROUP_KILL === null) lowerPriority(supervisor);
   preferForOomKill(supervisor);
   let state: 'starting' | 'running' | 'ended' = 'starting';
   let isKilled = false;

@@ -83,7 +83,7 @@ afterEach(async ({ task }) => {
   if (task.result?.state === 'fail') console.error(await run('kubectl get pods,events; kubectl logs -l app.kubernetes.io/name || true'));
 });
 
-afterAll(() => host.end());
+afterAll(() => host?.end());
 
 describe.each([
   ['own', 'restricted'],

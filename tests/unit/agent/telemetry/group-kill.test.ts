@@ -22,7 +22,7 @@ it.each([
 });
 
 it.each([
-  [60, 30],
+  [120, 30],
   [0, 15],
   [10_000, 200],
 ])('a shard that could fill its container in %i ms is sampled again after %i ms', async (ms, expected) => {
@@ -39,15 +39,15 @@ it.each([
     output: {},
   } as Watched;
   const host = { clock: { ...clock, now: () => 0 }, scheduler: { ...scheduler, after } };
-  const watch = watchLimits(host, watched, { marginBytes: 0, untilFullMs: async () => ms });
+  const watch = watchLimits(host, watched, { marginBytes: 0, untilFullMs: () => ms });
   timers.splice(0)[0]?.run();
   await expect.poll(() => timers[0]?.ms).toBe(expected);
   await watch.stop();
 });
 
 it.each([
-  [91, ['memory']],
-  [89, ['hold', 'memory', 'release']],
+  [99, ['memory']],
+  [97, ['hold', 'memory', 'release']],
 ])('a shard is suspended during a slow sample only if the container fills: %i percent stays free', async (laterMs, expected) => {
   const events: string[] = [];
   const sample = Promise.withResolvers<TreeUsage>();
@@ -63,7 +63,7 @@ it.each([
     },
   } as unknown as Watched;
   let reads = 0;
-  const watch = watchLimits(realHost(), watched, { marginBytes: 0, untilFullMs: async () => ((reads += 1) === 1 ? 100 : laterMs) });
+  const watch = watchLimits(realHost(), watched, { marginBytes: 0, untilFullMs: () => ((reads += 1) === 1 ? 100 : laterMs) });
   await expect.poll(() => reads).toBeGreaterThan(2);
   sample.resolve({ memoryBytes: 0, exceeded: 'memory' });
   await watch.stop();
