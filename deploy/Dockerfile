@@ -17,12 +17,12 @@ RUN install -d -o node -g node -m 700 /data && install -d -o node -g node /var/c
 ENV CORPGRID_CACHE_DIR=/var/cache/corpgrid
 
 FROM base AS agent
-RUN apt-get update && apt-get install -y --no-install-recommends libgomp1 python3 python3-venv && rm -rf /var/lib/apt/lists/*
+# Debian's security updates have bubblewrap 0.12, which jobs with an image need.
+RUN apt-get update && apt-get install -y --no-install-recommends bubblewrap libgomp1 python3 python3-venv && rm -rf /var/lib/apt/lists/*
 USER node
 # Otherwise every new container would download these.
-RUN for tool in bubblewrap uv; do \
-      node /usr/local/lib/node_modules/corpgrid/dist/agent/builds/install-tool.main.js $tool && ls $CORPGRID_CACHE_DIR/$tool-*/.complete || exit; \
-    done && corpgrid engines install cpu && rm -rf $CORPGRID_CACHE_DIR/mamba ~/.npm
+RUN node /usr/local/lib/node_modules/corpgrid/dist/agent/builds/install-tool.main.js uv && ls $CORPGRID_CACHE_DIR/uv-*/.complete \
+    && corpgrid engines install cpu && rm -rf $CORPGRID_CACHE_DIR/mamba ~/.npm
 VOLUME /data
 ENTRYPOINT ["tini", "-s", "--", "corpgrid", "agent", "--dedicated", "--state", "/data/agent"]
 

@@ -7,6 +7,7 @@ RUN apt-get purge -qy --auto-remove git 'python3*' 'libpython3*' perl
 
 FROM debian AS node
 COPY node /opt/node
+RUN sed -i 'p; s/ bookworm /-security bookworm-security /' /etc/apt/sources.list
 ENV NPM_CONFIG_PREFIX=/usr/local
 RUN usermod --login node --home /home/node --move-home user && groupmod --new-name node user
 
