@@ -88,6 +88,7 @@ const args = [
   'run',
   '--reporter=default',
   '--reporter=json',
+  ...(isFull && selected.length > 1 ? ['--reporter=./scripts/testing/early-errors.ts'] : []),
   `--outputFile.json=${reportFile}`,
   ...excluded.map((pattern) => `--exclude=${pattern}`),
   ...(vitestArgs ?? []),
