@@ -159,6 +159,10 @@ export async function stopMachine(agent: GridProcess, ms: number): Promise<void>
   signalAll(pids, 'SIGCONT');
 }
 
+export function killTree(pid: number): void {
+  signalAll(runningTree(pid), 'SIGKILL');
+}
+
 /** A process and its descendants, without those that are suspended. */
 function runningTree(pid: number): number[] {
   const children = globSync(`/proc/${pid}/task/*/children`).flatMap((file) => readKernelFile(file).match(/\d+/g) ?? []);

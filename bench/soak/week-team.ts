@@ -1,14 +1,15 @@
+import assert from 'node:assert/strict';
 import { mkdir, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 
-import { sh } from '#tests/integration/deploy/steps.ts';
 import { createVenv } from '#tests/support/python-venv.ts';
 
 import { stream } from '../failover-stream/failover-stream-answer.ts';
-import { MODELS, type Office, withCli } from './week-office.ts';
+import { MODELS, type Office, PEOPLE } from './week-office.ts';
+import { type Compare, Person, type Submitted } from './week-person.ts';
 import { withRetries } from './with-retries.ts';
 
 /** What one tenant does in a day. Each result is compared with that of a run without a grid. */
@@ -19,8 +20,10 @@ const CALLS = 20;
 const REPEATS = 4;
 const SUM = `awk -F, '{ s[$1] += $2 } END { for (k in s) print k "," s[k] }'`;
 const FILES = {
-  // It needs 30 s of running time with a pause of 0.5.
-  'long.sh': 'h=$1; for n in $(seq 60); do h=$(echo "$h" | sha256sum); sleep "$2"; done; echo "$h"',
+  // It needs 30 s of running time on the grid.
+  'long.sh': 'h=$1; for n in $(seq 15); do h=$(echo "$h" | sha256sum); sleep $((ON_GRID * 2)); done; echo "$h"',
+  // On the grid, it runs a command once the benchmark has removed its file.
+  'hold.sh': 'if [ "$ON_GRID" ]; then : > /tmp/held; while [ -e /tmp/held ]; do sleep 1; done; fi; exec "$@"',
   'sum.sh': `${SUM} "$@" | LC_ALL=C sort`,
   'map.py': `import concurrent.futures, sys, corpgrid
 day = int(sys.argv[1])
@@ -36,22 +39,37 @@ export const counters = defineActor({
 });`,
 };
 
-export type Compare = (what: string, found: unknown, expected: unknown) => void;
+type Tenant = keyof typeof PEOPLE;
+type People = readonly [Person, Person, Person];
 
 export class Team {
+  /** The first one also owns the schedule. */
+  readonly people: People;
   readonly #office: Office;
   readonly #tenant: string;
   readonly #compare: Compare;
   readonly #folder: string;
   readonly #s3: S3Client;
-  /** Commands have their own key, because only their number of shards is known. */
-  readonly #keys = { commands: '', programs: '' };
-  readonly #received = { shards: 0, promptTokens: 0, completionTokens: 0 };
-  #program = '';
+  /** Programs have their own key, because their number of shards is not known. */
+  #programsKey = '';
+  readonly #tokens = { promptTokens: 0, completionTokens: 0 };
   #calls = 0;
 
-  constructor(office: Office, tenant: string, compare: Compare) {
+  static async create(office: Office, tenant: Tenant, compare: Compare): Promise<Team> {
+    async function createPerson(name: string): Promise<Person> {
+      const { key } = await office.grid.client.createKey({ name, tenant, role: 'submitter' });
+      return new Person(office, { name, tenant, key }, compare);
+    }
+    const [first, second, third] = PEOPLE[tenant];
+    const team = new Team(office, await Promise.all([createPerson(first), createPerson(second), createPerson(third)]), compare);
+    await team.#setUp();
+    return team;
+  }
+
+  private constructor(office: Office, people: People, compare: Compare) {
+    const [{ tenant }] = people;
     const { endpoint, region, accessKeyId, secretAccessKey } = office.bucket;
+    this.people = people;
     this.#office = office;
     this.#tenant = tenant;
     this.#compare = (what, ...values) => compare(`${tenant}: ${what}`, ...values);
@@ -59,11 +77,10 @@ export class Team {
     this.#s3 = new S3Client({ endpoint, region, forcePathStyle: true, credentials: { accessKeyId, secretAccessKey } });
   }
 
-  async setUp(): Promise<void> {
+  async #setUp(): Promise<void> {
     const { grid, bucket, programs } = this.#office;
     const tenant = this.#tenant;
-    for (const name of ['commands', 'programs'] as const)
-      this.#keys[name] = ((await grid.client.post('/api/keys', { name, tenant })) as { key: string }).key;
+    this.#programsKey = (await grid.client.createKey({ name: 'programs', tenant, role: 'submitter' })).key;
     const prefix = `s3://${bucket.bucket}/${tenant}`;
     const limits = { memoryMiB: 64 };
     const jobs = {
@@ -79,42 +96,53 @@ export class Team {
     await this.#sh(`corpgrid tenants set ${tenant} --allow-host ${new URL(bucket.endpoint).host}`, grid.adminKey);
     await this.#sh(`printf '%s\\n' ${secret} | corpgrid secrets set s3:${bucket.bucket}`);
     await this.#sh(`corpgrid schedules create nightly nightly.json --cron '0 22 29 2 *'`);
-    await this.#sh('corpgrid deploy ./counters.js --name stats --no-environment --memory 512M --max-parallel 1', this.#keys.programs);
+    await this.#sh('corpgrid deploy ./counters.js --name stats --no-environment --memory 512M --max-parallel 1', this.#programsKey);
   }
 
   /** Takes this CLI, and the Python client of the same version from the coordinator. */
   async installClients(program: string): Promise<void> {
-    this.#program = program;
+    for (const person of this.people) person.program = program;
     await this.#sh(`../.venv/bin/pip install --quiet ${this.#office.grid.url}/python/corpgrid-$(corpgrid --version)-py3-none-any.whl`);
   }
 
-  /** Returns the job's id. */
-  async submitLongCommands(day: number): Promise<string> {
-    const run = `corpgrid run --no-wait --json --memory 64M --array 1-${LONG_SHARDS} -- sh long.sh ${day}-{shard} 0.5`;
-    return (JSON.parse(await this.#sh(run)) as { id: string }).id;
+  submitLongCommands(day: number): Promise<Submitted>[] {
+    return this.people.map((person) => person.submit('long', LONG_SHARDS, `sh long.sh ${person.name}-${day}-{shard}`));
   }
 
-  async collectLongCommands(id: string, day: number): Promise<void> {
-    await this.#sh(`corpgrid results ${id} --wait --out ../long; corpgrid verify ../long`);
-    const local = await this.#sh(`for n in $(seq 0 ${LONG_SHARDS - 1}); do sh long.sh ${day}-$n 0; done`);
-    this.#compare('long commands', await this.#sh(`corpgrid results ${id}`), local);
-    this.#received.shards += LONG_SHARDS;
+  /** Each person must see those of the finished `jobs` that belong to this tenant, and nothing of the others. */
+  async checkVisibility(jobs: readonly Submitted[]): Promise<void> {
+    for (const { client } of this.people) {
+      assert.deepEqual(new Set((await client.jobs()).map(({ tenant }) => tenant)), new Set([this.#tenant]));
+      assert.deepEqual(
+        (await client.schedules()).map(({ tenant }) => tenant),
+        [this.#tenant],
+      );
+      for (const { id, owner } of jobs) {
+        for (const read of [() => client.job(id), () => client.logs(id, {}), async () => (await client.output(id, 0)).text()]) {
+          if (owner.tenant === this.#tenant) await read();
+          else await assert.rejects(read, { code: 'NOT_FOUND' });
+        }
+      }
+    }
+  }
+
+  async verifyReceipts(): Promise<void> {
+    await this.#sh('corpgrid results long --out ../long; corpgrid verify ../long');
   }
 
   async useSparePool(): Promise<void> {
-    this.#compare('temporary agent', await this.#sh('corpgrid run --pool spare -- sh long.sh x 0'), await this.#sh('sh long.sh x 0'));
-    this.#received.shards += 1;
+    await this.people[1].run('spare', 1, 'factor 5005', '--pool spare');
   }
 
   async map(day: number): Promise<void> {
-    const run = (where: string): Promise<string> => this.#sh(`../.venv/bin/python map.py ${day} ${where}`, this.#keys.programs);
+    const run = (where: string): Promise<string> => this.#sh(`../.venv/bin/python map.py ${day} ${where}`, this.#programsKey);
     this.#compare('Python map', await run('grid'), await run('here'));
   }
 
   async callEntities(): Promise<void> {
     for (let n = 0; n < CALLS; n++) {
       const call = this.#calls++;
-      const headers = { authorization: `Bearer ${this.#keys.programs}`, 'idempotency-key': `call-${call}` };
+      const headers = { authorization: `Bearer ${this.#programsKey}`, 'idempotency-key': `call-${call}` };
       const reply = await withRetries('a call', async (tries) => {
         const url = `${this.#url(call + tries)}/api/deployments/stats/counter/c${call % 5}/add`;
         const response = await fetch(url, { method: 'POST', headers, body: '{"payload":1}' });
@@ -130,10 +158,10 @@ export class Team {
     for (let n = 0; n < CALLS / 2; n++) {
       for (const [model, text] of Object.entries(MODELS)) {
         const request = { model, messages: [{ role: 'user', content: 'count' }], max_tokens: 4 * REPEATS, temperature: 0 };
-        const { error, content, promptTokens, completionTokens } = await stream({ url: this.#url(n), key: this.#keys.programs }, request);
+        const { error, content, promptTokens, completionTokens } = await stream({ url: this.#url(n), key: this.#programsKey }, request);
         this.#compare(`model ${model}`, error ?? content.trim(), text.repeat(REPEATS).trim());
-        this.#received.promptTokens += promptTokens ?? 0;
-        this.#received.completionTokens += completionTokens ?? 0;
+        this.#tokens.promptTokens += promptTokens ?? 0;
+        this.#tokens.completionTokens += completionTokens ?? 0;
         await sleep(1_000);
       }
     }
@@ -142,7 +170,9 @@ export class Team {
   async runNightly(day: number): Promise<void> {
     const Bucket = this.#office.bucket.bucket;
     for (let file = 0; file < NIGHT_FILES; file++) {
-      const Body = Array.from({ length: 200 }, (_, row) => `region-${row % 7},${(row * day + file) % 101}\n`).join('');
+      const Body = Array.from({ length: 200 }, (_, row) => `region-${row % 7},${(row * day + file + this.#tenant.length) % 101}\n`).join(
+        '',
+      );
       await writeFile(path.join(this.#folder, `${file}.csv`), Body);
       await this.#s3.send(new PutObjectCommand({ Bucket, Key: `${this.#tenant}/inbox/${file}.csv`, Body }));
     }
@@ -153,14 +183,15 @@ export class Team {
     });
     const { Body } = await this.#s3.send(new GetObjectCommand({ Bucket, Key: `${this.#tenant}/report/totals.csv` }));
     this.#compare('nightly pipeline', (await Body?.transformToString())?.trim(), await this.#sh('sh sum.sh ../*.csv'));
-    this.#received.shards += NIGHT_FILES + 1;
+    this.people[0].shardsReceived += NIGHT_FILES + 1;
   }
 
   async checkUsage(): Promise<void> {
     const totalOf = async (key: string) => (await this.#office.grid.client.usageTotals({ tenant: this.#tenant, key })).total;
-    const { shards } = await totalOf('commands');
+    for (const { name, shardsReceived } of this.people)
+      this.#compare(`the shards of ${name}`, (await totalOf(name)).shards, shardsReceived);
     const { promptTokens, completionTokens } = await totalOf('programs');
-    this.#compare('usage', { shards, promptTokens, completionTokens }, this.#received);
+    this.#compare('tokens', { promptTokens, completionTokens }, this.#tokens);
   }
 
   /** Moves the schedule's next time to now, and returns that. */
@@ -175,8 +206,7 @@ export class Team {
     return this.#office.urls[serial % 2] ?? '';
   }
 
-  #sh(script: string, key = this.#keys.commands): Promise<string> {
-    const login = { CORPGRID_URL: this.#office.urls.join(), CORPGRID_KEY: key, CORPGRID_CREDENTIALS: 'none' };
-    return sh(withCli(this.#program, script), path.join(this.#folder, 'work'), login);
+  #sh(script: string, key?: string): Promise<string> {
+    return this.people[0].sh(script, key);
   }
 }

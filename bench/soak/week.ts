@@ -2,79 +2,108 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect, isDeepStrictEqual } from 'node:util';
 
 import { MIB } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
 import { ownBytes } from '#runtime/os/process-memory.ts';
+import { shellWord } from '#runtime/os/shell-word.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { sh } from '#tests/integration/deploy/steps.ts';
-import { waitUntil } from '#tests/support/wait-until.ts';
 
-import { type Benchmark, rounded } from '../benchmark.ts';
-import { type Office, openOffice, TENANTS } from './week-office.ts';
-import { type Compare, Team } from './week-team.ts';
+import { type Benchmark, type Findings, missedOf, rounded } from '../benchmark.ts';
+import { breakMachine, bringProgram, damageCache, fillDisks, makeRoomBesideNotebook, restoreBackup, type Week } from './week-events.ts';
+import { Logs } from './week-logs.ts';
+import { type Office, openOffice, until } from './week-office.ts';
+import type { Compare } from './week-person.ts';
+import { Team } from './week-team.ts';
 
-/** The coordinators are upgraded on `upgradeDay`, and the agents on the next day, each while long commands run. */
-const FULL = { days: 7, upgradeDay: 3 };
-const QUICK = { days: 3, upgradeDay: 2 };
+/** The days of the events. The upgrades and the restore happen while long commands run, and the day of the restore is the last. */
+const FULL = { coordinators: 3, agents: 4, faults: 5, restore: 8 };
+const QUICK = { coordinators: 1, agents: 2, faults: 2, restore: 3 };
+type Calendar = typeof FULL;
 const VISITS = 3;
 const MAX_VISIT_MS = 10_000;
 const MAX_DAY_MS = 900_000;
 
 export const soakWeek: Benchmark = {
-  about: 'a compressed office week of two tenants, with an upgrade from the last release to the built package (minutes, even with --quick)',
+  about:
+    'a compressed office week of six people, with faults, a restore and an upgrade from the last release (needs root; minutes, even with --quick)',
   async run({ quick, note }) {
-    const { days, upgradeDay } = quick ? QUICK : FULL;
-    const figures = { days, resultsCompared: 0, resultsWrong: 0 };
-    const compare: Compare = (what, found, expected) => {
-      figures.resultsCompared += 1;
-      if (isDeepStrictEqual(found, expected)) return;
-      figures.resultsWrong += 1;
-      note(`${what} differs: ${inspect({ found, expected }, { maxStringLength: 400 })}`);
-    };
-    await using stack = new AsyncDisposableStack();
-    const office = await openOffice(stack);
-    const teams = TENANTS.map((tenant) => new Team(office, tenant, compare));
-    await Promise.all(teams.map((team) => team.setUp()));
-    const sizes: Record<string, number>[] = [];
-    for (let day = 1; day <= days; day++) {
-      const overdue = sleep(MAX_DAY_MS, null, { ref: false }).then(() => Promise.reject(new Error(`day ${day} did not end`)));
-      await Promise.race([runDay(office, teams, day, upgradeDay), overdue]);
-      sizes.push(await measureMiB(office));
-      note(`day ${day}, in MiB: ${JSON.stringify(sizes.at(-1))}`);
-    }
-    for (const team of teams) await team.checkUsage();
-    for (const by of ['tenant', 'key', 'device'] as const) {
-      const { rows, total } = await office.grid.client.usageTotals({ by });
-      for (const name of ['shards', 'completionTokens'] as const)
-        compare(`the sum of ${name} by ${by}`, sum(rows.map((row) => row[name])), total[name]);
-    }
-    // The processes of the new version have then run for more than a day.
-    const early = sizes.at(upgradeDay + 1) ?? {};
-    const late = sizes.at(-1) ?? {};
-    const growth = Object.entries(early).map(([name, mib]) => [`${name} late/early`, rounded((late[name] ?? NaN) / mib)] as const);
-    const targets = { resultsWrong: { atMost: 0 }, ...Object.fromEntries(growth.map(([name]) => [name, { atMost: 1.1 }])) };
-    return { figures, ratios: Object.fromEntries(growth), targets, absent: {} };
+    await sh('test "$(id -u)" = 0 && command -v sqlite3', '/').catch(() => {
+      throw new GridError('BAD_SPEC', 'soak-week mounts file systems and uses sqlite3', { fix: 'install sqlite3, and run it as root' });
+    });
+    using logs = new Logs(note);
+    const findings = await runWeek(quick ? QUICK : FULL, logs);
+    logs.hasPassed = missedOf(findings).length === 0;
+    return findings;
   },
 };
 
+async function runWeek(calendar: Calendar, logs: Logs): Promise<Findings> {
+  const figures = { days: 0, resultsCompared: 0, resultsWrong: 0 };
+  const compare: Compare = (what, found, expected) => {
+    figures.resultsCompared += 1;
+    if (isDeepStrictEqual(found, expected)) return;
+    figures.resultsWrong += 1;
+    logs.note(`${what} differs: ${inspect({ found, expected }, { maxStringLength: 400 })}`);
+  };
+  await using stack = new AsyncDisposableStack();
+  const office = await openOffice(stack, logs);
+  const [design, research] = await Promise.all([Team.create(office, 'design', compare), Team.create(office, 'research', compare)]);
+  const sizes = new Map<number, Record<string, number>>();
+  while (figures.days < calendar.restore && figures.resultsWrong === 0) {
+    const day = ++figures.days;
+    const overdue = sleep(MAX_DAY_MS, null, { ref: false }).then(() => Promise.reject(new Error(`day ${day} did not end`)));
+    await Promise.race([runDay({ office, design, research, compare }, day, calendar), overdue]);
+    sizes.set(day, await measureMiB(office));
+    logs.note(`day ${day}, in MiB: ${JSON.stringify(sizes.get(day))}`);
+    logs.save();
+  }
+  for (const by of ['tenant', 'key', 'device'] as const) {
+    const { rows, total } = await office.grid.client.usageTotals({ by });
+    for (const name of ['shards', 'completionTokens'] as const)
+      compare(`the sum of ${name} by ${by}`, sum(rows.map((row) => row[name])), total[name]);
+  }
+  // No process restarts between these days. A quick week has no such period.
+  const early = (calendar === FULL ? sizes.get(calendar.faults) : undefined) ?? {};
+  const late = sizes.get(calendar.restore - 1) ?? {};
+  const growth = Object.entries(early).map(([name, mib]) => [`${name} late/early`, rounded((late[name] ?? NaN) / mib)] as const);
+  const targets = { resultsWrong: { atMost: 0 }, ...Object.fromEntries(growth.map(([name]) => [name, { atMost: 1.1 }])) };
+  return { figures, ratios: Object.fromEntries(growth), targets, absent: {} };
+}
+
 const sum = (values: readonly number[]): number => values.reduce((all, value) => all + value, 0);
 
-async function runDay(office: Office, teams: readonly Team[], day: number, upgradeDay: number): Promise<void> {
-  const { client } = office.grid;
-  const jobs = await Promise.all(teams.map(async (team) => ({ team, id: await team.submitLongCommands(day) })));
-  for (const { id } of jobs) await waitUntil('the long commands run', async () => (await client.job(id)).state !== 'queued');
-  if (day === upgradeDay) {
+async function runDay(week: Week, day: number, calendar: Calendar): Promise<void> {
+  const { office, design, research } = week;
+  const teams = [design, research];
+  const jobs = await Promise.all(teams.flatMap((team) => team.submitLongCommands(day)));
+  // Placement may keep a job's last shards from the slow machine.
+  await until('the grid is full', async () => (await office.withFreeSlots()).every((name) => name === 'slow'));
+  if (day === calendar.coordinators) {
     await Promise.all([office.upgradeCoordinators(), ...teams.map((team) => team.callEntities())]);
     await office.startAutoscaler();
-    // The other tenant keeps its old clients.
-    await teams[0]?.installClients(office.programs.new);
+    await design.installClients(office.programs.new);
   }
-  if (day === upgradeDay + 1) await office.upgradeAgents();
+  if (day === calendar.agents) await office.upgradeAgents();
+  if (day === calendar.restore) await restoreBackup(week, jobs);
   await Promise.all([
     ...office.desks.map((desk, index) => comeAndGo(desk, seededRandom(10 * day + index))),
-    ...jobs.flatMap(({ team, id }) => [team.collectLongCommands(id, day), team.map(day), team.callEntities(), team.chat()]),
+    ...jobs.map((job) => job.collect()),
+    ...teams.flatMap((team) => [team.map(day), team.callEntities(), team.chat()]),
   ]);
-  await Promise.all(teams.flatMap((team) => [team.runNightly(day), ...(day >= upgradeDay ? [team.useSparePool()] : [])]));
-  const hasRetired = async (): Promise<boolean> => (await client.devices()).length === office.agents.size;
-  await waitUntil('the temporary devices have retired', hasRetired, 120_000, 500);
+  await Promise.all([
+    ...teams.flatMap((team) => [team.runNightly(day), team.verifyReceipts(), team.checkVisibility(jobs)]),
+    ...(day >= calendar.coordinators ? teams.map((team) => team.useSparePool()) : []),
+  ]);
+  await until('the temporary devices have retired', async () => !(await office.grid.client.devices()).some(({ temporary }) => temporary));
+  const events = [
+    ...(day === calendar.agents ? [bringProgram, makeRoomBesideNotebook] : []),
+    ...(day === calendar.faults ? [breakMachine, damageCache, fillDisks] : []),
+  ];
+  for (const event of events) {
+    office.logs.note(`day ${day}: ${event.name}`);
+    await event(week);
+  }
+  for (const team of teams) await team.checkUsage();
 }
 
 async function comeAndGo(desk: Office['desks'][number], random: () => number): Promise<void> {
@@ -89,13 +118,13 @@ async function comeAndGo(desk: Office['desks'][number], random: () => number): P
 async function measureMiB(office: Office): Promise<Record<string, number>> {
   // Files may disappear while they are counted.
   const onDisk = async (...folders: string[]): Promise<number> =>
-    Number.parseInt(await sh(`du -scB1 ${folders.join(' ')} | tail -1`, office.grid.folder), 10);
+    Number.parseInt(await sh(`du -scB1 ${folders.map(shellWord).join(' ')} | tail -1`, office.grid.folder), 10);
   const rows = await office.query<{ size: number }>('select pg_database_size(current_database())::float8 as size');
   const bytes = {
     'coordinators’ memory': sum(office.coordinators().map(({ pid }) => ownBytes(pid))),
-    'agents’ memory': sum(Array.from(office.agents.values(), ({ pid }) => ownBytes(pid))),
-    'objects and database': (await onDisk('data')) + sum(rows.map(({ size }) => size)),
-    'agents’ disks': await onDisk(...office.agents.keys(), 'spare'),
+    'agents’ memory': sum(office.agentPids().map((pid) => ownBytes(pid))),
+    'objects and database': (await onDisk(office.disks.data)) + sum(rows.map(({ size }) => size)),
+    'agents’ disks': await onDisk(...Object.values(office.states), 'spare'),
   };
   return Object.fromEntries(Object.entries(bytes).map(([name, value]) => [name, rounded(value / MIB)]));
 }

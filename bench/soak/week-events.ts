@@ -1,0 +1,156 @@
+import assert from 'node:assert/strict';
+import { globSync, rmSync } from 'node:fs';
+import path from 'node:path';
+
+import type { AttemptDetail } from '#contract/api/live.ts';
+import { damage } from '#tests/support/damage.ts';
+
+import { openNotebook } from './week-notebook.ts';
+import { type Office, until } from './week-office.ts';
+import type { Compare, Submitted } from './week-person.ts';
+import type { Team } from './week-team.ts';
+
+/** What happens once in the week. Each event asserts that the grid has noticed it, and compares the results of the affected jobs. */
+
+export interface Week {
+  readonly office: Office;
+  /** This tenant upgrades its clients with the coordinators. */
+  readonly design: Team;
+  /** This tenant keeps its old clients. */
+  readonly research: Team;
+  readonly compare: Compare;
+}
+
+const inStates = ({ states }: Office, pattern: string): string[] =>
+  globSync(Object.values(states).map((state) => path.join(state, pattern)));
+
+/** One file for each shard that waits in `hold.sh`. */
+const heldShards = (office: Office): string[] => inStates(office, 'work/*/tmp/held');
+
+function releaseShards(office: Office): void {
+  for (const file of heldShards(office)) rmSync(file, { force: true });
+}
+
+async function finishHeld(office: Office, job: Submitted): Promise<void> {
+  const timer = setInterval(() => releaseShards(office), 500);
+  await job.collect().finally(() => clearInterval(timer));
+}
+
+async function attemptsOf({ owner, id, shards }: Submitted): Promise<AttemptDetail[]> {
+  const details = await Promise.all(Array.from({ length: shards }, (_, shard) => owner.client.shard(id, shard)));
+  return details.flatMap(({ attempts }) => attempts);
+}
+
+/** The program is installed only in its user's folder. */
+export async function bringProgram({ design }: Week): Promise<void> {
+  const [, person] = design.people;
+  const program = path.join(person.folder, '../opt/sqlite/bin/sqlite3');
+  await person.sh(`install -D "$(command -v sqlite3)" '${program}'`);
+  const command = `'${program}' :memory: 'select {shard}, sum(value * value % (7 + {shard})) from generate_series(1, 9999)'`;
+  await assert.rejects(person.sh(`corpgrid run -- ${command}`), /--bring/);
+  await person.run('brought', 3, command, `--bring '${program}'`);
+}
+
+/** One person fills the grid while a notebook is open. A colleague and the other tenant get room, and no work is lost. */
+export async function makeRoomBesideNotebook({ office, design, research, compare }: Week): Promise<void> {
+  const [holder, colleague, analyst] = design.people;
+  const notebook = await openNotebook(analyst, compare);
+  await notebook.run('squares = [n * n % 9973 for n in range(5000)]; print(sum(squares))');
+
+  const sweep = await holder.submit('sweep', 2 * office.slots, 'sh hold.sh factor 7000{shard}', '--copies off');
+  await until('the sweep fills the grid', async () => (await office.withFreeSlots()).length === 0);
+  const { tenants, others } = await research.people[0].client.currentUsage();
+  assert(others.running > 0 && tenants.every(({ tenant }) => tenant === 'research'), 'another tenant must appear only as a sum');
+  const newcomers = [colleague, research.people[1]];
+  const small = await Promise.all(newcomers.map((person) => person.submit('small', 1, `sh long.sh ${person.name}`)));
+  await until('two shards have made room', async () => ((await holder.client.job(sweep.id)).interruptions?.displaced ?? 0) >= 2);
+  await notebook.run('print(max(squares))');
+  await Promise.all(small.map((job) => job.collect()));
+  await finishHeld(office, sweep);
+  const { interruptions } = await holder.client.job(sweep.id);
+  assert.partialDeepStrictEqual(interruptions, { restarts: 0, lostSeconds: 0 });
+
+  await notebook.run('import pathlib; print(pathlib.Path("squares.txt").write_text(str(squares)))');
+  await notebook.close('squares.txt');
+}
+
+/** A program of one machine only fails. The job has no retries. */
+export async function breakMachine({ office, research }: Week): Promise<void> {
+  const { pid, device } = office.agent('desk-1');
+  const onMachine = `nsenter --mount --target ${pid}`;
+  await office.admin(`${onMachine} mount --bind /usr/bin/false /usr/bin/factor`);
+  const job = await research.people[1].run('factors', 2 * office.slots, `sh -ec 'factor 9000{shard}; sleep $((ON_GRID * 3))'`);
+  await office.admin(`${onMachine} umount /usr/bin/factor`);
+  const overruled = (await attemptsOf(job)).filter((attempt) => attempt.overruled);
+  assert.deepEqual(new Set(overruled.map((attempt) => attempt.device)), new Set([device]));
+  assert.match((await job.owner.client.job(job.id)).warning ?? '', /desk-1/);
+}
+
+/** One byte of a cached input changes before the running shards read it. With this many files, they read the cache through an overlay. */
+export async function damageCache({ office, research }: Week): Promise<void> {
+  const [, , person] = research.people;
+  await person.sh('mkdir -p ../rows; for n in $(seq 300); do echo "row $n" > ../rows/$n.row; done');
+  const read = `sh -c 'cat $([ "$ON_GRID" ] || echo ../)rows/*.row | LC_ALL=C sort | sha256sum'`;
+  const job = await person.submit('rows', 3, `sh hold.sh ${read}`, '--input ../rows');
+  await until('the shards have their inputs', () => heldShards(office).length === job.shards);
+  for (const file of inStates(office, 'bundles/*/files/**/150.row')) await damage(file, 'one byte changed');
+  await finishHeld(office, job);
+  assert.match((await attemptsOf(job)).map(({ reason }) => reason).join(), /150\.row was changed or removed on its machine/);
+}
+
+/** Returns a function that frees the space. */
+async function fill(office: Office, folder: string): Promise<() => void> {
+  const file = path.join(folder, 'filler');
+  // Other processes write meanwhile, so the free space is not known in advance.
+  await assert.rejects(office.admin(`LC_ALL=C cat /dev/zero > '${file}'`), /No space left/);
+  return () => rmSync(file);
+}
+
+/** A desktop with a full disk gets no shards. Finished results wait while the coordinators' disk is full. */
+export async function fillDisks({ office, design, research }: Week): Promise<void> {
+  const { client } = office.grid;
+  const { device } = office.agent('desk-2');
+  const freeDesk = await fill(office, office.disks.desk);
+  await until('the desktop reports its full disk', async () => (await client.device(device)).diskFull === true);
+  const job = await design.people[2].submit('tables', office.slots, 'sh hold.sh seq -s , {shard} 20000', '--copies off');
+  await until('the other machines are full', async () => (await office.withFreeSlots()).every((name) => name === 'desk-2'));
+  await until('shards have started', () => heldShards(office).length > 0);
+
+  const freeData = await fill(office, office.disks.data);
+  await until('the coordinator reports its full disk', async () => (await client.why(job.id)).hold === 'disk');
+  const finished = heldShards(office).length;
+  releaseShards(office);
+  await until('the results wait on their agents', () => inStates(office, 'outputs/*').length >= finished);
+  await assert.rejects(research.people[0].submit('refused', 1, 'true'), /disk full/);
+  assert.partialDeepStrictEqual((await client.job(job.id)).counts, { done: 0 });
+  freeData();
+  await finishHeld(office, job);
+  assert(!(await attemptsOf(job)).some((attempt) => attempt.device === device), 'the desktop with the full disk got a shard');
+  assert.equal((await client.job(job.id)).interruptions?.restarts ?? 0, 0, 'a result that waited was computed again');
+  freeDesk();
+  await until('the desktop has space again', async () => (await client.device(device)).diskFull === undefined);
+}
+
+/** The coordinators lose their database and their files while `running` jobs are unfinished. The caller collects those. */
+export async function restoreBackup({ office, design, compare }: Week, running: readonly Submitted[]): Promise<void> {
+  const { client } = office.grid;
+  const [person] = design.people;
+  const readEarlierResult = (): Promise<string> => design.people[2].sh('corpgrid results tables');
+  const earlierResult = await readEarlierResult();
+  await office.startBackups();
+  const later = await person.run('later', 1, 'factor 1001');
+  await office.loseAndRestore();
+  const unfinished = await office.query<{ id: string }>('select id from jobs where finished_at is null');
+  assert(
+    running.some((job) => unfinished.some(({ id }) => id === job.id)),
+    'the backup has no unfinished job',
+  );
+  await office.startCoordinators();
+
+  await assert.rejects(person.client.job(later.id), { code: 'NOT_FOUND' });
+  person.shardsReceived -= later.shards;
+  compare('a result from before the backup', await readEarlierResult(), earlierResult);
+  const { damaged, missing } = await client.verifyObjects(false);
+  assert.deepEqual([...damaged, ...missing], []);
+  assert.match(await office.admin('corpgrid events'), /restore/);
+}

@@ -1,0 +1,68 @@
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { on, once } from 'node:events';
+
+import { WebSocket } from 'ws';
+
+import { shellWord } from '#runtime/os/shell-word.ts';
+
+import { until } from './week-office.ts';
+import type { Compare, Person } from './week-person.ts';
+import { withRetries } from './with-retries.ts';
+
+const PACKAGES = 'jupyter-server==2.21.3,ipykernel==7.4.0';
+
+interface KernelMessage {
+  readonly parent_header: { readonly msg_id?: string };
+  readonly content: { readonly text?: string; readonly evalue?: string; readonly execution_state?: string };
+}
+
+export interface Notebook {
+  run(cell: string): Promise<void>;
+  /** Presses Ctrl-C. Compares what the cells have printed, and a file that they have written, with a local run. */
+  close(file: string): Promise<void>;
+}
+
+/** Starts Jupyter as a session, and connects to a kernel through the published port, as a browser does. */
+export async function openNotebook(person: Person, compare: Compare): Promise<Notebook> {
+  const flags = `--publish 0:8888 --memory 1G --pip ${PACKAGES} --out ../notebook`;
+  const session = person.start(`exec '${process.execPath}' '${person.program}' run ${flags} -- jupyter server`);
+  async function printed(pattern: RegExp): Promise<string> {
+    await Promise.race([session.stdout, until(`the session prints ${pattern}`, () => pattern.test(session.output()))]);
+    return pattern.exec(session.output())?.[1] ?? assert.fail(session.output());
+  }
+  const kernels = `${await printed(/ is at (http\S+)\n/)}/api/kernels`;
+  const headers = { authorization: `token ${await printed(/token=(\w{48})/)}` };
+  const response = await withRetries('the start of a kernel', () => fetch(kernels, { method: 'POST', headers }));
+  assert.equal(response.status, 201);
+  const { id } = (await response.json()) as { id: string };
+  const socket = new WebSocket(`${kernels}/${id}/channels`, { headers });
+  await once(socket, 'open');
+  // An error also closes the socket, which the next cell reports.
+  socket.on('error', () => {});
+  const cells: string[] = [];
+  let output = '';
+
+  return {
+    async run(code) {
+      assert.equal(socket.readyState, WebSocket.OPEN, 'the connection to the kernel has closed');
+      cells.push(code);
+      const header = { msg_id: randomUUID(), msg_type: 'execute_request', session: id, username: person.name, version: '5.3' };
+      socket.send(JSON.stringify({ channel: 'shell', header, parent_header: {}, metadata: {}, content: { code, silent: false } }));
+      for await (const [data] of on(socket, 'message', { close: ['close'] })) {
+        const { parent_header: request, content } = JSON.parse(String(data)) as KernelMessage;
+        if (request.msg_id !== header.msg_id) continue;
+        output += content.text ?? content.evalue ?? '';
+        if (content.execution_state === 'idle') return;
+      }
+    },
+    async close(file) {
+      socket.close();
+      session.interrupt();
+      await session.stdout;
+      compare('the notebook’s cells', output.trim(), await person.sh(`cd ..; .venv/bin/python -c ${shellWord(cells.join('\n'))}`));
+      compare('the notebook’s file', await person.sh(`cat ../notebook/${file}`), await person.sh(`cat ../${file}`));
+      person.shardsReceived += 1;
+    },
+  };
+}
