@@ -87,7 +87,8 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
     const opened = await objects.open(sha256, range ?? undefined);
     if (opened === null) throw missing(sha256);
     response.writeHead(status, headers);
-    await pipeline(opened.stream, response);
+    // `pipeline` does not close its source if the client has already disconnected.
+    await pipeline(opened.stream, response).finally(() => opened.stream.destroy());
   }
 
   async function refuse(request: IncomingMessage, response: ServerResponse, error: unknown): Promise<void> {
@@ -127,7 +128,7 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
 class RangeNotSatisfiable extends GridError {}
 
 function isDisconnect(error: unknown): boolean {
-  return ['ECONNRESET', 'EPIPE', 'ERR_STREAM_PREMATURE_CLOSE', 'ERR_STREAM_DESTROYED'].includes(
+  return ['ECONNRESET', 'EPIPE', 'ERR_STREAM_PREMATURE_CLOSE', 'ERR_STREAM_DESTROYED', 'ERR_STREAM_UNABLE_TO_PIPE'].includes(
     (error as NodeJS.ErrnoException).code ?? '',
   );
 }

@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
-import { createServer, request as httpRequest, type IncomingMessage, type Server } from 'node:http';
+import { createServer, request as httpRequest, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,6 +10,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 
 import { type DiskObjects, openDiskObjects } from '#runtime/objects/disk-objects.ts';
+import { createObjectHandler } from '#runtime/objects/object-handler.ts';
 import { createUrlSigner } from '#runtime/objects/signed-url.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
@@ -374,6 +376,27 @@ describe('the disk store with bad requests and faults', () => {
     }
     const response = await send(await disk.objects.presignGet(refOf(large), 60));
     expect(Buffer.from(await response.arrayBuffer()).equals(large)).toBe(true);
+  });
+
+  it('leaves no file open and reports no defect if a reader disconnects before its response begins', async () => {
+    await disk.objects.put(body);
+    const opened = await disk.objects.open(ref.sha256);
+    const handle = createObjectHandler({
+      objects: { ...disk.objects, open: async () => opened },
+      store: () => expect.unreachable(),
+      signer: createUrlSigner({ secret: SECRET, baseUrl: () => '', clock: disk.clock }),
+      onDefect: (error) => disk.defects.push(error),
+    });
+    await using server = createServer();
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const target = targetOf((await disk.objects.presignGet(ref, 60)).url);
+    const socket = connect((server.address() as AddressInfo).port, '127.0.0.1');
+    socket.write(`GET ${target} HTTP/1.1\r\nHost: x\r\n\r\n`);
+    const [request, response] = (await once(server, 'request')) as [IncomingMessage, ServerResponse];
+    socket.destroy();
+    await once(response, 'close');
+    await handle(request, response);
+    expect([opened?.stream.destroyed, disk.defects]).toEqual([true, []]);
   });
 
   it('removes the temporary files of a crash, and keeps the stored objects', async () => {
