@@ -7,6 +7,7 @@ import { build, type Plugin } from 'vite';
 
 import { BUNDLED_COMMANDS, stampOf } from '#bin/launcher/run-bundle.js';
 import { ROOT } from '#runtime/programs/locations.js';
+import { withCompiledPaths } from '#runtime/release/compile-source.ts';
 
 /**
  * Bundles the CLI's client commands for bin/launcher/run-bundle.js. The first line of a bundle is a comment with its header in JSON. The
@@ -91,7 +92,9 @@ export async function bundleCli(place: 'clone' | 'package'): Promise<{ readonly 
   const known = new Set(chunks.map(({ fileName }) => fileName));
   const missing = chunks.flatMap(({ imports }) => imports).find((name) => !known.has(name) && !isBuiltin(name));
   if (missing !== undefined) throw new Error(`a client command imports ${missing}, which the bundle lacks`);
-  const code = `\n({\n${chunks.map((chunk) => `'./${chunk.fileName}'(exports, require, BUNDLE_ROOT) {\n${chunk.code}\n},\n`).join('')}})\n`;
+  const joined = `\n({\n${chunks.map((chunk) => `'./${chunk.fileName}'(exports, require, BUNDLE_ROOT) {\n${chunk.code}\n},\n`).join('')}})\n`;
+  // The package has only the compiled files of the programs that a command starts.
+  const code = place === 'package' ? withCompiledPaths(joined) : joined;
   const foreign = code.split('\n').find((line) => /\P{ASCII}/u.test(line) && !/^\s*(\/[/*]|\*)/.test(line));
   if (foreign !== undefined) throw new Error(`the bundle must be ASCII, so escape the other characters of: ${foreign}`);
   const header = {

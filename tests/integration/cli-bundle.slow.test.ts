@@ -15,6 +15,8 @@ import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts'
 import { START_PROBE, startOf } from '#tests/support/start-probe.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
+import { bundleCli } from '../../scripts/package/bundle-cli.ts';
+
 let user: OrdinaryUser;
 const at = (name: string): string => path.join(user.home, 'clone', name);
 const BUNDLE = '.programs/cli/bundle.js';
@@ -101,4 +103,9 @@ it('uses the HTTP proxy under the machine’s own Node', async () => {
   replies[`${url}/api/jobs?limit=50`] = json([]);
   const env = { http_proxy: proxy.url, no_proxy: '', NO_PROXY: '', CORPGRID_URL: url, CORPGRID_KEY: 'cg_x' };
   expect(await runCorpgrid(['jobs', '--json'], env, undefined, LAUNCHER)).toEqual({ code: 0, stdout: '[]\n', stderr: '' });
+});
+
+it('starts no TypeScript file from the package, which has only compiled ones', async () => {
+  const { text } = await bundleCli('package');
+  expect(new Set(text.match(/\.main\.[jt]s\b/g))).toEqual(new Set(['.main.js']));
 });
