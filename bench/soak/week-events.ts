@@ -118,11 +118,10 @@ export async function fillDisks({ office, design, research }: Week): Promise<voi
 
   const freeData = await fill(office, office.disks.data);
   await until('the coordinator reports its full disk', async () => (await client.why(job.id)).hold === 'disk');
-  const finished = heldShards(office).length;
   releaseShards(office);
-  await until('the results wait on their agents', () => inStates(office, 'outputs/*').length >= finished);
+  await until('a result waits on its agent', async () => /had to wait/.test((await client.job(job.id)).warning ?? ''));
   await assert.rejects(research.people[0].submit('refused', 1, 'true'), /disk full/);
-  assert.partialDeepStrictEqual((await client.job(job.id)).counts, { done: 0 });
+  assert.equal((await client.job(job.id)).votes, 0, 'the full disk took a result');
   freeData();
   await finishHeld(office, job);
   assert(!(await attemptsOf(job)).some((attempt) => attempt.device === device), 'the desktop with the full disk got a shard');

@@ -44,7 +44,8 @@ export class Logs implements Disposable {
   start(user: string, script: string, cwd: string, env: Variables): Script {
     const label = `${user} #${++this.#scripts}`;
     this.#append(`${label} $ ${script}`);
-    const child = spawn('bash', ['-ec', script], { cwd, env: { ...process.env, ...env }, stdio: ['ignore', 'pipe', 'pipe'] });
+    // Real users have their own computers, and take no CPU time from the coordinators.
+    const child = spawn('nice', ['bash', '-ec', script], { cwd, env: { ...process.env, ...env }, stdio: ['ignore', 'pipe', 'pipe'] });
     this.#running.add(child);
     const texts = { stdout: '', stderr: '' };
     for (const name of ['stdout', 'stderr'] as const) {

@@ -62,7 +62,8 @@ export async function openNotebook(person: Person, compare: Compare): Promise<No
       await session.stdout;
       compare('the notebook’s cells', output.trim(), await person.sh(`cd ..; .venv/bin/python -c ${shellWord(cells.join('\n'))}`));
       compare('the notebook’s file', await person.sh(`cat ../notebook/${file}`), await person.sh(`cat ../${file}`));
-      person.shardsReceived += 1;
+      // The session, and the build of its environment.
+      person.shardsReceived += 2;
     },
   };
 }

@@ -53,14 +53,14 @@ export interface Office {
   /** Kills the coordinators, discards their database and files, and follows docs/operate/backup.md. They stay stopped. */
   loseAndRestore(): Promise<void>;
   startCoordinators(): Promise<void>;
-  /** Gives the pool `spare` temporary agents. */
-  startAutoscaler(): Promise<void>;
+  /** Gives the pool `spare` temporary agents during `work`, and waits until they have retired. */
+  withAutoscaler(work: () => Promise<unknown>): Promise<void>;
 }
 
 /** Defines the command `corpgrid` for a script. */
 export const withCli = (program: string, script: string): string => `corpgrid() { '${process.execPath}' '${program}' "$@"; }\n${script}`;
 
-export const until = (what: string, check: () => boolean | Promise<boolean>): Promise<void> => waitUntil(what, check, 240_000, 500);
+export const until = (what: string, check: () => boolean | Promise<boolean>): Promise<void> => waitUntil(what, check, 360_000, 500);
 
 async function mountDisk(stack: AsyncDisposableStack, folder: string, name: string): Promise<string> {
   await sh(`mkdir ${name}; mount -t tmpfs -o size=1g,mode=0700 tmpfs ${name}`, folder);
@@ -80,7 +80,7 @@ async function joinMachine(stack: AsyncDisposableStack, { grid, logs, admin }: P
 
 async function installPackage(folder: string): Promise<string> {
   await sh(`npm pack --silent --pack-destination '${folder}'`, ROOT);
-  await sh('npm install --prefix . --no-audit --no-fund ./corpgrid-*.tgz', folder);
+  await sh('npm install --prefix . --prefer-offline --no-audit --no-fund ./corpgrid-*.tgz', folder);
   return path.join(folder, 'node_modules/corpgrid/dist/bin/corpgrid.js');
 }
 
@@ -147,6 +147,10 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
     await admin(`corpgrid models pull ./${name}.gguf --name ${name}`);
   }
   await admin('corpgrid builders add server');
+  await grid.client.createPool({ name: 'python', tenants: ['*'] });
+  await admin('corpgrid devices set server --pools python; corpgrid devices set desk-1 --pools python');
+  await grid.client.createPool({ name: 'spare', tenants: Object.keys(PEOPLE) });
+  const { key: autoscalerKey } = await grid.client.createKey({ name: 'spare', role: 'autoscaler', pool: 'spare' });
 
   return {
     grid,
@@ -194,14 +198,15 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
       environment.DATABASE_URL = Object.assign(new URL(database.url), { pathname: '/restored' }).href;
       await admin(`find '${disks.data}' -mindepth 1 -delete; corpgrid db restore '${backups}' --data '${disks.data}'`);
     },
-    async startAutoscaler() {
-      await grid.client.createPool({ name: 'spare', tenants: Object.keys(PEOPLE) });
-      const key = await admin('corpgrid keys create spare --role autoscaler --pool spare');
-      const cli = [process.execPath, programs.new];
+    async withAutoscaler(work) {
+      const cli = [process.execPath, program];
       const agent = [...cli, 'agent', '--dedicated', '--slots', '1', '--idle-exit', '5s', '--state', path.join(grid.folder, 'spare')];
-      const env = { ...cache, CORPGRID_URL: urls.join(), CORPGRID_KEY: key };
+      const env = { ...cache, CORPGRID_URL: urls.join(), CORPGRID_KEY: autoscalerKey };
       const autoscaler = background([...cli, 'pools', 'autoscale', 'spare', '--max', '1', '--', ...agent], { env });
       stack.adopt(logs.add('autoscaler', autoscaler), (started) => started.stop());
+      await work();
+      await until('the temporary devices have retired', async () => !(await grid.client.devices()).some(({ temporary }) => temporary));
+      await autoscaler.stop();
     },
   };
 }

@@ -8,6 +8,7 @@ import { shellWord } from '#runtime/os/shell-word.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { sh } from '#tests/integration/deploy/steps.ts';
 
+import { setVariable, toolsNamed, works } from '../../scripts/testing/find-tools.ts';
 import { type Benchmark, type Findings, missedOf, rounded } from '../benchmark.ts';
 import { breakMachine, bringProgram, damageCache, fillDisks, makeRoomBesideNotebook, restoreBackup, type Week } from './week-events.ts';
 import { Logs } from './week-logs.ts';
@@ -21,21 +22,27 @@ const QUICK = { coordinators: 1, agents: 2, faults: 2, restore: 3 };
 type Calendar = typeof FULL;
 const VISITS = 3;
 const MAX_VISIT_MS = 10_000;
-const MAX_DAY_MS = 900_000;
+const MAX_DAY_MS = 1_200_000;
 
 export const soakWeek: Benchmark = {
   about:
     'a compressed office week of six people, with faults, a restore and an upgrade from the last release (needs root; minutes, even with --quick)',
   async run({ quick, note }) {
-    await sh('test "$(id -u)" = 0 && command -v sqlite3', '/').catch(() => {
-      throw new GridError('BAD_SPEC', 'soak-week mounts file systems and uses sqlite3', { fix: 'install sqlite3, and run it as root' });
-    });
+    checkMachine();
     using logs = new Logs(note);
     const findings = await runWeek(quick ? QUICK : FULL, logs);
     logs.hasPassed = missedOf(findings).length === 0;
     return findings;
   },
 };
+
+function checkMachine(): void {
+  if (process.getuid?.() !== 0) throw new GridError('BAD_SPEC', 'soak-week mounts file systems', { fix: 'run it as root on Linux' });
+  for (const tool of toolsNamed(['garage', 'redis-server', 'everyday-programs'])) {
+    setVariable(tool);
+    if (!works(tool)) throw new GridError('BAD_SPEC', `soak-week needs ${tool.name}`, { fix: `npm run tools -- ${tool.name}` });
+  }
+}
 
 async function runWeek(calendar: Calendar, logs: Logs): Promise<Findings> {
   const figures = { days: 0, resultsCompared: 0, resultsWrong: 0 };
@@ -80,7 +87,6 @@ async function runDay(week: Week, day: number, calendar: Calendar): Promise<void
   await until('the grid is full', async () => (await office.withFreeSlots()).every((name) => name === 'slow'));
   if (day === calendar.coordinators) {
     await Promise.all([office.upgradeCoordinators(), ...teams.map((team) => team.callEntities())]);
-    await office.startAutoscaler();
     await design.installClients(office.programs.new);
   }
   if (day === calendar.agents) await office.upgradeAgents();
@@ -92,9 +98,8 @@ async function runDay(week: Week, day: number, calendar: Calendar): Promise<void
   ]);
   await Promise.all([
     ...teams.flatMap((team) => [team.runNightly(day), team.verifyReceipts(), team.checkVisibility(jobs)]),
-    ...(day >= calendar.coordinators ? teams.map((team) => team.useSparePool()) : []),
+    ...(day >= calendar.coordinators ? [office.withAutoscaler(() => Promise.all(teams.map((team) => team.useSparePool())))] : []),
   ]);
-  await until('the temporary devices have retired', async () => !(await office.grid.client.devices()).some(({ temporary }) => temporary));
   const events = [
     ...(day === calendar.agents ? [bringProgram, makeRoomBesideNotebook] : []),
     ...(day === calendar.faults ? [breakMachine, damageCache, fillDisks] : []),

@@ -10,7 +10,7 @@ import { realHost } from '#runtime/host.ts';
 import { startDaemon } from './daemon.ts';
 import { SCRATCH } from './scratch.ts';
 
-const PROGRAM = process.env['CORPGRID_GARAGE'] ?? 'garage';
+const program = (): string => process.env['CORPGRID_GARAGE'] ?? 'garage';
 
 /** A real Garage of one node, with one bucket and a key that may use it and create others. */
 export interface GarageServer {
@@ -43,8 +43,8 @@ export async function startGarage(address = '127.0.0.1'): Promise<GarageServer> 
     `api_bind_addr = "${address}:${port}"`,
   ];
   await writeFile(config, lines.join('\n'), { mode: 0o600 });
-  const daemon = await startDaemon([PROGRAM, '-c', config, 'server'], rpcPort, { env: { ...process.env, RUST_LOG: 'warn' } });
-  const garage = async (...args: string[]): Promise<string> => (await promisify(execFile)(PROGRAM, ['-c', config, ...args])).stdout;
+  const daemon = await startDaemon([program(), '-c', config, 'server'], rpcPort, { env: { ...process.env, RUST_LOG: 'warn' } });
+  const garage = async (...args: string[]): Promise<string> => (await promisify(execFile)(program(), ['-c', config, ...args])).stdout;
   async function end(): Promise<void> {
     await daemon.end();
     await rm(folder, { recursive: true });
