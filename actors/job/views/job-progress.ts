@@ -8,6 +8,12 @@ const MIN_OBSERVED_MS = 2_000;
 /** Shorter shards are leased in batches, so the number of their leases is averaged over this time. */
 const SHORT_SHARD_MS = 2_000;
 
+interface Reported {
+  readonly fraction: number;
+  /** The progress of a lost attempt is kept, because its machine may return with it, and the program need not report again. */
+  isLive: boolean;
+}
+
 interface Observation {
   readonly at: number;
   readonly done: number;
@@ -20,7 +26,7 @@ interface Observation {
  */
 export class JobProgress {
   /** By shard and attempt. */
-  readonly #running = new Map<number, Map<number, number>>();
+  readonly #running = new Map<number, Map<number, Reported>>();
   #pace: (JobPace & { readonly at: number }) | undefined;
   #start: Observation | null = null;
 
@@ -34,22 +40,25 @@ export class JobProgress {
   }
 
   report(index: number, attempt: number, fraction: number): void {
-    this.#running.set(index, (this.#running.get(index) ?? new Map<number, number>()).set(attempt, fraction));
+    const own = this.#running.get(index) ?? new Map<number, Reported>();
+    this.#running.set(index, own.set(attempt, { fraction, isLive: true }));
   }
 
   /** The attempt has ended. Without `attempt`, the shard has finished or starts again. */
   forget(index: number, attempt?: number): void {
-    if (attempt === undefined) this.#running.delete(index);
-    else this.#running.get(index)?.delete(attempt);
+    if (attempt === undefined) return void this.#running.delete(index);
+    const reported = this.#running.get(index)?.get(attempt);
+    if (reported !== undefined) reported.isLive = false;
   }
 
-  /** Returns whether the reason for having no estimate has changed. */
+  /** Returns whether the progress or the reason for having no estimate has changed. */
   paced(pace: JobPace, at: number): boolean {
-    const before = this.#obstacle();
+    const obstacleBefore = this.#obstacle();
+    const sumBefore = this.#runningSum();
     this.#pace = { ...pace, at };
     // A report may arrive after its attempt was released.
-    for (const own of this.#running.values()) for (const attempt of own.keys()) if (!pace.attempts.has(attempt)) own.delete(attempt);
-    return before !== this.#obstacle();
+    for (const own of this.#running.values()) for (const [attempt, reported] of own) reported.isLive = pace.attempts.has(attempt);
+    return obstacleBefore !== this.#obstacle() || sumBefore !== this.#runningSum();
   }
 
   /** Call it after each change of `activity`. */
@@ -83,7 +92,8 @@ export class JobProgress {
 
   /** The total progress of the running shards. A shard is as far as its best attempt. */
   #runningSum(): number {
-    return [...this.#running.values()].reduce((sum, own) => sum + Math.max(0, ...own.values()), 0);
+    const counted = ({ fraction, isLive }: Reported): number => (isLive ? fraction : 0);
+    return [...this.#running.values()].reduce((sum, own) => sum + Math.max(0, ...Array.from(own.values(), counted)), 0);
   }
 }
 
