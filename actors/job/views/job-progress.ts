@@ -10,7 +10,7 @@ const SHORT_SHARD_MS = 2_000;
 
 interface Reported {
   readonly fraction: number;
-  /** The progress of a lost attempt is kept, because its machine may return with it, and the program need not report again. */
+  /** Whether the attempt is leased. A silent machine may return with a lost attempt, whose program need not report again. */
   isLive: boolean;
 }
 
@@ -44,7 +44,7 @@ export class JobProgress {
     this.#running.set(index, own.set(attempt, { fraction, isLive: true }));
   }
 
-  /** The attempt has ended. Without `attempt`, the shard has finished or starts again. */
+  /** The attempt no longer counts, unless `paced` lists it again. Without `attempt`, the shard has finished or starts again. */
   forget(index: number, attempt?: number): void {
     if (attempt === undefined) return void this.#running.delete(index);
     const reported = this.#running.get(index)?.get(attempt);

@@ -43,6 +43,7 @@ sub serve_overlay {
       next;
     }
     $rebuilder = fork;
+    setpriority 0, $rebuilder, 19 if $rebuilder && $HAS_GROUP_KILL;
     if (!defined $rebuilder) { answer_call(0 + $!) }
     elsif ($rebuilder == 0 && $is_link) { renumber($from, $to); exit 0 }
     elsif ($rebuilder == 0) { exit((grep { rebuild($_, $pid) } @folders) ? $STALE_FOLDER : 0) }

@@ -16,7 +16,7 @@ my ($max_resident, $tasks) = (0, 0);
 # Signals each process before it lists its children, so that it cannot start more meanwhile.
 sub descendants {
   my ($signal, @found) = (shift, $$);
-  # Most are in the group of the main process, which one call reaches. Its id may be reused once that process has been reaped.
+  # One call signals the main process's group. It is skipped once that process is reaped, because the id may be reused.
   kill $signal, -$main if $signal && $main && !defined $status;
   for (my $at = 0; $at < @found; $at++) {
     kill $signal, $found[$at] if $signal && $at > 0;

@@ -49,6 +49,9 @@ it('counts the best attempt of a shard while that is leased', () => {
   expect(progress.view(0, 0, 1, running(1)).fraction).toBe(0.8);
   progress.paced(PACE, 0);
   expect(progress.view(0, 0, 1, running(1)).fraction).toBe(0.1);
+  expect(progress.paced(PACE, 0)).toBe(false);
+  expect(progress.paced({ ...PACE, attempts: new Set([2, 3]) }, 0)).toBe(true);
+  expect(progress.view(0, 0, 1, running(1)).fraction).toBe(0.2);
 });
 
 it('counts interruptions only for a disturbed job, and warns of a shard that keeps losing its progress', async () => {
