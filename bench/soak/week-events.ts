@@ -74,7 +74,7 @@ export async function makeRoomBesideNotebook({ office, design, research, compare
   await notebook.close('squares.txt');
 }
 
-/** A program of one machine only fails. The job has no retries. */
+/** `factor` fails only on desk-1. The job has no retries. */
 export async function breakMachine({ office, research }: Week): Promise<void> {
   const { pid, device } = office.agent('desk-1');
   const onMachine = `nsenter --mount --target ${pid}`;
@@ -121,7 +121,7 @@ export async function fillDisks({ office, design, research }: Week): Promise<voi
   releaseShards(office);
   await until('a result waits on its agent', async () => /had to wait/.test((await client.job(job.id)).warning ?? ''));
   await assert.rejects(research.people[0].submit('refused', 1, 'true'), /disk full/);
-  assert.equal((await client.job(job.id)).votes, 0, 'the full disk took a result');
+  assert.equal((await client.job(job.id)).votes, 0, 'the coordinator accepted a result while its disk was full');
   freeData();
   await finishHeld(office, job);
   assert(!(await attemptsOf(job)).some((attempt) => attempt.device === device), 'the desktop with the full disk got a shard');
@@ -145,6 +145,7 @@ export async function restoreBackup({ office, design, compare }: Week, running: 
     'the backup has no unfinished job',
   );
   await office.startCoordinators();
+  await until('all agents have reconnected', async () => (await client.cluster()).present === Object.keys(office.states).length);
 
   await assert.rejects(person.client.job(later.id), { code: 'NOT_FOUND' });
   person.shardsReceived -= later.shards;

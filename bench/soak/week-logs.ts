@@ -18,7 +18,7 @@ export interface Script extends Logged {
   interrupt(): void;
 }
 
-/** Records the week's scripts in `scripts.log`, and the output of each process in its own file. Only a week that passes removes them. */
+/** Records the scripts in `scripts.log`, and each CorpGrid process's output in its own file. Only a week that passes removes them. */
 export class Logs implements Disposable {
   readonly folder = mkdtempSync(path.join(tmpdir(), 'corpgrid-week-logs-'));
   hasPassed = false;

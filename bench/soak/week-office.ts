@@ -53,8 +53,8 @@ export interface Office {
   /** Kills the coordinators, discards their database and files, and follows docs/operate/backup.md. They stay stopped. */
   loseAndRestore(): Promise<void>;
   startCoordinators(): Promise<void>;
-  /** Gives the pool `spare` temporary agents during `work`, and waits until they have retired. */
-  withAutoscaler(work: () => Promise<unknown>): Promise<void>;
+  /** Waits until the temporary agents of the pool `spare` have retired. Its autoscaler runs from the coordinators' upgrade on. */
+  untilRetired(): Promise<void>;
 }
 
 /** Defines the command `corpgrid` for a script. */
@@ -147,10 +147,15 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
     await admin(`corpgrid models pull ./${name}.gguf --name ${name}`);
   }
   await admin('corpgrid builders add server');
-  await grid.client.createPool({ name: 'python', tenants: ['*'] });
-  await admin('corpgrid devices set server --pools python; corpgrid devices set desk-1 --pools python');
   await grid.client.createPool({ name: 'spare', tenants: Object.keys(PEOPLE) });
   const { key: autoscalerKey } = await grid.client.createKey({ name: 'spare', role: 'autoscaler', pool: 'spare' });
+  function startAutoscaler(): void {
+    const cli = [process.execPath, program];
+    const agent = [...cli, 'agent', '--dedicated', '--slots', '1', '--idle-exit', '5s', '--state', path.join(grid.folder, 'spare')];
+    const env = { ...cache, CORPGRID_URL: urls.join(), CORPGRID_KEY: autoscalerKey };
+    const autoscaler = background([...cli, 'pools', 'autoscale', 'spare', '--max', '1', '--', ...agent], { env });
+    stack.adopt(logs.add('autoscaler', autoscaler), (started) => started.stop());
+  }
 
   return {
     grid,
@@ -178,6 +183,7 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
       await Promise.all([grid.coordinator.stop(), second.stop()]);
       program = programs.new;
       await startCoordinators();
+      startAutoscaler();
     },
     async upgradeAgents() {
       const versions = async () => (await grid.client.devices()).map(({ agentVersion }) => agentVersion);
@@ -198,15 +204,9 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
       environment.DATABASE_URL = Object.assign(new URL(database.url), { pathname: '/restored' }).href;
       await admin(`find '${disks.data}' -mindepth 1 -delete; corpgrid db restore '${backups}' --data '${disks.data}'`);
     },
-    async withAutoscaler(work) {
-      const cli = [process.execPath, program];
-      const agent = [...cli, 'agent', '--dedicated', '--slots', '1', '--idle-exit', '5s', '--state', path.join(grid.folder, 'spare')];
-      const env = { ...cache, CORPGRID_URL: urls.join(), CORPGRID_KEY: autoscalerKey };
-      const autoscaler = background([...cli, 'pools', 'autoscale', 'spare', '--max', '1', '--', ...agent], { env });
-      stack.adopt(logs.add('autoscaler', autoscaler), (started) => started.stop());
-      await work();
-      await until('the temporary devices have retired', async () => !(await grid.client.devices()).some(({ temporary }) => temporary));
-      await autoscaler.stop();
+    async untilRetired() {
+      const haveRetired = async (): Promise<boolean> => !(await grid.client.devices()).some(({ temporary }) => temporary);
+      await waitUntil('the temporary devices have retired', haveRetired, 120_000, 500);
     },
   };
 }

@@ -11,7 +11,7 @@ export interface Submitted {
   readonly id: string;
   readonly owner: Person;
   readonly shards: number;
-  /** Waits for the job, and compares its output with that of a local run. */
+  /** Waits for the job, compares its output with that of a local run, and verifies its receipts. */
   collect(): Promise<void>;
 }
 
@@ -28,7 +28,7 @@ export class Person {
   readonly folder: string;
   readonly client: GridClient;
   program: string;
-  /** The grid's usage must count as many. */
+  /** The number of shards that usage must report. */
   shardsReceived = 0;
   readonly #office: Office;
   readonly #key: string;
@@ -61,6 +61,7 @@ export class Person {
     const local = Array.from({ length: shards }, (_, shard) => command.replaceAll('{shard}', String(shard)));
     const collect = async (): Promise<void> => {
       this.#compare(`${this.name}: ${name}`, await this.sh(`corpgrid results ${id} --wait`), await this.sh(local.join('; ')));
+      await this.sh(`corpgrid results ${id} --out ../results/${id}; corpgrid verify ../results/${id}`);
       this.shardsReceived += shards;
     };
     return { id, owner: this, shards, collect };

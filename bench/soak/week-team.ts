@@ -27,7 +27,7 @@ const FILES = {
   'sum.sh': `${SUM} "$@" | LC_ALL=C sort`,
   'map.py': `import concurrent.futures, sys, corpgrid
 day = int(sys.argv[1])
-with corpgrid.Executor(memory="512M", pool="python") if sys.argv[2] == "grid" else concurrent.futures.ThreadPoolExecutor() as pool:
+with corpgrid.Executor(memory="512M") if sys.argv[2] == "grid" else concurrent.futures.ThreadPoolExecutor() as pool:
     print(list(pool.map(lambda n: (n, pow(n, day + 2, 9973)), range(2000))))`,
   'counters.js': `import { ask, defineActor, protocol } from 'corpgrid/actors';
 export const counters = defineActor({
@@ -124,10 +124,6 @@ export class Team {
         }
       }
     }
-  }
-
-  async verifyReceipts(): Promise<void> {
-    await this.#sh('corpgrid results long --out ../long; corpgrid verify ../long');
   }
 
   async useSparePool(): Promise<void> {

@@ -22,7 +22,7 @@ const QUICK = { coordinators: 1, agents: 2, faults: 2, restore: 3 };
 type Calendar = typeof FULL;
 const VISITS = 3;
 const MAX_VISIT_MS = 10_000;
-const MAX_DAY_MS = 1_200_000;
+const MAX_DAY_MS = 900_000;
 
 export const soakWeek: Benchmark = {
   about:
@@ -53,13 +53,14 @@ async function runWeek(calendar: Calendar, logs: Logs): Promise<Findings> {
     logs.note(`${what} differs: ${inspect({ found, expected }, { maxStringLength: 400 })}`);
   };
   await using stack = new AsyncDisposableStack();
+  const interrupted = rejectOnSignal(stack);
   const office = await openOffice(stack, logs);
   const [design, research] = await Promise.all([Team.create(office, 'design', compare), Team.create(office, 'research', compare)]);
   const sizes = new Map<number, Record<string, number>>();
   while (figures.days < calendar.restore && figures.resultsWrong === 0) {
     const day = ++figures.days;
     const overdue = sleep(MAX_DAY_MS, null, { ref: false }).then(() => Promise.reject(new Error(`day ${day} did not end`)));
-    await Promise.race([runDay({ office, design, research, compare }, day, calendar), overdue]);
+    await Promise.race([runDay({ office, design, research, compare }, day, calendar), overdue, interrupted]);
     sizes.set(day, await measureMiB(office));
     logs.note(`day ${day}, in MiB: ${JSON.stringify(sizes.get(day))}`);
     logs.save();
@@ -75,6 +76,19 @@ async function runWeek(calendar: Calendar, logs: Logs): Promise<Findings> {
   const growth = Object.entries(early).map(([name, mib]) => [`${name} late/early`, rounded((late[name] ?? NaN) / mib)] as const);
   const targets = { resultsWrong: { atMost: 0 }, ...Object.fromEntries(growth.map(([name]) => [name, { atMost: 1.1 }])) };
   return { figures, ratios: Object.fromEntries(growth), targets, absent: {} };
+}
+
+/** Turns SIGINT and SIGTERM into a failure, so that the week keeps its logs and unmounts its disks. */
+function rejectOnSignal(stack: AsyncDisposableStack): Promise<never> {
+  const { promise, reject } = Promise.withResolvers<never>();
+  const interrupt = (signal: string): void => reject(new Error(`the week was interrupted by ${signal}`));
+  for (const signal of ['SIGINT', 'SIGTERM']) {
+    process.on(signal, interrupt);
+    stack.defer(() => void process.off(signal, interrupt));
+  }
+  // The set-up does not wait for it.
+  promise.catch(() => {});
+  return promise;
 }
 
 const sum = (values: readonly number[]): number => values.reduce((all, value) => all + value, 0);
@@ -97,9 +111,10 @@ async function runDay(week: Week, day: number, calendar: Calendar): Promise<void
     ...teams.flatMap((team) => [team.map(day), team.callEntities(), team.chat()]),
   ]);
   await Promise.all([
-    ...teams.flatMap((team) => [team.runNightly(day), team.verifyReceipts(), team.checkVisibility(jobs)]),
-    ...(day >= calendar.coordinators ? [office.withAutoscaler(() => Promise.all(teams.map((team) => team.useSparePool())))] : []),
+    ...teams.flatMap((team) => [team.runNightly(day), team.checkVisibility(jobs)]),
+    ...(day >= calendar.coordinators ? teams.map((team) => team.useSparePool()) : []),
   ]);
+  await office.untilRetired();
   const events = [
     ...(day === calendar.agents ? [bringProgram, makeRoomBesideNotebook] : []),
     ...(day === calendar.faults ? [breakMachine, damageCache, fillDisks] : []),
