@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
-import { childrenOf } from '#tests/support/process-list.ts';
+import { busiestDescendantSeconds, childrenOf } from '#tests/support/process-list.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 import { submitWalk, type Walk, walkAlone } from '#tests/support/walk-job.ts';
 
@@ -18,7 +18,8 @@ it('a paused machine releases its shard with a checkpoint, stays paused over a r
   const state = ['--state', path.join(grid.folder, 'desk')];
   const id = await submitWalk(grid.client, WALK, 86_400);
   const attempts = async (): Promise<string[]> => (await grid.client.shard(id, 0)).attempts.map((attempt) => attempt.state);
-  await waitUntil('it runs', () => childrenOf(first.pid).length > 0);
+  // A process that is still starting has nothing to save.
+  await waitUntil('the module computes', () => busiestDescendantSeconds(first.pid) >= 2, 60_000, 250);
 
   const paused = await grid.corpgrid('agent', 'pause', '--for', '1h', ...state, '--json');
   expect([paused.code, JSON.parse(paused.stdout)]).toMatchObject([0, { name: 'desk', device, paused: { until: expect.any(Number) } }]);

@@ -1,4 +1,4 @@
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 
 import { readKernelFile } from '#runtime/os/processes.ts';
@@ -47,4 +47,13 @@ function list(): { id: number; parent: number; group: number; state: string }[] 
 /** The state as `ps` reports it, such as R (running) or T (stopped). Empty if there is no such process. */
 export function stateOf(id: number): string {
   return list().find((process) => process.id === id)?.state ?? '';
+}
+
+/** The most CPU time that one descendant has used, in whole seconds. It needs `ps`. */
+export function busiestDescendantSeconds(parent: number): number {
+  function secondsOf(id: number): number {
+    const time = spawnSync('ps', ['-o', 'time=', '-p', String(id)], { encoding: 'utf8' }).stdout;
+    return Math.floor(time.split(':').reduce((sum, part) => 60 * sum + Number(part), 0));
+  }
+  return Math.max(0, ...childrenOf(parent).flatMap((id) => [secondsOf(id), busiestDescendantSeconds(id)]));
 }
