@@ -26,7 +26,7 @@ export interface Notebook {
 /** Starts Jupyter as a session, and connects to a kernel through the published port, as a browser does. */
 export async function openNotebook(person: Person, compare: Compare): Promise<Notebook> {
   const flags = `--publish 0:8888 --memory 1G --pip ${PACKAGES} --out ../notebook`;
-  const session = person.start(`exec '${process.execPath}' '${person.program}' run ${flags} -- jupyter server`);
+  const session = person.start(`exec '${process.execPath}' '${person.program}' run --pool office ${flags} -- jupyter server`);
   async function printed(pattern: RegExp): Promise<string> {
     await Promise.race([session.stdout, until(`the session prints ${pattern}`, () => pattern.test(session.output()))]);
     return pattern.exec(session.output())?.[1] ?? assert.fail(session.output());

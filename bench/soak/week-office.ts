@@ -14,7 +14,7 @@ import { installRelease } from '#tests/support/release.ts';
 import { createMachine, untilJoined } from '#tests/support/test-machine.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
-import { startServers, stopMachine } from './cluster.ts';
+import { killTree, startServers, stopMachine } from './cluster.ts';
 import type { Logs } from './week-logs.ts';
 
 const LAST_RELEASE = '1eaf9045';
@@ -147,6 +147,8 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
     await admin(`corpgrid models pull ./${name}.gguf --name ${name}`);
   }
   await admin('corpgrid builders add server');
+  await grid.client.createPool({ name: 'office', tenants: ['*'] });
+  for (const name of [...agents.keys(), 'joined']) await admin(`corpgrid devices set ${name} --pools office`);
   await grid.client.createPool({ name: 'spare', tenants: Object.keys(PEOPLE) });
   const { key: autoscalerKey } = await grid.client.createKey({ name: 'spare', role: 'autoscaler', pool: 'spare' });
   function startAutoscaler(): void {
@@ -154,7 +156,7 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
     const agent = [...cli, 'agent', '--dedicated', '--slots', '1', '--idle-exit', '5s', '--state', path.join(grid.folder, 'spare')];
     const env = { ...cache, CORPGRID_URL: urls.join(), CORPGRID_KEY: autoscalerKey };
     const autoscaler = background([...cli, 'pools', 'autoscale', 'spare', '--max', '1', '--', ...agent], { env });
-    stack.adopt(logs.add('autoscaler', autoscaler), (started) => started.stop());
+    stack.adopt(logs.add('autoscaler', autoscaler), ({ pid }) => killTree(pid));
   }
 
   return {

@@ -56,7 +56,9 @@ export class Person {
 
   /** @param command may contain `{shard}`. `ON_GRID` is set only in shards, so that the local run need not wait. */
   async submit(name: string, shards: number, command: string, flags = ''): Promise<Submitted> {
-    const options = `--no-wait --json --name ${name} --memory 64M --env ON_GRID=1 --array 1-${shards} ${flags}`;
+    // An autoscaled machine would relieve the full grid, and take shards that are meant to meet a fault.
+    const pool = flags.includes('--pool') ? '' : '--pool office';
+    const options = `--no-wait --json --name ${name} --memory 64M --env ON_GRID=1 --array 1-${shards} ${pool} ${flags}`;
     const { id } = JSON.parse(await this.sh(`corpgrid run ${options} -- ${command}`)) as { id: string };
     const local = Array.from({ length: shards }, (_, shard) => command.replaceAll('{shard}', String(shard)));
     const collect = async (): Promise<void> => {
