@@ -16,6 +16,8 @@ import { describeRealGridUi } from './real-grid-ui.ts';
 /** The overview and the cluster pages in Chromium, against a real coordinator and real agents. The tests run in order on one grid. */
 
 const MARKUP = '<img src=x onerror=alert(1)>';
+/** The second machine checks the failure, and the two attempts can end in different periods. */
+const FAILURES = /^Failures. attempts: at most [12]\b/;
 const POLL = { timeout: 60_000 };
 
 describeRealGridUi('a new grid', (ui) => {
@@ -114,6 +116,7 @@ describeRealGridUi('a new grid', (ui) => {
 
   it('shows what runs, waits and failed, and none of it to another tenant', async () => {
     await run('broken', '--', 'false');
+    await expect.poll(async () => (await grid.client.jobs()).find(({ name }) => name === 'broken')?.state, POLL).toBe('failed');
     await run('long', '--', 'sleep', '600');
     await run('large', '--gpus', '8', '--', 'true');
     const page = await open('/overview');
@@ -121,12 +124,12 @@ describeRealGridUi('a new grid', (ui) => {
     await page
       .getByRole('region', { name: 'Waiting' })
       .getByRole('listitem')
-      .filter({ hasText: /large\s*unplaceable/ })
+      .filter({ hasText: /large by first admin\s*unplaceable/ })
       .waitFor();
     await page.getByText(/Job large is unplaceable.*GPU/).waitFor();
     await page.getByRole('region', { name: 'Running' }).getByRole('link', { name: 'long' }).waitFor();
     await page.getByRole('img', { name: /^Queue.*waiting: at most [1-9].*running or queued: at most 1/ }).waitFor();
-    await page.getByRole('img', { name: /^Failures. attempts: at most 1/ }).waitFor();
+    await page.getByRole('img', { name: FAILURES }).waitFor();
     expect(await accessibilityViolations(page)).toEqual([]);
     const busy = (await grid.client.devices()).find(({ running }) => running > 0)?.id ?? '';
     await page.goto(`${grid.url}/devices/${busy}`);
@@ -149,7 +152,7 @@ describeRealGridUi('a new grid', (ui) => {
 
   it('keeps the history over a restart, with a gap for the time without a coordinator', async () => {
     const page = await open('/overview');
-    await page.getByRole('img', { name: /^Failures. attempts: at most 1/ }).waitFor();
+    await page.getByRole('img', { name: FAILURES }).waitFor();
     const before = await historyOf(grid.client);
     await grid.coordinator.stop();
     // A period is sampled within 3 s after its end.
@@ -169,6 +172,6 @@ describeRealGridUi('a new grid', (ui) => {
     await page.getByRole('link', { name: /^drain(ing|ed) 1/ }).waitFor();
     expect(await page.locator('figure h3').allInnerTexts(), 'this grid has no GPU').not.toContain('GPUs');
     await page.getByRole('link', { name: 'Week' }).click();
-    await page.locator('figure', { hasText: 'Failures' }).getByText('attempts 1', { exact: true }).waitFor();
+    await page.locator('figure', { hasText: 'Failures' }).getByText('attempts 2', { exact: true }).waitFor();
   });
 });
