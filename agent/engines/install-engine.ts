@@ -34,9 +34,9 @@ const TRIAL_TIMEOUT_MS = 120_000;
 const STALE_MS = 24 * 3_600_000;
 const MAX_PARALLEL_DOWNLOADS = 4;
 const STAGING_PREFIX = '.installing-';
-/** Never loaded: source maps, the binaries of other platforms, and node-llama-cpp's ARM binaries, whose packages also declare x64. */
+/** Never loaded: source maps, types, the binaries of other platforms, and node-llama-cpp's ARM binaries, whose packages also declare x64. */
 const UNUSED_FILES = [
-  '**/*.{js,ts}.map',
+  '**/*.{js.map,ts.map,d.ts}',
   `onnxruntime-node/bin/*/!(${process.platform})`,
   `onnxruntime-node/bin/*/*/!(${process.arch})`,
   `tokenizers/tokenizers.!(${process.platform}-*).node`,

@@ -1,6 +1,8 @@
 import { globSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
+import { promisify } from 'node:util';
+import { gunzip } from 'node:zlib';
 
 import { koffiFolders } from '#runtime/os/koffi.ts';
 import { CACHE_FOLDER, IS_CLONE, ROOT } from '#runtime/programs/locations.js';
@@ -13,11 +15,11 @@ import { PackageCache } from './package-cache.ts';
  * package contains them; a clone of the repository downloads them once, and checks them against its lockfile.
  */
 
-/** The folder of the binaries in CorpGrid's npm package, relative to its root. */
+/** The folder of the binaries in CorpGrid's npm package, relative to its root. They are never loaded from there, so each is gzipped. */
 export const KOFFI_BINARIES = 'runtime/release/koffi';
 
 const PACKAGE_NAME = /^@koromix\/koffi-(?:linux|darwin|win32)-(?:x64|arm64)$/;
-const BINARY = '*/koffi.node';
+const BINARY = '*/koffi.node{,.gz}';
 /** A machine that joins waits this long at most for a coordinator that cannot reach a registry. */
 const DOWNLOAD_MS = 30_000;
 
@@ -55,7 +57,10 @@ export function ownKoffiBinaries(): Promise<KoffiBinaries> {
 async function binariesIn(folders: readonly string[]): Promise<KoffiBinaries> {
   const binaries = new Map<string, Buffer>();
   for (const cwd of folders) {
-    for (const name of globSync(BINARY, { cwd })) binaries.set(name.replaceAll(path.sep, '/'), await readFile(path.join(cwd, name)));
+    for (const name of globSync(BINARY, { cwd })) {
+      const bytes = await readFile(path.join(cwd, name));
+      binaries.set(`${path.dirname(name)}/koffi.node`, name.endsWith('.gz') ? await promisify(gunzip)(bytes) : bytes);
+    }
   }
   return binaries;
 }

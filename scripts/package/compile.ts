@@ -1,5 +1,6 @@
 import { cpSync, globSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { gzipSync } from 'node:zlib';
 
 import { ROOT } from '#runtime/programs/locations.js';
 import { compileSource } from '#runtime/release/compile-source.ts';
@@ -38,6 +39,6 @@ export async function addKoffiBinaries(output: string): Promise<void> {
   for (const [name, bytes] of await allKoffiBinaries()) {
     const target = path.join(output, KOFFI_BINARIES, name);
     mkdirSync(path.dirname(target), { recursive: true });
-    writeFileSync(target, bytes);
+    writeFileSync(`${target}.gz`, gzipSync(bytes));
   }
 }

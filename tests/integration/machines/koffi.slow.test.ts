@@ -1,4 +1,5 @@
 import { execFileSync } from 'node:child_process';
+import { hash } from 'node:crypto';
 import { readdirSync, rmSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 
@@ -6,7 +7,7 @@ import { expect, it } from 'vitest';
 
 import { generateKeyPair } from '#runtime/identity/keys.ts';
 import { ROOT } from '#runtime/programs/locations.js';
-import { KOFFI_BINARIES } from '#runtime/release/koffi-binaries.ts';
+import { allKoffiBinaries, KOFFI_BINARIES } from '#runtime/release/koffi-binaries.ts';
 import { verifyPackage } from '#runtime/release/open-package.ts';
 import { packAgent } from '#runtime/release/pack-agent.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -52,6 +53,9 @@ it('the npm package packs koffi for every system without npm, and its own binary
     const { files } = await agentPackageContents((message) => console.log(message));
     console.log([...files.keys()].filter((name) => name.endsWith('.node')).map((name) => name.split('/').at(-2)).sort().join())`;
   expect(evaluate(dist, code)).toBe(PLATFORMS.join());
+  const digest = `const { allKoffiBinaries } = await import('./runtime/release/koffi-binaries.js');
+    console.log((await import('node:crypto')).hash('sha256', (await allKoffiBinaries()).get('win32_x64/koffi.node')))`;
+  expect(evaluate(dist, digest)).toBe(hash('sha256', (await allKoffiBinaries()).get('win32_x64/koffi.node')!));
   rmSync(path.join(dist, KOFFI_BINARIES), { recursive: true });
   expect(evaluate(dist, code)).toMatch(/only for this platform.*\nlinux_\w+,musl_\w+$/);
 });
