@@ -125,7 +125,7 @@ describe('a new agent', () => {
       /\(vulkan\): (?!17)\d+ of 17 layers on the GPU; a load with more on the GPU failed/,
     );
     const { placement } = (await replica()) ?? {};
-    const failures = (): number => agent.output().split('Failed to create context').length - 1;
+    const failures = (): number => agent.output().split('the engine failed: failed to allocate buffer for kv cache').length - 1;
     const before = failures();
     expect(before).toBeGreaterThan(0);
     await grid.corpgrid('models', 'unload', 'tiny');
