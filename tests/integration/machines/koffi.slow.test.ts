@@ -55,7 +55,7 @@ it('the npm package packs koffi for every system without npm, and its own binary
   expect(evaluate(dist, code)).toBe(PLATFORMS.join());
   const digest = `const { allKoffiBinaries } = await import('./runtime/release/koffi-binaries.js');
     console.log((await import('node:crypto')).hash('sha256', (await allKoffiBinaries()).get('win32_x64/koffi.node')))`;
-  expect(evaluate(dist, digest)).toBe(hash('sha256', (await allKoffiBinaries()).get('win32_x64/koffi.node')!));
+  expect(evaluate(dist, digest)).toBe(hash('sha256', (await allKoffiBinaries()).get('win32_x64/koffi.node') ?? ''));
   rmSync(path.join(dist, KOFFI_BINARIES), { recursive: true });
   expect(evaluate(dist, code)).toMatch(/only for this platform.*\nlinux_\w+,musl_\w+$/);
 });
