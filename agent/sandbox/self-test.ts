@@ -25,11 +25,17 @@ import type { ConfinedProgram, Sandbox } from './sandbox.ts';
 
 /**
  * Each self-test runs a probe in the sandbox and returns the violations: what the probe could do and must not. It throws `ProbeFailed` if
- * the probe does not run to its end.
+ * the probe does not run to its end, or `ProbeTimedOut`.
  */
 
 export type Violations = readonly string[];
 export class ProbeFailed extends Error {}
+
+/** Says nothing about what the sandbox allows, so the usual advice for a failed probe does not apply. */
+export class ProbeTimedOut extends Error {
+  override readonly message = `the self-test did not finish in ${TIMEOUT_MS / 1_000} s`;
+  readonly fix = 'if the machine is overloaded, start the agent again when it is less busy';
+}
 
 /** The argument of portable-probe.main.ts. */
 export interface ProbeSettings {
@@ -189,17 +195,20 @@ interface Printed {
   readonly stderr: string;
 }
 
+/** A probe that times out at the low priority of jobs is repeated at normal priority, so that a busy machine keeps its grade. */
 async function runNode(sandbox: Sandbox, program: Omit<ConfinedProgram, 'file' | 'cwd'>): Promise<Printed & { exceededMemory: boolean }> {
   const child = sandbox.spawn({ ...program, file: process.execPath, cwd: '/' });
-  const limit = setTimeout(() => signalGroup(child, 'SIGKILL'), TIMEOUT_MS);
+  const limit = timeLimit(() => signalGroup(child, 'SIGKILL'));
   try {
     child.stdin?.on('error', () => undefined);
     // Rejects if the process could not be started.
     const ended = once(child, 'close');
     const [stdout, stderr, [code, signal]] = await Promise.all([textOf(child.stdout), textOf(child.stderr), ended]);
+    if (limit.hasPassed && program.hasNormalPriority === true) throw new ProbeTimedOut();
+    if (limit.hasPassed) return await runNode(sandbox, { ...program, hasNormalPriority: true });
     return { stdout, stderr: stderr || `it ended with ${signal ?? `exit code ${code}`}`, exceededMemory: sandbox.exceededMemory(child) };
   } finally {
-    clearTimeout(limit);
+    limit.cancel();
   }
 }
 
@@ -209,7 +218,7 @@ async function runCommand(
   { argv, env }: Pick<TreeCommand, 'argv' | 'env'>,
 ): Promise<Printed & { end: CommandEnd }> {
   const tree = await sandbox.openTree({ parentFolder: tmpdir(), ...options, scheduler: realHost().scheduler, entries: [] });
-  const limit = setTimeout(() => tree.kill(), TIMEOUT_MS);
+  const limit = timeLimit(() => tree.kill());
   try {
     const printed = { stdout: '', stderr: '' };
     const end = await tree.run({
@@ -221,12 +230,22 @@ async function runCommand(
       started: () => undefined,
       output: (stream, bytes) => void (printed[stream] += Buffer.from(bytes).toString()),
     });
+    if (limit.hasPassed) throw new ProbeTimedOut();
     const ending = end.kind === 'lost' ? end.reason : `it ended with ${end.startError ?? end.signal ?? `exit code ${end.code}`}`;
     return { stdout: printed.stdout, stderr: printed.stderr || ending, end };
   } finally {
-    clearTimeout(limit);
+    limit.cancel();
     await tree.close();
   }
+}
+
+function timeLimit(kill: () => void): { readonly hasPassed: boolean; cancel(): void } {
+  const limit = { hasPassed: false, cancel: () => clearTimeout(timer) };
+  const timer = setTimeout(() => {
+    limit.hasPassed = true;
+    kill();
+  }, TIMEOUT_MS);
+  return limit;
 }
 
 async function withListener<T>(use: (port: number) => Promise<T>): Promise<T> {

@@ -111,7 +111,7 @@ async function test(bubblewrap: string, { arch, perl, cgroups }: Host): Promise<
   const procFix = /mount.* proc /i.test(problem?.reason ?? '') ? coveredProcFix() : undefined;
   if (problem !== null && procFix !== undefined)
     return { sandbox: bareProcess, problem: { ...problem, obstacle: 'forbidden', fix: procFix } };
-  if (problem !== null) return { sandbox: bareProcess, problem: { ...problem, ...(problem.fix !== undefined && remedy) } };
+  if (problem !== null) return { sandbox: bareProcess, problem: { ...problem, ...(problem.fix === remedy.fix && remedy) } };
   if (perl === undefined) return withoutCommands(sandbox, { reason: 'Perl is not installed', fix: INSTALL_PERL, obstacle: 'perl' });
   const [treeProblem, imageProblem] = await Promise.all([
     problemOf(testLinuxTree(sandbox, perl), { name: 'bubblewrap', subject: 'command', ...(switchesUser() && { fix: NOT_AS_ROOT }) }),

@@ -1,8 +1,10 @@
 import { spawnSync } from 'node:child_process';
 import { chmodSync, closeSync, copyFileSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { getPriority } from 'node:os';
 import path from 'node:path';
 
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { userNamespaceFix } from '#agent/sandbox/bubblewrap/user-namespaces.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
@@ -29,6 +31,26 @@ async function folderWith(script: string): Promise<string> {
   return folder;
 }
 
+/** With a bubblewrap whose first `count` probes hang until their time limit. `niceness`: that of each process probe. */
+async function foundAfterTimeouts(count: number) {
+  const folder = await temporaryFolder('hangs');
+  const fifo = path.join(folder, 'fifo');
+  const log = path.join(folder, 'log');
+  spawnSync('mkfifo', [`${fifo}1`, `${fifo}2`]);
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'], shouldAdvanceTime: true });
+  onTestFinished(() => void vi.useRealTimers());
+  const found = foundWith(`case "$*" in *process-probe*)
+      nice >> ${log}; n=$(wc -l < ${log})
+      if [ $n -le ${count} ]; then echo > ${fifo}$n; exec tail -f /dev/null; fi
+    esac
+    exec bwrap "$@"`);
+  for (let probe = 1; probe <= count; probe++) {
+    await readFile(`${fifo}${probe}`);
+    vi.advanceTimersByTime(60_000);
+  }
+  return { ...(await found), niceness: readFileSync(log, 'utf8').trim().split('\n').map(Number) };
+}
+
 describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
   it.runIf(hasBubblewrap)('is bubblewrap if it passes the self-test', async () => {
     const { sandbox, problem } = await findSandbox();
@@ -51,6 +73,18 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
       { grade: 'limited', takesPrograms: true, overlays: expect.any(Object), layouts: (await findSandbox()).sandbox.layouts },
       undefined,
     ]);
+  });
+
+  it.runIf(hasBubblewrap)('keeps its grade if the probe times out only at low priority', async () => {
+    const { sandbox, problem, niceness } = await foundAfterTimeouts(1);
+    expect([sandbox.grade, sandbox.takesPrograms, problem]).toEqual(['limited', true, undefined]);
+    expect(niceness).toEqual([Math.min(getPriority() + 10, 19), getPriority()]);
+  });
+
+  it('names the time limit, and not user namespaces, if the probe times out again', async () => {
+    const { sandbox, problem } = await foundAfterTimeouts(2);
+    expect(sandbox.grade).toBe('weak');
+    expect(problem).toEqual({ reason: 'in bubblewrap, the self-test did not finish in 60 s', fix: expect.stringContaining('less busy') });
   });
 
   it('is weak if the probe escapes', async () => {
