@@ -5,7 +5,7 @@ import { messageOf } from '#runtime/errors.ts';
 
 import { gpuAccess } from './gpu-access.ts';
 import type { Sandbox } from './sandbox.ts';
-import { ProbeTimedOut, testDevices } from './self-test.ts';
+import { ProbeTimedOut, testDevices, TIMEOUT_FIX } from './self-test.ts';
 
 /** Finds out whether jobs can open the device files of a GPU. A container lists its host's cards in /sys, also those that it was not given. */
 
@@ -47,7 +47,7 @@ export function deviceTrial(gpus: readonly FoundGpu[], sandbox: Sandbox, root = 
     const files = needed.flatMap((name) => fileOf(name) ?? []);
     const trial = sandbox.takesPrograms ? testDevices(sandbox, files) : openAsAgent(files);
     const failure = await trial.catch((error: unknown) => (error instanceof ProbeTimedOut ? error : messageOf(error)));
-    if (failure instanceof ProbeTimedOut) return { reason: failure.message, fix: failure.fix };
+    if (failure instanceof ProbeTimedOut) return { reason: failure.message, fix: TIMEOUT_FIX };
     return failure === null ? null : { reason: `a job cannot open its device: ${failure}`, fix: PERMISSION_FIX };
   };
 }

@@ -2,7 +2,7 @@ import type { CommandObstacle } from '#contract/agent/command-obstacle.ts';
 import { messageOf } from '#runtime/errors.ts';
 
 import type { Sandbox } from './sandbox.ts';
-import { ProbeFailed, ProbeTimedOut, type Violations } from './self-test.ts';
+import { ProbeFailed, ProbeTimedOut, TIMEOUT_FIX, type Violations } from './self-test.ts';
 
 export interface SandboxProblem {
   readonly reason: string;
@@ -33,7 +33,7 @@ export async function problemOf(result: Promise<Violations>, { name, subject, fi
     const violations = await result;
     return violations.length === 0 ? null : { reason: `a program in ${name} here ${violations.join(', ')}` };
   } catch (error) {
-    if (error instanceof ProbeTimedOut) return { reason: `in ${name}, ${error.message}`, fix: error.fix };
+    if (error instanceof ProbeTimedOut) return { reason: `in ${name}, ${error.message}`, fix: TIMEOUT_FIX };
     const prefix = error instanceof ProbeFailed ? `${subject === 'process' ? 'nothing' : 'no command'} runs in ${name} here: ` : '';
     return { reason: prefix + messageOf(error), ...(fix !== undefined && { fix }) };
   }

@@ -34,8 +34,8 @@ export class ProbeFailed extends Error {}
 /** Says nothing about what the sandbox allows, so the usual advice for a failed probe does not apply. */
 export class ProbeTimedOut extends Error {
   override readonly message = `the self-test did not finish in ${TIMEOUT_MS / 1_000} s`;
-  readonly fix = 'if the machine is overloaded, start the agent again when it is less busy';
 }
+export const TIMEOUT_FIX = 'if the machine is overloaded, start the agent again when it is less busy';
 
 /** The argument of portable-probe.main.ts. */
 export interface ProbeSettings {
@@ -50,6 +50,8 @@ export interface ProbeSettings {
 }
 
 const TIMEOUT_MS = 60_000;
+/** Both tries of a probe end well within the two minutes in which a new or updated agent must connect. */
+const FIRST_TRY_MS = 20_000;
 const TASKS = 8;
 const MEMORY_MIB = 128;
 const ALLOCATE = `globalThis.kept = Buffer.alloc(${2 * MEMORY_MIB * MIB}, 1); setTimeout(() => {}, 3000)`;
@@ -198,7 +200,7 @@ interface Printed {
 /** A probe that times out at the low priority of jobs is repeated at normal priority, so that a busy machine keeps its grade. */
 async function runNode(sandbox: Sandbox, program: Omit<ConfinedProgram, 'file' | 'cwd'>): Promise<Printed & { exceededMemory: boolean }> {
   const child = sandbox.spawn({ ...program, file: process.execPath, cwd: '/' });
-  const limit = timeLimit(() => signalGroup(child, 'SIGKILL'));
+  const limit = timeLimit(program.hasNormalPriority === true ? TIMEOUT_MS : FIRST_TRY_MS, () => signalGroup(child, 'SIGKILL'));
   try {
     child.stdin?.on('error', () => undefined);
     // Rejects if the process could not be started.
@@ -218,7 +220,7 @@ async function runCommand(
   { argv, env }: Pick<TreeCommand, 'argv' | 'env'>,
 ): Promise<Printed & { end: CommandEnd }> {
   const tree = await sandbox.openTree({ parentFolder: tmpdir(), ...options, scheduler: realHost().scheduler, entries: [] });
-  const limit = timeLimit(() => tree.kill());
+  const limit = timeLimit(TIMEOUT_MS, () => tree.kill());
   try {
     const printed = { stdout: '', stderr: '' };
     const end = await tree.run({
@@ -239,12 +241,12 @@ async function runCommand(
   }
 }
 
-function timeLimit(kill: () => void): { readonly hasPassed: boolean; cancel(): void } {
+function timeLimit(ms: number, kill: () => void): { readonly hasPassed: boolean; cancel(): void } {
   const limit = { hasPassed: false, cancel: () => clearTimeout(timer) };
   const timer = setTimeout(() => {
     limit.hasPassed = true;
     kill();
-  }, TIMEOUT_MS);
+  }, ms);
   return limit;
 }
 

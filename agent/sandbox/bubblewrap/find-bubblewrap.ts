@@ -8,7 +8,7 @@ import { messageOf } from '#runtime/errors.ts';
 import { type Cgroups, claimCgroups, hasDelegationMark, isDelegatedService } from '../cgroup.ts';
 import { type FoundSandbox, problemOf, type SandboxProblem, withoutCommands } from '../sandbox-problem.ts';
 import { bareProcess } from '../sandbox.ts';
-import { testImage, testLinuxProcess, testLinuxTree } from '../self-test.ts';
+import { testImage, testLinuxProcess, testLinuxTree, TIMEOUT_FIX } from '../self-test.ts';
 import { createBubblewrap } from './bubblewrap.ts';
 import { findHostPerl, type HostPerl, type Perl } from './host-perl.ts';
 import { switchesUser } from './job-user.ts';
@@ -98,7 +98,8 @@ async function testWithCgroups(bubblewrap: string, host: Host): Promise<FoundSan
   const failure = hasFailedInCgroup ? found.problem?.reason : host.cgroupFailure;
   if (failure === undefined) return found;
   const without = hasFailedInCgroup ? await test(bubblewrap, { ...host, cgroups: undefined }) : found;
-  return { problem: { reason: `the delegated cgroup cannot be used: ${failure}`, fix: DELEGATE }, ...without };
+  const fix = found.problem?.fix === TIMEOUT_FIX ? TIMEOUT_FIX : DELEGATE;
+  return { problem: { reason: `the delegated cgroup cannot be used: ${failure}`, fix }, ...without };
 }
 
 async function test(bubblewrap: string, { arch, perl, cgroups }: Host): Promise<FoundSandbox> {

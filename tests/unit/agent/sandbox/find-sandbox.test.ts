@@ -46,7 +46,7 @@ async function foundAfterTimeouts(count: number) {
     exec bwrap "$@"`);
   for (let probe = 1; probe <= count; probe++) {
     await readFile(`${fifo}${probe}`);
-    vi.advanceTimersByTime(60_000);
+    vi.advanceTimersByTime(probe === 1 ? 20_000 : 60_000);
   }
   return { ...(await found), niceness: readFileSync(log, 'utf8').trim().split('\n').map(Number) };
 }
