@@ -102,7 +102,7 @@ export async function damageCache({ office, research }: Week): Promise<void> {
 async function fill(office: Office, folder: string): Promise<() => void> {
   const file = path.join(folder, 'filler');
   // Other processes write meanwhile, so the free space is not known in advance.
-  await assert.rejects(office.admin(`LC_ALL=C cat /dev/zero > '${file}'`), /No space left/);
+  await assert.rejects(office.admin(`LC_ALL=C cat /dev/zero >> '${file}'`), /No space left/);
   return () => rmSync(file);
 }
 
@@ -111,7 +111,11 @@ export async function fillDisks({ office, design, research }: Week): Promise<voi
   const { client } = office.grid;
   const { device } = office.agent('desk-2');
   const freeDesk = await fill(office, office.disks.desk);
-  await until('the desktop reports its full disk', async () => (await client.device(device)).diskFull === true);
+  await until('the desktop reports its full disk', async () => {
+    // The agent first evicts its caches.
+    await fill(office, office.disks.desk);
+    return (await client.device(device)).diskFull === true;
+  });
   const job = await design.people[2].submit('tables', office.slots, 'sh hold.sh seq -s , {shard} 20000', '--copies off');
   await until('the other machines are full', async () => (await office.withFreeSlots()).every((name) => name === 'desk-2'));
   await until('shards have started', () => heldShards(office).length > 0);

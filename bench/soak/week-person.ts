@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import path from 'node:path';
 
 import { createGridClient, type GridClient } from '#sdk/client/grid-client.ts';
@@ -63,7 +64,9 @@ export class Person {
     const local = Array.from({ length: shards }, (_, shard) => command.replaceAll('{shard}', String(shard)));
     const collect = async (): Promise<void> => {
       this.#compare(`${this.name}: ${name}`, await this.sh(`corpgrid results ${id} --wait`), await this.sh(local.join('; ')));
-      await this.sh(`corpgrid results ${id} --out ../results/${id}; corpgrid verify ../results/${id}`);
+      await this.sh(`corpgrid results ${id} --out ../results/${id}`);
+      const verdict = await this.sh(`corpgrid verify ../results/${id} --grid-key ${this.#office.grid.gridKey} --json`);
+      assert.partialDeepStrictEqual(JSON.parse(verdict), { valid: shards, invalid: 0 });
       this.shardsReceived += shards;
     };
     return { id, owner: this, shards, collect };

@@ -20,6 +20,7 @@ import { Team } from './week-team.ts';
 const FULL = { coordinators: 3, agents: 4, faults: 5, restore: 8 };
 const QUICK = { coordinators: 1, agents: 2, faults: 2, restore: 3 };
 type Calendar = typeof FULL;
+const AGENTS_DISKS = 'agents’ disks';
 const VISITS = 3;
 const MAX_VISIT_MS = 10_000;
 const MAX_DAY_MS = 900_000;
@@ -72,6 +73,8 @@ async function runWeek(calendar: Calendar, logs: Logs): Promise<Findings> {
   }
   // No process restarts between these days. A quick week has no such period.
   const early = (calendar === FULL ? sizes.get(calendar.faults) : undefined) ?? {};
+  // The full disk has just emptied a desktop's caches, so their size is taken from the day before.
+  if (calendar === FULL) early[AGENTS_DISKS] = sizes.get(calendar.faults - 1)?.[AGENTS_DISKS] ?? NaN;
   const late = sizes.get(calendar.restore - 1) ?? {};
   const growth = Object.entries(early).map(([name, mib]) => [`${name} late/early`, rounded((late[name] ?? NaN) / mib)] as const);
   const targets = { resultsWrong: { atMost: 0 }, ...Object.fromEntries(growth.map(([name]) => [name, { atMost: 1.1 }])) };
@@ -144,7 +147,7 @@ async function measureMiB(office: Office): Promise<Record<string, number>> {
     'coordinators’ memory': sum(office.coordinators().map(({ pid }) => ownBytes(pid))),
     'agents’ memory': sum(office.agentPids().map((pid) => ownBytes(pid))),
     'objects and database': (await onDisk(office.disks.data)) + sum(rows.map(({ size }) => size)),
-    'agents’ disks': await onDisk(...Object.values(office.states), 'spare'),
+    [AGENTS_DISKS]: await onDisk(...Object.values(office.states), 'spare'),
   };
   return Object.fromEntries(Object.entries(bytes).map(([name, value]) => [name, rounded(value / MIB)]));
 }
