@@ -77,6 +77,7 @@ it.each([
   ['Llama 3 without ignore_merges', { ...PIPELINES.llama3, model: {} }, 'llama-bpe', '<|begin_of_text|>'],
   ['Llama 2', PIPELINES.llama2, 'llama-spm', undefined],
   ['GPT-2', PIPELINES.gpt2, 'gpt-2', undefined],
+  ['Mistral (Tekken)', PIPELINES.tekken, 'llama-bpe', '<s>'],
   ['SmolLM', PIPELINES.smollm, 'gpt-2', undefined],
 ])('the pipeline of %s gives the same tokens in the engine', async (_, pipeline, vocabulary, begin) => {
   expect(await differences(pipeline, await publishedTokens(vocabulary, begin), texts)).toEqual([]);
@@ -86,12 +87,6 @@ it('the pipeline of Qwen gives the same tokens, except for text that is not in N
   const decomposed = 'école'.normalize('NFD');
   const inputs = [...texts.map((text) => text.normalize('NFC')), decomposed];
   expect(await differences(PIPELINES.qwen2, await publishedTokens('qwen2'), inputs)).toEqual([decomposed]);
-});
-
-it('the Tekken pipeline of Mistral gives the same tokens, except around combining marks', async () => {
-  const marked = 'हिन्दी\n';
-  const inputs = [...texts.filter((text) => !/\p{M}/u.test(text)), marked];
-  expect(await differences(PIPELINES.tekken, await publishedTokens('llama-bpe', '<s>'), inputs)).toEqual([marked]);
 });
 
 it('a Metaspace pipeline gives the same tokens, except for a leading space and after added tokens', async () => {
