@@ -4,6 +4,7 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import type { DeviceSummary } from '#contract/api/live.ts';
+import { hasPassed } from '#contract/inference/model-trial.ts';
 import type { Usage } from '#gateway/dialects/openai/chunks.ts';
 import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
@@ -99,6 +100,12 @@ describe.skipIf(VULKAN === '')('a machine with two GPUs', () => {
       expect(await grid.corpgrid('models', 'load', 'tiny')).toMatchObject({ code: 0 });
       const isReady = async (): Promise<boolean> => (await grid.client.device(device)).models[0]?.state === 'ready';
       await waitUntil('the model is loaded', isReady, 280_000);
+      // Requests get no drafts while they share their batches with the trial that follows the first load.
+      const isTried = async (): Promise<boolean> => {
+        const { trial } = await grid.client.model('tiny');
+        return hasPassed(trial, 'answer') === true && trial?.isRunning !== true;
+      };
+      await waitUntil('its trial has ended', isTried, 120_000);
     };
 
     await load();

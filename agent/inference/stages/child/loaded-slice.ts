@@ -7,6 +7,7 @@ import { type FrameShape, MAX_BATCH_ROWS, type RowBatch, rowCountOf, type Segmen
 import { readModelFrame } from '../../gguf-header.ts';
 import type { LoadOptions } from '../../host-protocol.ts';
 import { WARM_UP_DRAFT_ROWS } from '../../llama-cpp/drafts/draft-planner.ts';
+import { warmUpPromptRows } from '../../llama-cpp/warm-up.ts';
 import { BATCH_SIZE } from '../../llama-cpp/rounds.ts';
 import { CALLBACKS, koffi, type Libllama, nativeArray, type Pointer } from './libllama.ts';
 import { SliceCache } from './slice-cache.ts';
@@ -15,9 +16,6 @@ const CACHE_TYPES: Readonly<Record<KvCacheType, number>> = { f16: 1, q4_0: 2, q8
 const CONTEXT_PADDING = 256;
 /** `LLAMA_ROPE_TYPE_MROPE` and `LLAMA_ROPE_TYPE_IMROPE`, with which a row has four positions. */
 const MULTI_SECTION_ROPES: ReadonlySet<number> = new Set([8, 40]);
-/** Enough rows to use a GPU's kernels for prompts, which are compiled on first use. */
-const WARM_UP_ROWS = 40;
-
 export interface SliceOptions extends Pick<LoadOptions, 'modelPath' | 'contextSize' | 'sequences' | 'kvCache' | 'threads' | 'gpu'> {
   readonly layers: LayerRange;
   readonly modelLayers: number;
@@ -91,9 +89,10 @@ export class LoadedSlice {
 
   /** Computes dummy rows, so that GPU kernels are compiled and a slice that cannot be computed fails during the load. */
   warmUp(): void {
-    const { gpu, layers, modelLayers } = this.#options;
-    for (const rows of gpu === false ? [1] : [WARM_UP_ROWS, ...WARM_UP_DRAFT_ROWS, 1]) {
-      const outputs = rows === WARM_UP_ROWS ? [rows - 1] : Array.from({ length: rows }, (_, row) => row);
+    const { gpu, layers, modelLayers, contextSize } = this.#options;
+    const promptRows = warmUpPromptRows(contextSize);
+    for (const rows of gpu === false ? [1] : [...promptRows, ...WARM_UP_DRAFT_ROWS, 1]) {
+      const outputs = promptRows.includes(rows) ? [rows - 1] : Array.from({ length: rows }, (_, row) => row);
       const segments = [{ sequence: 0, position: 0, rows, checkpoint: false }];
       const batch = { segments, rows: new Float32Array(rows * this.shape.width) };
       if (layers.to < modelLayers) this.forward(batch);
