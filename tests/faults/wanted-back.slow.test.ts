@@ -17,8 +17,8 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 import { startTestGrid, untilPresent } from './grid-under-test.ts';
 
 const FILE = path.resolve('examples/long-walk/long-walk.wasm');
-/** Seven seconds on an idle machine, which leaves time to unplug it. */
-const ARGS = ['200', '16000000', '7'];
+/** Seven seconds on an idle machine, which leaves time to unplug it. Even on a busy one, a step ends in time for the checkpoint. */
+const ARGS = ['40000', '80000', '7'];
 
 it.runIf(process.platform === 'linux')(
   'a shard is suspended with a checkpoint while its machine is unplugged, and then resumes',
