@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { chmodSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs';
+import { chmodSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
@@ -115,6 +115,8 @@ describe('the working directory', () => {
 
   it('is the same object wherever it is, and notices a change before it is sent', async () => {
     const [first = '', second = ''] = await Promise.all([1, 2].map(() => folderWith({ a: 'one', 'b/c': 'two' })));
+    // A job also carries the modification times of its files.
+    for (const folder of [first, second]) for (const name of ['a', 'b', 'b/c']) utimesSync(path.join(folder, name), 1e9, 1e9);
     const job = await packIn(first, RUN);
     expect((await packIn(second, RUN)).spec).toEqual(job.spec);
     writeFileSync(path.join(first, 'a'), 'ONE');
