@@ -66,11 +66,10 @@ async function runWeek(calendar: Calendar, logs: Logs): Promise<Findings> {
     logs.note(`day ${day}, in MiB: ${JSON.stringify(sizes.get(day))}`);
     logs.save();
   }
-  for (const by of ['tenant', 'key', 'device'] as const) {
-    const { rows, total } = await office.grid.client.usageTotals({ by });
-    for (const name of ['shards', 'completionTokens'] as const)
-      compare(`the sum of ${name} by ${by}`, sum(rows.map((row) => row[name])), total[name]);
-  }
+  // The grid sums usage separately for keys and for devices. Each day has compared the keys' sums with what people received.
+  const byKey = await office.grid.client.usageTotals({ by: 'key' });
+  const byDevice = await office.grid.client.usageTotals({ by: 'device' });
+  for (const name of ['shards', 'completionTokens'] as const) compare(`the devices’ ${name}`, byDevice.total[name], byKey.total[name]);
   // No process restarts between these days. A quick week has no such period.
   const early = (calendar === FULL ? sizes.get(calendar.faults) : undefined) ?? {};
   // The full disk has just emptied a desktop's caches, so their size is taken from the day before.
