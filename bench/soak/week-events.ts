@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
 import { closeSync, globSync, openSync, rmSync } from 'node:fs';
 import path from 'node:path';
 
@@ -21,6 +22,9 @@ export interface Week {
   readonly research: Team;
   readonly compare: Compare;
 }
+
+/** An environment has more files than one process may open. */
+const FILES_PER_HOLDER = 500;
 
 const inStates = ({ states }: Office, pattern: string): string[] =>
   globSync(Object.values(states).map((state) => path.join(state, pattern)));
@@ -109,11 +113,16 @@ async function fill(office: Office, folder: string): Promise<() => void> {
 
 /** Keeps the files in an agent's caches open, so that evicting them frees no space. */
 function keepCachesOpen(state: string): DisposableStack {
-  const files = new DisposableStack();
-  for (const entry of globSync(`{${Object.values(CACHE_FOLDERS).join()}}/**`, { cwd: state, withFileTypes: true })) {
-    if (entry.isFile()) files.adopt(openSync(path.join(entry.parentPath, entry.name), 'r'), closeSync);
+  const entries = globSync(`{${Object.values(CACHE_FOLDERS).join()}}/**`, { cwd: state, withFileTypes: true });
+  const files = entries.filter((entry) => entry.isFile()).map((entry) => path.join(entry.parentPath, entry.name));
+  const holders = new DisposableStack();
+  for (let start = 0; start < files.length; start += FILES_PER_HOLDER) {
+    const descriptors = files.slice(start, start + FILES_PER_HOLDER).map((file) => openSync(file, 'r'));
+    // `cat` inherits the descriptors, and waits for the end of its input.
+    holders.adopt(spawn('cat', { stdio: ['pipe', 'ignore', 'ignore', ...descriptors] }), (holder) => void holder.kill());
+    for (const descriptor of descriptors) closeSync(descriptor);
   }
-  return files;
+  return holders;
 }
 
 /** A desktop with a full disk gets no shards. Finished results wait while the coordinators' disk is full. */
