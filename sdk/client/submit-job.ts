@@ -2,28 +2,16 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { equalTimesWarning, startsBuildTool } from '#contract/jobs/stale-outputs.ts';
-import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { mapBounded } from '#runtime/map-bounded.ts';
 
 import type { GridApi } from './grid-api.ts';
 import { sendWithFileTimes } from './legacy/without-file-times.ts';
 import type { PackedJob } from './pack-job.ts';
 import type { PackedObject } from './pack/packed-object.ts';
 import type { LeftOut } from './pack/packing.ts';
+import { sizeOf, uploadAll, type UploadClient, type UploadOptions } from './upload-all.ts';
 
-/** Enough to hide the latency of the store's fsync, and few enough for a laptop. */
-const CONCURRENT_UPLOADS = 4;
-
-export interface SubmitClient extends Pick<GridApi, 'submit'>, Partial<Pick<GridApi, 'jobSpec'>> {
-  /** Resolves to the number of bytes that it has sent. */
-  upload(
-    ref: ObjectRef,
-    source: PackedObject,
-    signal: AbortSignal,
-    listener: { readonly onProgress: (bytes: number) => void; readonly onUnreachable: (() => void) | undefined },
-  ): Promise<number>;
-}
+export interface SubmitClient extends UploadClient, Pick<GridApi, 'submit'>, Partial<Pick<GridApi, 'jobSpec'>> {}
 
 /** What the jobs were packed into, and how much of it had to be sent. */
 export interface Uploaded {
@@ -36,11 +24,7 @@ export interface Uploaded {
   readonly parts: readonly { readonly label: string; readonly contents: string; readonly bytes: number; readonly sentBytes: number }[];
 }
 
-export interface SubmitListener {
-  /** Called as bytes are sent. Objects that the grid already had count as done. */
-  readonly onBytes?: (done: number, total: number) => void;
-  /** Called while an upload waits for the grid to come back. */
-  readonly onUnreachable?: () => void;
+export interface SubmitListener extends Pick<UploadOptions, 'onBytes' | 'onUnreachable'> {
   /** Called once, after the last upload and before the first submission. */
   readonly onUploaded?: (uploaded: Uploaded) => void;
   /** Called with a warning that a coordinator up to data format 3 does not give. */
@@ -120,43 +104,4 @@ export async function uploadJobs(client: SubmitClient, jobs: readonly PackedJob[
 
 function distinct(objects: readonly PackedObject[]): PackedObject[] {
   return [...new Map(objects.map((object) => [object.ref.sha256, object])).values()];
-}
-
-function sizeOf(objects: readonly PackedObject[]): number {
-  return objects.reduce((total, { ref }) => total + ref.size, 0);
-}
-
-/** Returns how many bytes of each object had to be sent, by its hash. */
-export async function uploadAll(
-  client: SubmitClient,
-  objects: readonly PackedObject[],
-  { onBytes, onUnreachable }: SubmitListener,
-): Promise<Map<string, number>> {
-  const failure = new AbortController();
-  const sent = new Map<string, number>();
-  const totalBytes = sizeOf(objects);
-  let doneBytes = 0;
-
-  async function upload(object: PackedObject): Promise<void> {
-    let counted = 0;
-    /** The position in an object may fall after an outage. */
-    const count = (bytes: number): void => {
-      doneBytes += bytes - counted;
-      counted = bytes;
-    };
-    const onProgress = (bytes: number): void => {
-      count(bytes);
-      onBytes?.(doneBytes, totalBytes);
-    };
-    sent.set(object.ref.sha256, await client.upload(object.ref, object, failure.signal, { onProgress, onUnreachable }));
-    count(object.ref.size);
-  }
-
-  try {
-    await mapBounded(objects, CONCURRENT_UPLOADS, upload);
-  } catch (error) {
-    failure.abort();
-    throw error;
-  }
-  return sent;
 }

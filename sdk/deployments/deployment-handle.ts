@@ -39,7 +39,7 @@ async function awaitVersion(
 export async function deployModule(client: GridClient, options: DeployOptions): Promise<DeploymentDetail> {
   const [{ packDeployment }, { uploadAll }, { DeploymentName }] = await Promise.all([
     import('./pack-deployment.ts'),
-    import('../client/submit-job.ts'),
+    import('../client/upload-all.ts'),
     import('#contract/api/deployments.ts'),
   ]);
   const { error } = DeploymentName.safeParse(options?.name);

@@ -8,7 +8,8 @@ import { recallOrigin, rememberOrigin } from '../missed/job-misses.ts';
 import { sendWithFileTimes } from '../legacy/without-file-times.ts';
 import { leftOutLines } from '../pack/packing.ts';
 import { protectInputs } from '../results/used-results.ts';
-import { type SubmitListener, uploadAll } from '../submit-job.ts';
+import type { SubmitListener } from '../submit-job.ts';
+import { uploadAll } from '../upload-all.ts';
 import { packPresentFiles, type Place } from './present-files.ts';
 
 export interface RetryOrder extends Place, Pick<RetryChanges, 'limits' | 'resources' | 'out'>, Pick<SubmitListener, 'onBytes'> {
