@@ -30,6 +30,7 @@ const RELEASES = [
   { commit: '889ad600', format: 3 },
   { commit: 'ea80240e', format: 4 },
   { commit: '1eaf9045', format: 5 },
+  { commit: '87641a5f', format: 6 },
 ];
 const countFiles = (folder: string) => ['run', '--no-workdir', '--cache', '--input', folder, '--', 'sh', '-c', 'find . -type f | wc -l'];
 const FAILS_ON_LINKS = 'find . -type f | wc -l; test {index} = 1 -o -z "$(find . -type l)"';
