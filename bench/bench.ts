@@ -44,6 +44,7 @@ import { describeRun, saveRun } from './results/save.ts';
 import { sharing } from './sharing.ts';
 import { soak } from './soak.ts';
 import { soakWeek } from './soak/week.ts';
+import { speedUp } from './speed-up.ts';
 import { split } from './split.ts';
 import { start } from './start.ts';
 import { backup } from './storage/backup.ts';
@@ -97,6 +98,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   publish,
   soak,
   'soak-week': soakWeek,
+  'speed-up': speedUp,
   split,
   start,
   trust,

@@ -73,3 +73,20 @@ export function median(values: readonly number[]): number {
 export function rounded(value: number): number {
   return Number(value.toPrecision(4));
 }
+
+/** The results of one part of a benchmark. */
+export type Part = Partial<Findings>;
+
+/** Joins parts, rounds their numbers, and puts `prefix` before the names of figures, ratios and targets. */
+export function merged(parts: readonly Part[], prefix = ''): Findings {
+  const entries = <T>(of: (part: Part) => Readonly<Record<string, T>> | undefined): [string, T][] =>
+    parts.flatMap((part) => Object.entries(of(part) ?? {})).map(([name, value]) => [prefix + name, value]);
+  const numbers = (kind: 'figures' | 'ratios'): Record<string, number> =>
+    Object.fromEntries(entries((part) => part[kind]).map(([name, value]) => [name, rounded(value)]));
+  return {
+    figures: numbers('figures'),
+    ratios: numbers('ratios'),
+    targets: Object.fromEntries(entries(({ targets }) => targets)),
+    absent: Object.fromEntries(parts.flatMap(({ absent = {} }) => Object.entries(absent))),
+  };
+}

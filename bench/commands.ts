@@ -3,12 +3,10 @@ import path from 'node:path';
 
 import { startGrid } from '#tests/support/grid.ts';
 
-import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from './benchmark.ts';
+import { type Benchmark, type BenchmarkOptions, type Findings, merged, type Part } from './benchmark.ts';
 import { measureCorpgrid } from './commands/measure.ts';
 import { mixedTimes, type Scene, shortCommands, SLOTS, trivialModules, watching } from './commands/short-shards.ts';
 import { roundTrip, submitFiles, submitRows } from './commands/sizes.ts';
-
-type Part = Partial<Findings>;
 
 /** The program prints the time. The first lines may wait for the start of `logs`, and are not counted. */
 async function logDelay({ grid, cwd }: Scene): Promise<Part> {
@@ -85,14 +83,7 @@ async function run({ quick, note, share }: BenchmarkOptions): Promise<Findings> 
       note(`${part.name} on ${SLOTS} slots`);
       parts.push(await part({ grid, cwd, quick }));
     }
-    const numbers = (name: 'figures' | 'ratios'): Record<string, number> =>
-      Object.fromEntries(parts.flatMap((part) => Object.entries(part[name] ?? {})).map(([key, value]) => [key, rounded(value)]));
-    return {
-      figures: numbers('figures'),
-      ratios: numbers('ratios'),
-      targets: Object.fromEntries(parts.flatMap(({ targets = {} }) => Object.entries(targets))),
-      absent: Object.fromEntries(parts.flatMap(({ absent = {} }) => Object.entries(absent))),
-    };
+    return merged(parts);
   } finally {
     await grid.end();
   }

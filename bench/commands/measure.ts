@@ -65,7 +65,12 @@ let bundled: Promise<unknown> | undefined;
 
 /** The CLI as a shell starts it, from the start of its process to its end. Under npm, or without its bundle, it would take a second process. */
 export async function measureCorpgrid(grid: Grid, args: readonly string[], options: Options): Promise<Measured> {
-  const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, npm_lifecycle_script: '' };
+  const env = {
+    CORPGRID_URL: grid.url,
+    CORPGRID_KEY: grid.adminKey,
+    ...(grid.pin !== undefined && { CORPGRID_PIN: grid.pin }),
+    npm_lifecycle_script: '',
+  };
   await (bundled ??= measure(process.execPath, [LAUNCHER, '--version'], { cwd: options.cwd, env }));
   return measure(process.execPath, [LAUNCHER, ...args], { ...options, env });
 }

@@ -8,10 +8,12 @@ const BUFFER_MS = 50;
 class Direction {
   bytes = 0;
   readonly #bytesPerMs: number;
+  readonly #latencyMs: number;
   readonly #queue: (() => void)[] = [];
   #freeAt = 0;
 
-  constructor(bytesPerSecond: number) {
+  constructor(bytesPerSecond: number, latencyMs: number) {
+    this.#latencyMs = latencyMs;
     this.#bytesPerMs = bytesPerSecond / 1_000;
   }
 
@@ -33,7 +35,7 @@ class Direction {
     this.#freeAt = Math.max(now, this.#freeAt) + bytes / this.#bytesPerMs;
     // Timers of different lengths may fire out of order.
     this.#queue.push(deliver);
-    setTimeout(() => this.#queue.shift()?.(), this.#freeAt - now + LATENCY_MS);
+    setTimeout(() => this.#queue.shift()?.(), this.#freeAt - now + this.#latencyMs);
     return this.#freeAt - now;
   }
 }
@@ -44,9 +46,10 @@ export class SharedLink implements Disposable {
   readonly down: Direction;
   readonly #servers: Server[] = [];
 
-  constructor(bytesPerSecond: number) {
-    this.up = new Direction(bytesPerSecond);
-    this.down = new Direction(bytesPerSecond);
+  /** @param latencyMs of each direction */
+  constructor(bytesPerSecond: number, latencyMs = LATENCY_MS) {
+    this.up = new Direction(bytesPerSecond, latencyMs);
+    this.down = new Direction(bytesPerSecond, latencyMs);
   }
 
   /** Returns a port that leads to this one through the link. */

@@ -11,7 +11,7 @@ from typing import Any
 
 import joblib
 import numpy as np
-from workloads import empty, rate, results_of, round_trip_ms, search, serve
+from workloads import array_steps, empty, rate, results_of, round_trip_ms, search, serve
 
 import corpgrid
 import corpgrid.joblib
@@ -51,4 +51,4 @@ grid = corpgrid.Executor(durable=sys.argv[1] == "durable", job={"constraints": {
 with grid, joblib.parallel_config(backend="corpgrid", executor=grid):
     submit = partial(grid.submit, empty)
     timed = {"rate": partial(rate, submit, results_of), "roundTrip": partial(round_trip_ms, submit, results_of)}
-    serve({**timed, "search": search, "workers": start_workers, "argument": pass_argument, "stream": stream})
+    serve({**timed, **array_steps(grid.map), "search": search, "workers": start_workers, "argument": pass_argument, "stream": stream})

@@ -13,11 +13,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from workloads import empty, rate, results_of, round_trip_ms, search, serve
+from workloads import array_steps, empty, rate, results_of, round_trip_ms, search, serve
 
 
-def serve_calls(submit: Callable[[int], Any], gather: Callable[[list[Any]], list[Any]]) -> None:
-    serve({"rate": partial(rate, submit, gather), "roundTrip": partial(round_trip_ms, submit, gather)})
+def serve_calls(submit: Callable[[int], Any], gather: Callable[[list[Any]], list[Any]], **more: Callable[[int], object]) -> None:
+    serve({"rate": partial(rate, submit, gather), "roundTrip": partial(round_trip_ms, submit, gather), **more})
 
 
 def with_pool(cores: int) -> None:
@@ -33,7 +33,8 @@ def with_dask(cores: int) -> None:
         Client(cluster) as client,
     ):
         # Without `pure=False`, Dask would reuse the results of equal calls.
-        serve_calls(partial(client.submit, empty, pure=False), client.gather)
+        arrays = array_steps(lambda function, values: client.gather(client.map(function, values, pure=False)))
+        serve_calls(partial(client.submit, empty, pure=False), client.gather, **arrays)
 
 
 def with_ray(cores: int) -> None:

@@ -1,4 +1,4 @@
-"""What each contender of `npm run bench -- functions` computes, and how it is timed."""
+"""What each contender of the benchmarks `functions` and `speed-up` computes, and how it is timed."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import json
 import statistics
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any
 
 
@@ -29,6 +30,25 @@ def round_trip_ms(submit: Callable[[int], Any], gather: Callable[[list[Any]], li
 
 def results_of(futures: list[Any]) -> list[Any]:
     return [future.result() for future in futures]
+
+
+def double(array: Any) -> Any:
+    return 2 * array
+
+
+def array_steps(map_all: Callable[[Any, list[Any]], Iterable[Any]]) -> dict[str, Callable[[int], object]]:
+    """Steps that double a number of new random arrays, and return the seconds until the last result has arrived."""
+    import numpy as np
+
+    def seconds_for(size: int, count: int) -> float:
+        arrays = [np.random.default_rng().random(size // 8) for _ in range(count)]
+        started = time.perf_counter()
+        results = list(map_all(double, arrays))
+        seconds = time.perf_counter() - started
+        assert all(np.array_equal(result, 2 * array) for result, array in zip(results, arrays, strict=True))
+        return seconds
+
+    return {"largeArrays": partial(seconds_for, 8_000_000), "smallArrays": partial(seconds_for, 100_000)}
 
 
 def search(candidates: int) -> dict[str, Any]:

@@ -1,6 +1,5 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -12,7 +11,8 @@ import { CORPGRID } from '#tests/support/run-corpgrid.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from '../benchmark.ts';
 import { usageOf } from '../support/process-usage.ts';
-import { forwardWithSsh, SSHD } from './ssh-forward.ts';
+import { absentTools } from '../support/tools.ts';
+import { forwardWithSsh } from './ssh-forward.ts';
 
 const dial = (port = 0): Socket => connect({ host: '127.0.0.1', port, noDelay: true });
 
@@ -58,7 +58,8 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
     ends.push(() => cli.kill());
     const { ports } = JSON.parse(String((await once(cli.stdout, 'data'))[0])) as { ports: { local: number }[] };
     const own = ports.map(({ local }) => local);
-    const ssh = existsSync(SSHD) ? await forwardWithSsh(grid.folder, (end) => ends.push(end)) : undefined;
+    const absent = absentTools('sshd');
+    const ssh = absent === undefined ? await forwardWithSsh(grid.folder, (end) => ends.push(end)) : undefined;
     const pids = { coordinator: grid.coordinator.pid, agent: agent.pid, cli: cli.pid ?? 0 };
     const figures: Record<string, number> = {};
     const ratios: Record<string, number> = {};
@@ -82,8 +83,7 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
     figures['stoppedReaderGrowthMB'] = rounded(residentMB() - before);
     stopped.destroy();
     const speeds = { roundTripMsOfSsh: { atMost: 2 }, downMBpsOfSsh: { atLeast: 0.5 }, upMBpsOfSsh: { atLeast: 0.5 } };
-    const absent = ssh === undefined ? { ssh: 'openssh-server is not installed' } : {};
-    return { figures, ratios, targets: { ...speeds, stoppedReaderGrowthMB: { atMost: 32 } }, absent };
+    return { figures, ratios, targets: { ...speeds, stoppedReaderGrowthMB: { atMost: 32 } }, absent: absent ?? {} };
   } finally {
     for (const end of ends) end();
     await grid.end();

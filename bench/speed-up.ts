@@ -1,0 +1,103 @@
+import path from 'node:path';
+
+import { type Benchmark, type BenchmarkOptions, type Findings, median, merged, type Part } from './benchmark.ts';
+import { measureCorpgrid } from './commands/measure.ts';
+import { type Contender, CORES, startOnGrid, startPeer } from './functions/contender.ts';
+import { measureJob, onManySlots, onTwoSlots, withGarage, withTls } from './speed-up/costs.ts';
+import { DOCUMENTS, openGrid, PHOTOS, warmUp, type Workload, writeInputs } from './speed-up/file-job.ts';
+import { photosOnLink, textOnLink } from './speed-up/slow-link.ts';
+
+const FLEET = { agents: 4, slots: 64, shardSeconds: 2 };
+
+async function busySlots(workload: Workload): Promise<Part> {
+  const { agents, slots, shardSeconds } = FLEET;
+  await using grid = await openGrid();
+  const program = path.join(import.meta.dirname, 'speed-up', 'simulated-agent.main.ts');
+  for (let n = 0; n < agents; n++) await grid.startAgent(`simulated-${n}`, { slots, program });
+  await warmUp(grid);
+  const { figures } = await measureJob(grid, writeInputs(grid.folder, workload), shardSeconds);
+  const busyShare = (workload.count * shardSeconds) / (agents * slots * figures.seconds);
+  return { figures, ratios: { busyShare }, targets: { busyShare: { atLeast: 0.85 } } };
+}
+
+/** Standard outputs on either side of INLINE_LIMIT. */
+async function outputSizes(shards: number): Promise<Part> {
+  await using grid = await openGrid();
+  await grid.startAgent('bench', { slots: 2 });
+  async function secondsFor(bytes: number, count = shards): Promise<number> {
+    const args = ['run', '--no-workdir', '--no-environment', '--array', `1-${count}`, '--', 'printf', `%${bytes - 1}d\\n`, '{index}'];
+    const { seconds, stdout } = await measureCorpgrid(grid, args, { cwd: grid.folder });
+    if (stdout !== Array.from({ length: count }, (_, n) => `${n + 1}\n`.padStart(bytes)).join(''))
+      throw new Error(`the outputs of ${bytes} bytes are wrong`);
+    return seconds;
+  }
+  for (const bytes of [3_001, 5_001]) await secondsFor(bytes, shards / 4);
+  const figures = { smallSeconds: await secondsFor(3_000), largeSeconds: await secondsFor(5_000) };
+  return { figures, ratios: { largeToSmall: figures.largeSeconds / figures.smallSeconds }, targets: { largeToSmall: { atMost: 1.2 } } };
+}
+
+async function pythonArrays(divisor: number): Promise<Part> {
+  async function timesOf(contender: Contender): Promise<{ large: number; small: number }> {
+    const large: number[] = [];
+    const small: number[] = [];
+    for (let round = 0; round < 3; round++) {
+      large.push(await contender.step('largeArrays', 30 / divisor));
+      small.push(await contender.step('smallArrays', 1_000 / divisor));
+    }
+    return { large: median(large), small: median(small) };
+  }
+  async function onGrid(): ReturnType<typeof timesOf> {
+    await using grid = await openGrid();
+    const agent = await grid.startAgent('bench', { slots: CORES, dedicated: true });
+    await grid.client.put(`/api/builders/${agent.device}`, {});
+    await using executor = startOnGrid(grid);
+    await executor.step('workers', CORES);
+    return await timesOf(executor);
+  }
+  const ours = await onGrid();
+  await using peer = startPeer('dask');
+  const dask = await timesOf(peer);
+  return {
+    figures: { largeSeconds: ours.large, smallSeconds: ours.small, daskLargeSeconds: dask.large, daskSmallSeconds: dask.small },
+    ratios: { largeToDask: ours.large / dask.large, smallToDask: ours.small / dask.small },
+    targets: { largeToDask: { atMost: 4 }, smallToDask: { atMost: 1 } },
+  };
+}
+
+/** The parts in the order of `--part`, by the prefix of their figures. `divisor` reduces the number of shards. */
+function partsOf(divisor: number): Record<string, () => Promise<Part>> {
+  const sized = (workload: Workload, count = workload.count): Workload => ({ ...workload, count: count / divisor });
+  return {
+    photos: () => onTwoSlots(sized(PHOTOS), 4),
+    documents: () => onTwoSlots(sized(DOCUMENTS), 3),
+    photos64: () => onManySlots(sized(PHOTOS)),
+    documents64: () => onManySlots(sized(DOCUMENTS)),
+    photosTls: () => withTls(sized(PHOTOS, 200)),
+    documentsTls: () => withTls(sized(DOCUMENTS, 1_000)),
+    photosS3: () => withGarage(sized(PHOTOS, 200)),
+    documentsS3: () => withGarage(sized(DOCUMENTS, 1_000)),
+    fleet: () => busySlots(sized(DOCUMENTS, 10_000)),
+    link: () => photosOnLink(sized(PHOTOS, 100)),
+    text: () => textOnLink(sized({ count: 100, bytes: 330e3 })),
+    outputs: () => outputSizes(800 / divisor),
+    python: () => pythonArrays(divisor),
+  };
+}
+
+async function run({ quick, note, share }: BenchmarkOptions): Promise<Findings> {
+  const all = Object.entries(partsOf(quick ? 10 : 1));
+  const selected = share(all);
+  const parts: Part[] = [];
+  // Each part starts a grid, so not all of them fit into the time of a quick run.
+  for (const [name, measure] of quick && selected.length === all.length ? all.slice(0, 2) : selected) {
+    note(`${name} (part ${all.findIndex(([each]) => each === name) + 1}/${all.length})`);
+    parts.push(merged([await measure()], `${name}.`));
+  }
+  return merged(parts);
+}
+
+export const speedUp: Benchmark = {
+  about: 'jobs with files, from the start of the CLI to the files on disk, beside rsync with xargs, GNU parallel, Dask and a bare server',
+  inParts: true,
+  run,
+};
