@@ -12,7 +12,7 @@ import { realHost } from '#runtime/host.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { rename } from '#runtime/os/rename.ts';
 import { MACHINE_FOLDER, STATE_FOLDER } from '#runtime/programs/locations.js';
-import { NPM_CI } from '#runtime/programs/programs.js';
+import { NPM_CI, PINNED_NPM } from '#runtime/programs/programs.js';
 import { digestOf, type EnginePackage, lockedPackages } from '#runtime/release/locked-packages.ts';
 import { addressOf, type PinnedBuild } from '#runtime/release/pinned-archives.ts';
 
@@ -42,6 +42,8 @@ const UNUSED_FILES = [
   `tokenizers/tokenizers.!(${process.platform}-*).node`,
   ...(process.arch === 'x64' ? ['@node-llama-cpp/{linux,win}-arm64/bins'] : []),
 ];
+/** What the installation of the pinned npm prints before an error. */
+const PROGRESS_LINES = /^(?:.* \.\.\.| +still .*)\n/gm;
 const RECURSIVELY = { recursive: true, force: true, maxRetries: 5 };
 
 /**
@@ -105,10 +107,9 @@ async function runNpm(manifests: string, cwd: string, paced: Paced): Promise<voi
   if (Number.isFinite(paced.pace?.bulk.bandwidth))
     throw new Error('npm was not used, because it cannot keep to this machine’s --bandwidth');
   for (const file of ['package.json', 'package-lock.json']) await copyFile(path.join(manifests, file), path.join(cwd, file));
-  const shell = process.platform === 'win32';
-  const options = { cwd, shell, timeout: NPM_TIMEOUT_MS, windowsHide: true };
+  const options = { cwd, timeout: NPM_TIMEOUT_MS, windowsHide: true };
   const runs = interruptible(paced, 'download', async function* (signal) {
-    yield await promisify(execFile)(shell ? 'npm.cmd' : 'npm', NPM_CI, { ...options, signal });
+    yield await promisify(execFile)(process.execPath, [...PINNED_NPM, ...NPM_CI], { ...options, signal });
   });
   for await (const _output of runs) return;
 }
@@ -150,6 +151,6 @@ async function* downloadVerified(one: EnginePackage, url: string, options: Insta
 
 function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  const stderr = 'stderr' in error ? String(error.stderr).trim() : '';
+  const stderr = 'stderr' in error ? String(error.stderr).replace(PROGRESS_LINES, '').trim() : '';
   return stderr === '' ? error.message : stderr.split('\n').slice(0, 3).join('; ');
 }

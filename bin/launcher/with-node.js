@@ -12,7 +12,7 @@ import { pathToFileURL } from 'node:url';
 
 import { startOf, stillRuns, takeLock, textOf } from '../../runtime/programs/install-lock.js';
 import { CACHE_FOLDER, IS_CLONE, ROOT } from '../../runtime/programs/locations.js';
-import { installProgram, NPM_CI, pathOfNode } from '../../runtime/programs/programs.js';
+import { executableOf, installProgram, NPM_CI, pathOfNode, PINNED_NPM } from '../../runtime/programs/programs.js';
 import { whileReporting } from '../../runtime/programs/report-wait.js';
 import { nodeFlags, simulationFlags } from './node-flags.js';
 
@@ -65,6 +65,8 @@ function installIfNeeded() {
     return;
   }
   const binary = nodeBinary();
+  // This takes the lock itself.
+  if (installProgram('npm') === undefined) process.exit(1);
   const release = takeLock();
   const isDone = isInstalled() || install(binary);
   release();
@@ -74,24 +76,22 @@ function installIfNeeded() {
 /** npm runs under the Node that will use the packages: under Node 20.17 it would leave out the binaries of Vite and Vitest. */
 function install(binary) {
   process.stderr.write('Installing dependencies from package-lock.json (once, about half a minute) ...\n');
-  const { npm_execpath: script = '', PATH } = process.env;
-  const [npm, ...first] = script.endsWith('npm-cli.js') ? [binary, script] : [process.platform === 'win32' ? 'npm.cmd' : 'npm'];
-  const env = binary === process.execPath ? process.env : { ...process.env, PATH: `${pathOfNode(binary)}${path.delimiter}${PATH}` };
-  const options = { cwd: ROOT, env, stdio: ['ignore', 2, 2], shell: npm === 'npm.cmd' };
-  const result = whileReporting('installing dependencies', () => spawnSync(npm, [...first, ...NPM_CI, '--no-progress'], options));
-  if (result.status === 0) note(stamp, lockfileHash());
-  else process.stderr.write('The installation failed; the lines above say why. Fix it (network? disk?) and run the command again.\n');
-  return result.status === 0;
+  const args = [...PINNED_NPM, ...NPM_CI, '--no-progress'];
+  const options = { cwd: ROOT, stdio: ['ignore', 2, 2] };
+  const { status, signal, error } = whileReporting('installing dependencies', () => spawnSync(binary, args, options));
+  const cause = error?.message ?? (signal === null ? 'npm’s lines above say why' : `npm was ended by ${signal}`);
+  if (status === 0) note(stamp, lockfileHash());
+  else process.stderr.write(`The installation failed: ${cause}. The next command tries it again.\n`);
+  return status === 0;
 }
 
 function nodeBinary() {
-  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
   // A reinstall deletes a Node that npm found in node_modules.
-  if (major >= 24 && existsSync(process.execPath)) return process.execPath;
-  const own = installProgram('node');
-  if (own !== undefined) return process.platform === 'win32' ? path.join(own, 'node.exe') : path.join(own, 'bin', 'node');
-  if (major > 22 || (major === 22 && minor >= 18)) return process.execPath;
-  process.stderr.write(`CorpGrid needs Node 22.18 or newer on ${process.platform}-${process.arch}; this is ${process.version}.\n`);
+  if (Number.parseInt(process.versions.node, 10) >= 24 && existsSync(process.execPath)) return process.execPath;
+  if (installProgram('node') !== undefined) return executableOf('node');
+  process.stderr.write(
+    `CorpGrid needs Node 24 or newer, and this is ${process.version}. Fix the error above, or install Node 24 yourself.\n`,
+  );
   return process.exit(1);
 }
 

@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
-import { NPM_DEFAULTS } from '#runtime/programs/programs.js';
+import { NPM_DEFAULTS, withoutOwnNode } from '#runtime/programs/programs.js';
 
 import { digestOf, type EnginePackage } from './locked-packages.ts';
 import { addressOf, type PinnedArchive } from './pinned-archives.ts';
@@ -103,7 +103,7 @@ export class PackageCache {
     const isWindows = process.platform === 'win32';
     const args = ['pack', '--ignore-scripts', ...NPM_DEFAULTS, '--prefer-offline', '--loglevel=error', ...specs];
     const options = { cwd, shell: isWindows, timeout: NPM_TIMEOUT_MS, maxBuffer: MAX_NPM_OUTPUT_BYTES, signal: this.#closed.signal };
-    await promisify(execFile)(isWindows ? 'npm.cmd' : 'npm', args, options).catch((cause: unknown) => {
+    await promisify(execFile)(isWindows ? 'npm.cmd' : 'npm', args, { ...options, env: withoutOwnNode() }).catch((cause: unknown) => {
       const others = specs.length > 1 ? ` and ${specs.length - 1} other packages` : '';
       throw new GridError('UNREACHABLE', `the coordinator cannot download ${specs[0]}${others} with npm`, {
         fix: 'give the coordinator npm and access to an npm registry; its log has the cause',

@@ -61,6 +61,7 @@ export async function agentPackageContents(warn: (message: string) => void): Pro
   const own = new Set([path.join(ROOT, 'package.json'), path.join(ROOT, ENTRY), ...agent.filter((file) => !file.endsWith('.d.ts'))]);
   // `run` describes an active environment with the Python client's code.
   for (const file of await filesBelow(path.join(ROOT, 'sdk/python/src/corpgrid'))) if (file.endsWith('.py')) own.add(file);
+  own.add(path.join(ROOT, 'runtime/programs/npm/package-lock.json'));
   // No import names koffi, which is loaded on first use.
   const packages = new Set(['koffi']);
   const files = new Map<string, Buffer>();

@@ -1,63 +1,25 @@
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 
-import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { ROOT } from '#runtime/programs/locations.js';
 import { laptop } from '#tests/support/laptop.ts';
 import { createPlainMachine } from '#tests/support/plain-machine.ts';
 import type { Shell } from '#tests/support/shell.ts';
-import { missingLines, stepsOf } from '#tests/support/transcript.ts';
+import { output, start, typeReadme } from '#tests/support/type-readme.ts';
 
-/** The README on a minimal Debian, with the real package sources and the port 7070. The tests continue one another. */
+/** The README on a minimal Debian 12, with the real package sources and the port 7070. The tests continue one another. */
 
-const READY = 'Ctrl-C stops it.';
 const FILTER = 'perl tests/support/without-namespaces.pl';
 const TOOLS = '.programs/{bubblewrap,micromamba,uv}-* .programs/mamba';
 let machine: ReturnType<typeof createPlainMachine>;
 beforeAll(() => void (machine = createPlainMachine()));
 afterAll(() => machine.end());
 
-async function output(shell: Shell, command: string): Promise<string> {
-  const ended = await shell.run(command);
-  expect(ended.code, `$ ${command}\n${ended.output}`).toBe(0);
-  return ended.output;
-}
-
-/** Starts the grid in the background of the shell, and stops it after the test. Returns what it has printed. */
-async function start(shell: Shell, command = 'npm start'): Promise<string> {
-  onTestFinished(async () => void (await shell.run('kill -- -$grid; wait $grid; while kill -0 -- -$grid; do read -rt 0.2 <> <(:); done')));
-  await output(shell, `: >~/up.log; set -m; ${command} >~/up.log 2>&1 & grid=$!; set +m`);
-  const printed = await output(shell, `tail -n +1 --pid $grid -f ~/up.log | sed '/${READY}/q'`);
-  expect(printed).toContain(READY);
-  return printed;
-}
-
-/** Returns the commands that it has typed. */
-async function typeReadme(shell: Shell, startLine?: string, withModel = true): Promise<string> {
-  const clone = (await output(shell, 'pwd')).trim();
-  const host = (await output(shell, 'uname -n')).trim();
-  const typed: string[] = [];
-  for (const step of stepsOf(readFileSync(path.join(ROOT, 'README.md'), 'utf8'))) {
-    if ('file' in step) {
-      writeFileSync(path.join(machine.root, clone, step.file), step.text);
-      continue;
-    }
-    if (!withModel && step.command.startsWith('corpgrid models')) break;
-    // The manual's own test runs those of the model's HTTP API.
-    if (step.command.startsWith('curl ')) continue;
-    const printed = step.command === 'npm start' ? await start(shell, startLine) : await output(shell, step.command);
-    const shown = step.shown.map((line) => line.replaceAll('desk-1', host));
-    expect.soft(missingLines(shown, printed), `$ ${step.command}\n${printed}`).toEqual([]);
-    typed.push(step.command);
-  }
-  return typed.join('\n');
-}
-
 it('an ordinary user types the README, with nothing installed by hand', { timeout: 1_800_000 }, async () => {
   const shell = machine.login('user');
   expect(await output(shell, 'node --version; ! command -v bwrap micromamba mamba conda pip gcc curl')).toMatch(/^v20\.17\.\d+\n$/);
-  expect(await typeReadme(shell)).toMatch(/^npm start$[^]*^corpgrid run [^]*^python [^]*^corpgrid chat /m);
+  expect(await typeReadme(machine.root, shell)).toMatch(/^npm start$[^]*^corpgrid run [^]*^python [^]*^corpgrid chat /m);
   expect(await output(shell, 'cat ~/up.log')).not.toMatch(/^\{|warn|migrat/im);
   expect(await output(shell, 'ls -A ~'), 'what the set-up leaves in the home folder').not.toMatch(/conda|mamba/);
 });
@@ -111,7 +73,9 @@ it.each([
   const shell = user === 'root' ? await loginAsRoot() : machine.login('user');
   await output(shell, 'chmod -Rf u+w data; rm -rf data numbers results .venv squares.py ~/.config/corpgrid');
   const command = hasLandlock ? 'npm start' : '--no-landlock npm start -- --sandbox own';
-  expect(await typeReadme(shell, `CORPGRID_SYSTEM_ROOT=/laptop ${FILTER} ${command}`, withModel)).toMatch(/^corpgrid run [^]*^python /m);
+  expect(await typeReadme(machine.root, shell, `CORPGRID_SYSTEM_ROOT=/laptop ${FILTER} ${command}`, withModel)).toMatch(
+    /^corpgrid run [^]*^python /m,
+  );
   const devices: unknown = JSON.parse(await output(shell, 'corpgrid devices --json'));
   expect(devices).toMatchObject([{ power: 'battery', ownSandbox: { serves: 'admins', protectsFiles: hasLandlock } }]);
   // PostgreSQL's user cannot enter root's home, so the start says where root's database is.

@@ -5,18 +5,20 @@ import { promisify } from 'node:util';
 
 import { describe, expect, it } from 'vitest';
 
+import { installAsPinnedNpm } from '#tests/support/pinned-npm.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 const LAUNCHER = path.join(import.meta.dirname, '../../bin/launcher');
 /** Changes the tree as `npm ci` does, and takes as long as the test wants. */
 const NPM = `#!/bin/sh
-echo installed >> installs
+echo "$npm_config_globalconfig" >> installs
 rm -rf node_modules
 while [ -e slow ]; do sleep 0.02; done
 mkdir node_modules
 cp package-lock.json node_modules/.package-lock.json
 `;
+const MACHINE_NPM = '#!/bin/sh\n[ "$*" = "config get globalconfig" ] && echo /etc/npmrc\n';
 
 /** A source tree that contains only the launcher. */
 async function makeTree() {
@@ -28,13 +30,14 @@ async function makeTree() {
   for (const name of ['with-node.js', 'node-flags.js']) await copyFile(path.join(LAUNCHER, name), file(`bin/launcher/${name}`));
   await cp(path.join(LAUNCHER, '../../runtime/programs'), file('runtime/programs'), { recursive: true });
   await writeFile(file('package.json'), '{ "type": "module" }');
-  await writeFile(file('bin/npm'), NPM, { mode: 0o755 });
+  await installAsPinnedNpm(file('.programs'), NPM);
+  await writeFile(file('bin/npm'), MACHINE_NPM, { mode: 0o755 });
   await writeFile(file('hello.js'), "console.log('hello'); if (process.argv[2] === 'stay') process.stdin.resume();");
   await lockfile('1');
   const start = (...args: string[]) => startBehind('', ...args);
   /** `words` of the shell come first, in the process that then becomes the command. */
   const startBehind = (words: string, ...args: string[]) => {
-    const env = { ...process.env, npm_execpath: '', PATH: `${file('bin')}${path.delimiter}${process.env['PATH']}` };
+    const env = { ...process.env, npm_config_globalconfig: undefined, PATH: `${file('bin')}${path.delimiter}${process.env['PATH']}` };
     const command = [process.execPath, file('bin/launcher/with-node.js'), 'hello.js', ...args];
     const child = spawn('sh', ['-c', `${words}\nexec "$@"`, 'sh', ...command], { cwd: root, env, stdio: 'pipe' });
     let output = '';
@@ -69,6 +72,11 @@ it.runIf(process.platform !== 'win32')('runs a command in its own process, unles
 });
 
 describe.runIf(process.platform !== 'win32')('the dependencies', () => {
+  it('are installed by the pinned npm, with the settings of the machine’s', async () => {
+    const { file, start } = await makeTree();
+    expect([await start().ended, await readFile(file('installs'), 'utf8')]).toEqual([0, '/etc/npmrc\n']);
+  });
+
   it('are not installed again after a manual installation', async () => {
     const { file, lockfile, start, installs } = await makeTree();
     await mkdir(file('node_modules'));

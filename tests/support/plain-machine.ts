@@ -7,9 +7,11 @@ import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
 
 import { openShell, type Shell } from './shell.ts';
 
-/** A minimal Debian with only Node 20.17, npm, git and Python with `venv`, and without package lists. Making and entering it needs root. */
+/** A minimal Debian with only Node, npm, git and Python with `venv`, and without package lists. Making and entering it needs root. */
 
-const BASE = path.join(CACHE_FOLDER, 'plain-debian');
+/** Debian 13 has only apt's packages. Debian 12 ships Node 18, so it gets conda-forge's Node 20.17, the oldest that CorpGrid supports. */
+type Release = 'bookworm' | 'trixie';
+
 const AUTHORITIES = '/etc/ssl/certs/ca-certificates.crt';
 /** How this machine reaches the package sources and the model hub. */
 const INHERITED = /^((https?|no)_proxy|HF_ENDPOINT|CONDA_CHANNEL_ALIAS|PIP_INDEX_URL|npm_config_registry)$/i;
@@ -30,26 +32,37 @@ exit`;
 
 const run = (program: string, ...args: string[]): string => execFileSync(program, args, { encoding: 'utf8', maxBuffer: 1 << 26 });
 
-function buildBase(): void {
-  rmSync(BASE, { recursive: true, force: true });
-  run('debootstrap', '--variant=minbase', '--include=ca-certificates,git,python3,python3-venv', 'bookworm', BASE);
-  // Debian 12 has Node 18.
-  run('micromamba', 'create', '-qy', '--always-copy', '-p', `${BASE}/opt/node`, '--override-channels', '-c', 'conda-forge', 'nodejs=20.17');
-  for (const name of ['node', 'npm']) symlinkSync(`/opt/node/bin/${name}`, `${BASE}/usr/local/bin/${name}`);
-  run('useradd', '--root', BASE, '--create-home', '--uid', '1000', 'user');
-  run('sh', '-c', 'rm -r "$0"/var/lib/apt/lists/* "$0"/var/cache/apt/archives/*.deb', BASE);
-  writeFileSync(`${BASE}.complete`, '');
+/** Installs conda-forge's Node and npm into `folder`. */
+export function installNode(folder: string, spec: string): void {
+  run('micromamba', 'create', '-qy', '--always-copy', '-p', folder, '--override-channels', '-c', 'conda-forge', spec);
+}
+
+function buildBase(base: string, release: Release): void {
+  rmSync(base, { recursive: true, force: true });
+  run('debootstrap', '--variant=minbase', '--include=ca-certificates,git,python3,python3-venv', release, base);
+  if (release === 'trixie') {
+    // debootstrap cannot resolve the virtual packages that npm depends on.
+    run('chroot', base, 'sh', '-c', 'apt-get update && apt-get install -y --no-install-recommends nodejs npm curl 2>&1');
+  } else {
+    installNode(`${base}/opt/node`, 'nodejs=20.17');
+    for (const name of ['node', 'npm']) symlinkSync(`/opt/node/bin/${name}`, `${base}/usr/local/bin/${name}`);
+  }
+  run('useradd', '--root', base, '--create-home', '--uid', '1000', 'user');
+  run('sh', '-c', 'rm -r "$0"/var/lib/apt/lists/* "$0"/var/cache/apt/archives/*.deb', base);
+  writeFileSync(`${base}.complete`, '');
 }
 
 /** The folder of the unchanged system, which is made at the first call. */
-export function plainDebian(): string {
-  if (!existsSync(`${BASE}.complete`)) buildBase();
-  return BASE;
+export function plainDebian(release: Release = 'bookworm'): string {
+  const base = path.join(CACHE_FOLDER, `plain-${release}`);
+  if (!existsSync(`${base}.complete`)) buildBase(base, release);
+  return base;
 }
 
-export function createPlainMachine() {
-  const root = mkdtempSync(`${plainDebian()}-`);
-  run('cp', '-a', `${BASE}/.`, root);
+export function createPlainMachine(release?: Release) {
+  const base = plainDebian(release);
+  const root = mkdtempSync(`${base}-`);
+  run('cp', '-a', `${base}/.`, root);
   for (const file of FILES) copyFileSync(file, path.join(root, file));
   const clone = path.join(root, HOMES.user, 'corpgrid');
   mkdirSync(clone);

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
@@ -7,18 +7,18 @@ import { describe, expect, it } from 'vitest';
 import { ENGINES, pinsOf } from '#agent/engines/engines.ts';
 import { pinnedBuilds } from '#runtime/release/pinned-archives.ts';
 import { newInstallation } from '#tests/support/new-installation.ts';
+import { installAsPinnedNpm } from '#tests/support/pinned-npm.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const WORKING_NPM = '#!/bin/sh\necho "$*" >> "$CALLS"\n[ -e package-lock.json ] && /bin/mkdir -p node_modules/node-llama-cpp\n';
 const FAILING_NPM = '#!/bin/sh\n/bin/mkdir node_modules\necho "npm error code ENOTFOUND" >&2\nexit 1\n';
 
 /** Installs the `cpu` engine twice at once, in a tree that is no clone because it has no lockfile. */
-async function install(npm: string) {
+async function install(npm?: string) {
   const root = await temporaryFolder('engines');
   const file = (name: string): string => path.join(root, name);
   await newInstallation(root, ['agent/engines', 'agent/bulk', 'agent/bundle', 'agent/session', 'contract', 'runtime']);
-  await mkdir(file('tools'));
-  await writeFile(file('tools/npm'), npm, { mode: 0o755 });
+  if (npm !== undefined) await installAsPinnedNpm(file('cache'), npm);
   const program = `import { engineFolder, isEngineInstalled } from '#agent/engines/engines.ts';
     import { installEngine } from '#agent/engines/install-engine.ts';
     const errors = await Promise.all([1, 2].map(() => installEngine('cpu').then(() => null, (error) => error.message)));
@@ -41,6 +41,10 @@ describe.runIf(process.platform !== 'win32')('an engine of the installed package
     expect([errors, installed, path.dirname(folder)]).toEqual([[null, null], true, file('cache/engines')]);
     expect(await readdir(folder)).toEqual(['node_modules']);
     expect(await readFile(file('calls'), 'utf8')).toMatch(/^ci --ignore-scripts/);
+  });
+
+  it('reports that the machine has no npm', async () => {
+    expect((await install()).errors[0]).toMatch(/^the cpu engine could not be installed: npm could not .* npm was not found$/);
   });
 
   it('leaves nothing behind when npm fails, and reports the reason', async () => {

@@ -1,7 +1,7 @@
 import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
-import { completeLinks } from '#runtime/database/embedded/binaries.ts';
+import { completeLinks } from '#runtime/programs/programs.js';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 let folder: string;
@@ -18,12 +18,12 @@ describe('the symbolic links of the package', () => {
     await writeFile(path.join(folder, 'native/pg-symlinks.json'), JSON.stringify(links));
     await symlink('libx.so.1.2', path.join(folder, 'native/lib/libx.so'));
     const root = path.join(folder, 'native');
-    expect(await completeLinks(root)).toBe(1);
+    expect(completeLinks(root)).toBe(1);
     expect(await readFile(path.join(folder, 'native/lib/libx.so.1'), 'utf8')).toBe('x');
-    expect(await completeLinks(root)).toBe(0);
+    expect(completeLinks(root)).toBe(0);
   });
 
   it('are not created if the package lists none', async () => {
-    expect(await completeLinks(folder)).toBe(0);
+    expect(completeLinks(folder)).toBe(0);
   });
 });
