@@ -5,15 +5,15 @@ import { installDebianPackages, installTool } from './testing/install.ts';
 import { orExit, select } from './testing/selection.ts';
 
 /**
- * `npm run tools -- NAME...` installs those tools of scripts/tools.ts. With `--full`, `--part K/N` or paths, it installs what `npm test`
- * needs with the same arguments. `--list` only prints the names. It exits with 1 if a tool does not work afterwards.
+ * `npm run tools -- NAME...` installs those tools of scripts/tools.ts. With `--full`, `--part K/N` or paths, it installs what
+ * `npm test -- --ci` needs with the same arguments. `--list` only prints the names. It exits with 1 if a tool does not work afterwards.
  */
 
 const args = process.argv.slice(2).filter((arg) => arg !== '--list');
 const areNames = args.length > 0 && args.every((arg) => /^\w[^/]*$/.test(arg));
 const tools = orExit(() => {
   if (areNames) return toolsNamed(args);
-  const { files } = select(args);
+  const { files } = select(['--ci', ...args]);
   if (files.length === 0) throw new Error(`No test file matches ${args.join(' ')}. Slow files need --full.`);
   return toolsFor(files);
 });

@@ -3,6 +3,8 @@ import { existsSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
+import { reportWait } from '#runtime/programs/report-wait.js';
+
 import { type PytestResult, runPytest } from './python.ts';
 import { recordDurations } from './testing/durations.ts';
 import { filesMatching, requiredTools, setVariable, toolsFor, toolsNamed, works } from './testing/find-tools.ts';
@@ -13,8 +15,9 @@ import type { Tool } from './testing/tool.ts';
 import { BUBBLEWRAP, USER_NAMESPACES } from './tools.ts';
 
 /**
- * `npm test`, and with `--full` `npm run test:full` (docs/internals/testing.md). Other arguments go to Vitest; without any, or with
- * `sdk/python`, the Python client's quick tests run too. On Linux the tests of commands always run, or fail. Tests that need another
+ * `npm test`: without arguments the short tier, with `--ci` all quick files, and with `--full` the slow ones too (docs/internals/testing.md).
+ * Other arguments go to Vitest. The Python client's quick tests run with `sdk/python`, and with `--ci` or `--full` alone.
+ * The tests of commands always run, or fail. Tests that need another
  * missing tool are counted as skipped, or as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
  * `--part K/N` runs one part of the files, and `--record` stores the durations by which they are divided.
  */
@@ -36,6 +39,7 @@ interface VitestReport {
 const ROOT = path.dirname(import.meta.dirname);
 const SLOW = 'tests/**/*.slow.test.ts';
 const SLOWEST_SHOWN = 10;
+const PROGRESS_MS = 30_000;
 
 /** A file's time is from the start of its first test to the end of its last, so it lacks imports and the outermost hooks. */
 function printSlowest({ testResults }: VitestReport): void {
@@ -66,7 +70,9 @@ function printSkipped(missing: readonly Tool[], files: ReadonlySet<string>, test
   if (lines.length > 0) process.stdout.write(`Skipped (\`npm run tools -- NAME\` installs a tool):\n${lines.join('\n')}\n`);
 }
 
-const { isFull, files: selected, hasPython, vitestArgs } = orExit(() => select(process.argv.slice(2).filter((arg) => arg !== '--record')));
+const selection = orExit(() => select(process.argv.slice(2).filter((arg) => arg !== '--record')));
+const { isFull, files: selected, onlyInCi, hasPython, vitestArgs } = selection;
+const isShort = onlyInCi !== undefined;
 const tools = [...new Set([...toolsFor(selected), ...orExit(() => toolsNamed(requiredTools()))])];
 for (const tool of tools) setVariable(tool);
 const folder = mkdtempSync(path.join(tmpdir(), 'corpgrid-test-'));
@@ -81,12 +87,12 @@ const missing = tools
   .concat(isOwnGrade ? [USER_NAMESPACES] : obstacles.length > 0 ? [BUBBLEWRAP] : []);
 const unmet = missing.filter(({ name }) => requiredTools().has(name));
 const leftOut = new Set(missing.flatMap(({ files }) => filesMatching(files, selected)));
-const excluded = [...leftOut, ...(isFull ? [] : [SLOW])];
+const excluded = [...leftOut, ...(onlyInCi ?? []), ...(isFull ? [] : [SLOW])];
 
 const args = [
   vitest,
   'run',
-  '--reporter=default',
+  isShort ? '--reporter=minimal' : '--reporter=default',
   '--reporter=json',
   ...(isFull && selected.length > 1 ? ['--reporter=./scripts/testing/early-errors.ts'] : []),
   `--outputFile.json=${reportFile}`,
@@ -94,6 +100,7 @@ const args = [
   ...(vitestArgs ?? []),
 ];
 const env = { CORPGRID_FRESH_SEEDS: isFull ? '1' : '0', TEST_SCRATCH: isFull ? undefined : createScratch(), ...process.env };
+const endReport = isShort ? reportWait(`running ${selected.length - leftOut.size} test files`, PROGRESS_MS) : undefined;
 const exited = new Promise<number>((resolve) => {
   if (vitestArgs === null) resolve(0);
   else spawn(process.execPath, args, { cwd: ROOT, env, stdio: 'inherit' }).once('exit', (exit) => resolve(exit ?? 1));
@@ -102,6 +109,7 @@ const notRun = (output = ''): PytestResult => ({ passed: 0, failed: output === '
 // Beside Vitest, whose tests spend much of their time waiting.
 const pytest = hasPython ? await runPytest().catch((error: unknown) => notRun(`${String(error)}\n`)) : notRun();
 const code = await exited;
+endReport?.();
 if (pytest.output !== '') process.stdout.write(`pytest in sdk/python:\n${pytest.output}`);
 
 let passed = 0;
@@ -109,7 +117,7 @@ let failed = unmet.length + obstacles.length;
 let skipped = 0;
 if (existsSync(reportFile)) {
   const report = JSON.parse(readFileSync(reportFile, 'utf8')) as VitestReport;
-  printSlowest(report);
+  if (!isShort) printSlowest(report);
   if (process.argv.includes('--record')) record(report);
   passed = report.numPassedTests;
   skipped = report.numPendingTests;
@@ -127,6 +135,10 @@ if (isOwnGrade)
     'Commands ran in the grade "own", because this machine lacks the full sandbox. Skipped: bubblewrap’s isolation, warm sandboxes, overlays, exec, images, networks and GPUs of commands.\n',
   );
 skipped += leftOut.size;
+if (isShort)
+  process.stdout.write(
+    `${onlyInCi.length} longer test files and the Python client’s own tests did not run; \`npm test -- --ci\` adds them.\n`,
+  );
 if (!isFull)
   process.stdout.write(`${globSync(SLOW, { cwd: ROOT }).length} slow test files did not run; \`npm run test:full\` runs them.\n`);
 for (const { name, check } of unmet)

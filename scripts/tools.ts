@@ -77,6 +77,7 @@ const SYSTEM: readonly Tool[] = [
   {
     name: 'micromamba',
     check: 'micromamba --version',
+    usedBy: ['integration/quick-start'],
     files: [
       'unit/agent/builds/image.slow',
       'integration/builds/{other-platforms,without-mounts}.slow',
@@ -429,7 +430,7 @@ const PLATFORMS: readonly Tool[] = [
   {
     name: 'debootstrap',
     check: 'test "$(id -u)" = 0 && debootstrap --version && micromamba --version',
-    files: ['integration/plain-machine.slow'],
+    files: ['integration/{plain-machine,debian-13}.slow'],
     recipe: { apt: 'debootstrap' },
   },
   {

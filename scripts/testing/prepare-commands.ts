@@ -24,14 +24,15 @@ export function obtainMicromamba(): void {
 
 /** Obtains the sandbox and micromamba as an agent does. Returns why commands cannot be tested, if the files test any. */
 export async function prepareCommands(files: readonly string[]): Promise<string[]> {
-  if (process.platform !== 'linux' || !files.some((file) => RUNS_COMMANDS.test(file))) return [];
-  const bubblewrap = isOnPath('bwrap') ? undefined : installForSandbox('bubblewrap');
+  if (!files.some((file) => RUNS_COMMANDS.test(file))) return [];
+  const isLinux = process.platform === 'linux';
+  const bubblewrap = isLinux && !isOnPath('bwrap') ? installForSandbox('bubblewrap') : undefined;
   if (bubblewrap !== undefined) addToPath(path.dirname(bubblewrap));
   // Without access to conda-forge, the tests of environments are counted as skipped.
   obtainMicromamba();
   const own = requiredTools().has('bubblewrap') ? undefined : 'always';
   const { sandbox, problem } = await findSandbox({ installForSandbox, leavesCgroup: true, own });
-  if (sandbox.own !== undefined) process.env['TEST_SANDBOX_GRADE'] = 'own';
+  process.env['TEST_SANDBOX_GRADE'] = sandbox.own !== undefined ? 'own' : isLinux && sandbox.takesPrograms ? 'full' : 'other';
   if (sandbox.takesPrograms) return [];
   return [`the tests of commands cannot run here: ${problem?.reason}${problem?.fix === undefined ? '' : `\n  fix: ${problem.fix}`}`];
 }

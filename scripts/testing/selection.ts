@@ -4,12 +4,14 @@ import path from 'node:path';
 import { messageOf } from '#runtime/errors.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
-import { isSlow, secondsOf } from './durations.ts';
+import { isShort, isSlow, secondsOf } from './durations.ts';
 
 /** What the arguments of `npm test` select. */
 export interface Selection {
   readonly isFull: boolean;
   readonly files: readonly string[];
+  /** The quick files that the short tier leaves out. Undefined for every other selection. */
+  readonly onlyInCi?: readonly string[];
   /** Whether the Python client's quick tests run. */
   readonly hasPython: boolean;
   /** Null if Vitest has nothing to run. */
@@ -43,7 +45,9 @@ export function divide(files: readonly string[], count: number, seconds = second
 /** @throws if `--part` is not followed by a valid K/N */
 export function select(args: readonly string[]): Selection {
   const isFull = args.includes('--full');
-  const given = args.filter((arg) => arg !== '--full').flatMap((arg) => (arg.startsWith('--part=') ? arg.split('=') : arg));
+  const given = args
+    .filter((arg) => arg !== '--full' && arg !== '--ci')
+    .flatMap((arg) => (arg.startsWith('--part=') ? arg.split('=') : arg));
   const part = given.includes('--part') ? (given.splice(given.indexOf('--part'), 2)[1] ?? '') : undefined;
   // Vitest selects the files whose paths contain an argument, other than an option and its value.
   const isFilter = (arg: string, at: number): boolean =>
@@ -52,6 +56,8 @@ export function select(args: readonly string[]): Selection {
   const files = testFiles().filter(
     (file) => (isFull || !isSlow(file)) && (filters.length === 0 || filters.some((filter) => file.includes(filter))),
   );
+  if (args.length === 0)
+    return { isFull, files: files.filter(isShort), onlyInCi: files.filter((file) => !isShort(file)), hasPython: false, vitestArgs: [] };
   const others = given.filter((arg) => !/^sdk\/python\/?$/.test(arg));
   const hasPython = given.length === 0 || others.length < given.length;
   if (part === undefined) return { isFull, files, hasPython, vitestArgs: given.length > 0 && others.length === 0 ? null : others };

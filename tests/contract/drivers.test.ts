@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { PreparedAttempt } from '#agent/drivers/driver.ts';
 import { createDrivers } from '#agent/drivers/registry.ts';
-import { hasFullSandbox, TEST_MACHINE } from '#tests/support/sandbox-grade.ts';
+import { hasFullSandbox, isOwnGrade, TEST_MACHINE } from '#tests/support/sandbox-grade.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { gpuAccess } from '#agent/sandbox/gpu-access.ts';
 import type { RunnableKind } from '#contract/jobs/requirements.ts';
@@ -49,7 +49,7 @@ const PROGRAMS: Record<RunnableKind, Programs> = {
     endless: buildModule({ start: FOREVER }),
   },
   process: {
-    canRun: hasBubblewrap || !hasFullSandbox,
+    canRun: hasBubblewrap || isOwnGrade,
     request: {},
     working: '#!/bin/sh\nread -r line; echo "got $line"',
     output: `got ${INPUT}`,

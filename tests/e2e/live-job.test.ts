@@ -11,7 +11,7 @@ import { packJobs } from '#sdk/client/pack-job.ts';
 import { submitPacked } from '#sdk/client/submit-job.ts';
 import { accessibilityViolations, findBrowser, lanUrlOf, startBrowser, visit } from '#tests/support/browser.ts';
 import { startGrid, type Grid } from '#tests/support/grid.ts';
-import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
+import { isOwnGrade } from '#tests/support/sandbox-grade.ts';
 
 import { addFiles, downloadResults, unfold } from './job-steps.ts';
 
@@ -51,7 +51,7 @@ describe.skipIf(findBrowser() === null)(TITLE, () => {
   beforeAll(async () => {
     await ensureUiBuilt();
     grid = await startGrid({ ui: true });
-    for (const name of ['ada', 'blaise', 'grace']) await grid.startAgent(name, { own: !hasFullSandbox });
+    for (const name of ['ada', 'blaise', 'grace']) await grid.startAgent(name, { own: isOwnGrade });
     browser = await startBrowser();
   });
   afterAll(async () => {

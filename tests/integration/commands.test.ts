@@ -15,12 +15,12 @@ import { CORPGRID, runCorpgrid } from '#tests/support/run-corpgrid.ts';
 import { START_PROBE, startOf } from '#tests/support/start-probe.ts';
 import { fewestStatements } from '#tests/support/sql-statements.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
-import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
+import { hasFullSandbox, isOwnGrade } from '#tests/support/sandbox-grade.ts';
 
 let grid: Grid;
 beforeAll(async () => {
   grid = await startGrid();
-  await grid.startAgent('desk', { own: !hasFullSandbox, slots: 2 });
+  await grid.startAgent('desk', { own: isOwnGrade, slots: 2 });
 });
 afterAll(() => endWithoutLeak(grid));
 

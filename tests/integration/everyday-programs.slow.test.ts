@@ -7,21 +7,18 @@ import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
 import { PROGRAMS } from '#tests/support/everyday-programs.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { compareWithLocalRun } from '#tests/support/local-comparison.ts';
-import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
+import { isOwnGrade } from '#tests/support/sandbox-grade.ts';
 
 let grid: Grid;
 beforeAll(async () => {
   process.umask(0o022);
   grid = await startGrid();
-  await grid.startAgent('desk', { own: !hasFullSandbox });
+  await grid.startAgent('desk', { own: isOwnGrade });
   execFileSync('localedef', ['-i', 'en_US', '-f', 'UTF-8', path.join(grid.folder, 'en_US.UTF-8')]);
 });
 afterAll(() => endWithoutLeak(grid));
 
 it.for(Object.entries(PROGRAMS))('%s', ([name, program], { skip }) => {
-  skip(
-    ['the user’s name', 'tar, which records owners'].includes(name) && !hasFullSandbox,
-    'the grade own keeps the user, so nothing differs',
-  );
+  skip(['the user’s name', 'tar, which records owners'].includes(name) && isOwnGrade, 'the grade own keeps the user, so nothing differs');
   return compareWithLocalRun(grid, program);
 });

@@ -10,14 +10,14 @@ import { readFiles } from '#tests/support/file-sets.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { CORPGRID } from '#tests/support/run-corpgrid.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
-import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
+import { isOwnGrade } from '#tests/support/sandbox-grade.ts';
 
 /** Commands that work in a local shell, as they run on a grid. */
 
 let grid: Grid;
 beforeAll(async () => {
   grid = await startGrid();
-  await grid.startAgent('desk', { own: !hasFullSandbox, slots: 2 });
+  await grid.startAgent('desk', { own: isOwnGrade, slots: 2 });
 });
 afterAll(() => endWithoutLeak(grid));
 

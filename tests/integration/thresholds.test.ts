@@ -9,7 +9,7 @@ import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { compareAroundThresholds, LOWERED } from '#tests/support/thresholds/comparisons.ts';
 import { ROOT } from '#tests/support/thresholds/table.ts';
 import { runCorpgrid } from '#tests/support/run-corpgrid.ts';
-import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
+import { hasFullSandbox, isOwnGrade } from '#tests/support/sandbox-grade.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 
@@ -17,7 +17,7 @@ let grid: Grid;
 beforeAll(async () => {
   process.umask(0o022);
   grid = await startGrid({ environment: LOWERED });
-  await grid.startAgent('desk', { own: !hasFullSandbox, slots: 2, environment: LOWERED });
+  await grid.startAgent('desk', { own: isOwnGrade, slots: 2, environment: LOWERED });
 });
 afterAll(() => endWithoutLeak(grid));
 

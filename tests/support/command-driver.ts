@@ -10,14 +10,14 @@ import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { realHost } from '#runtime/host.ts';
 
 import { type Command, type Finished, runCommand } from './run-command.ts';
-import { hasFullSandbox, TEST_MACHINE } from './sandbox-grade.ts';
+import { isOwnGrade, TEST_MACHINE } from './sandbox-grade.ts';
 
 export const { sandbox } = await findSandbox();
 /**
  * The full sandbox, or else the grade `own`. A test must ask for it: commands that signal every process, or change /tmp or /etc, are harmless
  * only in namespaces.
  */
-export const anySandbox = hasFullSandbox ? sandbox : (await findSandbox(TEST_MACHINE)).sandbox;
+export const anySandbox = isOwnGrade ? (await findSandbox(TEST_MACHINE)).sandbox : sandbox;
 
 /** A process driver in the real sandbox for the enclosing suite. Its folder has the mode 700, like an agent's state folder. */
 export function commandDriver(context: Partial<DriverContext> = {}, parent = tmpdir()) {

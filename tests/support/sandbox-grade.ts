@@ -1,5 +1,11 @@
-/** False where `npm test` has found no user namespaces. Commands are then tested in the grade `own`. */
-export const hasFullSandbox = process.env['TEST_SANDBOX_GRADE'] !== 'own';
+/** The sandbox of commands that `npm test` has found. A direct run of Vitest assumes the usual one. */
+const found = process.env['TEST_SANDBOX_GRADE'] ?? (process.platform === 'linux' ? 'full' : 'other');
+
+/** Whether commands run in bubblewrap. The sandboxes of macOS and Windows have no /proc, overlays, `exec` or watching. */
+export const hasFullSandbox = found === 'full';
+
+/** True on a Linux without user namespaces. */
+export const isOwnGrade = found === 'own';
 
 /** For `findSandbox`. */
-export const TEST_MACHINE = hasFullSandbox ? {} : ({ own: 'always' } as const);
+export const TEST_MACHINE = isOwnGrade ? ({ own: 'always' } as const) : {};

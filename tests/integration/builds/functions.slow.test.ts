@@ -9,7 +9,7 @@ import { ROOT } from '#runtime/programs/locations.js';
 import { type BuildGrid, startBuildGrid } from '#tests/support/builds/build-grid.ts';
 import { type PackageSources, servePackages } from '#tests/support/builds/package-sources.ts';
 import { writeTree } from '#tests/support/environments.ts';
-import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
+import { isOwnGrade } from '#tests/support/sandbox-grade.ts';
 
 /** `grid.workers` in environments that the grid builds, with conda's Node and the real npm. */
 
@@ -17,7 +17,7 @@ let test: BuildGrid;
 let sources: PackageSources;
 beforeAll(async () => {
   sources = await servePackages();
-  test = await startBuildGrid({ tools: ['micromamba'], own: !hasFullSandbox });
+  test = await startBuildGrid({ tools: ['micromamba'], own: isOwnGrade });
   writeTree(test.machine.home, sources.settings());
 });
 afterAll(() => Promise.all([test.end(), sources.close()]));

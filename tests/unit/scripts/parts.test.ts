@@ -30,12 +30,31 @@ describe('the parts of the tests', () => {
   });
 });
 
+describe('the short tier', () => {
+  const HUB = 'tests/integration/inference/hub-model.test.ts';
+
+  it('has the real grids and no model hub, and names the other files of --ci', () => {
+    const { files, onlyInCi = [] } = select([]);
+    expect(files).toEqual(expect.arrayContaining(['tests/integration/commands.test.ts', 'tests/integration/quick-start.test.ts']));
+    expect(onlyInCi).toContain(HUB);
+    const quick = testFiles().filter((file) => !file.endsWith('.slow.test.ts'));
+    expect([...files, ...onlyInCi].sort()).toEqual(quick);
+    expect(select(['--ci'])).toEqual({ isFull: false, files: quick, hasPython: true, vitestArgs: [] });
+  });
+
+  it('does not hide a file or a test that is named', () => {
+    expect(select([HUB])).toEqual({ isFull: false, files: [HUB], hasPython: false, vitestArgs: [HUB] });
+    expect(select(['-t', 'a name']).files).toContain(HUB);
+  });
+});
+
 describe.runIf(process.platform === 'linux')('.ci/run, with a double of npm', () => {
   it.each([
     ['', '', '7 passed, 0 failed'],
     ['--full --part 1/12', '', '8 passed, 0 failed'],
     ['--full --part 11/12', '', '6 passed, 0 failed'],
     ['--full', '"tools -- --full") exit 1;;', '7 passed, 1 failed'],
+    ['', '"test -- --ci") echo 9 passed, 0 failed;;', '11 passed, 0 failed'],
     ['', '*--list) exit 1;;', '0 passed, 1 failed'],
     ['--full', 'test*) exit 1;;', '3 passed, 1 failed'],
     ['--full', 'test*) echo 3 passed, 2 failed, 1 skipped; exit 1;;', '6 passed, 2 failed'],

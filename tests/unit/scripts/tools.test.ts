@@ -35,7 +35,7 @@ describe('the table of tools', () => {
   });
 
   it('installs nothing large for npm test', () => {
-    const withFolder = toolsNamed(namesFor()).filter(({ variable }) => variable !== undefined);
+    const withFolder = toolsNamed(namesFor('--ci')).filter(({ variable }) => variable !== undefined);
     expect(withFolder.map(({ name }) => name)).toEqual(['actionlint', 'garage']);
   });
 });

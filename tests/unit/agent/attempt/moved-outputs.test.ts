@@ -8,6 +8,7 @@ import { openOutput, partsOf } from '#agent/bundle/output-parts.ts';
 import type { PreparedProcess } from '#agent/drivers/driver.ts';
 import { MAX_COPIED } from '#agent/drivers/process/working-directory.ts';
 import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import { fileSetOf } from '#tests/support/file-sets.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 
@@ -19,7 +20,7 @@ const SCRIPT = [
 ].join('; ');
 const OUTPUTS = { a: 'first', b: 'tiny', c: 'linked', d: 'target', e: 'target', given: 'an input', z: 'final' };
 
-describe.runIf(sandbox.takesPrograms).each([
+describe.runIf(hasFullSandbox).each([
   { kind: 'copied inputs', more: 0, moved: [5, 8, 5] },
   { kind: 'an overlay', more: MAX_COPIED.bytes, moved: [5, 5] },
 ])('large outputs beside $kind', ({ more, moved }) => {

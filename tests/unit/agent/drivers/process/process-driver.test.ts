@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { RunningProcess } from '#agent/drivers/driver.ts';
 import { anySandbox, commandDriver, processesWith, sandbox, uniqueSeconds } from '#tests/support/command-driver.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import { expectedEnd, LIMIT_CASES } from '#tests/support/limit-cases.ts';
 import { stateOf } from '#tests/support/process-list.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
@@ -139,7 +140,7 @@ describe.runIf(anySandbox.takesPrograms)('the process driver', () => {
   });
 });
 
-describe.runIf(sandbox.takesPrograms)('the process driver in namespaces', () => {
+describe.runIf(hasFullSandbox)('the process driver in namespaces', () => {
   const { folder, run, outputOf, reasonOf } = commandDriver();
 
   it('shows a machine with the reserved cores and memory, and nothing else in /sys', async () => {
@@ -193,7 +194,7 @@ describe.runIf(sandbox.takesPrograms)('the process driver in namespaces', () => 
   });
 });
 
-describe.runIf(sandbox.takesPrograms)('the process driver on a machine with GPUs', () => {
+describe.runIf(hasFullSandbox)('the process driver on a machine with GPUs', () => {
   // Any character device stands for a GPU's.
   const { outputOf } = commandDriver({ gpus: { devices: ['/dev/null'], environment: { VK_DRIVER_FILES: '/x' } } });
 
@@ -208,7 +209,7 @@ describe.runIf(sandbox.takesPrograms)('the process driver on a machine with GPUs
   });
 });
 
-describe.runIf(sandbox.takesPrograms)('the process driver without a folder', () => {
+describe.runIf(hasFullSandbox)('the process driver without a folder', () => {
   const { run } = commandDriver({ trialFolder: '/nowhere' });
 
   it('blames the machine', async () => {

@@ -8,6 +8,7 @@ import { preparedProcessOf } from '#agent/attempt/prepare-process.ts';
 import { MAX_COPIED } from '#agent/drivers/process/working-directory.ts';
 import { readFileSet } from '#runtime/files/file-set.ts';
 import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 import { describeFile } from '#runtime/files/file-set-disk.ts';
 
@@ -48,7 +49,7 @@ const SCRIPTS = {
   'renaming folders at once': `${perl('rename "in", "x"')} & ${perl('rename "other", "y"')} & wait`,
 };
 
-describe.runIf(sandbox.takesPrograms).each([
+describe.runIf(hasFullSandbox).each([
   { kind: 'at the limit of copies', more: AT_LIMIT, isOverlay: false },
   { kind: 'above that count', more: ABOVE, isOverlay: true },
   { kind: 'above that size', more: LARGE, isOverlay: true },

@@ -2,13 +2,14 @@ import { describe, expect, it } from 'vitest';
 
 import { realHost } from '#runtime/host.ts';
 import { commandDriver, processesWith, sandbox, uniqueSeconds } from '#tests/support/command-driver.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 /** The first command of a sandbox has the pid 2. */
 const WARMTH = 'if [ $$ = 2 ]; then echo cold; else echo warm; fi';
 
-describe.runIf(sandbox.takesPrograms)('a warm sandbox', () => {
+describe.runIf(hasFullSandbox)('a warm sandbox', () => {
   const { folder, run, outputOf } = commandDriver();
 
   it('serves further attempts of its own job only', async () => {
@@ -92,7 +93,7 @@ describe.runIf(sandbox.takesPrograms)('a warm sandbox', () => {
   });
 });
 
-describe.runIf(sandbox.takesPrograms && process.platform === 'linux').each([
+describe.runIf(hasFullSandbox).each([
   ['a disk', '/var/tmp'],
   ['a tmpfs', '/dev/shm'],
 ])('a warm sandbox on %s', (_name, parent) => {
@@ -112,7 +113,7 @@ describe.runIf(sandbox.takesPrograms && process.platform === 'linux').each([
     });
 });
 
-describe.runIf(sandbox.takesPrograms)('an idle sandbox', () => {
+describe.runIf(hasFullSandbox)('an idle sandbox', () => {
   const real = realHost();
   // No other timer of the driver has this duration.
   const after = (ms: number, run: () => void) => real.scheduler.after(ms === 3000 ? 1 : ms, run);

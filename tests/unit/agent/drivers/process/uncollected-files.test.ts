@@ -2,9 +2,10 @@ import { describe, expect, it } from 'vitest';
 
 import type { PreparedProcess } from '#agent/drivers/driver.ts';
 import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
+import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 
-describe.skipIf(!sandbox.takesPrograms)('what a command leaves', () => {
+describe.skipIf(!hasFullSandbox)('what a command leaves', () => {
   const { folder, outputOf } = commandDriver();
   const layers = [writeLayer(folder, { 'in.txt': 'a', 'src/lib.py': '' }), writeLayer(folder, { big: 'b' })];
 
