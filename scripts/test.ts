@@ -3,6 +3,7 @@ import { existsSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 
+import { installProgram } from '#runtime/programs/programs.js';
 import { reportWait } from '#runtime/programs/report-wait.js';
 
 import { type PytestResult, runPytest } from './python.ts';
@@ -17,8 +18,8 @@ import { BUBBLEWRAP, USER_NAMESPACES } from './tools.ts';
 /**
  * `npm test`: without arguments the short tier, with `--ci` all quick files, and with `--full` the slow ones too (docs/internals/testing.md).
  * Other arguments go to Vitest. The Python client's quick tests run with `sdk/python`, and with `--ci` or `--full` alone.
- * The tests of commands always run, or fail. Tests that need another
- * missing tool are counted as skipped, or as a failure if CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
+ * The tests of commands always run, or fail. Tests that need another missing tool are counted as skipped, or as a failure if
+ * CORPGRID_REQUIRE names the tool. The last line is `N passed, N failed`.
  * `--part K/N` runs one part of the files, and `--record` stores the durations by which they are divided.
  */
 
@@ -81,6 +82,8 @@ const vitest = path.join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
 
 const obstacles = await prepareCommands(selected);
 for (const obstacle of obstacles) process.stdout.write(`${obstacle}\n`);
+// Otherwise the first tests would install it, and wait for each other.
+if (isShort) installProgram('postgresql');
 const isOwnGrade = process.env['TEST_SANDBOX_GRADE'] === 'own';
 const missing = tools
   .filter((tool) => (!isOwnGrade || tool !== BUBBLEWRAP) && !works(tool))

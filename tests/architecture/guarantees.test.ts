@@ -37,7 +37,7 @@ describe('GUARANTEES.md', () => {
   });
 
   it('names a test of npm test for every guarantee, or marks what its slow test needs', () => {
-    const quick = select([]).files;
+    const quick = select(['--ci']).files;
     const suites = new Set(citations.match(/tests\/\S+\.(contract|suite)\.ts/g));
     const isImported = (file: string): boolean => filesMatching([new RegExp(`/${path.basename(file)}'`)], quick).length > 0;
     const running = new Set([...quick, ...[...suites].filter(isImported)]);

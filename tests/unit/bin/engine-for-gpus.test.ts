@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { beforeEach, expect, it, vi } from 'vitest';
 
 import { isPublished } from '#agent/inference/llama-cpp/gpu-packages.ts';
 import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
@@ -15,6 +15,12 @@ async function run(gpus: FoundGpu[], loads: string[]): Promise<[string, string[]
     [...installed],
   ];
 }
+
+// Keeps the command's notes out of the output of the tests.
+beforeEach(() => {
+  const stderr = vi.spyOn(process.stderr, 'write').mockReturnValue(true);
+  return () => stderr.mockRestore();
+});
 
 it.runIf(isPublished('cuda'))('`engines install` downloads only the engines that the detected GPUs need', async () => {
   expect(await run([], [])).toEqual(['cpu', ['cpu']]);
