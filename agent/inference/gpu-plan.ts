@@ -25,8 +25,15 @@ export interface SeenGpus {
   readonly failure?: string | undefined;
 }
 
+/** A trial that reached its time limit, which does not show that the engine fails. */
+export interface TimedOut extends Unused {
+  readonly timedOut: true;
+  /** The first model repeats the trial with a longer limit. Until then, the plan assumes that the engine will work. */
+  readonly isDeferred?: boolean;
+}
+
 /** `missing` names a package that the first model installs. Until then, the plan assumes that the engine will work. */
-export type EngineTrial = SeenGpus | Unused | { readonly missing: string };
+export type EngineTrial = SeenGpus | Unused | TimedOut | { readonly missing: string };
 
 export interface GpuPlan {
   /** Per GPU, why no job may get it. */
@@ -39,8 +46,10 @@ export interface GpuPlan {
   readonly uses: readonly (ModelEngine | Unused)[];
   /** Per GPU: why it does not use its fastest engine, or that its engine is not installed yet. */
   readonly notes?: readonly (string | undefined)[];
-  /** An engine is not installed yet, so `deviceFor` must not be used. */
+  /** An engine is not installed or not tried yet, so `deviceFor` must not be used. */
   readonly isProvisional?: boolean;
+  /** A trial has timed out, so a later plan may use more GPUs. */
+  readonly hasTimedOut?: boolean;
   /** The part of main memory that Metal may use. */
   readonly workingSetBytes?: number | undefined;
   /** The device for a model in the memory of these GPUs. For an empty list it is the CPU, or a GPU that uses the machine's memory. */
@@ -82,9 +91,16 @@ interface Planned {
 
 /** Chooses the engine of each GPU by trying the engines. */
 export async function planGpus(found: readonly FoundGpu[], options: PlanOptions): Promise<GpuPlan> {
-  const { selection, environment, tryEngine, tryDevices } = options;
+  const { selection, environment, tryDevices } = options;
   const trials = new Map<ModelEngine, Promise<EngineTrial>>();
   let vulkan: Promise<VulkanDevice[]> | undefined;
+  const timeOuts = new Map<ModelEngine, TimedOut>();
+
+  async function tryEngine(engine: ModelEngine, visible?: Variables): Promise<EngineTrial> {
+    const trial = timeOuts.get(engine) ?? (await options.tryEngine(engine, visible));
+    if ('timedOut' in trial) timeOuts.set(engine, trial);
+    return trial;
+  }
 
   async function planWith(engine: ModelEngine, gpu: FoundGpu, at: number): Promise<Planned> {
     const trying = trials.get(engine) ?? tryEngine(engine);
@@ -107,7 +123,7 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
         selector,
       };
     }
-    const device = matchVulkanDevices(found, await (vulkan ??= listVulkanDevices(trial, options)))[at];
+    const device = matchVulkanDevices(found, await (vulkan ??= listVulkanDevices(trial, { ...options, tryEngine })))[at];
     if (device === undefined)
       return { gpu, use: { reason: `it cannot be matched with a GPU that Vulkan reports (${trial.names.join(', ')})` } };
     if (device.failure !== undefined) return failed(device.failure);
@@ -124,6 +140,9 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
     const reasons = new Set<string>();
     for (const engine of ENGINES_FOR[gpu.backend]) {
       planned = await planWith(engine, gpu, at);
+      const timeOut = typeof planned.use === 'string' ? undefined : timeOuts.get(engine);
+      if (timeOut?.isDeferred === true) planned = { gpu, use: engine, note: `${timeOut.reason}, so the first model tries it again` };
+      else if (timeOut !== undefined) planned = { gpu, use: { reason: timeOut.reason } };
       if (typeof planned.use === 'string') break;
       reasons.add(planned.use.reason);
     }
@@ -143,7 +162,9 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
     onRequest: planned.map(({ gpu }, at) => notOffered[at] === null && selection === 'auto' && gpu.integrated && hasCard),
     uses: planned.map(({ use }) => use),
     notes: planned.map(({ note }) => note),
-    isProvisional: (await Promise.all(trials.values())).some((trial) => 'missing' in trial),
+    isProvisional:
+      (await Promise.all(trials.values())).some((trial) => 'missing' in trial) || timeOuts.values().some(({ isDeferred }) => isDeferred),
+    hasTimedOut: timeOuts.size > 0,
     workingSetBytes: planned[0]?.workingSetBytes,
     deviceFor(given) {
       const inMachineMemory = planned.findIndex(({ gpu, use }) => gpu.memoryBytes === 0 && typeof use === 'string');

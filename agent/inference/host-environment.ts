@@ -39,5 +39,6 @@ export function hostEnvironment(
     if (value !== undefined) environment[name] = value;
   }
   // Some chat templates include the date, and auditors in other time zones must render the same prompt.
-  return { ...environment, ...visible, TZ: 'UTC' };
+  // At a crash, ggml would start a debugger or print a backtrace after the line with the cause.
+  return { ...environment, ...visible, TZ: 'UTC', GGML_NO_BACKTRACE: '1' };
 }

@@ -31,6 +31,9 @@ export class ModelEngines {
   #plan: GpuPlan;
   #isFinal: boolean;
   #lacking: readonly EngineName[] = [];
+  /** The trial that follows a time-out, while it runs. */
+  #retry: Promise<unknown> | undefined;
+  readonly #closed = new AbortController();
   readonly #serverPlans: Partial<Record<EngineName, Promise<GpuPlan>>> = {};
   readonly #samples = new WeakMap<ModelFile, VocabularySample>();
 
@@ -49,23 +52,29 @@ export class ModelEngines {
 
   /** @param gpus the indices of the GPUs that the grid has chosen, which never include one with shared memory or of unknown size */
   async builtIn(gpus: readonly number[], waiter: Waiter): Promise<ReadyEngine> {
-    const { installs, plan: advertised } = this.#args;
     await this.#needCpu(waiter);
-    if (!this.#isFinal && (gpus.length + this.#lacking.length > 0 || advertised.gpus.some(({ memoryBytes }) => memoryBytes === 0))) {
-      const lacking = new Set<EngineName>();
-      const install = async (name: EngineName): Promise<void> => {
-        waiter.signal.throwIfAborted();
-        lacking.add(name);
-        await installs.need(name, waiter, true);
-        lacking.delete(name);
-      };
-      const plan = await this.#planWith(installingTrial(advertised.gpus, install));
-      waiter.signal.throwIfAborted();
-      this.#plan = plan;
-      this.#isFinal = lacking.size === 0;
-      this.#lacking = [...lacking];
-    }
+    const mayUseGpu = gpus.length + this.#lacking.length > 0 || this.#args.plan.gpus.some(({ memoryBytes }) => memoryBytes === 0);
+    if (this.#plan !== this.#args.plan && this.#plan.hasTimedOut === true) {
+      // The driver may hang, so only one load waits for the long limit. A failed retry leaves the plan as it is.
+      this.#retry ??= Promise.allSettled([this.#tryBuiltIn({ signal: this.#closed.signal })]).then(() => (this.#retry = undefined));
+    } else if (!this.#isFinal && mayUseGpu) await this.#tryBuiltIn(waiter);
     return { plan: this.#plan, tryEngine: tryOwnEngine };
+  }
+
+  async #tryBuiltIn(waiter: Waiter): Promise<void> {
+    const { installs, plan: advertised } = this.#args;
+    const lacking = new Set<EngineName>();
+    const install = async (name: EngineName): Promise<void> => {
+      waiter.signal.throwIfAborted();
+      lacking.add(name);
+      await installs.need(name, waiter, true);
+      lacking.delete(name);
+    };
+    const plan = await this.#planWith(installingTrial(advertised.gpus, install, {}, waiter.signal));
+    waiter.signal.throwIfAborted();
+    this.#plan = plan;
+    this.#isFinal = lacking.size === 0;
+    this.#lacking = [...lacking];
   }
 
   async server(name: EngineName, file: ModelFile, waiter: Waiter): Promise<ReadyEngine> {
@@ -77,6 +86,7 @@ export class ModelEngines {
     const tryEngine: PlanOptions['tryEngine'] = async (engine, visible) =>
       engine === 'cuda' ? { reason: 'CUDA needs a build of your own (--llama-server)' } : tryLlamaServer(program, engine, visible);
     const plan = await (this.#serverPlans[name] ??= this.#planWith(tryEngine));
+    if (plan.hasTimedOut === true) delete this.#serverPlans[name];
     return { name, plan, tryEngine, server: llamaServer({ ...this.#args, program, file, vocabulary }) };
   }
 
@@ -85,6 +95,7 @@ export class ModelEngines {
   }
 
   close(): Promise<void> {
+    this.#closed.abort();
     return this.#args.installs.close();
   }
 

@@ -12,13 +12,22 @@ import type { FoundGpu } from '#agent/telemetry/gpus/found-gpu.ts';
 import type { ModelEngine } from '#contract/jobs/requirements.ts';
 import { ifPossible, messageOf } from '#runtime/errors.ts';
 
-import type { EngineTrial, PlanOptions, SeenGpus, Unused } from '../gpu-plan.ts';
+import type { EngineTrial, PlanOptions, SeenGpus, TimedOut, Unused } from '../gpu-plan.ts';
 import { hostEnvironment } from '../host-environment.ts';
 import { isInstalled, isPublished } from './gpu-packages.ts';
 import { engineEnvironment, engineFlags } from './installed-engine.ts';
 
 const LOADER = fileURLToPath(new URL('./load-engine.main.ts', import.meta.url));
-const LOAD_MS = 30_000;
+/** The start of an agent waits this long for an engine. */
+const AT_START: Limit = { timeout: 30_000 };
+/** A first load can take minutes, because Metal and CUDA compile their kernels. */
+const FIRST_LOAD: Limit = { timeout: 300_000 };
+
+interface Limit {
+  /** In milliseconds. */
+  readonly timeout: number;
+  readonly signal?: AbortSignal | undefined;
+}
 
 /** Variables that select GPUs. */
 type Variables = Readonly<Record<string, string>>;
@@ -32,7 +41,7 @@ const Answer = z.union([
     integrated: z.boolean(),
     failure: z.string().optional(),
   }),
-  z.object({ gpu: z.null(), reason: z.string() }),
+  z.object({ gpu: z.null(), reason: z.string(), killed: z.boolean().optional() }),
 ]);
 
 /**
@@ -40,25 +49,49 @@ const Answer = z.union([
  * crash it.
  * @param engine undefined selects the best installed backend
  */
-export async function loadEngine(engine?: ModelEngine, visible?: Variables): Promise<z.infer<typeof Answer>> {
-  const options = { timeout: LOAD_MS, env: engineEnvironment(hostEnvironment(process.env, visible)), windowsHide: true };
+export async function loadEngine(engine?: ModelEngine, visible?: Variables, limit = AT_START): Promise<z.infer<typeof Answer>> {
   const args = [...engineFlags(), LOADER, ...(engine === undefined ? [] : [engine])];
+  const ended = await runTrial(process.execPath, args, engineEnvironment(hostEnvironment(process.env, visible)), limit);
   try {
-    const { stdout, failure } = await promisify(execFile)(process.execPath, args, options).then(
-      (printed) => ({ ...printed, failure: undefined }),
-      (error: { stdout: string; stderr: string; killed: boolean }) => ({ stdout: error.stdout, failure: kernelFailureIn(error) }),
-    );
     // The native library may have written other output too.
-    return Answer.parse({ ...JSON.parse(/\{"gpu".*/.exec(stdout)?.[0] ?? ''), failure });
+    return Answer.parse({
+      ...JSON.parse(/\{"gpu".*/.exec(ended.stdout)?.[0] ?? ''),
+      failure: ended.failed ? kernelFailureIn(ended) : undefined,
+    });
   } catch {
-    return { gpu: null, reason: `its process failed, or took longer than ${LOAD_MS / 1_000} s` };
+    const cause = ended.killed ? `took longer than ${limit.timeout / 1_000} s` : ['failed', errorIn(ended.stderr) ?? []].flat().join(': ');
+    return { gpu: null, reason: `its process ${cause}`, killed: ended.killed };
   }
 }
 
+interface Ended {
+  readonly stdout: string;
+  readonly stderr: string;
+  readonly failed: boolean;
+  /** It has reached its time limit. */
+  readonly killed: boolean;
+}
+
+async function runTrial(program: string, args: readonly string[], env: Variables, limit: Limit): Promise<Ended> {
+  try {
+    return { ...(await promisify(execFile)(program, args, { ...limit, env, windowsHide: true })), failed: false, killed: false };
+  } catch (error) {
+    limit.signal?.throwIfAborted();
+    const { stdout = '', stderr = '', killed = false } = error as Partial<Ended>;
+    return { stdout, stderr, failed: true, killed };
+  }
+}
+
+function timedOut(engine: ModelEngine, { timeout }: Limit): TimedOut {
+  return { reason: `the engine for ${engine} did not load within ${timeout / 1_000} s`, timedOut: true };
+}
+
+const errorIn = (stderr: string): string | undefined => /(?<=error: |what\(\): +)\S.{0,200}/i.exec(stderr)?.[0];
+
 /** Undefined if the GPU was only full or busy, which says nothing about later loads. */
-function kernelFailureIn({ stderr, killed }: { stderr: string; killed: boolean }): string | undefined {
+function kernelFailureIn({ stderr, killed }: Ended): string | undefined {
   if (killed || /out of memory|OutOfDeviceMemory|busy or unavailable/.test(stderr)) return undefined;
-  return /(?<=error: |what\(\): +)\S.{0,200}/i.exec(stderr)?.[0] ?? 'a test kernel crashed';
+  return errorIn(stderr) ?? 'a test kernel crashed';
 }
 
 /** The compute capabilities for which the CUDA 13 build has machine code. Others get PTX, which only driver 590 can compile. */
@@ -85,37 +118,40 @@ function hideCuda13(): void {
 
 const hasPassed = (trial: EngineTrial): boolean => 'names' in trial && trial.failure === undefined;
 
-/** Tries the built-in engine, and installs what it lacks. Without `install`, it reports that as `missing`. */
+/** Tries the built-in engine, and installs what it lacks. Without `install`, it reports that as `missing`, and defers a slow load. */
 export function installingTrial(
   gpus: readonly FoundGpu[],
   install?: (name: EngineName) => Promise<void>,
   { tryEngine = tryOwnEngine, has = isEngineInstalled } = {},
+  signal?: AbortSignal,
 ): PlanOptions['tryEngine'] {
+  const limit = { ...(install === undefined ? AT_START : FIRST_LOAD), signal };
   return async (engine, visible) => {
-    let trial = await tryEngine(engine, visible);
+    let trial = await tryEngine(engine, visible, limit);
+    if ('timedOut' in trial) return { ...trial, isDeferred: install === undefined };
     if (hasPassed(trial) || visible !== undefined) return trial;
     if (!isPublished(engine)) return { reason: `there is no ${engine} engine for ${process.platform}-${process.arch}` };
     const runtime = engine === 'cuda' ? cudaRuntimeFor(gpus) : [];
     if (runtime === undefined) return { reason: 'the cuda engine needs NVIDIA’s driver 550 or newer' };
     for (const name of ['cpu' as const, cxxRuntime(), engine === 'metal' ? [] : engine, runtime].flat()) {
       // The machine may have a CUDA runtime of its own.
-      if (has(name) || hasPassed(trial)) continue;
+      if (has(name) || hasPassed(trial) || 'timedOut' in trial) continue;
       if (install === undefined) return { missing: name };
       const failure = await install(name).catch(messageOf);
       if (typeof failure === 'string') return 'names' in trial ? trial : { reason: failure };
-      trial = await tryEngine(engine);
+      trial = await tryEngine(engine, visible, limit);
     }
     if (runtime !== 'cuda-12' || !('names' in trial) || hasPassed(trial)) return trial;
     hideCuda13();
-    return tryEngine(engine);
+    return tryEngine(engine, visible, limit);
   };
 }
 
-export async function tryOwnEngine(engine: ModelEngine, visible?: Variables): Promise<EngineTrial> {
+export async function tryOwnEngine(engine: ModelEngine, visible?: Variables, limit = FIRST_LOAD): Promise<EngineTrial> {
   if (!isInstalled(engine) || !isEngineInstalled('cpu'))
     return { reason: `the engine for ${engine} is not installed`, fix: 'run `corpgrid engines install`' };
-  const loaded = await loadEngine(engine, visible);
-  if (!('names' in loaded)) return notLoaded(engine, loaded.reason);
+  const loaded = await loadEngine(engine, visible, limit);
+  if (!('names' in loaded)) return loaded.killed === true ? timedOut(engine, limit) : notLoaded(engine, loaded.reason);
   return loaded.names.length > 0 ? loaded : notLoaded(engine, 'it sees no GPU');
 }
 
@@ -130,10 +166,10 @@ function notLoaded(engine: ModelEngine, reason: string): Unused {
 
 /** Lists the GPUs that a llama-server sees, for an agent that uses it instead of the built-in engine. */
 export async function tryLlamaServer(program: string, engine: ModelEngine, visible?: Variables): Promise<EngineTrial> {
-  const options = { timeout: LOAD_MS, env: hostEnvironment(process.env, visible), windowsHide: true };
-  const { stdout, stderr } = await promisify(execFile)(program, ['--list-devices'], options).catch(() => ({ stdout: '', stderr: '' }));
+  const { stdout, stderr, failed, killed } = await runTrial(program, ['--list-devices'], hostEnvironment(process.env, visible), FIRST_LOAD);
+  if (killed) return timedOut(engine, FIRST_LOAD);
   const seen = parseLlamaDevices(`${stdout}\n${stderr}`, engine);
-  return seen.names.length > 0 ? seen : { reason: `${program} was built without ${engine}, or sees no GPU` };
+  return !failed && seen.names.length > 0 ? seen : { reason: `${program} was built without ${engine}, or sees no GPU` };
 }
 
 const DEVICE_NAMES: Readonly<Record<ModelEngine, string>> = { cuda: 'CUDA', vulkan: 'Vulkan', metal: 'Metal|MTL' };

@@ -13,6 +13,7 @@ import { addonSequences } from './addon-sequence.ts';
 import { addonContextOf } from './addon.ts';
 import { Batches } from './batches.ts';
 import type { Evaluating } from './evaluating.ts';
+import { logSynchronously } from './ggml-calls.ts';
 import { binaryFor, findGpuPackages } from './gpu-packages.ts';
 import { openLlama } from './open-llama.ts';
 import { createGrammars } from './grammar.ts';
@@ -169,6 +170,7 @@ export async function startEngine(gpu: LoadOptions['gpu'], options: EngineOption
     // Only the context's own thread count applies until `useThreads` is called.
     maxThreads: 0,
   });
+  if (gpu !== false) logSynchronously();
   return {
     estimate: (wanted) => estimate(llama, wanted),
     load: (wanted) => load(llama, wanted, options),

@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 
-import { isCrash } from '../engine-crash.ts';
+import { ExitCause, isCrash } from '../engine-crash.ts';
 import type { EngineEvents, EngineProcess } from '../engine.ts';
 import { FromHost } from '../host-protocol.ts';
 import { NO_TELEMETRY } from '../onnx/onnx-packages.ts';
@@ -50,17 +50,17 @@ export function forkHost(
     // A separate process group, so that Ctrl-C reaches only the agent, which lets running completions finish.
     detached: process.platform !== 'win32',
   });
-  let lastLine = '';
+  const exitCause = new ExitCause();
   let over = false;
 
   const onLine = (line: string): void => {
-    lastLine = line;
+    exitCause.read(line);
     events.onLine(line);
   };
   const exit = (how: string, crashed = false): void => {
     if (over) return;
     over = true;
-    events.onExit(lastLine === '' ? how : `${how}; it last wrote: ${lastLine.slice(0, 500)}`, crashed);
+    events.onExit(exitCause.explain(how), crashed);
   };
   child.on('exit', (code, signal) =>
     exit(signal === null ? `the inference host ended with code ${code}` : `the inference host ended by ${signal}`, isCrash(code, signal)),

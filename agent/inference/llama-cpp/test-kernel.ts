@@ -1,6 +1,8 @@
 import { ifPossible } from '#runtime/errors.ts';
 import { loadKoffi } from '#runtime/os/koffi.ts';
 
+import { ggmlCaller, logSynchronously } from './ggml-calls.ts';
+
 /** The values of `ggml_backend_dev_type` for a card and for an integrated GPU. */
 const GPU_TYPES = [1, 2];
 const F32 = 0;
@@ -17,15 +19,8 @@ export function runTestKernel(): void {
   const koffi = ifPossible(loadKoffi);
   // Models do not need this optional package.
   if (!koffi) return;
-  const { sharedObjects } = process.report.getReport() as { sharedObjects: string[] };
-  const libraries = sharedObjects.filter((file) => /[\\/](lib)?ggml(-base)?\.[^\\/]+$/.test(file)).map((file) => koffi.load(file));
-  function call(prototype: string, ...args: unknown[]): unknown {
-    const bound = libraries.map((library) => ifPossible(() => library.func(prototype))).find(Boolean);
-    if (!bound) throw new Error(`the engine lacks ${prototype}`);
-    return bound(...args);
-  }
-  // Sends the cause of an abort to stderr. The addon's logger would deliver it too late.
-  call('void ggml_log_set(void *, void *)', null, null);
+  const call = ggmlCaller(koffi);
+  logSynchronously();
   koffi.struct('ggml_init_params', { mem_size: 'size_t', mem_buffer: 'void *', no_alloc: 'bool' });
   for (let at = 0; at < Number(call('size_t ggml_backend_dev_count()')); at++) {
     const device = call('void *ggml_backend_dev_get(size_t)', at);

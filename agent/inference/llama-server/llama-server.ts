@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
-import { isCrash } from '#agent/inference/engine-crash.ts';
+import { ExitCause, isCrash } from '#agent/inference/engine-crash.ts';
 import type { EngineEvents, StartEngine } from '#agent/inference/engine.ts';
 import { controlNamesOf } from '#agent/inference/chat/control-names.ts';
 import { readModelPurpose, readModelTokens } from '#agent/inference/gguf-header.ts';
@@ -84,7 +84,7 @@ function createBackend(
   let child: ChildProcess | undefined;
   let http: HttpClient | undefined;
   let closed = false;
-  let lastLine = '';
+  const exitCause = new ExitCause();
   let traits: LlamaTraits | undefined;
   let slots: ServerSlots | undefined;
   /** Undefined without a projector. */
@@ -129,8 +129,7 @@ function createBackend(
     const allowedBytes = maxBytes(memoryOf(load) + (offload?.cpuBytes ?? 0), load.overheadBytes);
     if (!isDedicated) lowerPriority(started.pid);
     guardServer(started, allowedBytes, (usedBytes) => events.onMessage({ type: 'outgrown', usedBytes, allowedBytes }));
-    const exit = (how: string, crashed = false): void =>
-      onExit(lastLine === '' ? how : `${how}; it last wrote: ${lastLine.slice(0, 500)}`, crashed);
+    const exit = (how: string, crashed = false): void => onExit(exitCause.explain(how), crashed);
     started.on('exit', (code, signal) =>
       exit(signal === null ? `llama-server ended with code ${code}` : `llama-server ended by ${signal}`, isCrash(code, signal)),
     );
@@ -139,7 +138,7 @@ function createBackend(
     });
     for (const stream of [started.stdout, started.stderr]) {
       readLines(stream, (line) => {
-        lastLine = line;
+        exitCause.read(line);
         events.onLine(line);
       });
     }

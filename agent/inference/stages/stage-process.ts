@@ -7,7 +7,7 @@ import { MAX_FRAME_BYTES } from '#contract/inference/stage-frame.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { signalGroup } from '#runtime/os/process-group.ts';
 
-import { isCrash } from '../engine-crash.ts';
+import { ExitCause, isCrash } from '../engine-crash.ts';
 import type { EngineEvents, EngineProcess } from '../engine.ts';
 import { readSliceFacts } from '../gguf-header.ts';
 import type { HostLimits } from '../host-options.ts';
@@ -46,7 +46,7 @@ export function startStageProcess(options: StageProcessOptions, events: EngineEv
   const { host, slice, sandbox, limits } = options;
   const isHead = slice.layers.to === slice.modelLayers;
   let child: ChildProcess | undefined;
-  let lastLine = '';
+  const exitCause = new ExitCause();
   let isLoaded = false;
   let isOver = false;
 
@@ -70,7 +70,7 @@ export function startStageProcess(options: StageProcessOptions, events: EngineEv
     if (isOver) return;
     isOver = true;
     disarmWatchdogs();
-    events.onExit(lastLine === '' ? how : `${how}; it last wrote: ${lastLine.slice(0, 500)}`, crashed);
+    events.onExit(exitCause.explain(how), crashed);
   }
 
   function write(message: Parameters<typeof encodeMessage>[0]): void {
@@ -80,8 +80,10 @@ export function startStageProcess(options: StageProcessOptions, events: EngineEv
   function onLine(line: string, { allowedBytes }: StageSetup): void {
     const report = monitorReportOf(line);
     if (isOver || (report === undefined && !NOTABLE_LINE.test(line))) return;
-    if (report === undefined) events.onLine((lastLine = line));
-    else if (report.type === 'outgrown') events.onMessage({ ...report, allowedBytes });
+    if (report === undefined) {
+      exitCause.read(line);
+      events.onLine(line);
+    } else if (report.type === 'outgrown') events.onMessage({ ...report, allowedBytes });
     else if (isHead) events.onMessage({ type: 'alive' });
     else if (report.isBusy) {
       armWatchdogs();

@@ -1,8 +1,9 @@
 import { expect, it } from 'vitest';
 
-import { isCrash } from '#agent/inference/engine-crash.ts';
+import { ExitCause, isCrash } from '#agent/inference/engine-crash.ts';
 import type { EngineEvents } from '#agent/inference/engine.ts';
 import { createInferenceHost } from '#agent/inference/inference-host.ts';
+import { loadFailureIn } from '#agent/inference/load-failure.ts';
 import { type VirtualHost, virtualHost } from '#runtime/simulation/virtual-host.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 
@@ -70,4 +71,12 @@ it('the silence of an upstream is blamed on no request', async () => {
 it('tells a crash from a kill and from an exit', () => {
   expect([isCrash(null, 'SIGABRT'), isCrash(null, 'SIGSEGV'), isCrash(0xc000_0005, null)]).toEqual([true, true, true]);
   expect([isCrash(null, 'SIGKILL'), isCrash(null, 'SIGTERM'), isCrash(0, null), isCrash(1, null)]).toEqual([false, false, false, false]);
+});
+
+it('the lines that follow a CUDA error do not replace it as the cause', () => {
+  const lines = ['loading', 'CUDA error: invalid argument', '  current device: 0', '  cudaGetLastError()', 'ggml-cuda.cu:111: CUDA error'];
+  const cause = new ExitCause();
+  for (const line of lines) cause.read(line);
+  expect(cause.explain('it ended')).toBe('it ended; it last wrote: CUDA error: invalid argument');
+  expect(lines.flatMap((line) => loadFailureIn(line) ?? [])).toEqual(['the engine failed: CUDA error: invalid argument']);
 });
