@@ -11,7 +11,6 @@ import { revivedGenerationActor } from '#actors/generation/revived-generation.ac
 import { openUsageJournal } from '#actors/generation/usage-journal.ts';
 import { historyActor } from '#actors/history/history.actor.ts';
 import { createJobService } from '#actors/job/job-service.ts';
-import { freeBytesOf } from '#actors/model-download/disk-space.ts';
 import { modelDownloadActor } from '#actors/model-download/model-download.actor.ts';
 import { noticeActor } from '#actors/notice/notice.actor.ts';
 import { sendNotice } from '#actors/notice/send-notice.ts';
@@ -26,6 +25,7 @@ import { createSystem, type System } from '#runtime/actor/system.ts';
 import { sliceHost, type SlicedHost } from '#runtime/cluster/slices.ts';
 import { machineNetwork } from '#runtime/net/route.ts';
 import { tracingOfProcess } from '#runtime/observe/tracing.ts';
+import { diskOf } from '#runtime/os/disk-space.ts';
 
 import { watchDataDisk } from './data-disk.ts';
 import { spawnDeployments } from './deployment-host.ts';
@@ -165,7 +165,7 @@ function spawnBackground(startup: Startup, system: System, services: Services, g
       services,
       host,
       folder: path.join(dataFolder, 'downloads'),
-      freeBytes: () => freeBytesOf(dataFolder),
+      freeBytes: async () => (await diskOf(dataFolder)).free,
       hubUrl: startup.modelHubUrl,
       hubToken: startup.modelHubToken,
       converter: startup.modelConverter,

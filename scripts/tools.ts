@@ -428,6 +428,12 @@ const PLATFORMS: readonly Tool[] = [
     recipe: { apt: `qemu-system-arm ipxe-qemu qemu-user-static ${GUEST_PACKAGES}`, script: `${BUILD_GUEST} bookworm arm64` },
   },
   {
+    name: 'bindfs',
+    check: 'test "$(id -u)" = 0 && test -c /dev/fuse && bindfs --version',
+    files: ['integration/database/foreign-folders.slow'],
+    recipe: { apt: 'bindfs' },
+  },
+  {
     name: 'debootstrap',
     check: 'test "$(id -u)" = 0 && debootstrap --version && micromamba --version',
     files: ['integration/{plain-machine,debian-13}.slow'],

@@ -1,5 +1,3 @@
-import { statfs } from 'node:fs/promises';
-
 /** Pulls leave this much disk space free, because the grid's database is on the same disk. */
 export const RESERVE_BYTES = 2 * 1024 ** 3;
 
@@ -16,9 +14,4 @@ export interface DownloadProgress {
 export function missingSpace(freeBytes: number, downloads: readonly DownloadProgress[]): number {
   const needed = downloads.reduce((sum, { received, size, workBytes }) => sum + (size ?? 0) - received + (workBytes ?? size ?? 0), 0);
   return Math.max(0, needed + RESERVE_BYTES - freeBytes);
-}
-
-export async function freeBytesOf(folder: string): Promise<number> {
-  const { bavail, bsize } = await statfs(folder);
-  return bavail * bsize;
 }

@@ -189,7 +189,11 @@ function checkAccess(stats: Stats, path: string, mode: '600' | '700', uid: numbe
   }
   if ((stats.mode & 0o077) !== 0) {
     const found = (stats.mode & 0o777).toString(8).padStart(3, '0');
-    throw new GridError('INSECURE_KEY', `${path} is open to other users (mode ${found})`, { fix: `Run: chmod ${mode} ${shellWord(path)}` });
+    // Every file has this mode on a Windows drive in WSL.
+    const otherwise = found === '777' ? '; if its file system keeps no modes, choose another folder with --data or --state' : '';
+    throw new GridError('INSECURE_KEY', `${path} is open to other users (mode ${found})${otherwise}`, {
+      fix: `Run: chmod ${mode} ${shellWord(path)}`,
+    });
   }
 }
 

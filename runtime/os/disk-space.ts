@@ -1,3 +1,4 @@
+import type { StatsFs } from 'node:fs';
 import { statfs } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -19,10 +20,16 @@ export interface Disk {
   readonly total: number;
 }
 
+/** The unit of a file system's block counts. `bsize` is 256 times that on virtiofs, but early releases of Node 24 report nothing else. */
+export function blockBytes({ frsize, bsize }: StatsFs): number {
+  return frsize || bsize;
+}
+
 /** The disk that holds a folder. One without free inodes has no free bytes. */
 export async function diskOf(folder: string): Promise<Disk> {
-  const { bavail, blocks, bsize, files, ffree } = await statfs(folder);
-  return { free: files > 0 && ffree === 0 ? 0 : bavail * bsize, total: blocks * bsize };
+  const stats = await statfs(folder);
+  const { bavail, blocks, files, ffree } = stats;
+  return { free: files > 0 && ffree === 0 ? 0 : bavail * blockBytes(stats), total: blocks * blockBytes(stats) };
 }
 
 /** Bytes that the object store leaves free on a disk of this size. */

@@ -34,7 +34,7 @@ export function nullIfDamaged(error: unknown): null {
 /**
  * Creates the folder or makes it private, and returns the header of its newest readable backup.
  *
- * @throws GridError BAD_CONFIGURATION if it has another purpose, or another grid's backups, which would expire
+ * @throws GridError BAD_CONFIGURATION if it has another owner or purpose, or another grid's backups, which would expire
  */
 export async function openBackupFolder(folder: string, gridKey: string): Promise<DumpHeader | null> {
   const refuse = (what: string): GridError =>
@@ -49,6 +49,12 @@ export async function openBackupFolder(folder: string, gridKey: string): Promise
   let newest: DumpHeader | null = null;
   for (const { file } of backups) newest ??= await readHeader(file).catch(nullIfDamaged);
   if (newest !== null && newest.gridKey !== gridKey) throw refuse('the backups of another grid');
-  await chmod(folder, 0o700);
+  await chmod(folder, 0o700).catch((cause: NodeJS.ErrnoException) => {
+    if (cause.code !== 'EPERM') throw cause;
+    throw new GridError('BAD_CONFIGURATION', `this user cannot make ${folder} private, and a backup contains the grid’s key`, {
+      fix: `give the backups a folder that this user owns, such as the new subfolder ${path.join(folder, 'corpgrid')}`,
+      cause,
+    });
+  });
   return newest;
 }

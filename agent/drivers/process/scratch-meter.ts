@@ -2,6 +2,7 @@ import { statfsSync, statSync } from 'node:fs';
 
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
+import { blockBytes } from '#runtime/os/disk-space.ts';
 
 import type { Cause } from './failure-reasons.ts';
 import type { BorrowedSandbox, SandboxNeeds } from './sandbox-pool.ts';
@@ -110,7 +111,8 @@ export function createScratchMeter(
 }
 
 function freeOf(folder: string): Amount {
-  const { bavail, bsize, files, ffree } = statfsSync(folder);
+  const stats = statfsSync(folder);
+  const { bavail, files, ffree } = stats;
   // A file system without a fixed number of inodes reports none.
-  return { bytes: bavail * bsize, files: files === 0 ? Number.MAX_SAFE_INTEGER : ffree };
+  return { bytes: bavail * blockBytes(stats), files: files === 0 ? Number.MAX_SAFE_INTEGER : ffree };
 }

@@ -18,6 +18,9 @@ import { runProgram } from './run-program.ts';
 import { copyCluster, chownTree, mayEnter, RELOCATION_FOLDER, relocateBinaries, relocatedPlace } from './relocation.ts';
 
 export const RESTORE_ADVICE = 'restore a backup with `corpgrid db restore DIR --data NEW_FOLDER`';
+const OTHER_FOLDER_ADVICE = 'choose a folder on a local disk with `--data DIR`';
+/** PostgreSQL refuses a folder that its group can write, or that others can use. */
+const FORBIDDEN_MODES = 0o027;
 
 /** A PostgreSQL cluster (a data directory) on which a server can be started. */
 export interface Cluster {
@@ -74,6 +77,7 @@ export async function prepareCluster(folder: ClusterFolder, options: ClusterOpti
   if (isNew) await makeCluster({ binaries, runAs, data, secret: folder.secret });
   await refuseOtherVersion(data, folder);
   await takeOwnership(data, runAs);
+  await requirePrivate(data);
   if (isMoving) await syncFiles(binaries, runAs, data);
   // Written last: until the state file names the new place, the old one is authoritative.
   if (stored === null || stored.place !== state.place) await writeClusterState(folder.state, state);
@@ -110,6 +114,7 @@ async function makeCluster({ binaries, runAs, data, secret }: NewCluster): Promi
   await rm(temporaryFolder, { recursive: true, force: true });
   await mkdir(temporaryFolder, { mode: 0o700 });
   try {
+    await requirePrivate(temporaryFolder);
     await writeFile(passwordFile, password, { mode: 0o600 });
     const { uid, gid } = runAs.ids;
     if (uid !== undefined && gid !== undefined) {
@@ -124,7 +129,7 @@ async function makeCluster({ binaries, runAs, data, secret }: NewCluster): Promi
         throw new GridError('DATABASE', `PostgreSQL does not start: ${runtimeProblem.reason}.`, { fix: runtimeProblem.fix });
       throw new GridError('DATABASE', `PostgreSQL could not create its files in ${data}: ${result.stderr.trim() || result.code}`, {
         path: data,
-        fix: 'Check that the folder can be written and the disk has 100 MB left, or set DATABASE_URL to a PostgreSQL 15 or newer.',
+        fix: `Check that the disk has 100 MB left, ${OTHER_FOLDER_ADVICE}, or set DATABASE_URL to a PostgreSQL 15 or newer.`,
       });
     }
     await writeFile(secret, password, { mode: 0o600, flush: true });
@@ -134,6 +139,17 @@ async function makeCluster({ binaries, runAs, data, secret }: NewCluster): Promi
     await rm(passwordFile, { force: true });
     await rm(temporaryFolder, { recursive: true, force: true });
   }
+}
+
+async function requirePrivate(data: string): Promise<void> {
+  const isPrivate = async (): Promise<boolean> => ((await stat(data)).mode & FORBIDDEN_MODES) === 0;
+  if (process.platform === 'win32' || (await isPrivate())) return;
+  // A file system without modes either refuses this call or ignores it.
+  if (await chmod(data, 0o700).then(isPrivate, () => false)) return;
+  throw new GridError('DATABASE', `${path.dirname(data)} cannot hold PostgreSQL’s files, because a folder there cannot be made private.`, {
+    path: data,
+    fix: `Windows drives in WSL and many shares keep no file modes, so ${OTHER_FOLDER_ADVICE}, as in \`npm start -- --data ~/corpgrid-data\`.`,
+  });
 }
 
 async function refuseOtherVersion(data: string, folder: ClusterFolder): Promise<void> {
