@@ -163,7 +163,8 @@ export async function planGpus(found: readonly FoundGpu[], options: PlanOptions)
     uses: planned.map(({ use }) => use),
     notes: planned.map(({ note }) => note),
     isProvisional:
-      (await Promise.all(trials.values())).some((trial) => 'missing' in trial) || timeOuts.values().some(({ isDeferred }) => isDeferred),
+      (await Promise.all(trials.values())).some((trial) => 'missing' in trial) ||
+      [...timeOuts.values()].some(({ isDeferred }) => isDeferred),
     hasTimedOut: timeOuts.size > 0,
     workingSetBytes: planned[0]?.workingSetBytes,
     deviceFor(given) {

@@ -31,8 +31,7 @@ export class ModelEngines {
   #plan: GpuPlan;
   #isFinal: boolean;
   #lacking: readonly EngineName[] = [];
-  /** The trial that follows a time-out, while it runs. */
-  #retry: Promise<unknown> | undefined;
+  #isRetrying = false;
   readonly #closed = new AbortController();
   readonly #serverPlans: Partial<Record<EngineName, Promise<GpuPlan>>> = {};
   readonly #samples = new WeakMap<ModelFile, VocabularySample>();
@@ -54,11 +53,16 @@ export class ModelEngines {
   async builtIn(gpus: readonly number[], waiter: Waiter): Promise<ReadyEngine> {
     await this.#needCpu(waiter);
     const mayUseGpu = gpus.length + this.#lacking.length > 0 || this.#args.plan.gpus.some(({ memoryBytes }) => memoryBytes === 0);
-    if (this.#plan !== this.#args.plan && this.#plan.hasTimedOut === true) {
-      // The driver may hang, so only one load waits for the long limit. A failed retry leaves the plan as it is.
-      this.#retry ??= Promise.allSettled([this.#tryBuiltIn({ signal: this.#closed.signal })]).then(() => (this.#retry = undefined));
-    } else if (!this.#isFinal && mayUseGpu) await this.#tryBuiltIn(waiter);
+    if (this.#plan !== this.#args.plan && this.#plan.hasTimedOut === true) this.#retryInBackground();
+    else if (!this.#isFinal && mayUseGpu) await this.#tryBuiltIn(waiter);
     return { plan: this.#plan, tryEngine: tryOwnEngine };
+  }
+
+  /** The driver may hang, so only one load waits for the long limit. A failed retry leaves the plan as it is. */
+  #retryInBackground(): void {
+    if (this.#isRetrying) return;
+    this.#isRetrying = true;
+    void Promise.allSettled([this.#tryBuiltIn({ signal: this.#closed.signal })]).then(() => (this.#isRetrying = false));
   }
 
   async #tryBuiltIn(waiter: Waiter): Promise<void> {

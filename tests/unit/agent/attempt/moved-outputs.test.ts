@@ -7,7 +7,7 @@ import { collectOutputs } from '#agent/attempt/collect-outputs.ts';
 import { openOutput, partsOf } from '#agent/bundle/output-parts.ts';
 import type { PreparedProcess } from '#agent/drivers/driver.ts';
 import { MAX_COPIED } from '#agent/drivers/process/working-directory.ts';
-import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
+import { commandDriver } from '#tests/support/command-driver.ts';
 import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import { fileSetOf } from '#tests/support/file-sets.ts';
 import { writeLayer } from '#tests/support/run-command.ts';

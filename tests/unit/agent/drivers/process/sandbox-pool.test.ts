@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { realHost } from '#runtime/host.ts';
-import { commandDriver, processesWith, sandbox, uniqueSeconds } from '#tests/support/command-driver.ts';
+import { commandDriver, processesWith, uniqueSeconds } from '#tests/support/command-driver.ts';
 import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import type { PreparedProcess } from '#agent/drivers/driver.ts';
-import { commandDriver, sandbox } from '#tests/support/command-driver.ts';
+import { commandDriver } from '#tests/support/command-driver.ts';
 import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 
