@@ -7,7 +7,8 @@ import type { Driver, DriverContext, PreparedAttempt } from '#agent/drivers/driv
 
 /** Writes the files of SCRIPT in file-job.ts and waits for its `sleep`, without a sandbox or a process. */
 async function simulate({ process, signal }: PreparedAttempt, parent: string): Promise<UncheckedResult> {
-  const [, stem, seconds = 0] = /(\w+)\.out(?:; sleep (\d+))?$/.exec(process?.argv?.at(-1) ?? '') ?? [];
+  const [, seconds = 0] = /; sleep (\d+)/.exec(process?.argv?.join(' ') ?? '') ?? [];
+  const stem = path.parse(process?.outputs?.[0] ?? '').name;
   const layer = process?.layers.find(({ entries }) => entries.some((entry) => entry.path === `${stem}.in`));
   if (layer === undefined || process?.collect === undefined)
     return { ok: false, reason: 'a simulated agent runs only the script of speed-up' };
