@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import re
 import struct
@@ -91,30 +92,42 @@ class Content:
     def __init__(self, parts: Sequence[Part]) -> None:
         self._parts = parts
         self.size = sum(map(size_of, parts))
-        self.chunk_list = bytearray(b"corpgrid.chunks.v1\n")
-        self._uncut = bytearray()
         whole = hashlib.sha256()
         for part in parts:
-            is_large, own = size_of(part) >= CHUNK_BYTES, hashlib.sha256()
-            self._cut(is_large)
+            own = hashlib.sha256()
             for piece in _pieces(part, 0, size_of(part)):
                 whole.update(piece)
                 if isinstance(part, FilePart):
                     own.update(piece)
-                if self.size > CHUNK_BYTES:
-                    self._uncut += piece
-                    self._cut(False)
-            self._cut(is_large)
             if isinstance(part, FilePart) and own.hexdigest() != part.sha256:
                 raise changed(part.path)
-        self._cut(True)
         self.sha256 = whole.hexdigest()
 
-    def _cut(self, to_end: bool) -> None:
-        while len(self._uncut) >= (1 if to_end else _MAX_CHUNK_BYTES):
-            size = _first_chunk_size(self._uncut)
-            self.chunk_list += struct.pack("<I", size) + hashlib.sha256(self._uncut[:size]).digest()
-            del self._uncut[:size]
+    @property
+    def reference(self) -> dict[str, Any]:
+        return {"sha256": self.sha256, "size": self.size}
+
+    @functools.cached_property
+    def chunk_list(self) -> bytearray:
+        """Only the upload of a large object that the grid lacks needs it. The grid notices if a file has changed since `sha256`."""
+        listed = bytearray(b"corpgrid.chunks.v1\n")
+        uncut = bytearray()
+
+        def cut(to_end: bool) -> None:
+            while len(uncut) >= (1 if to_end else _MAX_CHUNK_BYTES):
+                size = _first_chunk_size(uncut)
+                listed.extend(struct.pack("<I", size) + hashlib.sha256(memoryview(uncut)[:size]).digest())
+                del uncut[:size]
+
+        for part in self._parts:
+            is_large = size_of(part) >= CHUNK_BYTES
+            cut(is_large)
+            for piece in _pieces(part, 0, size_of(part)):
+                uncut += piece
+                cut(False)
+            cut(is_large)
+        cut(True)
+        return listed
 
     def read(self, start: int, end: int) -> bytes | memoryview:
         if len(self._parts) == 1 and not isinstance(self._parts[0], FilePart):
@@ -136,6 +149,7 @@ class ChunkedUpload:
         self._url, self._content, self._send = url, content, send
         self._known: State = {"state": "unknown"}
         self._wanted = self._fruitless = self._steps = 0
+        self._was_listed = "chunk_list" in vars(content)
 
     def step(self) -> bool:
         known, self._steps = self._known, self._steps + 1
@@ -160,4 +174,5 @@ class ChunkedUpload:
 
     @property
     def may_have_expired(self) -> bool:
-        return self._steps > 1 and self._known["state"] == "unknown"
+        """During earlier steps, or while the chunks were hashed."""
+        return (self._steps > 1 or not self._was_listed) and self._known["state"] == "unknown"

@@ -21,11 +21,16 @@ _MAX_TIMES_BYTES = 15 * 2**20
 
 
 def upload_file_set(
-    connection: Connection, files: Mapping[str, Path | bytes | memoryview], links: Mapping[str, str] | None = None
+    connection: Connection,
+    files: Mapping[str, Path | bytes | memoryview],
+    links: Mapping[str, str] | None = None,
+    *,
+    is_named_by_hash: bool = False,
 ) -> dict[str, Any]:
     """Uploads the files, each under its key, and returns the reference to the set. Equal files give the same object on every system.
 
     With `links`, which maps further paths to those of files, the files also keep their permission to be executed.
+    `is_named_by_hash`: each key is the SHA-256 of its file.
     """
     contents: dict[str, Part] = {}
     room = _HELD_BYTES
@@ -38,8 +43,9 @@ def upload_file_set(
             contents[path] = file_part(file)
     on_disk = {path: file for path, file in files.items() if isinstance(file, Path)}
     programs = {path for path, file in on_disk.items() if links is not None and os.name != "nt" and file.stat().st_mode & 0o100}
+    hashes = {path: path if is_named_by_hash else _hash_of(data) for path, data in contents.items()}
     entries: list[dict[str, Any]] = [
-        {"type": "file", "path": path, "size": size_of(data), "sha256": _hash_of(data), "executable": path in programs}
+        {"type": "file", "path": path, "size": size_of(data), "sha256": hashes[path], "executable": path in programs}
         for path, data in contents.items()
     ]
     for path, target in (links or {}).items():

@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 import types
+import zlib
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
@@ -38,6 +39,7 @@ _COPIED_BYTES = 2**30
 _PAYLOAD_BYTES = 160 * 2**10
 """More than a frame of a pickle, so a write of this size is the content of one bytes object or string."""
 _REMEMBERED_SECONDS = 600
+_REMEMBERED_PIECES = 4096
 _CachedFunction: Any = type(functools.cache(abs))
 
 Reference = dict[str, Any]
@@ -134,13 +136,22 @@ def _cut(writes: list[Any]) -> list[Piece]:
     return [*pieces, _flat(writes[-1])] if len(writes) > 1 else pieces
 
 
+def _remember(recent: dict[Any, Any], key: object, value: object) -> None:
+    recent.pop(key, None)
+    recent[key] = value
+    if len(recent) > _REMEMBERED_PIECES:
+        del recent[next(iter(recent))]
+
+
 class Packer:
-    """Threads may share it. `upload` stores one file under a name, and returns the reference to its file set."""
+    """Threads may share it. `upload` stores one file under its SHA-256, and returns the reference to its file set."""
 
     def __init__(self, upload: Callable[[str, Piece], Reference]) -> None:
         self._upload = upload
         self._lock = threading.Lock()
-        self._seen: dict[str, tuple[float, Reference | None]] = {}
+        self._uploaded: dict[str, tuple[float, Reference]] = {}
+        self._checksums: dict[int, None] = {}
+        """Of the pieces that travelled with a call. A false match only makes a piece a file."""
         self._copies: dict[str, bytes] = {}
         """Of the pieces that were seen twice. Comparing with a copy is several times as fast as hashing."""
 
@@ -192,23 +203,25 @@ class Packer:
         """The name of the file with this content; None if it travels with the call."""
         copies = self._copies
         name = next((name for name, copy in copies.items() if copy is piece or (len(copy) == len(piece) and copy.startswith(piece))), None)
+        is_small = len(piece) < _LARGE_BYTES
+        if name is None and is_small:
+            is_new = (checksum := zlib.crc32(piece)) not in self._checksums
+            _remember(self._checksums, checksum, None)
+            if is_new:
+                return None
         data: Piece = copies.pop(name) if name else piece if len(piece) > _COPIED_BYTES else bytes(piece)
         name = name or hashlib.sha256(data).hexdigest()
-        is_repeated = name in self._seen
-        since, reference = self._seen.pop(name, (0, None))
+        is_repeated = is_small or name in self._uploaded
+        since, reference = self._uploaded.get(name, (0, None))
         # The grid removes an object that no job names any longer.
-        if (is_repeated or len(data) >= _LARGE_BYTES) and (reference is None or time.monotonic() - since > _REMEMBERED_SECONDS):
+        if reference is None or time.monotonic() - since > _REMEMBERED_SECONDS:
             since, reference = time.monotonic(), self._upload(name, data)
             if isinstance(data, memoryview) and hashlib.sha256(data).hexdigest() != name:
                 raise changed("an argument")
-        self._seen[name] = since, reference
-        if len(self._seen) > 4096:
-            del self._seen[next(iter(self._seen))]
+        _remember(self._uploaded, name, (since, reference))
         if is_repeated and isinstance(data, bytes):
             copies[name] = data
             while len(copies) > 2 * MAX_FILES or (len(copies) > 2 and sum(map(len, copies.values())) > 2**29):
                 del copies[next(iter(copies))]
-        if reference is None:
-            return None
         files[name] = reference
         return name

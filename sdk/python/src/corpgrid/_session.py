@@ -32,7 +32,7 @@ class Session:
     def __init__(self, connect: Callable[[], Connection], options: Options) -> None:
         self.connection = connection = connect()
         self._options = options
-        self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}))
+        self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}, is_named_by_hash=True))
         self.outputs = Outputs(connection, options)
         self.inputs = Inputs(options.cwd, options.files, options.outputs)
         job = options.job or {}
