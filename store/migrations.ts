@@ -68,6 +68,7 @@ import { ReleasedObjects } from './migrations/2027-01-01-released-objects.ts';
 import { TokenIssuers } from './migrations/2027-01-01-token-issuers.ts';
 import { ClockAndFailover } from './migrations/2027-01-01-clock-and-failover.ts';
 import { JobLimits } from './migrations/2027-01-01-job-limits.ts';
+import { JobUploads } from './migrations/2027-01-02-job-uploads.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -141,4 +142,5 @@ export const migrations = [
   { name: '2027-01-01-model-trials', class: ModelTrials },
   { name: '2027-01-01-file-checks', class: FileChecks },
   { name: '2027-01-01-released-objects', class: ReleasedObjects },
+  { name: '2027-01-02-job-uploads', class: JobUploads },
 ];

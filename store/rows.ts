@@ -1,6 +1,7 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { KeySummary, TokenSummary } from '#contract/api/access.ts';
+import type { JobUpload } from '#contract/api/job-upload.ts';
 import type { JobInterruptions } from '#contract/api/live.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
@@ -34,6 +35,8 @@ export interface JobRow {
   readonly notify?: readonly StoredTarget[];
   /** The attempts in whose sandboxes someone has used `corpgrid exec`. */
   readonly entered?: readonly EnteredAttempt[];
+  /** Until it has finished, the spec may name inputs that are missing or belong to other tenants. Only those of ready shards may be read. */
+  readonly upload?: JobUpload;
 }
 
 export interface ShardRow {
@@ -186,7 +189,7 @@ export interface ManifestRow {
   readonly sealedAt: number;
 }
 
-export interface NewJob extends Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'notify' | 'spec'> {
+export interface NewJob extends Pick<JobRow, 'id' | 'tenant' | 'submittedBy' | 'notify' | 'spec' | 'upload'> {
   readonly submittedKey?: string | undefined;
   readonly at: number;
   /** Shards that start as accepted, with the results of the job `spec.retryOf`. */

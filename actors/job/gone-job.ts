@@ -45,6 +45,7 @@ function inactive(refusal: () => GridError): Handlers<typeof JobProtocol> {
     suspend: refuse,
     setPriority: refuse,
     restartShard: refuse,
+    uploaded: refuse,
     append: refuse,
     call: refuse,
     close: refuse,

@@ -1,6 +1,7 @@
 import { BucketError, reasonOf } from '#actors/services/buckets/bucket-error.ts';
 import { revokedBuilder } from '#actors/services/environments/revoked-builder.ts';
 import { NO_MATCH } from '#contract/api/job-status.ts';
+import { lacksInputs } from '#contract/api/upload-status.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { equalTimesWarning } from '#contract/jobs/stale-outputs.ts';
@@ -42,7 +43,8 @@ export function createJobSealing(
   let reviews = 0;
 
   function advance(): void {
-    if (isStepping || job.awaitsRulings) return;
+    // Reused results can complete a job before its upload does. Sealing reads inputs, which the tenant must own by then.
+    if (isStepping || job.awaitsRulings || lacksInputs(job.row)) return;
     const next = nextStep(job.row.spec, job.state, job.shards);
     if (next === 'none') return;
     isStepping = true;

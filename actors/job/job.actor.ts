@@ -1,3 +1,4 @@
+import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
 import { ENTERED, wasEntered } from '#contract/exec/entered.ts';
 import { continuesOnFailure, needsOf } from '#contract/jobs/job-spec.ts';
@@ -13,6 +14,7 @@ import { JobProtocol } from './job.protocol.ts';
 import { afterVote, isClosed } from './job.state.ts';
 import { OpenJob } from './open/open-job.ts';
 import { WorkerCalls } from './open/worker-calls.ts';
+import { InputArrivals } from './upload/input-arrivals.ts';
 
 /**
  * One job. Claims its row, starts the QuorumActor, delegates leased shards to the ShardActor, and advances the job when its shards are
@@ -57,6 +59,7 @@ function handlersOf(
   const { context, job, results, commands, quorum, shards } = parts;
   const { placement, job: id } = parts.args;
   const calls = new WorkerCalls(parts, open);
+  const arrivals = new InputArrivals(parts, lifecycle);
   return {
     leased(placed) {
       calls.granted(placed);
@@ -135,6 +138,11 @@ function handlersOf(
     suspend: () => lifecycle.suspend(),
     setPriority: (priority) => lifecycle.setPriority(priority),
     restartShard: (index) => shards.restart(index, ASK),
+    uploaded: (order) =>
+      answerWhenDone(context, arrivals.report(order), () => {
+        lifecycle.advance();
+        return job.summary();
+      }),
     append: (order) => open.append(order),
     call: (order) => calls.call(order),
     appendForCalls: () => calls.append(),

@@ -19,6 +19,8 @@ import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { AppendedShard, ShardOutcome } from '#store/appended-shards.ts';
 import type { Plan } from '#actors/services/scheduling/plan.ts';
+import type { Role } from '#contract/api/access.ts';
+import type { UploadReport } from '#contract/api/job-upload.ts';
 
 import type { Delivered } from './open/cursor.ts';
 
@@ -48,6 +50,10 @@ export interface AppendOrder {
   readonly tenant: string | null;
   /** With consecutive indexes. */
   readonly shards: readonly AppendedShard[];
+}
+
+export interface UploadOrder extends UploadReport {
+  readonly by: { readonly tenant: string; readonly name: string; readonly role: Role };
 }
 
 export interface CloseOrder {
@@ -137,6 +143,7 @@ export const JobProtocol = protocol('job', {
   setPriority: ask<number, JobSummary>(),
   /** Stops the shard's attempts, and replies with their number. */
   restartShard: ask<number, number>(),
+  uploaded: ask<UploadOrder, JobSummary>(),
   append: ask<AppendOrder, Appended>(),
   /** Null: the job has ended, or its actor stops. */
   call: ask<CallOrder, CallState | null>(),

@@ -9,14 +9,15 @@ import { grown } from '#runtime/grown-bytes.ts';
  *   queued ──first activation, when the jobs that it needs are done──▶ running
  *   queued ──a job that it needs failed or was cancelled──▶ failed
  *   queued ──it runs only after a failure, and there was none──▶ cancelled
- *   queued, running, paused ──its deadline passed──▶ failed
+ *   queued, running, paused ──its deadline passed, or its upload was abandoned──▶ failed
  *   running ⇄ paused               by a user; paused jobs are not claimed from, running attempts may still vote
  *   running ──all shards provisional──▶ sealing ──manifest signed──▶ done
  *   running ──a shard failed, and the job stops on failure──▶ failed
  *   running ──every shard has a result or has failed──▶ sealing ──manifest signed──▶ failed
  *   queued, running, paused ──a user──▶ cancelled
  *
- * A job whose client appends shards is not sealed before its client has closed it (open/open-job.ts).
+ * A job whose client appends shards is not sealed before its client has closed it (open/open-job.ts), and no job before its
+ * inputs have arrived (upload/input-arrivals.ts).
  *
  * Persisted: the state, each shard's state and accepted output. Everything here is recomputed from them on activation.
  */

@@ -12,6 +12,7 @@ type StateMethods =
   | 'findManifest'
   | 'moveJob'
   | 'setPriority'
+  | 'recordUpload'
   | 'resolveSpec'
   | 'noteWarning'
   | 'countInterruptions'

@@ -10,6 +10,7 @@ import type { ExportedResults, ExportOrder } from '#contract/data/buckets.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobSpec, Submission } from '#contract/jobs/job-spec.ts';
 import type { JobWatchRecord } from '#contract/agent/watch-record.ts';
+import type { UploadReport } from '#contract/api/job-upload.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';
@@ -92,6 +93,8 @@ export interface OpenJobService {
 export interface JobService extends OpenJobService {
   /** `targets` replace `notify` for a caller that has stored them. */
   submit(submission: Submission & { readonly targets?: JobRow['notify'] }, by: Submitter): Promise<JobSummary>;
+  /** Lets the shards start whose inputs have arrived, in a job that was submitted with `upload.continues`. It can be repeated. */
+  reportUpload(job: string, report: UploadReport, by: Submitter): Promise<JobSummary>;
   /** Submits the spec of a job that failed or was cancelled again, as the job `id`. With `failedOnly` it inherits the accepted shards. */
   retry(job: string, id: string, by: Submitter, failedOnly?: boolean, changes?: RetryChanges): Promise<JobSummary>;
   /** Finds an environment in the tenant's cache, or starts its build. `id` is a fresh UUID. */

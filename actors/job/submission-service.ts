@@ -9,7 +9,7 @@ import { mapShardCount, needsOf, type JobSpec } from '#contract/jobs/job-spec.ts
 import { outlivesFailure, SKIPPED } from '#contract/jobs/needs.ts';
 import { takesShards } from '#contract/jobs/open-job.ts';
 import { cmdRefusal, substitutionCheck } from '#contract/jobs/shard-command.ts';
-import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
+import { objectsOfSpec, sharedObjectsOf } from '#contract/jobs/spec-objects.ts';
 import { MAX_INLINE_SHARDS } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -41,6 +41,8 @@ import { withExactCores } from './legacy/exact-cores.ts';
 import { withUsableFileTimes } from './usable-file-times.ts';
 import { LINKED_INPUTS, mayHaveLinkedInputs } from './legacy/linked-inputs.ts';
 import { checkLocalSandbox, withAuthor, withDefaultSystem } from './local-agent-work.ts';
+import { reportUpload } from './upload/report-upload.ts';
+import { retryError, uploadAtSubmission } from './upload/upload-rules.ts';
 
 const digestsOf = (targets: JobRow['notify'] = []): string => targets.map(({ on, digest }) => on + digest).join();
 
@@ -120,8 +122,14 @@ async function withDependenciesChecked(store: Services['store'], spec: JobSpec, 
   return withPoolsOf(sources, shards === spec.shards ? spec : { ...spec, shards });
 }
 
-/** The checks of a spec that do not depend on other jobs. It claims the spec's objects, and returns the spec with its modules checked. */
-export async function admitSpec(services: Services, spec: JobSpec, claiming: ClaimingTenant, at: number): Promise<JobSpec> {
+/** The checks of a spec that do not depend on other jobs. It claims the `needed` objects, and returns the spec with its modules checked. */
+export async function admitSpec(
+  services: Services,
+  spec: JobSpec,
+  claiming: ClaimingTenant,
+  at: number,
+  needed = objectsOfSpec(spec),
+): Promise<JobSpec> {
   await checkAccess(services, claiming.tenant, spec);
   if (isSession(spec) && (await services.store.tenantPolicies()).get(claiming.tenant)?.forbidExec === true)
     throw new GridError('FORBIDDEN', `a session needs exec, which an admin has forbidden for the tenant ${claiming.tenant}`, {
@@ -130,7 +138,7 @@ export async function admitSpec(services: Services, spec: JobSpec, claiming: Cla
     });
   await checkUses(services.store, spec);
   await checkBuckets(services, claiming.tenant, spec);
-  await requireObjects(services, claiming, objectsOfSpec(spec), at);
+  await requireObjects(services, claiming, needed, at);
   const checked = await checkModules(spec, services.objects);
   await checkShardValues(checked, services.objects);
   await checkEnvironment(checked.builtEnvironment, services.objects);
@@ -143,7 +151,7 @@ export function createSubmissionService(
   jobs: JobRoutes,
   placement: GridPlacement,
   clock: Clock,
-): Pick<JobService, 'submit' | 'retry' | 'environment'> {
+): Pick<JobService, 'submit' | 'reportUpload' | 'retry' | 'environment'> {
   const { store } = services;
 
   async function submit(
@@ -154,7 +162,9 @@ export function createSubmissionService(
     const { id } = submission;
     const tenant = tenantOf(submission.spec, by);
     const sent = await withDependenciesChecked(store, await withAuthor(services, submission.spec, tenant, isByAdmin), tenant);
-    const checked = await admitSpec(services, sent, { tenant, uploader: by.tenant }, clock.wall());
+    const upload = submission.upload && uploadAtSubmission(sent, submission.upload, clock.wall());
+    const needed = upload?.finishedAt === null ? sharedObjectsOf(sent) : objectsOfSpec(sent);
+    const checked = await admitSpec(services, sent, { tenant, uploader: by.tenant }, clock.wall(), needed);
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
     // A retry has already decided on file times, before it inherited results.
     const withFileTimes =
@@ -167,7 +177,17 @@ export function createSubmissionService(
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
     const submittedKey = spec.network?.grid === true ? by.keyId : undefined;
     const { created, job } = await store.createJob(
-      { id, tenant, submittedBy: by.name, submittedKey, spec, notify, at: clock.wall(), ...(inherited && { inherited }) },
+      {
+        id,
+        tenant,
+        submittedBy: by.name,
+        submittedKey,
+        spec,
+        notify,
+        at: clock.wall(),
+        ...(inherited && { inherited }),
+        ...(upload && { upload }),
+      },
       epoch,
     );
     if (job.tenant !== tenant) throw new GridError('CONFLICT', 'this job id is taken', { path: 'id', fix: 'use a fresh random UUID' });
@@ -193,6 +213,8 @@ export function createSubmissionService(
         system && `${NOTE}it runs on ${systemName(system)}, like the grid’s only machine; once another joins, the default is Linux`;
       return submit({ ...submission, spec }, by, { isByAdmin: by.role === 'admin', warning });
     },
+    reportUpload: (id, report, { tenant, name, role }) =>
+      reportUpload(services, jobs, id, { ...report, by: { tenant, name, role } }, clock.wall()),
     async retry(job, id, by, failedOnly = false, changes = {}) {
       const row = await requireJob(store, job, by.role === 'admin' ? null : by.tenant);
       const { state, tenant } = row;
@@ -220,7 +242,7 @@ export function createSubmissionService(
         isByAdmin: by.role === 'admin' && row.spec.byAdmin === true,
         inherited,
         warning: mayHaveWrongResults ? `no result of job ${job} is kept, because ${LINKED_INPUTS}` : undefined,
-      });
+      }).catch((error: unknown) => Promise.reject(retryError(row, error)));
     },
     async environment(wanted, id, by) {
       await checkPools(store, by.tenant, wanted.pools);

@@ -1,6 +1,7 @@
 import { estimateText, isSuspended, repetitionsText, shardActivity } from '#contract/api/interruptions.ts';
 import { soFar } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { uploadText } from '#contract/api/upload-status.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 import { followJob, isOver, type JobListener } from '#sdk/client/follow-job.ts';
@@ -21,7 +22,9 @@ export function progressLine(job: JobSummary, why: string | null): string {
   const { running, suspended, waiting } = shardActivity(job);
   const open = `${running} ${started}, ${suspended > 0 ? `${suspended} suspended, ` : ''}${waiting} ${untouched}`;
   const line = `${onOneLine(name)}: ${isSuspended(job) ? 'suspended' : state}, ${accepted}, ${failed}${open}`;
-  return why === null ? [line, repetitionsText(job.interruptions), progressNote(job)].filter(Boolean).join('; ') : `${line}: ${why}`;
+  return why === null
+    ? [line, uploadText(job), repetitionsText(job.interruptions), progressNote(job)].filter(Boolean).join('; ')
+    : `${line}: ${why}`;
 }
 
 /** The share of a running job that is done and the time left; null until there is any. */

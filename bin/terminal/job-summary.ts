@@ -2,6 +2,7 @@ import { interruptionsText, isSuspended, repetitionsText } from '#contract/api/i
 import { hasResultsInBucket, isGrowing, NO_MATCH, soFar } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
+import { uploadText } from '#contract/api/upload-status.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
 import { connectArguments } from '#contract/exec/connect-arguments.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -34,6 +35,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
   const done = job.state === 'done' ? '' : ' done';
   const checks = job.verified ? `${done}, ${counted(job.votes, 'vote')}, ${rule}` : done || ranOnce;
   const reasons = job.reasons.map(({ reason, shards }) => `${shards > 1 && job.state !== 'failed' ? `${shards} shards: ` : ''}${reason}`);
+  const upload = uploadText(job);
   const details = [
     job.shardsUnknown === true
       ? `${job.state}: no shards have been made from the files of its sources`
@@ -44,6 +46,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     isGrowing(job) ? 'open: its client may append more shards' : [],
     job.session && job.finishedAt === null ? `connect: ${CLI} ${connectArguments(shortId(job.id), job.session.ports)}` : [],
     progressNote(job) ?? [],
+    upload === null || job.waiting?.reason === 'upload' || waiting?.includes(upload) === true ? [] : upload,
     (isSuspended(job) ? repetitionsText : interruptionsText)(job.interruptions) ?? [],
     job.inherited === undefined
       ? []

@@ -1,8 +1,10 @@
 import { interruptionsText, isSuspended } from '#contract/api/interruptions.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { heldBySteps, stepsBefore } from '#contract/api/step-status.ts';
-import { followJob, isOver } from '#sdk/client/follow-job.ts';
+import { uploadText } from '#contract/api/upload-status.ts';
+import { followJob, isOver, type JobListener } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
+import { ResultsChanged } from '#sdk/client/job-updates.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 
 import { createBuildLog } from './build-log.ts';
@@ -24,16 +26,17 @@ function stepStatus(job: JobSummary, steps: readonly JobSummary[], why: string |
     reused === 0 ? [] : `${reused} reused`,
     counts.failed === 0 ? [] : `${counts.failed} failed`,
     (why === null && interruptionsText(job.interruptions)) || [],
-    isOver(job) ? [] : (why ?? progressNote(job) ?? []),
+    isOver(job) ? [] : (why ?? uploadText(job) ?? progressNote(job) ?? []),
   ];
   return parts.flat().join(', ');
 }
 
-/** Follows all steps to their ends, with one line for each on stderr. */
+/** Follows all steps to their ends, with one line for each on stderr. `receiverOf` gives the receiver of a step's provisional results. */
 export async function showPipelineProgress(
   client: GridClient,
   submitted: readonly JobSummary[],
   signal: AbortSignal,
+  receiverOf?: (id: string) => JobListener['onReports'],
 ): Promise<JobSummary[]> {
   const steps = [...submitted];
   const whys = steps.map((): string | null => null);
@@ -71,7 +74,10 @@ export async function showPipelineProgress(
       isUnreachable = true;
       draw();
     }
-    return followJob(client, id, { onProgress, onUnreachable }, AbortSignal.any([signal, failure.signal]));
+    const listener = { onProgress, onUnreachable, onReports: receiverOf?.(id) };
+    return followJob(client, id, listener, AbortSignal.any([signal, failure.signal])).catch((error: unknown) =>
+      error instanceof ResultsChanged ? error.job : Promise.reject(error),
+    );
   }
 
   try {

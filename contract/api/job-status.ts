@@ -4,6 +4,7 @@ import { jobFailureOf } from '../jobs/legacy/failure-texts.ts';
 import type { QueuePlace } from '../jobs/why-pending.ts';
 import { interruptionsText, isSuspended } from './interruptions.ts';
 import type { JobSummary } from './live.ts';
+import { uploadText } from './upload-status.ts';
 
 /** The word for a job in lists. It is the job's `state`, except for a `running` job of which no shard runs, and a skipped one. */
 export type JobStatus = JobState | 'waiting' | 'unplaceable' | 'suspended' | 'skipped';
@@ -42,7 +43,7 @@ export function jobStatusNote(job: JobSummary): string | null {
   const { state, waiting, reasons, counts, shards } = job;
   if (state === 'running' && isGrowing(job) && counts.provisional + counts.failed === shards)
     return 'open: waits for shards from its client';
-  return waiting?.text ?? reasons[0]?.reason ?? interruptionsText(job.interruptions);
+  return waiting?.text ?? reasons[0]?.reason ?? uploadText(job) ?? interruptionsText(job.interruptions);
 }
 
 /** How long the job has run nothing. It is 0 for an unplaceable job, and for one that waits for other jobs of the same person. */

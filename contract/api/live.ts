@@ -13,6 +13,7 @@ import { View } from '../jobs/view.ts';
 import { JobWait } from '../jobs/why-pending.ts';
 import { Bytes, DeviceId, Fence, JobId, ObjectRef, Sha256 } from '../primitives.ts';
 import { JobEnvironment } from './environments.ts';
+import { JobUpload } from './job-upload.ts';
 
 /** The responses of the HTTP API and the payloads of the socket.io events (docs/reference/socketio.md). */
 
@@ -104,6 +105,8 @@ export const JobSummary = z.strictObject({
   /** Present for an open job. Until it is `closed`, `shards` is the number appended so far, and there is no `progress`. */
   open: z.strictObject({ closed: z.boolean() }).optional(),
   environment: JobEnvironment.optional(),
+  /** Present if its client submitted it during the upload of its files, or after a long one. */
+  upload: JobUpload.optional(),
   /** While it runs: the share of its work that is done, including what programs report. `secondsLeft` is null until a rate is known. */
   progress: z.strictObject({ fraction: z.number(), secondsLeft: z.number().nullable(), noEstimate: NoEstimate.optional() }).optional(),
   /** Absent if no shard was suspended, copied or restarted. */

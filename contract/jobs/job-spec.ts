@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { SubmittedUpload } from '../api/job-upload.ts';
 import { Notify } from '../api/notices.ts';
 import { JobBuckets } from '../data/buckets.ts';
 import { BuiltEnvironment } from '../environments/built-environment.ts';
@@ -240,7 +241,7 @@ export function isWatched({ id, spec }: { readonly id: string; readonly spec: Jo
 /**
  * A spec with an id that the client chose, which makes submitting idempotent. `notify` is beside the spec, which devices and receipts see.
  */
-export const Submission = z.strictObject({ id: JobId, spec: JobSpec, notify: Notify.optional() });
+export const Submission = z.strictObject({ id: JobId, spec: JobSpec, notify: Notify.optional(), upload: SubmittedUpload.optional() });
 export type Submission = z.infer<typeof Submission>;
 
 /** A job with `each` counts as one shard until it has the files of its sources, and an open job as none until it is closed. */

@@ -8,17 +8,24 @@ export interface NamedObject {
   readonly ref: ObjectRef;
 }
 
-/** Every object that a spec names. A submission checks the ownership of exactly these, so each new object field must be listed here. */
+/** Every object that a spec names. A submission checks the ownership of exactly these, so each new object field must be listed below. */
 export function objectsOfSpec(spec: JobSpec): NamedObject[] {
+  return [...sharedObjectsOf(spec), ...shardInputsOf(spec)];
+}
+
+/** The objects that only some shards need. */
+export function shardInputsOf({ shards }: JobSpec): NamedObject[] {
+  if ('inputs' in shards) return shards.inputs.map((ref, i) => ({ path: `shards.inputs[${i}]`, ref }));
+  return 'table' in shards ? shards.table.packs.map((ref, i) => ({ path: `shards.table.packs[${i}]`, ref })) : [];
+}
+
+/** The objects that the job needs as a whole. */
+export function sharedObjectsOf(spec: JobSpec): NamedObject[] {
   const named: NamedObject[] = spec.module === undefined ? [] : [{ path: 'module', ref: spec.module }];
   if (spec.merge) named.push({ path: 'merge.module', ref: spec.merge.module });
   if (spec.stdin) named.push({ path: 'stdin', ref: spec.stdin });
   if (spec.fileTimes) named.push({ path: 'fileTimes', ref: spec.fileTimes });
-  if ('inputs' in spec.shards) for (const [i, ref] of spec.shards.inputs.entries()) named.push({ path: `shards.inputs[${i}]`, ref });
-  if ('table' in spec.shards) {
-    named.push({ path: 'shards.table.object', ref: spec.shards.table.object });
-    for (const [i, ref] of spec.shards.table.packs.entries()) named.push({ path: `shards.table.packs[${i}]`, ref });
-  }
+  if ('table' in spec.shards) named.push({ path: 'shards.table.object', ref: spec.shards.table.object });
   for (const [i, { object }] of (spec.bundles ?? []).entries()) named.push({ path: `bundles[${i}].object`, ref: object });
   for (const [i, { object }] of (spec.received?.bundles ?? []).entries())
     named.push({ path: `received.bundles[${i}].object`, ref: object });

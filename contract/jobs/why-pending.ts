@@ -121,7 +121,20 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
 };
 
 /** What blocks a job's shards regardless of the devices. */
-export const JobHold = z.enum(['none', 'queued', 'paused', 'ended', 'needs', 'quota', 'share', 'merge', 'retry', 'disk', 'parallel']);
+export const JobHold = z.enum([
+  'none',
+  'queued',
+  'paused',
+  'ended',
+  'needs',
+  'quota',
+  'share',
+  'merge',
+  'retry',
+  'disk',
+  'parallel',
+  'upload',
+]);
 export type JobHold = z.infer<typeof JobHold>;
 
 /** What some devices lack for a job. `text` is a line that names the first of them, and says how to supply it. */

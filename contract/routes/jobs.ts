@@ -16,6 +16,7 @@ import { PublishRequest } from '../exec/publish.ts';
 import { type JobSpec, Submission } from '../jobs/job-spec.ts';
 import { SHORT_ID } from '../jobs/short-id.ts';
 import type { JobWatchRecord } from '../agent/watch-record.ts';
+import { UploadReport } from '../api/job-upload.ts';
 import { WhyPending } from '../jobs/why-pending.ts';
 import { DeviceId, JobId, MAX_SHARDS, type ObjectRef } from '../primitives.ts';
 import { ByJob, ByShard, PageSize } from './parameters.ts';
@@ -206,6 +207,16 @@ export const JOB_ROUTES = {
     response: json<{ id: string; call: string }>(),
     description: 'The call fails. A call that no worker has yet is not affected.',
     audit: ['jobs', 'stop/stopped a call of the open job {job}'],
+  },
+  'POST /api/jobs/:id/upload': {
+    id: 'reportUpload',
+    summary: 'Report the uploaded inputs of a job that was submitted with `upload.continues`',
+    roles: SUBMITTERS,
+    params: ByJob,
+    body: UploadReport,
+    response: JobSummary,
+    audit: false,
+    description: 'Repeat it at least every 5 s until `upload.finishedAt` is set, or the job has ended.',
   },
   'POST /api/jobs/:id/close': {
     id: 'closeJob',

@@ -9,6 +9,7 @@ import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { shared } from '#actors/quorum/roster.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import { UNKNOWN_VITALS } from '#contract/agent/vitals.ts';
+import { lacksInputs, shardsWithoutInput } from '#contract/api/upload-status.ts';
 import { permits } from '#contract/inference/model-settings.ts';
 import { deviceMayHave, mayHave, type Membership, type PoolRules } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -106,7 +107,7 @@ export async function waitingRequests(store: Store, report: PoolReport): Promise
 /** Returns a function that reads the waiting work of the whole grid. Its callers share a reading. */
 export function watchWaitingWork(sources: WaitingSources): () => Promise<readonly WaitingItem[]> {
   const { store, placement, models, clock } = sources;
-  const jobs = new Map<string, { readonly outline: JobOutline; readonly demand: Demand; readonly kind: string }>();
+  const jobs = new Map<string, { outline: JobOutline; readonly demand: Demand; readonly kind: string }>();
   let lacksMachine = new Map<string, boolean>();
   let checkedAt = 0;
   let all: readonly WaitingItem[] = [];
@@ -119,6 +120,11 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
       const demand = demandOf(row.spec, row.tenant);
       // Jobs are of one kind if their demands are equal apart from the field `work`.
       jobs.set(id, { outline: outlineOf(row), demand, kind: JSON.stringify({ ...demand, work: '' }) });
+    }
+    const ids = [...jobs].flatMap(([id, { outline }]) => (lacksInputs(outline) ? id : []));
+    for (const { id, upload } of ids.length === 0 ? [] : await store.listJobs({ tenant: null, limit: ids.length, ids }, clock.wall())) {
+      const job = jobs.get(id);
+      if (job && upload) job.outline = { ...job.outline, upload };
     }
   }
 
@@ -136,11 +142,12 @@ export function watchWaitingWork(sources: WaitingSources): () => Promise<readonl
       const counts = tallies.get(id)?.counts;
       const attemptCount = attempts.get(id) ?? 0;
       if (counts === undefined) continue;
+      const ready = Math.max(0, counts.pending - shardsWithoutInput(outline, outline.mapShards));
       // A shard stays `leased` when it loses its attempt.
-      const unassigned = counts.pending + Math.max(0, counts.leased + counts.voting - attemptCount);
+      const unassigned = ready + Math.max(0, counts.leased + counts.voting - attemptCount);
       const count = Math.min(unassigned, (outline.maxParallel ?? Infinity) - attemptCount, quotas.allowed(id));
       if (count <= 0) continue;
-      const key = counts.pending > 0 ? kind : id;
+      const key = ready > 0 && !lacksInputs(outline) ? kind : id;
       if (!lacksMachine.has(key)) {
         const { why } = await readWhy(sources, { job: outline, index: null, counts: { ...counts, leased: 0 }, devices: [] });
         lacksMachine.set(key, why.hold === 'none' && why.eligible === 0 && (counts.pending > 0 || why.shard !== null));

@@ -6,6 +6,7 @@ import { readWhy } from '#actors/job/explain/read-why.ts';
 import { demandOf, type Demand } from '#actors/placement/demand.ts';
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { lacksInputs } from '#contract/api/upload-status.ts';
 import { BUSY_REASONS, type JobWait } from '#contract/jobs/why-pending.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import type { GridError } from '#runtime/errors.ts';
@@ -179,7 +180,7 @@ export class WaitMonitor {
       outline: outlineOf(row),
       summary,
       demand,
-      key: isUntouched ? JSON.stringify([row.tenant, row.submittedBy, { ...demand, work: '' }]) : id,
+      key: isUntouched && !lacksInputs(row) ? JSON.stringify([row.tenant, row.submittedBy, { ...demand, work: '' }]) : id,
     };
   }
 

@@ -34,6 +34,7 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
   });
 
   serve('POST /api/jobs', ({ body: submission, by }) => jobs.submit(submission, by));
+  serve('POST /api/jobs/:id/upload', ({ params, body, by }) => jobs.reportUpload(params.id, body, by));
   serve('GET /api/jobs', ({ query: { limit, mine, ...only }, by, scope }) =>
     jobs.list(scope, limit, { ...only, ...(mine && { by: by.name }) }),
   );

@@ -1,17 +1,25 @@
+import type { SubmittedUpload } from '#contract/api/job-upload.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { lacksInputs } from '#contract/api/upload-status.ts';
 import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { equalTimesWarning, startsBuildTool } from '#contract/jobs/stale-outputs.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GridApi } from './grid-api.ts';
+import { abandonUpload, lateInputsOf, uploadLateInputs } from './late-inputs.ts';
 import { sendWithFileTimes } from './legacy/without-file-times.ts';
+import { sendWithUpload } from './legacy/without-upload.ts';
 import type { PackedJob } from './pack-job.ts';
 import type { PackedObject } from './pack/packed-object.ts';
 import type { LeftOut } from './pack/packing.ts';
 import { sizeOf, uploadAll, type UploadClient, type UploadOptions } from './upload-all.ts';
 
-export interface SubmitClient extends UploadClient, Pick<GridApi, 'submit'>, Partial<Pick<GridApi, 'jobSpec'>> {}
+/** A shorter upload before the submission is left out of the job's time. */
+const NOTABLE_UPLOAD_SECONDS = 2;
+
+/** Without `reportUpload`, everything is uploaded before the submission. */
+export interface SubmitClient extends UploadClient, Pick<GridApi, 'submit'>, Partial<Pick<GridApi, 'jobSpec' | 'reportUpload'>> {}
 
 /** What the jobs were packed into, and how much of it had to be sent. */
 export interface Uploaded {
@@ -24,39 +32,87 @@ export interface Uploaded {
   readonly parts: readonly { readonly label: string; readonly contents: string; readonly bytes: number; readonly sentBytes: number }[];
 }
 
-export interface SubmitListener extends Pick<UploadOptions, 'onBytes' | 'onUnreachable'> {
-  /** Called once, after the last upload and before the first submission. */
+export interface SubmitListener extends Pick<UploadOptions, 'onBytes' | 'onUnreachable' | 'signal'> {
+  /** Called only if the jobs exist while the inputs of the first are still being uploaded. */
+  readonly onStarted?: (jobs: JobSummary[]) => void;
+  /** Called once, after the last upload. */
   readonly onUploaded?: (uploaded: Uploaded) => void;
   /** Called with a warning that a coordinator up to data format 3 does not give. */
   readonly onWarning?: (text: string) => void;
 }
 
 /**
- * Uploads what the grid does not have, submits the jobs in order, and closes them. A repeated submission after a failure uploads only the
- * rest. Returns one summary for each job.
+ * Uploads what the grid does not have, submits the jobs in order, and closes them. The first job may run during its upload, and fails if
+ * that does. A repeated submission after a failure uploads only the rest. Returns one summary for each job, when the grid has everything.
  */
 export async function submitPacked(client: SubmitClient, jobs: readonly PackedJob[], listener: SubmitListener = {}): Promise<JobSummary[]> {
+  const { reportUpload } = client;
+  const { signal } = listener;
+  const startedAt = performance.now();
+  const late = reportUpload === undefined ? [] : lateInputsOf(jobs);
+  const submitted: JobSummary[] = [];
   try {
-    const uploaded = await uploadJobs(client, jobs, listener);
-    listener.onUploaded?.(uploaded);
-    const submitted: JobSummary[] = [];
-    for (const { id, spec, step, notify, timeReader } of jobs) {
-      const sent = sendWithFileTimes(spec, (fields) => {
-        // `fields` is another object if the file times had to be removed.
-        const warning = fields === spec ? null : equalTimesWarning(fields);
-        if (warning !== null) listener.onWarning?.(warning);
-        return client.submit({ id, spec: fields, ...(notify && { notify }) });
-      });
-      submitted.push(await sent.catch((error: unknown) => Promise.reject(namingStep(error, step))));
-      if (timeReader !== undefined && (await lacksTimes(client, id, spec))) {
-        const why = takesFileTimes(spec) ? 'an agent or the coordinator is older' : 'it uses the cache or workers';
-        listener.onWarning?.(`all files of this job have the same time, because ${why}, so \`${timeReader}\` may act differently`);
-      }
-    }
-    return submitted;
+    const uploadRest = await uploadEarly(client, jobs, late, listener);
+    const seconds = (performance.now() - startedAt) / 1_000;
+    const upload = late.length > 0 || seconds >= NOTABLE_UPLOAD_SECONDS ? { seconds, continues: late.length > 0 } : undefined;
+    for (const job of jobs) submitted.push(await submitOne(client, job, listener, job === jobs[0] ? upload : undefined, uploadRest));
+    const [job] = jobs;
+    if (job === undefined || reportUpload === undefined || !submitted.some(lacksInputs)) return submitted;
+    listener.onStarted?.(submitted);
+    return submitted.with(0, await uploadLateInputs({ job, late, upload: uploadRest, reportUpload, signal }));
+  } catch (error) {
+    const unfinished = submitted.find(lacksInputs);
+    if (reportUpload && unfinished) await abandonUpload(reportUpload, unfinished.id, signal?.aborted === true ? null : error);
+    throw error;
   } finally {
     for (const job of jobs) job.close();
   }
+}
+
+/** Uploads all objects but the `late` ones, and returns a function that uploads those once. */
+async function uploadEarly(
+  client: SubmitClient,
+  jobs: readonly PackedJob[],
+  late: readonly PackedObject[],
+  listener: SubmitListener,
+): Promise<(options?: UploadOptions) => Promise<void>> {
+  const lateHashes = new Set(late.map(({ ref }) => ref.sha256));
+  const early = objectsOf(jobs).filter(({ ref }) => !lateHashes.has(ref.sha256));
+  const earlyBytes = sizeOf(early);
+  const total = earlyBytes + sizeOf(late);
+  const sent = await uploadAll(client, early, { ...listener, onBytes: (done) => listener.onBytes?.(done, total) });
+  let isComplete = late.length === 0;
+  if (isComplete) listener.onUploaded?.(describeUpload(jobs, sent));
+  return async (options) => {
+    if (isComplete) return;
+    const rest = await uploadAll(client, late, {
+      ...listener,
+      ...options,
+      onBytes: (done) => listener.onBytes?.(earlyBytes + done, total),
+    });
+    isComplete = true;
+    listener.onUploaded?.(describeUpload(jobs, new Map([...sent, ...rest])));
+  };
+}
+
+async function submitOne(
+  client: SubmitClient,
+  { id, spec, step, notify, timeReader }: PackedJob,
+  { onWarning }: SubmitListener,
+  upload: SubmittedUpload | undefined,
+  uploadRest: () => Promise<void>,
+): Promise<JobSummary> {
+  const summary = await sendWithFileTimes(spec, (fields) => {
+    // `fields` is another object if the file times had to be removed.
+    const warning = fields === spec ? null : equalTimesWarning(fields);
+    if (warning !== null) onWarning?.(warning);
+    return sendWithUpload({ id, spec: fields, upload, ...(notify && { notify }) }, client.submit, uploadRest);
+  }).catch((error: unknown) => Promise.reject(namingStep(error, step)));
+  if (timeReader !== undefined && (await lacksTimes(client, id, spec))) {
+    const why = takesFileTimes(spec) ? 'an agent or the coordinator is older' : 'it uses the cache or workers';
+    onWarning?.(`all files of this job have the same time, because ${why}, so \`${timeReader}\` may act differently`);
+  }
+  return summary;
 }
 
 /**
@@ -86,12 +142,14 @@ function namingStep(error: unknown, step: string | undefined): unknown {
 
 /** Uploads without submitting. */
 export async function uploadJobs(client: SubmitClient, jobs: readonly PackedJob[], listener: SubmitListener = {}): Promise<Uploaded> {
-  const objects = distinct(jobs.flatMap((job) => job.objects));
-  const sent = await uploadAll(client, objects, listener);
+  return describeUpload(jobs, await uploadAll(client, objectsOf(jobs), listener));
+}
+
+function describeUpload(jobs: readonly PackedJob[], sent: ReadonlyMap<string, number>): Uploaded {
   return {
     files: jobs.reduce((total, job) => total + job.files, 0),
     bytes: jobs.reduce((total, job) => total + job.bytes, 0),
-    objects: objects.length,
+    objects: objectsOf(jobs).length,
     leftOut: jobs.flatMap((job) => job.leftOut),
     parts: jobs
       .flatMap((job) => job.parts)
@@ -100,6 +158,10 @@ export async function uploadJobs(client: SubmitClient, jobs: readonly PackedJob[
         return { label, contents, bytes: sizeOf(own), sentBytes: own.reduce((sum, { ref }) => sum + (sent.get(ref.sha256) ?? 0), 0) };
       }),
   };
+}
+
+function objectsOf(jobs: readonly PackedJob[]): PackedObject[] {
+  return distinct(jobs.flatMap((job) => job.objects));
 }
 
 function distinct(objects: readonly PackedObject[]): PackedObject[] {

@@ -1,5 +1,6 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
+import type { JobUpload } from '#contract/api/job-upload.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { AttemptState, JobState, ShardState } from '#contract/jobs/job-states.ts';
@@ -131,6 +132,8 @@ export const Job = defineEntity({
     commandHash: p.text().nullable(),
     /** From the spec: the deployment whose worker it runs. */
     deployment: p.uuid().nullable(),
+    /** How much of its inputs has arrived. Claims lease only the shards that have theirs. */
+    upload: p.json<JobUpload>().nullable(),
   },
   indexes: [
     { name: 'jobs_open', properties: ['partition'], where: "state in ('queued', 'running', 'paused', 'sealing')" },

@@ -5,13 +5,13 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import type { ObjectInventoryMethods } from '../object-inventory.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
-import { REFERENCED_OBJECTS } from './objects.ts';
+import { REFERENCED_OBJECTS, SPEC_WORDS } from './objects.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
 import type { Database } from './transaction.ts';
 
 /** Pairs of an object's hash and a description of what refers to it, such as `job ID`. */
 const REFERRERS = sql`
-  select word as sha256, 'job ' || id as name from jobs cross join lateral unnest(string_to_array(spec::text, '"')) word where length(word) = 64
+  select word as sha256, 'job ' || id as name from jobs j cross join lateral ${SPEC_WORDS} word where length(word) = 64
   union all select sha256, 'job ' || job_id from shard_attempts where state = 'voted' and bytes is null
   union all select sha256, 'job ' || job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
   union all select sha256, 'job ' || job_id from (${REUSED_OBJECTS}) r

@@ -5,6 +5,7 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import { SINGLE_USER_TIME, type ObjectMethods } from '../objects.ts';
 import type { ObjectOwnerMethods } from '../object-owners.ts';
 import type { Checkpoints } from './jobs/checkpoints.ts';
+import { READY_SHARDS } from './rows.ts';
 import { APPENDED_OBJECTS } from './shards/appended-shards.ts';
 import { chunkedAttempts } from './shards/chunks.ts';
 import { REUSED_OBJECTS } from './shards/reused-shards.ts';
@@ -14,13 +15,23 @@ import { type Database, inTransaction, type Tx } from './transaction.ts';
 export const KEEPS_CHECKPOINTS = sql`(j.state <> 'done' and (j.state not in ('failed', 'cancelled') or j.spec->'publish' is not null))`;
 
 /**
+ * The strings in the spec of the job `j`. If its upload is unfinished, they include only the inputs that its tenant owns, so that the job
+ * neither keeps nor releases another tenant's object, and an input that never arrived is not missed.
+ */
+export const SPEC_WORDS = sql`unnest(case when ${READY_SHARDS} is null then string_to_array(j.spec::text, '"') else
+  string_to_array(replace(j.spec::text, j.spec ->> 'shards', ''), '"') || array(
+    select sha256 from unnest(string_to_array(j.spec ->> 'shards', '"')) sha256 join object_owners w using (sha256)
+    where length(sha256) = 64 and w.tenant = j.tenant
+  ) end)`;
+
+/**
  * Every object that something refers to. Anything in a spec that looks like a hash counts as a reference, so new kinds of inputs are safe
  * without a change here. Most hashes are whole JSON strings and skip the regular expression, which is many times slower. An accepted output
  * is always the output of a vote.
  */
 export const REFERENCED_OBJECTS = sql`
   select unnest(case when length(word) = 64 then array[word] else array(select (regexp_matches(word, '[0-9a-f]{64}', 'g'))[1]) end) as sha256
-  from jobs cross join lateral unnest(string_to_array(spec::text, '"')) word where length(word) >= 64
+  from jobs j cross join lateral ${SPEC_WORDS} word where length(word) >= 64
   union all select sha256 from shard_attempts where state = 'voted' and bytes is null
   union all select sha256 from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a
   union all select sha256 from (${REUSED_OBJECTS}) r
@@ -47,15 +58,17 @@ function isIdle(before: number, withReleased = false) {
 
 /**
  * Sets `released_at` of the objects of jobs that are about to be deleted, to the latest time at which those can have needed them: the
- * submission for uploaded inputs, and the job's end for everything else.
+ * submission or the end of the upload for uploaded inputs, and the job's end for everything else.
  */
 export function releaseObjectsOf(jobs: readonly string[]) {
   const ids = sql`any(${[...jobs]}::uuid[])`;
   return sql`
     with specs as materialized (
-      select spec, case when spec -> 'received' is null then submitted_at else finished_at end as at from jobs where id = ${ids}
+      select spec, tenant, upload, case when spec -> 'received' is null and ${READY_SHARDS} is null
+        then greatest(submitted_at, (upload ->> 'finishedAt')::numeric::bigint) else finished_at end as at
+      from jobs j where id = ${ids}
     ), used (sha256, at) as (
-      select word, at from specs, unnest(string_to_array(spec::text, '"')) word where length(word) = 64
+      select word, at from specs j, ${SPEC_WORDS} word where length(word) = 64
       union all select sha256, finished_at from (
         select sha256, job_id from shard_attempts where state = 'voted' and bytes is null
         union all select sha256, job_id from (${chunkedAttempts(sql`d.state = 'voted' and d.bytes is null`)}) a

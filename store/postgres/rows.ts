@@ -16,16 +16,25 @@ import { storableFailure } from '../rules/storable-text.ts';
 export type Selected<Row> = { [Field in keyof Required<Row>]: Required<Row>[Field] | (undefined extends Row[Field] ? null : never) };
 
 export const LISTED_JOB_COLUMNS = sql`j.id, j.tenant, j.submitted_by as "submittedBy", j.priority, j.state, j.reason, j.failure,
-  j.submitted_at as "submittedAt", j.finished_at as "finishedAt", j.warning, j.entered`;
+  j.submitted_at as "submittedAt", j.finished_at as "finishedAt", j.warning, j.entered, j.upload`;
 export const JOB_COLUMNS = sql`${LISTED_JOB_COLUMNS}, j.partition, j.submitted_key as "submittedKey", j.spec, j.notify`;
+
+/** The number of shards of the job `j` whose inputs have arrived, from the first. Null if it lacks none. */
+export const READY_SHARDS = sql`case when j.upload ->> 'finishedAt' is null then (j.upload ->> 'readyShards')::int end`;
 
 export type JobRecord = Selected<JobRow> & { readonly priority: number };
 export type ListedJobRecord = Omit<JobRecord, 'partition' | 'submittedKey' | 'spec' | 'notify'>;
 
 export const failureJson = (failure: JobFailure | undefined) => sql`${failure ? JSON.stringify(storableFailure(failure)) : null}::jsonb`;
 
-export function listedJobRow({ failure, warning, entered, ...row }: ListedJobRecord): Omit<JobRow, 'partition' | 'spec'> {
-  return { ...row, ...(failure && { failure }), ...(warning !== null && { warning }), ...(entered && { entered }) };
+export function listedJobRow({ failure, warning, entered, upload, ...row }: ListedJobRecord): Omit<JobRow, 'partition' | 'spec'> {
+  return {
+    ...row,
+    ...(failure && { failure }),
+    ...(warning !== null && { warning }),
+    ...(entered && { entered }),
+    ...(upload && { upload }),
+  };
 }
 
 export function jobRow({ partition, submittedKey, spec, notify, ...listed }: JobRecord): JobRow {

@@ -26,6 +26,7 @@ import { storeTrustContract } from './store-trust.contract.ts';
 import { storeUsageContract } from './store-usage.contract.ts';
 import type { OpenStore } from './store-scene.ts';
 import { storeCopiesContract } from './store-copies.contract.ts';
+import { storeUploadsContract } from './store-uploads.contract.ts';
 import { storeWatchRecordsContract } from './store-watch-records.contract.ts';
 
 /** The contract of every store. Each test opens its own. */
@@ -53,6 +54,7 @@ export function storeContract(open: OpenStore): void {
   storeEnvironmentsContract(open);
   storePoolsContract(open);
   storeOpenWorkContract(open);
+  storeUploadsContract(open);
   storeRetentionContract(open);
   storeErasuresContract(open);
   storeNoticesContract(open);

@@ -1,5 +1,6 @@
 import { stateWord } from '#contract/api/words/state-words.ts';
 import type { Blocks } from '#actors/placement/placement.protocol.ts';
+import { lacksInputs, shardsWithoutInput, uploadText } from '#contract/api/upload-status.ts';
 import type { ShardState } from '#contract/jobs/job-states.ts';
 import { systemName } from '#contract/jobs/requirements.ts';
 import { textAfterCount } from '#contract/jobs/text-after-count.ts';
@@ -18,6 +19,8 @@ export interface PendingFacts {
   /** Wall clock, ms. */
   readonly at: number;
   readonly pending: number;
+  /** The part of `pending` that waits to merge. */
+  readonly blocked?: number;
   /** The number of leased shards. */
   readonly running?: number;
   readonly devices: readonly (Pick<DeviceRow, 'id'> & Partial<Pick<DeviceRow, 'capabilities'>> & PoolFacts['devices'][number])[];
@@ -27,7 +30,17 @@ export interface PendingFacts {
 }
 
 /** Explains why shards wait, in text and in counts. Every enrolled device is counted once: as eligible, or under its first reason. */
-export function explainPending({ job, shard, pending, running = 0, devices, rules = NO_RULES, blocks, at }: PendingFacts): WhyPending {
+export function explainPending({
+  job,
+  shard,
+  pending,
+  blocked = 0,
+  running = 0,
+  devices,
+  rules = NO_RULES,
+  blocks,
+  at,
+}: PendingFacts): WhyPending {
   const pools = { rules, scope: job, devices };
   const counts = new Map<DeviceReason, number>(blocks?.reasons);
   const connected = new Set(blocks?.connected);
@@ -45,7 +58,7 @@ export function explainPending({ job, shard, pending, running = 0, devices, rule
   }
   const reasons = [...counts].sort(([, a], [, b]) => b - a).map(([reason, n]) => ({ reason, devices: n, text: textOf(reason) }));
   const eligible = blocks?.eligible ?? 0;
-  const { hold, text } = holdOf({ job, shard, running, blocks, at }) ?? {
+  const { hold, text } = holdOf({ job, shard, pending: pending - blocked, running, blocks, at }) ?? {
     hold: 'none' as const,
     text: sentence(eligible, devices.length, reasons, poolLack(pools, new Set(counts.keys()))) + (eligible > 0 ? '' : remediesText(blocks)),
   };
@@ -69,13 +82,7 @@ function idleSystemsText(blocks: Blocks | null): string {
 }
 
 /** The reason for waiting that does not depend on devices, or null. */
-function holdOf({
-  job,
-  shard,
-  running = 0,
-  blocks,
-  at,
-}: Omit<PendingFacts, 'pending' | 'devices'>): { hold: JobHold; text: string } | null {
+function holdOf({ job, shard, pending, running = 0, blocks, at }: Omit<PendingFacts, 'devices'>): { hold: JobHold; text: string } | null {
   if (job.state === 'queued' && job.needsOtherJobs)
     return { hold: 'needs', text: job.reason ?? 'it is waiting for the jobs that it needs' };
   if (job.state === 'queued') return { hold: 'queued', text: job.reason ?? 'the job has not started yet' };
@@ -86,6 +93,11 @@ function holdOf({
   }
   if (shard !== null && shard.wanted === 0)
     return { hold: 'none', text: `the shard is ${stateWord(shard.state)}: it is not waiting for a device` };
+  if (
+    lacksInputs(job) &&
+    (shard ? shard.index >= job.upload.readyShards : job.upload.stopped || pending <= shardsWithoutInput(job, job.mapShards))
+  )
+    return { hold: 'upload', text: `${job.upload.stopped ? '' : 'its client is '}${uploadText(job)}` };
   if (shard?.retryAt === DEFERRED)
     return { hold: 'retry', text: 'an attempt failed: other machines check whether its machine is at fault' };
   if (shard !== null && shard.retryAt !== undefined && shard.retryAt > at) {

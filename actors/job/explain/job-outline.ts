@@ -5,7 +5,7 @@ import { programOf } from '#store/program.ts';
 import type { JobRow } from '#store/rows.ts';
 
 /** The facts about a job that explain a wait. Unlike a spec, which may list every shard's input, it has a fixed size. */
-export interface JobOutline extends Pick<JobRow, 'id' | 'tenant' | 'state' | 'reason'>, Pick<WorkScope, 'pools'> {
+export interface JobOutline extends Pick<JobRow, 'id' | 'tenant' | 'state' | 'reason' | 'upload'>, Pick<WorkScope, 'pools'> {
   readonly needsOtherJobs: boolean;
   readonly mapShards: number;
   readonly maxParallel: number | undefined;
@@ -13,12 +13,13 @@ export interface JobOutline extends Pick<JobRow, 'id' | 'tenant' | 'state' | 're
   readonly reputationApp: string | null;
 }
 
-export function outlineOf({ id, tenant, state, reason, spec }: JobRow): JobOutline {
+export function outlineOf({ id, tenant, state, reason, spec, upload }: JobRow): JobOutline {
   return {
     id,
     ...scopeOfJob({ tenant, spec }),
     state,
     reason,
+    ...(upload && { upload }),
     needsOtherJobs: needsOf(spec).length > 0,
     mapShards: mapShardCount(spec),
     maxParallel: spec.maxParallel,

@@ -1,6 +1,7 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Blocks, GridPlacement } from '#actors/placement/placement.protocol.ts';
 import type { ShardCounts } from '#contract/api/live.ts';
+import { shardsWithoutInput } from '#contract/api/upload-status.ts';
 import type { DeviceReason, WhyPending } from '#contract/jobs/why-pending.ts';
 import type { PoolRules } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -36,13 +37,14 @@ export async function readWhy(
   { job, index, counts: { pending, blocked, leased }, devices }: WhyQuery,
 ): Promise<ExplainedWait> {
   const { id } = job;
-  const shard = index !== null ? (await store.shardsOf(id, index))[0] : pending > 0 ? undefined : await shardAwaitingRetry(store, id);
+  const hasReadyShard = pending > shardsWithoutInput(job, job.mapShards);
+  const shard = index !== null ? (await store.shardsOf(id, index))[0] : hasReadyShard ? undefined : await shardAwaitingRetry(store, id);
   if (index !== null && shard === undefined) throw new GridError('NOT_FOUND', `job ${id} has no shard ${index}`);
   const { barred, machineClass } = await barsOf(store, job, shard, devices);
   const blocks =
     job.state === 'running' ? await placement.blocks({ job: id, shard: shard?.index ?? null, barred, machineClass }, SLOW_ASK) : null;
   const rules = await store.poolRules();
-  const counts = { pending: pending + blocked, running: leased };
+  const counts = { pending: pending + blocked, blocked, running: leased };
   const why = explainPending({ job, shard: shard ?? null, ...counts, devices, rules, blocks, at: clock.wall() });
   const mayBeLimited = why.hold === 'quota' || (why.hold === 'none' && blocks !== null && (shard ? shard.wanted : pending) > 0);
   const text = mayBeLimited ? await quotaHold(store, id) : null;

@@ -32,6 +32,7 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
     priority: job.priority,
     ...outline,
     ...tally,
+    ...(job.upload && { upload: job.upload }),
     ...(text && { waiting: { status: 'waiting', reason: displaced === undefined ? 'owner' : 'slots', text } }),
     ...(outline.open && { shards: Object.values(tally.counts).reduce((sum, count) => sum + count, 0) }),
     ...(warnings.length > 0 && { warning: warnings.join('\n') }),

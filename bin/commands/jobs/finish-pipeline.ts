@@ -7,7 +7,7 @@ import { withMissed } from '#bin/terminal/missed-lines.ts';
 import { showPipelineProgress } from '#bin/terminal/pipeline-progress.ts';
 import { note, onOneLine, print, printJson } from '#bin/terminal/print.ts';
 import { warningLines } from '#bin/terminal/warning-lines.ts';
-import { failureOfJob, hasResultsInBucket } from '#contract/api/job-status.ts';
+import { failureOfJob, hasResultsInBucket, isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { blockerOf, stepsBefore } from '#contract/api/step-status.ts';
 import { outlivesFailure } from '#contract/jobs/needs.ts';
@@ -16,8 +16,10 @@ import { shortId } from '#contract/jobs/short-id.ts';
 import { GridError } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
-import { type FetchedResults } from '#sdk/client/results/fetch-results.ts';
+import { type FetchedResults, outputOpener } from '#sdk/client/results/fetch-results.ts';
+import { Staging } from '#sdk/client/results/staging.ts';
 
+import type { BackgroundUpload } from './background-upload.ts';
 import { download } from './finish-run.ts';
 import { outlivesTerminal } from './hangup.ts';
 import { interruptible } from '../interruptible.ts';
@@ -32,6 +34,7 @@ export interface PipelineDelivery {
   readonly prefix?: string | undefined;
   readonly json?: boolean | undefined;
   readonly wait: boolean;
+  readonly upload?: BackgroundUpload | undefined;
 }
 
 /** The steps that no other step uses, each with the folder for its outputs: `out` for a single one, and else a folder of its name in it. */
@@ -53,8 +56,15 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
   if (!options.wait) return commands.forEach((command) => print(`results: ${command}`));
   if (outlivesTerminal()) process.once('SIGHUP', () => note(`hangup ignored; if this process ends, ${wayBack}`));
   await interruptible(async (signal) => {
+    const stagings = new Map(Array.from(options.out === undefined ? [] : folders, ([id, out]) => [id, new Staging(path.resolve(out))]));
     try {
-      const steps = await withMissed(client, await showPipelineProgress(client, submitted, signal));
+      const ended = await showPipelineProgress(client, submitted, signal, (id) => {
+        const staging = stagings.get(id);
+        const open = outputOpener(client, id, signal);
+        return staging && (async (reports, job) => (isOver(job) ? undefined : staging.addEarly(reports, open, signal)));
+      });
+      await options.upload?.finish(ended, signal);
+      const steps = await withMissed(client, ended);
       const say = options.json === true ? note : print;
       for (const line of await outcomeLines(client, steps, options)) say(line);
       noteFields(steps.flatMap((job) => [failureOfJob(job)?.message ?? [], job.missed?.warnings ?? []].flat()));
@@ -67,16 +77,19 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
           say(`results: ${returnCommand(step.id, { out })}`);
           continue;
         }
-        const fetched = await download(client, step, path.resolve(out), signal);
+        const fetched = await download(client, step, path.resolve(out), signal, true, stagings.get(step.id));
         results.set(step.id, fetched);
         for (const line of resultsLines(fetched, step.state === 'done' ? step.warning : '')) say(line);
       }
       if (options.json === true) asJson(steps.map((step) => ({ ...step, results: results.get(step.id) })));
       for (const step of steps) exitFor(step);
     } catch (cause) {
+      if (options.upload?.isComplete === false) throw cause;
       if (signal.aborted) note(`the jobs stay on the grid; ${wayBack}\n\`${CLI} cancel ID\` ends a step and those after it`);
       if (!(cause instanceof GridError) || cause.status < 500) throw cause;
       throw new GridError(cause.code, cause.message, { fix: `the jobs stay on the grid; ${wayBack}`, cause });
+    } finally {
+      for (const staging of stagings.values()) await staging.remove();
     }
   });
 }

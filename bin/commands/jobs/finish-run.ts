@@ -28,7 +28,7 @@ import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
 export const DEFAULT_OUT = 'results';
 const KEEP_FILES = '  to continue with the session’s files, copy them into your working directory; the next download replaces them';
 
-export interface RunDelivery extends SessionOptions {
+export interface RunDelivery extends SessionOptions, Pick<Following, 'upload'> {
   /** The command that runs a shard of the job on this machine. */
   readonly localCommand?: (shard: number) => string | undefined;
 }
@@ -68,6 +68,7 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
     try {
       const followed = await followToEnd(client, submitted, { signal, onReports, isMidLine: () => printer?.isMidLine === true });
       const job = followed instanceof ResultsChanged ? followed.job : followed;
+      await options.upload?.finish([job], signal);
       const failures = await failureSummary(client, job, { localCommand: options.localCommand });
       const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
       const saves = staging !== undefined && (hasFiles || job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);

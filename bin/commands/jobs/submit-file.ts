@@ -14,8 +14,10 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { type PackedJob, packJobs } from '#sdk/client/pack-job.ts';
 import { notifyOf } from '#sdk/client/run-flags/job-of-flags.ts';
 
+import { type BackgroundUpload, whileUploading } from './background-upload.ts';
 import { finishPipeline } from './finish-pipeline.ts';
 import { finishRun } from './finish-run.ts';
+import { interruptible } from '../interruptible.ts';
 import { checkWritable, writtenPaths } from './run/destinations.ts';
 import { gridBuilder } from './run/grid-builder.ts';
 import { standardInput } from './run/standard-input.ts';
@@ -76,19 +78,27 @@ export async function submitFile(file: string, options: SubmitOptions): Promise<
   if (out !== undefined && options.wait) checkWritable({ out }, true);
   const jobs = await packFile(file, options, prefix, out);
   const isPipeline = jobs.length > 1 && jobs.some(({ spec }) => spec.from !== undefined || spec.when !== undefined);
-  const submitted = await showSubmission(client, jobs).catch(async (error: unknown) => {
+  const { submitted, upload } = await showSubmission(client, jobs, options.wait).catch(async (error: unknown) => {
     if (isPipeline && error instanceof GridError && error.status < 500) await withdraw(client, jobs);
     throw error;
   });
   if (submitted.length === 1 && submitted[0]?.session !== undefined) return finishRun(client, submitted[0], options);
-  if (isPipeline || out !== undefined) return finishPipeline(client, submitted, { ...options, out, file, prefix });
-  return followJobs(client, submitted, options);
+  if (isPipeline || out !== undefined)
+    return whileUploading(upload, () => finishPipeline(client, submitted, { ...options, out, file, prefix, upload }));
+  if (upload === undefined) return followJobs(client, submitted, options);
+  return whileUploading(upload, () => interruptible((signal) => followJobs(client, submitted, options, { upload, signal })));
 }
 
 /** Follows the jobs one after another, and prints how they ended. */
-export async function followJobs(client: GridClient, submitted: readonly JobSummary[], options: SubmitOptions): Promise<void> {
+export async function followJobs(
+  client: GridClient,
+  submitted: readonly JobSummary[],
+  options: SubmitOptions,
+  uploading?: { readonly upload: BackgroundUpload; readonly signal: AbortSignal },
+): Promise<void> {
   const followed: JobSummary[] = [];
-  for (const job of submitted) followed.push(options.wait ? await showJobProgress(client, job.id) : job);
+  for (const job of submitted) followed.push(options.wait ? await showJobProgress(client, job.id, uploading) : job);
+  await uploading?.upload.finish(followed, uploading.signal);
   const summaries = await withMissed(client, followed);
   if (options.json) printJson(summaries.length === 1 ? summaries[0] : { jobs: summaries });
   else {

@@ -1,6 +1,7 @@
 import { EXIT, note, onOneLine } from '#bin/terminal/print.ts';
 import { createProgress } from '#bin/terminal/progress.ts';
 import type { JobSummary } from '#contract/api/live.ts';
+import { lacksInputs } from '#contract/api/upload-status.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { rememberOrigin } from '#sdk/client/missed/job-misses.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
@@ -8,7 +9,10 @@ import { sizeText } from '#sdk/client/pack/amounts.ts';
 import { leftOutLines } from '#sdk/client/pack/packing.ts';
 import { protectInputs } from '#sdk/client/results/used-results.ts';
 import { fieldsOfFlags } from '#sdk/client/run-flags/job-of-flags.ts';
-import { submitPacked, type Uploaded, uploadJobs } from '#sdk/client/submit-job.ts';
+import { uploadJobs } from '#sdk/client/submit-job.ts';
+
+import { BackgroundUpload, noteParts, whileUploading } from './background-upload.ts';
+import { interruptible } from '../interruptible.ts';
 
 /** Packing and uploading as `run` and `submit` show them on stderr. */
 
@@ -62,32 +66,28 @@ export function noteFields(texts: readonly string[]): void {
   if (fields !== '') note(`note: in a job file, ${fields}`);
 }
 
-/** Uploads and submits with a progress line, and reports what had to be sent. */
-export async function showSubmission(client: GridClient, jobs: readonly PackedJob[]): Promise<JobSummary[]> {
-  const submitted = await step((update, end) =>
-    submitPacked(client, jobs, {
-      onBytes: (done, total) => update(`uploading ${sizeText(done)} of ${sizeText(total)}`),
-      onUnreachable: () => update('the grid does not answer, trying again ...'),
-      onWarning: (text) => note(`warning: ${text}`),
-      onUploaded({ parts }) {
-        end();
-        for (const line of new Set(parts.map(partLine))) note(onOneLine(line));
-      },
-    }),
-  );
+/**
+ * Uploads and submits with a progress line, and reports what had to be sent. With `wait`, it returns as soon as the jobs exist, and the
+ * caller follows them through `whileUploading`.
+ */
+export async function showSubmission(
+  client: GridClient,
+  jobs: readonly PackedJob[],
+  wait: boolean,
+): Promise<{ readonly submitted: JobSummary[]; readonly upload?: BackgroundUpload }> {
+  const upload = new BackgroundUpload(client, jobs);
+  const submitted = await step((update, end) => upload.untilSubmitted({ update, end }));
   for (const [n, { id, module }] of submitted.entries()) await protectInputs(jobs[n]?.locations ?? [], [id, module]);
   for (const { id, origin } of jobs) rememberOrigin(id, origin);
-  return submitted;
+  if (!submitted.some(lacksInputs)) return { submitted };
+  if (wait) return { submitted, upload };
+  await whileUploading(upload, () => interruptible((signal) => upload.finish(submitted, signal)));
+  return { submitted: await upload.done };
 }
 
 export async function showUpload(client: GridClient, jobs: readonly PackedJob[]): Promise<void> {
   const { parts } = await step((update) =>
     uploadJobs(client, jobs, { onBytes: (done, all) => update(`uploading ${sizeText(done)} of ${sizeText(all)}`) }),
   );
-  for (const line of new Set(parts.map(partLine))) note(onOneLine(line));
-}
-
-function partLine({ label, contents, bytes, sentBytes }: Uploaded['parts'][number]): string {
-  const partly = sentBytes === 0 ? 'already on the grid' : `${sizeText(sentBytes)} uploaded, the rest already on the grid`;
-  return `${label}: ${contents}, ${sizeText(bytes)}, ${sentBytes === bytes ? 'uploaded' : partly}`;
+  noteParts(parts);
 }

@@ -9,6 +9,7 @@ import { shellWord } from '#runtime/os/shell-word.ts';
 import { isOver } from '#sdk/client/follow-job.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 
+import type { BackgroundUpload } from './background-upload.ts';
 import { outlivesTerminal } from './hangup.ts';
 import { interruptible } from '../interruptible.ts';
 
@@ -40,8 +41,9 @@ export function returnCommand(id: string, { out, table, prune }: Destinations): 
 }
 
 export interface Following extends Destinations {
-  /** Whether Ctrl-C and SIGTERM cancel the job. A hangup and a lost connection never do. */
+  /** Whether Ctrl-C and SIGTERM cancel the job. A hangup and a lost connection do so only during its upload. */
   readonly cancels: boolean;
+  readonly upload?: BackgroundUpload | undefined;
 }
 
 /** Runs `work`, which follows a job and delivers its results. If it is interrupted or loses the grid, this says how to return. */
@@ -52,13 +54,18 @@ export async function whileFollowing(
   work: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
   const command = returnCommand(shortId(job.id), options);
+  const afterLoss = options.upload ? 'If the connection is lost after the upload' : 'After a lost connection';
   // The hint is printed in advance, because it cannot be shown once the terminal has closed.
-  if (options.cancels && process.stderr.isTTY) note(`Ctrl-C cancels it. After a lost connection, return with: ${command}`);
+  if (options.cancels && process.stderr.isTTY) note(`Ctrl-C cancels it. ${afterLoss}, return with: ${command}`);
   if (outlivesTerminal()) process.once('SIGHUP', () => note(`hangup ignored; if this process ends, return with: ${command}`));
   await interruptible(async (signal) => {
     try {
       await work(signal);
     } catch (cause) {
+      if (options.upload?.isComplete === false) {
+        if (signal.aborted) await client.control(job.id, 'cancel').catch(() => {});
+        throw cause;
+      }
       if (signal.aborted) {
         const isHangup = Refusal.is(signal.reason) && signal.reason.code === 'SIGHUP';
         note(

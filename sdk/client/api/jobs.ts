@@ -6,6 +6,7 @@ import type { ExecRequest, ExecStep } from '#contract/exec/exec.ts';
 import type { PublishRequest } from '#contract/exec/publish.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import { specToSend } from '#contract/agent/auto-memory.ts';
+import type { UploadReport } from '#contract/api/job-upload.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { Query, RouteCalls } from './transport.ts';
@@ -21,6 +22,9 @@ function explainMissingSuspension(cause: unknown): never {
 export function jobRoutes({ call, open }: RouteCalls) {
   return {
     submit: (submission: Submission) => call('POST /api/jobs', { body: { ...submission, spec: specToSend(submission.spec) } }),
+    /** For a job that was submitted with `upload.continues`. The request can be repeated. */
+    reportUpload: (id: string, body: UploadReport, signal?: AbortSignal) =>
+      call('POST /api/jobs/:id/upload', { params: { id }, body, signal, failoverMs: 15_000 }),
     /** Runs a job that failed or was cancelled again, with the id `again` or a new one. With `failedOnly` it keeps the accepted shards. */
     retry: (id: string, again?: string, failedOnly = false, changes: RetryChanges = {}) =>
       call('POST /api/jobs/:id/retry', { params: { id }, body: { id: again, ...(failedOnly && { failed: true }), ...changes } }),

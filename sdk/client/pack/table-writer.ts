@@ -17,6 +17,8 @@ export class TableWriter {
   readonly #packing: Packing;
   readonly #name: string;
   readonly #spool: Spool;
+  /** The table's number for each of the caller's packs. Packs are uploaded by number, so they are numbered in the order of the shards. */
+  readonly #packNumbers = new Map<number, number>();
 
   /** `name` stands for the source of the rows in messages. */
   constructor(packing: Packing, name: string) {
@@ -37,7 +39,8 @@ export class TableWriter {
         throw refuse('has a value with U+0000 or an unpaired surrogate, which no argument can hold', 'remove that character');
       }
     }
-    const bytes = Buffer.from(`${JSON.stringify(row)}\n`);
+    const data = row.data && { ...row.data, pack: this.#numberOf(row.data.pack) };
+    const bytes = Buffer.from(`${JSON.stringify(data ? { ...row, data } : row)}\n`);
     if (bytes.length > MAX_ROW_BYTES) throw refuse(`has more than ${sizeText(MAX_ROW_BYTES)} of values`, PASS_AS_FILES);
     if (this.count === MAX_SHARDS) {
       throw new GridError('TOO_LARGE', `${this.#name} has more than ${counted(MAX_SHARDS, 'row')}, the limit of one job`, { fix: SPLIT });
@@ -50,8 +53,15 @@ export class TableWriter {
     this.count += 1;
   }
 
+  #numberOf(pack: number): number {
+    const number = this.#packNumbers.get(pack) ?? this.#packNumbers.size;
+    this.#packNumbers.set(pack, number);
+    return number;
+  }
+
   /** Adds the table and its packs to the job. `noun` is what a row stands for. */
-  async finish(noun: 'row' | 'file' | 'folder', columns: readonly string[], packs: readonly PackedObject[]): Promise<ShardTable> {
+  async finish(noun: 'row' | 'file' | 'folder', columns: readonly string[], given: readonly PackedObject[]): Promise<ShardTable> {
+    const packs = [...this.#packNumbers.keys()].flatMap((index) => given[index] ?? []);
     const object = await this.#packing.hash(this.#spool);
     this.#packing.parts.push({ label: this.#name, contents: counted(this.count, noun), objects: [object, ...packs] });
     return { object: object.ref, count: this.count, columns: [...columns], packs: packs.map(({ ref }) => ref) };

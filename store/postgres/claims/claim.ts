@@ -10,7 +10,7 @@ import { staleEpoch } from '../hold-epochs.ts';
 import { countQuotas, HAS_QUOTA, type JobWithQuota } from './hold-quotas.ts';
 import { lockClaimable, type RunningJob, type ClaimableShard } from './lock-claimable.ts';
 import { holdParallelCapacity } from './parallel-capacity.ts';
-import { isJobId } from '../rows.ts';
+import { isJobId, READY_SHARDS } from '../rows.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 import type { FenceNumbers } from './fence-numbers.ts';
 import { writeLeases } from './write-leases.ts';
@@ -70,8 +70,10 @@ async function lockRunningWork(
   { epochs, draws }: Pick<ClaimRequest, 'epochs' | 'draws'>,
 ): Promise<ReadonlyMap<string, RunningJob>> {
   const drawn = draws === undefined ? sql`` : sql`and j.id = any(${strings(draws.flatMap(({ jobs }) => jobs.filter(isJobId)))}::uuid[])`;
-  const { rows } = await sql<{ partition: number; epoch: number; id: string | null; any_machine: boolean; is_limited: boolean }>`
-    select p.id as partition, p.epoch, j.id, j.app is null and j.class_by is null as any_machine, j.max_parallel is not null as is_limited from (
+  const { rows } = await sql<Omit<RunningJob, 'id'> & { partition: number; epoch: number; id: string | null }>`
+    select p.id as partition, p.epoch, j.id, j.app is null and j.class_by is null as "anyMachine",
+      j.max_parallel is not null as "isLimited", ${READY_SHARDS} as "readyShards"
+    from (
       select id, epoch from partitions
       where id in (select partition from jobs where state = 'running' and partition = any(${numbers([...epochs.keys()])}::int[]))
       order by id for share
@@ -81,9 +83,7 @@ async function lockRunningWork(
   for (const { partition, epoch } of rows) {
     if (epochs.get(partition) !== epoch) throw staleEpoch(partition, epochs.get(partition), epoch);
   }
-  return new Map(
-    rows.flatMap(({ id, any_machine: anyMachine, is_limited: isLimited }) => (id === null ? [] : [[id, { id, anyMachine, isLimited }]])),
-  );
+  return new Map(rows.flatMap(({ id, ...job }) => (id === null ? [] : [[id, { ...job, id }]])));
 }
 
 interface LockedJob extends JobWithQuota {

@@ -4,7 +4,7 @@ import type { ShardRow } from '../../rows.ts';
 import { BARRING_ATTEMPT_STATES } from '../../rules/attempt-rules.ts';
 import { OPEN_SHARD_STATES } from '../../rules/shard-rules.ts';
 import type { ClaimRequest } from '../../claims.ts';
-import { strings } from '../arrays.ts';
+import { numbers, strings } from '../arrays.ts';
 import { type AskingDevices, isBarred } from './barred.ts';
 import { type ShardRecord, stateList } from '../rows.ts';
 import type { Tx } from '../transaction.ts';
@@ -35,6 +35,8 @@ export interface RunningJob {
   readonly anyMachine: boolean;
   /** The job has `maxParallel`. */
   readonly isLimited: boolean;
+  /** While the job's inputs are being uploaded: only shards with a lower index may be leased. */
+  readonly readyShards: number | null;
 }
 
 /**
@@ -53,9 +55,8 @@ export async function lockClaimable(
     for (const jobs of groupByStatement(draw.jobs.flatMap((id) => running.get(id) ?? []))) {
       const capacity = Math.min(until - found.length, scope.capacities.get(jobs[0]?.id ?? '') ?? limit);
       if (capacity <= 0) continue;
-      const ids = strings(jobs.map(({ id }) => id));
       const locked =
-        jobs[0]?.anyMachine === true ? await lockUnrestricted(tx, ids, capacity, scope) : await lockRestricted(tx, ids, capacity, scope);
+        jobs[0]?.anyMachine === true ? await lockUnrestricted(tx, jobs, capacity, scope) : await lockRestricted(tx, jobs, capacity, scope);
       for (const shard of locked) found.push(shard);
     }
   }
@@ -73,6 +74,20 @@ function groupByStatement(jobs: readonly RunningJob[]): RunningJob[][] {
   return runs;
 }
 
+/** Rows of each job's id and its `readyShards`. */
+function jobRows(jobs: readonly RunningJob[]) {
+  return sql`unnest(${strings(jobs.map(({ id }) => id))}::uuid[], ${numbers(jobs.map(({ readyShards }) => readyShards))}::int[])`;
+}
+
+/**
+ * The bound for the ids of the shards of `job` that may be leased. A job's ids follow its indexes, and a bound on the id ends the scan of
+ * the claim index, which one on `shard_index` would not.
+ */
+const END_ID = sql`coalesce(
+  (select e.id from job_shards e where e.job_id = job.id and e.shard_index = job.ready),
+  ${sql.lit(Number.MAX_SAFE_INTEGER)}
+)`;
+
 interface Row extends Pick<ShardRecord, 'id' | 'shard_index' | 'wanted' | 'state'> {
   job_id: string;
   memory_mib: number | null;
@@ -84,12 +99,12 @@ interface Row extends Pick<ShardRecord, 'id' | 'shard_index' | 'wanted' | 'state
  * For jobs that accept any machine. A job's shards without rows come after those with rows, and are locked together. The result keeps the
  * order of the jobs, because a lateral join is a nested loop.
  */
-async function lockUnrestricted(tx: Tx, jobs: string, limit: number, { devices, at }: LockScope): Promise<ClaimableShard[]> {
+async function lockUnrestricted(tx: Tx, jobs: readonly RunningJob[], limit: number, { devices, at }: LockScope): Promise<ClaimableShard[]> {
   const { rows } = await sql<Row>`
-    select claimable.* from unnest(${jobs}::uuid[]) job (id) cross join lateral (
+    select claimable.* from ${jobRows(jobs)} job (id, ready) cross join lateral (
       select * from (
         select s.id, s.job_id, s.shard_index, s.wanted, s.state, s.memory_mib, 0 as unbegun from job_shards s
-        where s.job_id = job.id and s.wanted > 0 and s.state in (${stateList(OPEN_SHARD_STATES)})
+        where s.job_id = job.id and s.id < ${END_ID} and s.wanted > 0 and s.state in (${stateList(OPEN_SHARD_STATES)})
           and (s.retry_at is null or s.retry_at <= ${at}::bigint)
           and (s.state = 'pending' or (
             select count(distinct a.device) from shard_attempts a
@@ -99,8 +114,8 @@ async function lockUnrestricted(tx: Tx, jobs: string, limit: number, { devices, 
       ) begun
       union all
       select * from (
-        select first_id + begun, job_id, begun, wanted, 'pending', null::int, total - begun from unbegun_shards
-        where job_id = job.id and begun < total for no key update skip locked
+        select first_id + begun, job_id, begun, wanted, 'pending', null::int, least(total, job.ready) - begun from unbegun_shards
+        where job_id = job.id and begun < least(total, job.ready) for no key update skip locked
       ) unbegun
     ) claimable limit ${limit}::int
   `.execute(tx);
@@ -114,14 +129,14 @@ async function lockUnrestricted(tx: Tx, jobs: string, limit: number, { devices, 
 }
 
 /** For jobs that restrict devices by reputation or machine class. */
-async function lockRestricted(tx: Tx, jobs: string, limit: number, { asking, at }: LockScope): Promise<ClaimableShard[]> {
+async function lockRestricted(tx: Tx, jobs: readonly RunningJob[], limit: number, { asking, at }: LockScope): Promise<ClaimableShard[]> {
   const { rows } = await sql<Row>`
     with asking as materialized (${asking})
     select claimable.* from (
-      select j.id, j.app, j.class_by from unnest(${jobs}::uuid[]) with ordinality d (id, n) join jobs j on j.id = d.id order by d.n
+      select j.id, j.app, j.class_by, d.ready from ${jobRows(jobs)} with ordinality d (id, ready, n) join jobs j on j.id = d.id order by d.n
     ) job cross join lateral (
       select s.id, s.job_id, s.shard_index, s.wanted, s.state, s.memory_mib from job_shards s
-      where s.job_id = job.id and s.wanted > 0 and s.state in (${stateList(OPEN_SHARD_STATES)})
+      where s.job_id = job.id and s.id < ${END_ID} and s.wanted > 0 and s.state in (${stateList(OPEN_SHARD_STATES)})
         and (s.retry_at is null or s.retry_at <= ${at}::bigint)
         and exists (select 1 from asking d where not ${isBarred('job')})
       order by s.id limit ${limit}::int for no key update of s skip locked

@@ -26,12 +26,13 @@ export async function createJob(db: Database, job: NewJob, epoch: number): Promi
     await holdEpochs(tx, [[partition, epoch]]);
     const { rows } = await sql<JobRecord>`
       insert into jobs as j (id, partition, tenant, submitted_by, spec, priority, app, class_by, state, epoch, submitted_at, max_parallel, retry_of,
-        submitted_key, command_hash, deployment, notify, uses)
+        submitted_key, command_hash, deployment, notify, uses, upload)
       values (${job.id}, ${partition}, ${job.tenant}, ${job.submittedBy}, ${JSON.stringify(job.spec)}::json,
         least(${job.spec.priority}, (select max_priority from person_limits where tenant = ${job.tenant} and name = ${personName(job.submittedBy)})),
         ${maxErrorOf(job.spec) === null ? null : programOf(job.spec).sha256}, ${classByOf(job.spec)}, 'queued', ${epoch}, ${job.at},
         ${job.spec.maxParallel ?? null}, ${job.spec.retryOf ?? null}, ${job.submittedKey ?? null}, ${commandHashOf(job.spec)},
-        ${job.spec.deployment ?? null}, ${targetsJson(job.notify)}, nullif(${JSON.stringify(job.spec.resources?.uses ?? {})}::jsonb, '{}'))
+        ${job.spec.deployment ?? null}, ${targetsJson(job.notify)}, nullif(${JSON.stringify(job.spec.resources?.uses ?? {})}::jsonb, '{}'),
+        ${job.upload ? JSON.stringify(job.upload) : null}::jsonb)
       on conflict (id) do nothing
       returning ${JOB_COLUMNS}
     `.execute(tx);

@@ -1,5 +1,6 @@
 import { type RawBuilder, sql } from 'kysely';
 
+import type { JobUpload } from '#contract/api/job-upload.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 
@@ -26,6 +27,13 @@ export interface JobMove {
 
 export async function setPriority(db: Database, id: string, epoch: number, priority: number): Promise<void> {
   await updateInEpoch(db, { id, epoch }, sql`update jobs set priority = ${priority} where id = ${id}`);
+}
+
+export async function recordUpload(db: Database, id: string, epoch: number, upload: JobUpload): Promise<void> {
+  const update = sql`
+    update jobs set upload = ${JSON.stringify(upload)}::jsonb where id = ${id} and (upload ->> 'objects')::int <= ${upload.objects}::int
+  `;
+  await updateInEpoch(db, { id, epoch }, update);
 }
 
 /**

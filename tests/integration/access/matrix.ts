@@ -118,6 +118,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/jobs/:id/retry': { ...job, of: the.cancelledJob, body: () => ({ id: randomUUID() }) },
   'POST /api/jobs/:id/shards': { ...job, of: the.unclosedJob, body: { first: 0, shards: [{ inputBase64: 'aGk=' }] } },
   'POST /api/jobs/:id/results': { ...job, of: the.unclosedJob, body: { cursor: '', waitMs: 0 } },
+  'POST /api/jobs/:id/upload': { ...job, body: { objects: 0 } },
   'POST /api/jobs/:id/close': { ...job, of: the.unclosedJob, body: { shards: 0 } },
   'POST /api/jobs/:id/shards/:index/stop': { ...job, of: the.unclosedJob, status: 404 },
   'POST /api/jobs/:id/calls': { ...job, of: the.calledJob, body: { id: 'one', shard: { inputBase64: 'aGk=' }, waitMs: 0 } },

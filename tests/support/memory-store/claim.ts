@@ -1,3 +1,4 @@
+import { lacksInputs } from '#contract/api/upload-status.ts';
 import { mapShardCount } from '#contract/jobs/job-spec.ts';
 import { classByOf, maxErrorOf } from '#contract/jobs/spec/trust.ts';
 import type { ClassBy } from '#contract/jobs/machine-class.ts';
@@ -174,6 +175,7 @@ function lockShardsOf(
     for (const shard of inOrderOfLocks(job)) {
       if (locked.length >= limit) return locked;
       if (locked.length >= until) break;
+      if (lacksInputs(row) && shard.index >= row.upload.readyShards) continue;
       if (shard.wanted === 0 || !OPEN_SHARD_STATES.includes(shard.state) || (shard.retryAt ?? 0) > at) continue;
       if (!anyMayRun(devices, barredOf(tables, shard, bars))) continue;
       const isFree = hasRow(job, shard) ? tx.tryLock('shard', shard.id, 'no key update') : tx.tryLock('unbegun', row.id, 'no key update');

@@ -40,6 +40,7 @@ type JobChanges = Pick<
   | 'noteWarning'
   | 'noteDecided'
   | 'setPriority'
+  | 'recordUpload'
   | 'markEntered'
 >;
 type JobReads = Pick<
@@ -237,6 +238,14 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
         const job = tables.jobs.get(id);
         if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, priority } });
       }),
+    recordUpload: (id, epoch, upload) =>
+      connection.transaction('recordUpload', async (tx) => {
+        await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
+        await tx.statement();
+        await tx.lock('job', [id], 'no key update');
+        const job = tables.jobs.get(id);
+        if (job?.row.upload && job.row.upload.objects <= upload.objects) tx.set<MemoryJob>(job, { row: { ...job.row, upload } });
+      }),
     markEntered: (id, mark) =>
       connection.transaction('markEntered', async (tx) => {
         await tx.statement();
@@ -372,6 +381,7 @@ function newJob(tx: Transaction, tables: Tables, given: NewJob): MemoryJob {
     ...(submittedKey !== undefined && { submittedKey }),
     ...(given.notify !== undefined && given.notify.length > 0 && { notify: given.notify }),
     spec: structuredClone(spec),
+    ...(given.upload && { upload: given.upload }),
     priority: Math.min(spec.priority, tables.personLimits.get(tenant)?.get(personName(submittedBy))?.maxPriority ?? Infinity),
     state: 'queued',
     reason: null,

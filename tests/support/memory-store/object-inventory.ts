@@ -1,6 +1,6 @@
 import { storedInputsOf } from '#store/appended-shards.ts';
 import type { ObjectInventoryMethods } from '#store/object-inventory.ts';
-import { wanted } from './objects.ts';
+import { specText, wanted } from './objects.ts';
 import type { Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
 
@@ -12,7 +12,7 @@ function usersOf(tables: Tables, sha256: string): string[] {
     );
     const isFailedOutput = [...reports.values()].some(({ failedFiles }) => failedFiles?.sha256 === sha256);
     const isInput = appended.flatMap(storedInputsOf).includes(sha256);
-    if (isOutput || isFailedOutput || isInput || JSON.stringify(row.spec).includes(`"${sha256}"`)) users.add(`job ${row.id}`);
+    if (isOutput || isFailedOutput || isInput || specText(tables, row).includes(`"${sha256}"`)) users.add(`job ${row.id}`);
   }
   for (const checkpoint of tables.checkpoints.values()) if (checkpoint?.object.sha256 === sha256) users.add(`job ${checkpoint.job}`);
   for (const { name, adapter, projector, ...model } of tables.storedModels.values()) {

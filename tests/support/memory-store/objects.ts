@@ -1,8 +1,10 @@
+import { lacksInputs } from '#contract/api/upload-status.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 
 import { storedInputsOf } from '#store/appended-shards.ts';
 import { SINGLE_USER_TIME, type ObjectMethods } from '#store/objects.ts';
 import type { ObjectOwnerMethods } from '#store/object-owners.ts';
+import type { JobRow } from '#store/rows.ts';
 import { FINAL } from './jobs.ts';
 import type { MemoryJob, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
@@ -22,11 +24,19 @@ type Objects = Pick<
   | 'endSweep'
 >;
 
+/** While the job's upload is unfinished, the text has only the inputs that its tenant owns. */
+export function specText(tables: Tables, row: JobRow): string {
+  if (!lacksInputs(row)) return JSON.stringify(row.spec);
+  const words = JSON.stringify(row.spec.shards).split('"');
+  return JSON.stringify({ ...row.spec, shards: words.filter((word) => tables.objectOwners.get(word)?.has(row.tenant)) });
+}
+
 /** Each with the time at which the job last records it. */
-function objectsOf({ row, votes, reused, appended, reports }: MemoryJob): ReadonlyMap<string, number> {
+function objectsOf(tables: Tables, { row, votes, reused, appended, reports }: MemoryJob): ReadonlyMap<string, number> {
   const all = new Map<string, number>();
   const end = row.finishedAt ?? Infinity;
-  for (const hash of JSON.stringify(row.spec).match(/[0-9a-f]{64}/g) ?? []) all.set(hash, 'received' in row.spec ? end : row.submittedAt);
+  const uploadedAt = lacksInputs(row) ? end : Math.max(row.submittedAt, row.upload?.finishedAt ?? 0);
+  for (const hash of specText(tables, row).match(/[0-9a-f]{64}/g) ?? []) all.set(hash, 'received' in row.spec ? end : uploadedAt);
   for (const { output, bytes, refusal } of [...votes, ...reused]) if (bytes === null && refusal === null) all.set(output.sha256, end);
   for (const sha256 of appended.flatMap(storedInputsOf)) all.set(sha256, end);
   for (const { failedFiles } of reports.values()) if (failedFiles !== undefined) all.set(failedFiles.sha256, end);
@@ -34,7 +44,7 @@ function objectsOf({ row, votes, reused, appended, reports }: MemoryJob): Readon
 }
 
 export function releaseObjectsOf(tx: Transaction, tables: Tables, job: MemoryJob): void {
-  for (const [sha256, at] of objectsOf(job)) {
+  for (const [sha256, at] of objectsOf(tables, job)) {
     const row = tables.objects.get(sha256);
     if (row !== undefined) tx.put(tables.objects, sha256, { ...row, releasedAt: Math.max(at, row.releasedAt ?? at) });
   }
@@ -47,7 +57,7 @@ function isIdle({ recordedAt, releasedAt }: { recordedAt: number; releasedAt?: n
 
 export function wanted(tables: Tables): ReadonlySet<string> {
   const all = new Set<string>();
-  for (const job of tables.jobs.values()) for (const sha256 of objectsOf(job).keys()) all.add(sha256);
+  for (const job of tables.jobs.values()) for (const sha256 of objectsOf(tables, job).keys()) all.add(sha256);
   for (const { row } of tables.deployments.values())
     for (const hash of JSON.stringify(row.versions).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);
   for (const { steps } of tables.schedules.values()) for (const hash of JSON.stringify(steps).match(/[0-9a-f]{64}/g) ?? []) all.add(hash);

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 
+import { whileUploading } from '#bin/commands/jobs/background-upload.ts';
 import { finishRun } from '#bin/commands/jobs/finish-run.ts';
 import { prefixOf } from '#bin/commands/jobs/way-back.ts';
 import { clientOf } from '#bin/commands/settings.ts';
@@ -76,15 +77,19 @@ export async function runJob(operands: readonly string[], typed: readonly string
       );
     }
     const client = clientOf(options);
-    for (const submitted of await showSubmission(client, await pack()))
-      await finishRun(client, submitted, {
-        out: options.out,
-        table: options.table,
-        json,
-        wait,
-        ports,
-        localCommand: (shard) => (ports === undefined ? localCommand(typed, shard) : undefined),
-      });
+    const { submitted, upload } = await showSubmission(client, await pack(), wait);
+    for (const summary of submitted)
+      await whileUploading(upload, () =>
+        finishRun(client, summary, {
+          out: options.out,
+          table: options.table,
+          json,
+          wait,
+          ports,
+          upload,
+          localCommand: (shard) => (ports === undefined ? localCommand(typed, shard) : undefined),
+        }),
+      );
   } catch (error) {
     throw namingFlags(error);
   } finally {

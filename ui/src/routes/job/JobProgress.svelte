@@ -3,6 +3,7 @@
   import { isGrowing } from '#contract/api/job-status.ts';
   import type { JobSummary } from '#contract/api/live.ts';
   import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
+  import { uploadText } from '#contract/api/upload-status.ts';
 
   import { useNow } from '../../app/context.ts';
   import { jobHref } from '../../app/links.ts';
@@ -49,6 +50,7 @@
   );
   const waiting = $derived(summary.finishedAt === null ? counts.pending + counts.blocked : 0);
   const isStalled = $derived(summary.waiting !== undefined || summary.state === 'queued');
+  const upload = $derived(summary.waiting?.reason === 'upload' ? null : uploadText(summary));
   const took = $derived(duration((summary.finishedAt ?? now.current) - summary.submittedAt));
   const progress = $derived(summary.waiting === undefined ? summary.progress : undefined);
 </script>
@@ -76,6 +78,7 @@
       {#if status === 'unplaceable'}<p>The job starts when a suitable device joins.{lacks ? '' : ' Otherwise cancel it and ask for less.'}</p>{/if}
     </Notice>
   {/if}
+  {#if upload}<Notice tone={summary.upload?.stopped ? 'warn' : 'note'}><p><Sentence text={upload} /></p></Notice>{/if}
   {#if summary.warning}<Notice tone="warn">{#each summary.warning.split('\n') as line (line)}<p><Sentence text={line} /></p>{/each}</Notice>{/if}
   {#if summary.reused === 0}<WhyNotReused job={summary.id} />{/if}
   {#if isGrowing(summary)}<p class="quiet">This job is open: its client can add more shards.</p>{/if}
