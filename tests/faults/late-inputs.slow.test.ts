@@ -1,13 +1,16 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
 import { MIB } from '#contract/primitives.ts';
+import { openDatabase } from '#runtime/database/open-database.ts';
+import { createLog } from '#runtime/observe/log.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { folderWith, sha256Of } from '#tests/support/packed-jobs.ts';
 import { installRelease } from '#tests/support/release.ts';
@@ -19,14 +22,22 @@ const HASH = 'sha256sum < {file} > {stem}.sum';
 const RUN = ['run', '--no-workdir', '--each', 'in/*', '--output', '*.sum', '--json'];
 const COMMAND = ['--', 'sh', '-c', HASH];
 
+let dataFolder: string;
+let database: Awaited<ReturnType<typeof openDatabase>>;
 let grid: Grid;
 let seed = 0;
 
 beforeAll(async () => {
-  grid = await startGrid();
+  dataFolder = mkdtempSync(path.join(tmpdir(), 'corpgrid-'));
+  database = await openDatabase({ dataFolder, log: createLog('test', 'error') });
+  grid = await startGrid({ environment: { DATABASE_URL: database.url } });
   await grid.startAgent('desk', { slots: 2 });
 }, 180_000);
-afterAll(() => grid.end(), 120_000);
+afterAll(async () => {
+  await grid.end();
+  await database.close();
+  rmSync(dataFolder, { recursive: true });
+}, 120_000);
 
 /** A relay to a coordinator that holds back each request with these bytes until `release`. */
 async function relayHolding(marker: Buffer, url: string) {
@@ -85,7 +96,7 @@ async function start(args: readonly string[], { text = '', url = grid.url, key =
     ended,
     output,
     sums,
-    corpgrid: (...more: string[]) => runCorpgrid(more, { ...env, CORPGRID_URL: url }, folder),
+    corpgrid: (...more: string[]) => runCorpgrid(more, { ...env, CORPGRID_URL: url, DATABASE_URL: database.url }, folder),
     expectResults: () => expect(sums.map((_, n) => readFileSync(path.join(results, `${n}.sum`), 'utf8'))).toEqual(sums),
   };
 }
@@ -189,6 +200,18 @@ describe('a job that starts during its upload', { timeout: 180_000 }, () => {
     await grid.restartCoordinator();
     expect(await run.ended).toMatchObject({ code: 0 });
     run.expectResults();
+  });
+
+  it('continues while one of two coordinators leaves and returns', async () => {
+    const second = await grid.joinCoordinator();
+    const run = await start([...RUN, ...COMMAND], { url: second.url });
+    await untilTwoAreDone();
+    await grid.coordinator.stop();
+    await grid.restartCoordinator();
+    run.release();
+    expect(await run.ended).toMatchObject({ code: 0 });
+    run.expectResults();
+    await second.stop();
   });
 
   it('is submitted after its upload to a coordinator of version 0.3.0', { timeout: 600_000 }, async () => {

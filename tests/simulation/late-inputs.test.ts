@@ -5,6 +5,7 @@ import { expect, it } from 'vitest';
 
 import { UPLOAD_ABANDONED_MS, UPLOAD_REPORT_MS, UPLOAD_STOPPED_MS } from '#contract/api/upload-status.ts';
 import { JobSpec } from '#contract/jobs/job-spec.ts';
+import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { watchWaitingWork } from '#coordinator/demand/waiting-work.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { type Stage, withSystem } from '#tests/support/actors.ts';
@@ -14,6 +15,8 @@ const [JOB, OTHER] = [1, 2].map((n) => `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e9${n}`
 const ANN = { tenant: 'default', name: 'ann', role: 'submitter' } as const;
 const MODULE = readFileSync(path.resolve(import.meta.dirname, '../../examples/word-count/word-count.wasm'));
 const FILES = ['first', 'second', 'third'].map((text) => Buffer.from(text));
+const CACHED = { kind: 'process', module: undefined, run: ['wc'], cache: true };
+const AGENT = { kinds: ['wasm' as const, 'process' as const], features: ['batches', PROCESS_TREE] };
 const refOf = (bytes: Buffer) => ({ sha256: sha256Hex(bytes), size: bytes.length });
 
 async function sceneOf(stage: Stage) {
@@ -37,7 +40,7 @@ async function sceneOf(stage: Stage) {
     settled,
     store,
     report,
-    join: () => grid.addDevice('desk', ({ shard }) => (started.push(shard), Buffer.from('result'))),
+    join: () => grid.addDevice('desk', ({ shard }) => (started.push(shard), Buffer.from('result')), AGENT),
     submit(changes: object = {}, id = JOB) {
       const spec = JobSpec.parse({
         version: 1,
@@ -72,11 +75,11 @@ it(
     await submit({ merge: { module, args: [] } });
     expect(started).toEqual([]);
     await upload(2);
-    expect(started).toEqual([0, 1]);
+    expect(started.toSorted((a, b) => a - b)).toEqual([0, 1]);
     for (const shard of [null, 2])
       expect(await why(shard)).toMatchObject({ hold: 'upload', text: 'its client is uploading its inputs: 11 bytes of 16 bytes' });
     await upload(3);
-    expect([started, (await summary()).state]).toEqual([[0, 1, 2, 3], 'done']);
+    expect([started.slice(2), (await summary()).state]).toEqual([[2, 3], 'done']);
   }),
 );
 
@@ -89,9 +92,9 @@ it(
     await join();
     await submit({ shards: { table: { object, count: 4, columns: [], packs } } });
     await upload(2);
-    expect(started).toEqual([0, 1]);
+    expect(started.toSorted((a, b) => a - b)).toEqual([0, 1]);
     await upload(3);
-    expect(started).toEqual([0, 1, 2, 3]);
+    expect(started.toSorted((a, b) => a - b)).toEqual([0, 1, 2, 3]);
   }),
 );
 
@@ -142,9 +145,9 @@ it(
   'seals reused results only after the upload',
   inScene(async ({ join, submit, upload, report, summary }) => {
     await join();
-    await submit({ cache: true });
+    await submit(CACHED);
     await upload(3);
-    await submit({ cache: true }, OTHER);
+    await submit(CACHED, OTHER);
     expect(await summary(OTHER)).toMatchObject({ state: 'running', reused: 3 });
     await report(3, OTHER);
     expect((await summary(OTHER)).state).toBe('done');
