@@ -27,7 +27,8 @@ const MAX_OUTAGE_MS = 60_000;
  */
 export function lateInputsOf(jobs: readonly PackedJob[]): PackedObject[] {
   const [first, ...later] = jobs;
-  if (first === undefined || hasEffects(first.spec) || first.spec.publish !== undefined) return [];
+  if (first === undefined || sizeOf(first.objects) < MIN_LATE_BYTES) return [];
+  if (hasEffects(first.spec) || first.spec.publish !== undefined) return [];
   const failsWithFirst = ({ spec }: PackedJob): boolean =>
     needsOf(spec).some((id) => jobs.some((job) => job.id === id) && !outlivesFailure(spec, id));
   if (!later.every(failsWithFirst) || jobs.some(({ spec }) => spec.deadlineSeconds !== undefined)) return [];

@@ -144,7 +144,7 @@ describe('a job that starts during its upload', { timeout: 180_000 }, () => {
     run.child.kill('SIGKILL');
     for (const args of [
       ['objects', 'verify'],
-      ['export', '--data', path.join(grid.folder, 'data'), path.join(grid.folder, 'export')],
+      ['db', 'export', '--data', path.join(grid.folder, 'data'), path.join(grid.folder, 'export')],
     ])
       expect(await run.corpgrid(...args)).toMatchObject({ code: 0 });
     expect(await run.corpgrid(...RUN, ...COMMAND)).toMatchObject({

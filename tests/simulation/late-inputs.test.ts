@@ -15,7 +15,7 @@ const [JOB, OTHER] = [1, 2].map((n) => `6b5d3f0a-8f5e-4b0e-9f3e-2b1d6c7a8e9${n}`
 const ANN = { tenant: 'default', name: 'ann', role: 'submitter' } as const;
 const MODULE = readFileSync(path.resolve(import.meta.dirname, '../../examples/word-count/word-count.wasm'));
 const FILES = ['first', 'second', 'third'].map((text) => Buffer.from(text));
-const CACHED = { kind: 'process', module: undefined, run: ['wc'], cache: true };
+const CACHED = { kind: 'process', run: ['wc'], cache: true };
 const AGENT = { kinds: ['wasm' as const, 'process' as const], features: ['batches', PROCESS_TREE] };
 const refOf = (bytes: Buffer) => ({ sha256: sha256Hex(bytes), size: bytes.length });
 
@@ -40,13 +40,12 @@ async function sceneOf(stage: Stage) {
     settled,
     store,
     report,
-    join: () => grid.addDevice('desk', ({ shard }) => (started.push(shard), Buffer.from('result')), AGENT),
+    join: () => grid.addDevice('desk', ({ shard }) => (started.push(shard), { output: Buffer.from('result') }), AGENT),
     submit(changes: object = {}, id = JOB) {
       const spec = JobSpec.parse({
         version: 1,
         name: 'late',
-        kind: 'wasm',
-        module,
+        ...('run' in changes ? changes : { kind: 'wasm', module }),
         quorum: 1,
         limits: { memoryMiB: 1 },
         shards: { inputs: FILES.map(refOf) },
