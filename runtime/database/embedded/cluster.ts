@@ -147,7 +147,6 @@ async function requirePrivate(data: string): Promise<void> {
   // A file system without modes either refuses this call or ignores it.
   if (await chmod(data, 0o700).then(isPrivate, () => false)) return;
   throw new GridError('DATABASE', `${path.dirname(data)} cannot hold PostgreSQL’s files, because a folder there cannot be made private.`, {
-    path: data,
     fix: `Windows drives in WSL and many shares keep no file modes, so ${OTHER_FOLDER_ADVICE}, as in \`npm start -- --data ~/corpgrid-data\`.`,
   });
 }

@@ -13,8 +13,8 @@ import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 /** Creates the prefix, and ends when the file `busy` in it has content or is gone. */
 const CONDA = `#!/bin/sh
 [ "$1" = create ] || exit 0
-mkdir -p "$5" && touch "$5/busy"
-while [ -e "$5/busy" ] && [ ! -s "$5/busy" ]; do sleep 0.1; done
+mkdir -p "$4/bin" && ln -s /bin/true "$4/bin/python" && touch "$4/busy"
+while [ -e "$4/busy" ] && [ ! -s "$4/busy" ]; do sleep 0.1; done
 `;
 
 it('the converter’s installation is not killed with a preview that runs out of time', async () => {
