@@ -42,7 +42,8 @@ export async function chooseRunAs(modes: readonly RunMode[] = availableModes()):
   for (const mode of modes) {
     const runAs = MODES[mode];
     if (mode === 'self') return runAs;
-    const result = await runProgram([...runAs.prefix, 'true'], runAs.ids);
+    // That user may be unable to read the folders of root's PATH. initdb needs this shell too.
+    const result = await runProgram([...runAs.prefix, '/bin/sh', '-c', ':'], runAs.ids);
     if (result.status === 0) return runAs;
     refusals.push(`${mode}: ${result.stderr.trim() || (result.code ?? `status ${result.status}`)}`);
   }

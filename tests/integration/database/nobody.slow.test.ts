@@ -1,6 +1,6 @@
 import { chmod, cp, mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, onTestFinished, vi } from 'vitest';
 import { binariesIn, findBinaries } from '#runtime/database/embedded/binaries.ts';
 import { clusterFolder } from '#runtime/database/embedded/cluster-folder.ts';
 import { readClusterState } from '#runtime/database/embedded/cluster-state.ts';
@@ -33,6 +33,12 @@ describe.runIf(root)('root', () => {
   it('has a working mode on this machine', async () => {
     expect(availableModes()).toEqual(['namespace', 'nobody']);
     expect(['namespace', 'nobody']).toContain((await chooseRunAs()).way);
+  });
+
+  it('does not take a PATH without programs for a machine that forbids other users', async () => {
+    vi.stubEnv('PATH', '/nowhere');
+    onTestFinished(() => void vi.unstubAllEnvs());
+    expect((await chooseRunAs()).way).toBe('nobody');
   });
 
   it('without any mode gets a clear error that names DATABASE_URL', async () => {
