@@ -7,6 +7,7 @@ import type { Presence } from '#runtime/presence/presence.ts';
 import type { Change, Outcome } from '#store/changes.ts';
 import type { Store } from '#store/store.ts';
 
+import type { ReceivedOutputs } from './services/ownership/received-outputs.ts';
 import type { SecretVault } from './services/secrets/secret-vault.ts';
 
 /** The agent that `up --with-agent` starts beside this coordinator. */
@@ -38,6 +39,7 @@ export interface Services<Methods extends keyof Store = keyof Store> {
   readonly retrying: <T>(work: () => Promise<T>) => Promise<T>;
   /** By job, the output that last found no room in the object store. `at` is monotonic, in ms. */
   readonly unstoredOutputs?: Map<string, { readonly bytes: number; readonly at: number }>;
+  readonly receivedOutputs?: ReceivedOutputs;
   /** The epoch of each partition whose owner is known, on this coordinator or another. Writes are fenced by it. */
   readonly epochs: ReadonlyMap<number, number>;
   /** Called when a device will refuse a command, because it has seen this higher epoch. */

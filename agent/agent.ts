@@ -10,7 +10,7 @@ import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { CACHE_FOLDERS, type Caches } from '#agent/bundle/caches.ts';
 import { watchRoom } from '#agent/bundle/disk-room.ts';
 import { sharedObjects } from '#agent/bundle/object-cache.ts';
-import { uploadOutput } from '#agent/bundle/upload-file.ts';
+import { uploadBatch, uploadOutput } from '#agent/bundle/upload-file.ts';
 import { changeLimits, readLimits } from '#agent/control/limits-file.ts';
 import type { LimitsWatch } from '#agent/control/limits-watch.ts';
 import { LocalControl } from '#agent/control/local-control.ts';
@@ -160,7 +160,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         jobData,
         peerService,
         workFolder: folder.work,
-        upload: (file, put, signal, pace, output) => uploadOutput(file, output, put, { ...grid.transfer(), signal, pace }),
+        upload: (file, put, terms, output) => uploadOutput(file, output, put, { ...grid.transfer(), ...terms }),
+        uploadBatch: (outputs, put, terms) => uploadBatch(outputs, put, { ...grid.transfer(), ...terms }),
         bulk,
         onUpdate: (order, report) =>
           options.updates?.receive(order, report, { ...grid.transfer(), pace: bulk.pace('an update', UPDATE_RULE) }),

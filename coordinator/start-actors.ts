@@ -18,6 +18,7 @@ import { auditCoin } from '#actors/quorum/audit-coin.ts';
 import { ClockWatch } from '#actors/retention/clock-watch.ts';
 import { retentionActor } from '#actors/retention/retention.actor.ts';
 import type { Services } from '#actors/services.ts';
+import { ReceivedOutputs } from '#actors/services/ownership/received-outputs.ts';
 import { statusOf } from '#contract/api/device-status.ts';
 import type { GatewayArgs } from '#gateway/context.ts';
 import type { Gateway } from '#gateway/gateway.ts';
@@ -90,6 +91,7 @@ export async function startActors(startup: Startup, storage: Storage, gateway: (
     onHigherEpoch: followReportedEpochs(cluster, host.clock, log),
     retentionTime: clockWatch.retentionTime,
     unstoredOutputs: new Map(),
+    receivedOutputs: new ReceivedOutputs(),
   };
 
   const audience: Audience = {

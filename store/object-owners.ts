@@ -2,8 +2,8 @@ import type { ObjectRef } from '#contract/primitives.ts';
 
 /** Which tenants may name an object. Storage is deduplicated, so an object can have several owners. They are deleted with the object. */
 export interface ObjectOwnerMethods {
-  /** Makes the tenant an owner of the objects and, like `recordObjects`, protects them from the sweep. Idempotent. */
-  grantObjects(tenant: string, objects: readonly ObjectRef[], at: number): Promise<void>;
+  /** Makes each tenant an owner of the objects and, like `recordObjects`, protects them from the sweep. Idempotent. */
+  grantObjects(tenants: string | readonly string[], objects: readonly ObjectRef[], at: number): Promise<void>;
   /** The given hashes that the tenant owns. Their bytes may still be missing. */
   ownedObjects(tenant: string, hashes: readonly string[]): Promise<ReadonlySet<string>>;
 }

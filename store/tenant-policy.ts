@@ -48,8 +48,8 @@ export interface StorageMethods {
   measureStorage(tenant: string, at: number): Promise<TenantStorage>;
   /** The last measurement of each tenant that has a quota, by its name. */
   storageLevels(): Promise<ReadonlyMap<string, StorageLevel>>;
-  /** Returns false if the last measurement and the other reservations leave no room. A repetition renews the reservation. */
-  reserveUpload(tenant: string, object: ObjectRef, at: number): Promise<boolean>;
+  /** Reserves room for all objects or, if the last measurement and the other reservations leave too little, for none. A repetition renews. */
+  reserveUpload(tenant: string, objects: readonly ObjectRef[], at: number): Promise<boolean>;
   /** Ends all reservations of the tenant, or those of one hash. */
   discardUploads(tenant: string, sha256?: string): Promise<void>;
 }

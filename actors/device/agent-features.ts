@@ -22,6 +22,7 @@ import {
   CHAT_REVISION_2,
   CONVERTED_IMAGES,
   LONG_SUSPENSIONS,
+  OUTPUT_BATCHES,
   PLAIN_RESULTS,
   WATCH_RECORDS,
 } from '#contract/agent/protocol-level.ts';
@@ -198,6 +199,7 @@ export function commandFor(command: AttemptSpec, features: ReadonlySet<string>):
     ...(process !== undefined && features.has(SHARD_WARNINGS) ? { warnings: true } : {}),
     ...(features.has(RESOURCE_SAMPLES) ? { samples: true } : {}),
     ...(features.has(ANY_USAGE) ? { anyUsage: true } : {}),
+    ...(features.has(OUTPUT_BATCHES) ? { outputBatches: true } : {}),
     ...(watch !== undefined && features.has(WATCH_RECORDS) ? { watch } : {}),
     ...(exactCores !== undefined && features.has(WATCH_RECORDS) ? { exactCores } : {}),
     ...(features.has(VOTE_REPORTS) ? { voteReports: true } : {}),

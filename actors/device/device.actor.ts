@@ -88,9 +88,9 @@ const handlersOf = sharedHandlers<typeof DeviceProtocol, Session>({
   },
   votesAccepted: ({ attempts }, fences) => attempts.votesAccepted(fences),
   voteSettled: ({ attempts }, outcome) => attempts.voteAnswered(outcome),
-  upload({ downlink, attempts }, { fence, put }) {
-    attempts.offerAnswered(fence);
-    downlink.send({ type: 'upload', fence, ...(put === undefined ? {} : { put }) });
+  upload({ downlink, attempts }, { fence, others, put }) {
+    for (const each of [fence, ...(others ?? [])]) attempts.offerAnswered(each);
+    downlink.send({ type: 'upload', fence, ...(others && { others }), ...(put === undefined ? {} : { put }) });
   },
   uploadFailedFiles({ downlink, attempts }, { files, ...permit }) {
     attempts.failedFilesPermitted(permit.fence, files);

@@ -51,6 +51,8 @@ export interface OutputOffer {
   readonly from: DeviceRef;
   /** The agent can upload in chunks. Coordinators up to data format 3 omit it. */
   readonly takesChunks?: boolean;
+  /** Present if the agent wants to upload a batch: the further outputs in it. */
+  readonly others?: readonly { readonly fence: Fence; readonly shard: number; readonly output: ObjectRef }[] | undefined;
 }
 
 /** A device's message about a checkpoint of one of its attempts. */

@@ -27,7 +27,7 @@ import { readLogs } from './views/read-logs.ts';
 import { outlineOf } from './explain/job-outline.ts';
 import { readWhy, withMachineFault } from './explain/read-why.ts';
 import { asSubmitted, checkRepeatable } from './retry-spec.ts';
-import { requireJob } from './require-job.ts';
+import { checkJobVisible, requireJob } from './require-job.ts';
 import { createResultService } from './evidence/result-service.ts';
 import { createSubmissionService } from './submission-service.ts';
 import { readShard } from './views/shard-detail.ts';
@@ -148,15 +148,15 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       throw new GridError('CONFLICT', `another operation on job ${id} is in progress`, { fix: 'try again' });
     },
     async summary(id, tenant) {
-      await requireJob(store, id, tenant);
+      await checkJobVisible(store, id, tenant);
       const summary = await askIfActive(id, (job) => job.summary(undefined, ASK));
       if (summary !== null) return summary;
       return jobSummary(await requireJob(store, id, tenant), (await store.tallyJobs([id])).get(id) ?? emptyTally());
     },
     async snapshot(id, tenant) {
-      const job = await requireJob(store, id, tenant);
+      await checkJobVisible(store, id, tenant);
       const snapshot = await askIfActive(id, (ref) => ref.snapshot(undefined, ASK));
-      return snapshot ?? storedSnapshot((await store.findJob(id)) ?? job);
+      return snapshot ?? storedSnapshot(await requireJob(store, id, tenant));
     },
     shard: async (id, index, tenant) => readShard(services, await requireJob(store, id, tenant), index),
     shardReports: async (id, range, tenant) => shardReports.of(await requireJob(store, id, tenant), range),

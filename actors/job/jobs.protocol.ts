@@ -135,7 +135,11 @@ export interface JobService extends OpenJobService {
   why(job: string, index: number | null, tenant: string | null): Promise<WhyPending>;
   /** Accepted output of one shard: the object, and its bytes when they are small. */
   output(job: string, index: number, tenant: string | null): Promise<{ ref: ObjectRef; bytes: Uint8Array | null }>;
-  outputs(job: string, tenant: string | null): Promise<{ index: number; ref: ObjectRef }[]>;
+  outputs(
+    job: string,
+    tenant: string | null,
+    range?: { readonly from: number; readonly to: number },
+  ): Promise<{ index: number; ref: ObjectRef }[]>;
   /** The receipts of a sealed job in shard order and in portions, or that of one shard. NOT_FOUND before the seal. */
   receipts(job: string, index: number | null, tenant: string | null): Promise<AsyncIterable<readonly Receipt[]>>;
   /** Writes the accepted results of a sealed job to a bucket of its tenant. CONFLICT before the seal. */

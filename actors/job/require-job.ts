@@ -11,3 +11,8 @@ export async function requireJob(store: Pick<Store, 'findJob'>, id: string, tena
   }
   return job;
 }
+
+/** Like `requireJob`, without reading the job's spec, which may name thousands of objects. */
+export async function checkJobVisible(store: Pick<Store, 'findJob' | 'jobNames'>, id: string, tenant: string | null): Promise<void> {
+  if (!(await store.jobNames([id], tenant)).has(id)) await requireJob(store, id, tenant);
+}

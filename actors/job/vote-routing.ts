@@ -112,9 +112,11 @@ export function voteHandlers(
       toQuorum(votes.message.job, (quorum) => quorum.votes(votes), refuse);
     },
     offer(offer) {
-      const { job, fence, from } = offer;
-      const refuse = async (): Promise<void> =>
-        void from.voteSettled({ fence, outcome: 'refused', reason: 'the job accepts no more results' });
+      const { job, from, others = [] } = offer;
+      async function refuse(): Promise<void> {
+        for (const { fence } of [offer, ...others])
+          from.voteSettled({ fence, outcome: 'refused', reason: 'the job accepts no more results' });
+      }
       toQuorum(job, (quorum) => quorum.offer(offer), refuse);
     },
   };

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { mkdir, open, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -6,6 +5,7 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { Sha256 } from '#contract/primitives.ts';
+import { hashStream } from '#runtime/chunks/stream-hash.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { download as downloadSpan, type RangeRequest, withRetries } from '#runtime/net/resumable.ts';
 
@@ -100,12 +100,7 @@ export async function deletePartialFile(part: string): Promise<void> {
 }
 
 export async function hashOf(bytes: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<string> {
-  const hash = createHash('sha256');
-  for await (const chunk of bytes) {
-    signal.throwIfAborted();
-    hash.update(chunk);
-  }
-  return hash.digest('hex');
+  return (await hashStream(bytes, signal)).sha256;
 }
 
 function recordOf(part: string): string {

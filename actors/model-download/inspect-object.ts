@@ -7,7 +7,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 
 import { checkModel, readHeader } from './check-model.ts';
-import { ChunkHashes } from './chunk-hashes.ts';
+import { chunkHashes } from './chunk-hashes.ts';
 
 /**
  * Reads a stored model file: its header, checked as strictly as an agent will, and the hash of each of its chunks.
@@ -38,9 +38,7 @@ export async function inspectStoredProjector(objects: Objects, ref: ObjectRef, m
 }
 
 async function chunksOf(objects: Objects, { sha256 }: ObjectRef): Promise<Uint8Array> {
-  const hashes = new ChunkHashes();
-  for await (const chunk of openObject(objects, sha256)) hashes.add(chunk);
-  return hashes.digest();
+  return chunkHashes(openObject(objects, sha256));
 }
 
 export function objectFile(objects: Objects, { sha256, size }: ObjectRef): ByteFile {

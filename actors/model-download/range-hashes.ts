@@ -1,9 +1,8 @@
-import { createHash } from 'node:crypto';
-
 import { BadGguf } from '#contract/gguf/gguf-bytes.ts';
 import { architectureOf, type GgufFrame, readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { type ByteFile, readRange } from '#contract/gguf/gguf-writer.ts';
 import { MAX_HYPERPARAMETER_BYTES, MAX_RANGE_TABLE_BYTES, RANGE_BYTES, type RangeTable, type Span } from '#contract/gguf/range-table.ts';
+import { StreamHash } from '#runtime/chunks/stream-hash.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 
@@ -58,7 +57,7 @@ function hyperparameterKeys(frame: GgufFrame): Set<string> {
 
 /** Reads the file to its end, so that the store verifies it against its hash. @param spans ascending, without overlap */
 async function addHashes(file: ByteFile, spans: readonly Span[], signal: AbortSignal | undefined): Promise<void> {
-  let hash = createHash('sha256');
+  using hash = new StreamHash();
   let next = 0;
   let position = 0;
   for await (const chunk of file.read(0, file.size)) {
@@ -67,10 +66,9 @@ async function addHashes(file: ByteFile, spans: readonly Span[], signal: AbortSi
     for (let span = spans[next]; span !== undefined && span.offset < end; span = spans[next]) {
       const from = span.offset + span.hashes.length * RANGE_BYTES;
       const to = Math.min(from + RANGE_BYTES, span.offset + span.size);
-      hash.update(chunk.subarray(Math.max(0, from - position), to - position));
+      await hash.update(chunk.subarray(Math.max(0, from - position), to - position));
       if (to > end) break;
-      span.hashes.push(hash.digest('hex'));
-      hash = createHash('sha256');
+      span.hashes.push(await hash.digest());
       if (to === span.offset + span.size) next += 1;
     }
     position = end;

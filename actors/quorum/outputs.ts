@@ -1,10 +1,13 @@
-import { claimUploads, claimVotedUploads, presignUpload } from '#actors/services/ownership/device-uploads.ts';
+import { batchUploadUrl } from '#actors/services/chunks/upload-token.ts';
+import { missingObjects } from '#actors/services/ownership/claim-objects.ts';
+import { claimUploads, claimVotedUploads, presignUpload, uploaderOf } from '#actors/services/ownership/device-uploads.ts';
 import type { Services } from '#actors/services.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
 import { readComparable, type Comparable, type Comparator } from '#contract/jobs/comparator.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { totalSize } from '#runtime/objects/object-batch.ts';
 import type { VoteRow } from '#store/rows.ts';
 
 import { fileSetProblem } from './check-file-set.ts';
@@ -31,6 +34,8 @@ export interface Outputs {
   measured(votes: readonly Pick<VoteMessage, 'output' | 'bytes'>[]): Promise<MeasuredOutputs>;
   /** Returns an upload URL, unless a device has already uploaded the same output for this tenant and these pools. */
   permitUpload(output: ObjectRef, takesChunks: boolean): Promise<{ put?: SignedRequest; hasRoom: boolean | 'never' }>;
+  /** Returns the URL for one batch of those outputs that are `missing`. Null if the store has no room for them. */
+  permitBatch(outputs: readonly ObjectRef[]): Promise<{ put: SignedRequest; missing: readonly ObjectRef[] } | null>;
 }
 
 /** Access to the outputs of votes, inline or in the object store. Without a `comparator`, outputs are compared byte by byte. */
@@ -40,12 +45,15 @@ export function createOutputs(
     objects,
     key,
     retrying,
-  }: Pick<Services<'grantObjects' | 'ownedObjects' | 'objectsWithRows'>, 'store' | 'objects' | 'key' | 'retrying'>,
+    receivedOutputs,
+  }: Pick<Services<'grantObjects' | 'ownedObjects' | 'objectsWithRows'>, 'store' | 'objects' | 'key' | 'retrying' | 'receivedOutputs'>,
   scope: JobScope,
   comparator: Comparator | null,
   now: () => number,
   areFileSets = false,
 ): Outputs {
+  const uploader = uploaderOf(scope);
+
   async function valuesOf(votes: readonly Pick<VoteRow, 'output' | 'bytes'>[]): Promise<Values> {
     return comparator === null ? null : retrying(() => readOutputs(objects, comparator, votes));
   }
@@ -69,13 +77,19 @@ export function createOutputs(
       return readComparable(comparator, message.bytes);
     },
     async measured(votes) {
-      const stored = await lookUp(
-        votes.flatMap(({ bytes, output }) => (bytes === undefined ? output : [])),
-        claimVotedUploads,
-      );
+      const uploaded = votes.flatMap(({ bytes, output }) => (bytes === undefined ? output : []));
+      const stored = new Map<string, ObjectRef>();
+      const problems = new Map<string, string | null>();
+      for (const output of uploaded) {
+        const received = receivedOutputs?.take(uploader, output, now());
+        if (received === undefined) continue;
+        stored.set(output.sha256, output);
+        problems.set(output.sha256, received.problem);
+      }
+      const others = uploaded.filter(({ sha256 }) => !stored.has(sha256));
+      for (const [sha256, output] of await lookUp(others, claimVotedUploads)) stored.set(sha256, output);
       const values = await valuesOf(Array.from(stored.values(), (output) => ({ output, bytes: null })));
       if (!areFileSets) return { stored, values };
-      const problems = new Map<string, string | null>();
       for (const { output, bytes } of votes) {
         // A vote with other bytes than its hash is refused anyway, and must not vouch for that hash.
         const actual = bytes === undefined ? stored.get(output.sha256) : { sha256: sha256Hex(bytes), size: bytes.length };
@@ -83,6 +97,12 @@ export function createOutputs(
         problems.set(output.sha256, await retrying(() => fileSetProblem(objects, actual, bytes)));
       }
       return { stored, values, problems };
+    },
+    async permitBatch(outputs) {
+      const missing = await retrying(() => missingObjects({ store, objects }, uploader, outputs, now()));
+      if ((await objects.hasRoom?.(totalSize(missing)).catch(() => true)) === false) return null;
+      const headers = { 'content-type': 'application/octet-stream' };
+      return { missing, put: { method: 'PUT', url: batchUploadUrl(key, scope, missing, now()), headers } };
     },
     async permitUpload(output, takesChunks) {
       if ((await lookUp([output], claimUploads)).size > 0) return { hasRoom: true };

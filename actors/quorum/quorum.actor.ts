@@ -1,15 +1,15 @@
 import type { JobRef } from '#actors/job/job.protocol.ts';
-import type { OutputOffer } from '#actors/job/job-events.ts';
 import type { Services } from '#actors/services.ts';
 import { shardCount } from '#contract/jobs/job-spec.ts';
 import { comparatorOf, maxErrorOf, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { jobScopeOf } from '#contract/pools/job-scope.ts';
-import { type Fence, fenceText, MIB } from '#contract/primitives.ts';
+import type { Fence } from '#contract/primitives.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import { AUDIT_SHARE, auditCoin } from './audit-coin.ts';
 import { Ballots, type Rows } from './ballots.ts';
+import { createOfferHandler } from './offers.ts';
 import { OutputRoom } from './output-room.ts';
 import { createOutputs, NOTHING_MEASURED, type MeasuredOutputs } from './outputs.ts';
 import type { MeasuredVote } from './quorum-scope.ts';
@@ -21,7 +21,7 @@ import { type ClaimRules, ShardClaims } from './shard-claims.ts';
 import { type Remedy, StalledShards } from './stalled-shards.ts';
 import type { AppTrust, TrustRegistry } from './trust-registry.ts';
 import { reasonOf } from './unreachable.ts';
-import { refusalBySignature, refusalOfOffer } from './vote-checks.ts';
+import { refusalBySignature } from './vote-checks.ts';
 import { createVoteCounter } from './vote-counter.ts';
 import { createVoteIntake, type VoteIntake } from './vote-intake.ts';
 import { VoteOrder } from './vote-order.ts';
@@ -66,7 +66,7 @@ export const quorumActor = defineActor({
     const values = await outputs.valuesOf(args.votes);
     await trust.recall(args.votes);
     const ballots = new Ballots(args, trust, quorumOf(job.spec), comparator && values ? { comparator, values } : null);
-    const { leases, open } = ballots;
+    const { open } = ballots;
     const claims = new ShardClaims(args.claimRules, { spec: job.spec, mergeDigest: args.mergeDigest });
     const leaves = new SettledLeaves(job.spec, (index) => claims.of(index).inputDigest);
     const isAudited = auditCoin(args.auditSecret, args.auditShare ?? AUDIT_SHARE);
@@ -75,21 +75,7 @@ export const quorumActor = defineActor({
     const scope = { context, services, job, epoch, owner, rule, trust, ballots, voteOrder, leaves, outputs, isAudited, isReplaced };
     const counter = createVoteCounter(scope, () => intake.judgeReady());
     const intake: VoteIntake = createVoteIntake(scope, counter, claims, args.signatureRefusal);
-    const room = new OutputRoom(owner, services);
     context.every(RECHECK_MS, recheck);
-
-    function offered(offer: OutputOffer): void {
-      const { fence, index, output, device, from } = offer;
-      const reason = refusalOfOffer({ index, output, device }, leases.get(fenceText(fence)), job.spec.limits.outputMiB * MIB);
-      if (reason !== null) return void from.voteSettled({ fence, outcome: 'refused', reason });
-      context.pipe(outputs.permitUpload(output, offer.takesChunks === true), (result) => {
-        if (!result.ok) throw result.error;
-        const { hasRoom, ...permit } = result.value;
-        if (hasRoom === 'never') return room.refuse(offer);
-        if (!hasRoom) room.lacking(offer, context.clock.now());
-        from.upload({ fence, ...permit });
-      });
-    }
 
     /** Calls `judge` once the input digests that these votes sign are known. After a restart, those of appended shards are read first. */
     function withInputDigests(votes: readonly { readonly shard: number }[], judge: () => void): void {
@@ -124,7 +110,7 @@ export const quorumActor = defineActor({
     }
 
     return {
-      offer: offered,
+      offer: createOfferHandler(scope, new OutputRoom(owner, services)),
       failed(index) {
         ballots.close(index);
         ballots.forget(index);

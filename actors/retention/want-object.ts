@@ -1,6 +1,5 @@
-import { createHash } from 'node:crypto';
-
-import { sha256Hex } from '#runtime/identity/digest.ts';
+import { hashChunk } from '#runtime/chunks/hash-chunk.ts';
+import { hashStream } from '#runtime/chunks/stream-hash.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import type { Store } from '#store/store.ts';
 
@@ -20,20 +19,14 @@ export async function wantObject({ store, objects }: ObjectStores, ref: ObjectRe
 
 /** Stores bytes and marks the object as in use. */
 export async function keepBytes({ store, objects }: ObjectStores, bytes: Uint8Array, at: number): Promise<ObjectRef> {
-  const ref = { sha256: sha256Hex(bytes), size: bytes.length };
+  const ref = { sha256: await hashChunk(bytes), size: bytes.length };
   await store.recordObjects([ref], at);
   return objects.put(bytes, ref);
 }
 
 /** As `keepBytes`, for a stream. `read` is called twice: to hash the bytes, and to store them. */
 export async function keepStream({ store, objects }: ObjectStores, read: () => AsyncIterable<Uint8Array>, at: number): Promise<ObjectRef> {
-  const hash = createHash('sha256');
-  let size = 0;
-  for await (const chunk of read()) {
-    hash.update(chunk);
-    size += chunk.length;
-  }
-  const ref = { sha256: hash.digest('hex'), size };
+  const ref = await hashStream(read());
   await store.recordObjects([ref], at);
   return objects.put(read(), ref);
 }

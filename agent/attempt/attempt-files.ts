@@ -1,4 +1,5 @@
-import { mkdir, open, readFile, rm, stat } from 'node:fs/promises';
+import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { open, rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
@@ -7,14 +8,17 @@ import { isListed } from '#agent/bundle/fetch-listed.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { inputParts } from '#agent/bundle/input-parts.ts';
 import { partsOf } from '#agent/bundle/output-parts.ts';
+import { ownInputs } from '#agent/bundle/packed-inputs.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { describeUpload } from '#agent/bundle/upload-file.ts';
 import type { DriverResult } from '#agent/drivers/driver.ts';
 import { syncFile } from '#agent/session/durable-file.ts';
 import type { AttemptSpec, VoteMessage } from '#contract/agent/agent-link.ts';
 import { INLINE_LIMIT, fenceText } from '#contract/primitives.ts';
+import { SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
+import { MAX_BATCH_BYTES, totalSize } from '#runtime/objects/object-batch.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
 /** `bytes`: the output itself, if it is small enough to travel in the vote. */
@@ -37,6 +41,9 @@ export class AttemptFiles {
   readonly outputPath: string;
   readonly failedPath: string | undefined;
   #hasFilesOnDisk: boolean;
+  /** With both, the folder has only a few small files, and is removed with synchronous calls. */
+  readonly #hasSmallInputs: boolean;
+  #hasSmallOutput = false;
 
   constructor(command: AttemptSpec, workFolder: string) {
     this.folder = path.join(workFolder, fenceText(command.fence));
@@ -45,14 +52,19 @@ export class AttemptFiles {
     this.outputPath = this.isPiped ? `${this.folder}.output` : path.join(this.folder, 'output');
     this.failedPath = command.failedFiles === true ? path.join(this.folder, 'failed') : undefined;
     this.#hasFilesOnDisk = !this.isPiped;
+    const { process, checkpoint, inputList } = command;
+    const hasFurtherFiles = (checkpoint ?? inputList ?? process?.fileSet ?? process?.build ?? process?.session) !== undefined;
+    this.#hasSmallInputs = !hasFurtherFiles && totalSize(ownInputs(command)) <= MAX_BATCH_BYTES;
   }
 
   /** Makes the folder and concatenates the input parts, each preceded by its length if the command is `framed`. */
   async writeInput(command: AttemptSpec, transfer: Transfer, bundles: Pick<BundleCache, 'download'>): Promise<void> {
     const { folder, inputPath } = this;
-    await mkdir(folder, { mode: 0o700 });
+    mkdirSync(folder, { mode: 0o700 });
+    if (command.input.length === 0 && command.inputList === undefined) return writeFileSync(inputPath, '', { flag: 'wx', mode: 0o600 });
     const [only] = command.input.length === 1 && !command.framed ? command.input : [];
-    if (only !== undefined && isListed(only, transfer)) return bundles.download(inputPath, only, transfer);
+    if (only !== undefined && (isListed(only, transfer) || (only.size <= SMALL_FILE_BYTES && command.inputList === undefined)))
+      return bundles.download(inputPath, only, transfer);
     const file = await open(inputPath, 'wx', 0o600);
     const checkRoom = inputRoom(command, () => diskOf(folder));
     try {
@@ -73,22 +85,25 @@ export class AttemptFiles {
   /** Call it after the run. The driver writes a large piped output to a file, which `remove` must then delete. */
   recordResult(result: DriverResult): void {
     this.#hasFilesOnDisk ||= result.ok && result.bytes === undefined;
+    this.#hasSmallOutput = result.ok && result.size <= MAX_BATCH_BYTES;
   }
 
   async describeOutput(piped: Uint8Array | undefined, outgoing: Transfer): Promise<Output> {
     const file = this.outputPath;
-    const size = piped?.length ?? (await stat(file)).size;
+    const size = piped?.length ?? statSync(file).size;
     if (size > INLINE_LIMIT) {
       // The output is flushed while it is hashed, so that the journal's later flush of it is short.
       const flushing = mapBounded(partsOf(file, size), 1, ({ part }) => syncFile(part));
       const [output] = await Promise.all([describeUpload(file, outgoing), flushing]);
       return { output };
     }
-    const bytes = new Uint8Array(piped ?? (await readFile(file)));
+    const bytes = new Uint8Array(piped ?? readFileSync(file));
     return { output: { sha256: sha256Hex(bytes), size }, bytes };
   }
 
   async remove(): Promise<void> {
-    return this.#hasFilesOnDisk ? rm(this.isPiped ? this.outputPath : this.folder, { recursive: true, force: true }) : undefined;
+    if (!this.#hasFilesOnDisk) return;
+    const target = this.isPiped ? this.outputPath : this.folder;
+    await (this.#hasSmallInputs && this.#hasSmallOutput ? rmSync : rm)(target, { recursive: true, force: true });
   }
 }

@@ -27,7 +27,7 @@ import { withoutJobData } from './without-job-data.ts';
 /** The maximum length of a failure reason, which is sent to the grid and shown to users. */
 const REASON_LIMIT = 2_000;
 
-export interface AttemptArgs extends ExecutionArgs, SuspensionArgs {
+export interface AttemptArgs extends ExecutionArgs, SuspensionArgs, Pick<Transfer, 'otherInputs'> {
   /** The attempt fetches its files, and then waits for the message `start`. */
   readonly isQueued?: boolean;
   readonly bulk?: BulkWork | undefined;
@@ -67,6 +67,8 @@ function transfersOf(
     after: (ms, run) => context.after(ms, run),
     random: () => context.random(),
     work: command,
+    otherInputs: args.otherInputs,
+    takesBlocks: command.outputBatches,
     peers: args.peerService?.downloads,
     pace: bulk?.pace(`the inputs of ${describeShard(command)}`, inputRule(command), command.fence),
   };

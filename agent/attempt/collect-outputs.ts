@@ -1,4 +1,4 @@
-import { lstat } from 'node:fs/promises';
+import { lstatSync } from 'node:fs';
 import path from 'node:path';
 
 import type { Paced } from '#agent/bulk/paced.ts';
@@ -93,7 +93,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     throw new BadOutput(`the outputs exceed their limit of ${maxBytes / MIB} MiB: ${raiseAdvice('outputMiB', Math.floor(maxBytes / MIB))}`);
   };
   for (const { name, location, original, time, isNamed, isLinked, isOptional } of files) {
-    const { size, mtimeMs, mode, nlink, ino } = await explainReadErrors(name, lstat(location));
+    const { size, mtimeMs, mode, nlink, ino } = await explainReadErrors(name, () => lstatSync(location));
     const mayBeUnchanged = original?.type === 'file' && original.size === size && hasTime(mtimeMs, time);
     const entryListingBytes = LISTING_BYTES_PER_FILE + Buffer.byteLength(JSON.stringify(name));
     const newFolders = parentsOf(name).filter((folder) => !folders.has(folder));
@@ -105,7 +105,7 @@ async function describeOutputs(collection: Collection, leaveOut: (name: string, 
     }
     // The size is checked before hashing, because a sparse file can claim any size.
     if (!mayBeUnchanged) checkSize(bytes + size);
-    const entry = await explainReadErrors(name, describeFile(location, name, { hashes: mayBeUnchanged }));
+    const entry = await explainReadErrors(name, () => describeFile(location, name, { hashes: mayBeUnchanged }));
     if (mayBeUnchanged && original.sha256 === entry.sha256) {
       if (!isNamed) continue;
       unchanged.push(name);

@@ -1,4 +1,4 @@
-import type { Dirent } from 'node:fs';
+import { type Dirent, lstatSync, readdirSync } from 'node:fs';
 import { readdir, readlink } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -6,6 +6,7 @@ import type { Layer } from '#agent/drivers/driver.ts';
 import { type Entry, MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
+import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 import { resolveLink } from './resolve-link.ts';
 
@@ -43,16 +44,27 @@ export interface Search {
   readonly isPartial?: boolean;
 }
 
+const SMALL_FOLDER_BYTES = 4096;
+
 export const quoted = (name: string): string => JSON.stringify(name.slice(0, 300));
 
 /** Turns the errors that the program has caused, by the name or mode of a file, into `BadOutput`. */
-export async function explainReadErrors<T>(name: string, read: Promise<T>): Promise<T> {
-  return read.catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'EACCES') throw new BadOutput(`the output ${quoted(name)} is not readable: do not remove its read permission`);
-    if (error.code === 'ENOENT' || error.code === 'ENAMETOOLONG')
-      throw new BadOutput(`the name of the output ${quoted(name)} is too long or not UTF-8`);
-    throw error;
-  });
+export async function explainReadErrors<T>(name: string, read: () => T | Promise<T>): Promise<T> {
+  return shareEventLoop()
+    .then(read)
+    .catch((error: NodeJS.ErrnoException) => {
+      if (error.code === 'EACCES') throw new BadOutput(`the output ${quoted(name)} is not readable: do not remove its read permission`);
+      if (error.code === 'ENOENT' || error.code === 'ENAMETOOLONG')
+        throw new BadOutput(`the name of the output ${quoted(name)} is too long or not UTF-8`);
+      throw error;
+    });
+}
+
+/** A small folder is read with a synchronous call, as small files are. Windows does not report the size of a folder. */
+async function listFolder(folder: string): Promise<Dirent[]> {
+  await shareEventLoop();
+  const isSmall = process.platform !== 'win32' && lstatSync(folder).size <= SMALL_FOLDER_BYTES;
+  return isSmall ? readdirSync(folder, { withFileTypes: true }) : readdir(folder, { withFileTypes: true });
 }
 
 function ignoreUnreadable(error: NodeJS.ErrnoException): never[] {
@@ -128,8 +140,8 @@ export class OutputFinder {
 
   async #visitFolder(folder: VisitedPath): Promise<void> {
     if (folder.isMatched) this.#folders.add(folder.name);
-    const listing = readdir(path.join(this.workdir, folder.real), { withFileTypes: true });
-    const entries = await (folder.isMatched ? explainReadErrors(folder.name, listing) : listing.catch(ignoreUnreadable));
+    const listing = listFolder(path.join(this.workdir, folder.real));
+    const entries = await (folder.isMatched ? explainReadErrors(folder.name, () => listing) : listing.catch(ignoreUnreadable));
     if (folder.isMatched && entries.length === 0 && folder.real !== '' && !this.#inputsByPath.has(folder.real))
       this.emptyFolders.push(folder.name);
     const changed =

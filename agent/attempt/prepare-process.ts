@@ -1,4 +1,4 @@
-import { mkdir } from 'node:fs/promises';
+import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 
 import type { BuildCache } from '#agent/bundle/build-cache.ts';
@@ -156,7 +156,7 @@ async function withOwnTrees<T>(
   const problem = pathProblem(name) ?? (process.platform === 'win32' ? windowsNamesProblem([name]) : null);
   if (problem !== null) throw new Error(`the input file ${JSON.stringify(name.slice(0, 300))} cannot be created: ${problem}`);
   const location = path.join(target, name);
-  await mkdir(path.dirname(location), { recursive: true, mode: 0o755 });
+  mkdirSync(path.dirname(location), { recursive: true, mode: 0o755 });
   const entries = [{ type: 'file', path: name, size: body.size, sha256: body.sha256, executable }] as const;
   return bundles.withFile({ folder: target, name, mode: executable ? 0o755 : 0o644 }, body, transfer, (place) => useTree(place, entries));
 }

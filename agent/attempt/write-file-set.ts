@@ -1,3 +1,4 @@
+import { writeFileSync } from 'node:fs';
 import { chmod, open, truncate, writeFile } from 'node:fs/promises';
 
 import { throttledDiskWork, type Paced } from '#agent/bulk/paced.ts';
@@ -5,7 +6,10 @@ import { hashFile } from '#agent/bundle/fetch-object.ts';
 import { partPath } from '#agent/bundle/output-parts.ts';
 import { hashedContents } from '#runtime/files/file-set-disk.ts';
 import { encodeListing, type FileEntry } from '#runtime/files/file-set.ts';
+import { SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
 import { writeChunks } from '#runtime/files/write-chunks.ts';
+import { joinChunks } from '#runtime/objects/fixed-parts.ts';
+import { MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 export interface OutputFile extends FileEntry {
@@ -32,6 +36,11 @@ export async function writeFileSet(target: string, files: readonly OutputFile[],
       if (await move(entry, part)) return void hashed.push({ ...entry, sha256: await hashFile(part, paced) });
       hashed.push({ ...entry, sha256: yield* hashedContents(entry, entry.location) });
     }
+  }
+  if (files.reduce((sum, { size }) => sum + size, offset) <= MAX_BATCH_BYTES) {
+    const bytes = await joinChunks(throttledDiskWork(paced, bytesUntilNextMovedFile(), []));
+    bytes.set(encodeListing(hashed));
+    return bytes.length <= SMALL_FILE_BYTES ? writeFileSync(target, bytes) : writeFile(target, bytes);
   }
   do {
     await using file = await open(target, hashed.length === 0 ? 'w' : 'a');

@@ -4,6 +4,7 @@ import { bandwidthOf } from '#contract/agent/machine-limits.ts';
 import { UNKNOWN_VITALS, type Vitals } from '#contract/agent/vitals.ts';
 import type { Fence } from '#contract/primitives.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import { LinkSpeed } from '#runtime/net/link-speed.ts';
 import { pause } from '#runtime/net/resumable.ts';
 
 import type { Speed, SpeedRule } from './speed-rules.ts';
@@ -16,7 +17,8 @@ export interface Pace {
   /** Names the purpose to the machine's user. */
   readonly what: string;
   readonly rule: SpeedRule;
-  readonly fence?: Fence;
+  /** The attempts that the work is for. */
+  readonly fence?: Fence | readonly Fence[];
 }
 
 /** What `corpgrid agent status` shows of a piece of bulk work. */
@@ -53,6 +55,7 @@ export class BulkWork {
   readonly host: Pick<Host, 'clock' | 'scheduler'>;
   #vitals = UNKNOWN_VITALS;
   #lastUpload = { rate: 0, at: 0 };
+  readonly #links = { download: new LinkSpeed(), upload: new LinkSpeed() };
   readonly #operations = new Set<Operation>();
   readonly #needs = new Set<{ readonly pace: Pace; readonly key: unknown }>();
   /** For each rate limit, the time from which it lets the next bytes pass. */
@@ -69,7 +72,7 @@ export class BulkWork {
     return bandwidthOf(this.#vitals.limits);
   }
 
-  pace(what: string, rule: SpeedRule, fence?: Fence): Pace {
+  pace(what: string, rule: SpeedRule, fence?: Pace['fence']): Pace {
     return { bulk: this, what, rule, ...(fence && { fence }) };
   }
 
@@ -106,6 +109,11 @@ export class BulkWork {
   /** @throws the signal's reason */
   async untilAllowed(pace: Pace, signal: AbortSignal | undefined): Promise<void> {
     while (this.#speedOf(pace) === 'waiting') await once(this.#events, 'change', { signal }).catch(() => signal?.throwIfAborted());
+  }
+
+  /** The link to the coordinator. Undefined for work that is slowed down, because compression would take the user's processor. */
+  linkFor(pace: Pace, direction: 'download' | 'upload'): LinkSpeed | undefined {
+    return this.#speedOf(pace) === 'full' ? this.#links[direction] : undefined;
   }
 
   recordUpload(bytes: number, ms: number): void {

@@ -1,21 +1,24 @@
 import { createHash } from 'node:crypto';
-import { open, stat, type FileHandle } from 'node:fs/promises';
+import { readFileSync, statSync } from 'node:fs';
+import { open, type FileHandle } from 'node:fs/promises';
 
 import { throttledDiskWork, type Paced, withPageEviction } from '#agent/bulk/paced.ts';
 import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
 import type { Body } from '#contract/primitives.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
-import { writeChunks } from '#runtime/files/write-chunks.ts';
+import { shareEventLoop, SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
+import { writeChunks, writeNewFile } from '#runtime/files/write-chunks.ts';
 
+import { offsetInPack, packedBytes } from './packed-inputs.ts';
 import { storedBytes, type Transfer, TransferError } from './transfer.ts';
 
-function bytesOf({ sha256, size, bytes, get }: Body, transfer: Transfer): AsyncIterable<Uint8Array> | Uint8Array[] {
+function bytesOf(body: Body, transfer: Transfer): AsyncIterable<Uint8Array> | Uint8Array[] {
+  const { sha256, size, bytes, get } = body;
   if (bytes !== undefined) return [bytes];
   if (get === undefined) throw new TransferError(`object ${sha256} has neither inline data nor a download URL`);
-  // The body may itself be a range of a larger object.
-  const first = /^bytes=(\d+)-/.exec(get.headers['range'] ?? '')?.[1];
-  const span = first === undefined ? { start: 0, end: size, size } : { start: Number(first), end: Number(first) + size };
-  return storedBytes(get, span, `object ${sha256}`, transfer);
+  const offset = offsetInPack(body);
+  if (offset !== undefined) return packedBytes(body, get, offset, transfer);
+  return storedBytes(get, { start: 0, end: size, size }, `object ${sha256}`, transfer);
 }
 
 /** The bytes of an object as they arrive from the store. @throws as `checkedBytes` */
@@ -42,14 +45,20 @@ export async function* checkedBytes(body: Body, source: AsyncIterable<Uint8Array
 
 /** Appends an object to an open file. */
 export async function appendObject(body: Body, file: FileHandle, transfer: Transfer, bytes = objectBytes(body, transfer)): Promise<void> {
-  await writeChunks(file, withPageEviction(transfer, bytes, [`/proc/self/fd/${file.fd}`])).catch((cause: unknown) => {
-    const isWrite = cause instanceof Error && 'syscall' in cause;
-    throw isWrite ? new TransferError(`object ${body.sha256} cannot be written`, { cause }) : cause;
-  });
+  await writeChunks(file, withPageEviction(transfer, bytes, [`/proc/self/fd/${file.fd}`])).catch((cause: unknown) =>
+    throwNamingObject(body, cause),
+  );
+}
+
+function throwNamingObject({ sha256 }: Body, cause: unknown): never {
+  const isWrite = cause instanceof Error && 'syscall' in cause;
+  throw isWrite ? new TransferError(`object ${sha256} cannot be written`, { cause }) : cause;
 }
 
 /** Downloads an object into a new file. After a failure the caller removes the file. */
 export async function downloadTo(file: string, body: Body, transfer: Transfer, mode = 0o600): Promise<void> {
+  if (body.size <= SMALL_FILE_BYTES)
+    return writeNewFile(file, objectBytes(body, transfer), mode, body.size).catch((cause: unknown) => throwNamingObject(body, cause));
   const handle = await open(file, 'wx', mode);
   try {
     await appendObject(body, handle, transfer);
@@ -59,8 +68,10 @@ export async function downloadTo(file: string, body: Body, transfer: Transfer, m
 }
 
 export async function hashFile(file: string, paced?: Paced): Promise<string> {
-  const { size } = await stat(file);
+  const { size } = statSync(file);
   const hash = createHash('sha256');
-  for await (const chunk of throttledDiskWork(paced, diskFile(file, size).read(0, size), [file])) hash.update(chunk);
+  await shareEventLoop();
+  const chunks = size > 0 && size <= SMALL_FILE_BYTES ? [readFileSync(file)] : diskFile(file, size).read(0, size);
+  for await (const chunk of throttledDiskWork(paced, chunks, [file])) hash.update(chunk);
   return hash.digest('hex');
 }

@@ -1,10 +1,11 @@
 import { existsSync, readdirSync } from 'node:fs';
-import { rm, stat } from 'node:fs/promises';
+import { rm, stat, unlink } from 'node:fs/promises';
 import path from 'node:path';
 
 import { OUTPUTS_CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import { type ByteFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
+import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
 /**
  * An output on the agent's disk. A large file is not copied into it, but lies beside it as a part:
@@ -33,7 +34,7 @@ export function partsOf(file: string, size: number): { readonly part: string; re
 }
 
 export async function removeOutput(file: string, size: number): Promise<void> {
-  await rm(file, { force: true });
+  await unlink(file).catch(nullIfMissing);
   for (const { part } of partsOf(file, size)) await rm(part, { force: true });
 }
 

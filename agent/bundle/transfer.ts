@@ -3,7 +3,7 @@ import type { PeerDownloads } from '#agent/peers/peer-downloads.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { FailureCause } from '#contract/agent/attempt-report.ts';
 import { stalledFor, storeAnswered } from '#contract/agent/legacy/failure-texts.ts';
-import type { SignedRequest } from '#contract/primitives.ts';
+import type { Body, SignedRequest } from '#contract/primitives.ts';
 import { backoffMs } from '#runtime/actor/backoff.ts';
 import { messageOf } from '#runtime/errors.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
@@ -17,6 +17,10 @@ export interface Transfer extends Paced, Pick<RetryPolicy, 'after'> {
   readonly random: () => number;
   /** The attempt that the objects are for. */
   readonly work?: Pick<AttemptSpec, 'job' | 'terms' | 'chunkLists'> | undefined;
+  /** The inputs of the job's other attempts on this machine, which may share a request with this one's. */
+  readonly otherInputs?: (() => readonly Body[]) | undefined;
+  /** The coordinator accepts compressed uploads. */
+  readonly takesBlocks?: boolean | undefined;
   readonly peers?: PeerDownloads | undefined;
 }
 
@@ -78,15 +82,16 @@ export function storedBytes(
   what: string,
   transfer: Transfer,
 ): AsyncGenerator<Uint8Array> {
-  async function request(range: string, signal: AbortSignal, from: number): Promise<Response> {
-    const response = await fetchSigned({ method, url, headers: { ...headers, range } }, transfer.gridUrl, signal);
+  async function request(range: string, signal: AbortSignal, from: number, more: Readonly<Record<string, string>>): Promise<Response> {
+    const response = await fetchSigned({ method, url, headers: { ...headers, ...more, range } }, transfer.gridUrl, signal);
     if (response.status !== 416 || from === span.start) await expectOk(response, what);
     return response;
   }
   let { start } = span;
   return interruptible(transfer, 'download', async function* (signal) {
     const own = { ...transfer, signal };
-    for await (const piece of throttled(own, 'download', download(retryPolicy(own), request, { ...span, start }))) {
+    const link = url.startsWith('/') ? own.pace?.bulk.linkFor(own.pace, 'download') : undefined;
+    for await (const piece of throttled(own, 'download', download(retryPolicy(own), request, { ...span, start }, link))) {
       start += piece.length;
       yield piece;
     }

@@ -1,3 +1,4 @@
+import { statSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { ReadableStream } from 'node:stream/web';
 
@@ -7,9 +8,13 @@ import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
 import { uploadChunks, type UploadRequest, type UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
+import { fileChunks } from '#runtime/files/file-set-disk.ts';
+import { measuredUpload } from '#runtime/net/measured-transfer.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { Try, withRetries } from '#runtime/net/resumable.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
+import { fixedParts, joinChunks } from '#runtime/objects/fixed-parts.ts';
+import { batchHead, batchLength } from '#runtime/objects/object-batch.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
 import { hashFile } from './fetch-object.ts';
@@ -27,6 +32,8 @@ const SLOW_DISK_BYTES_PER_MS = 10_000;
 const SEND_BYTES = 64 * 1024;
 const MAX_CACHED_CHUNK_LISTS = 16;
 
+type RequestBody = NonNullable<UploadRequest['body']>;
+
 /** The chunk lists of the outputs that wait for their upload, by hash. A missing one is made again. */
 const lists = new Map<string, ChunkList>();
 
@@ -38,7 +45,7 @@ async function splitIntoChunks(file: string, paced: Paced | undefined): Promise<
 
 /** Hashes a file that will be uploaded. The same pass makes the chunk list of a large one. */
 export async function describeUpload(file: string, paced?: Paced): Promise<ObjectRef> {
-  const { size } = await stat(file);
+  const { size } = statSync(file);
   if (size <= OUTPUTS_CHUNKED_ABOVE_BYTES) return { sha256: await hashFile(file, paced), size };
   const { ref, list } = await splitIntoChunks(file, paced);
   evictOldest(lists.set(ref.sha256, list), MAX_CACHED_CHUNK_LISTS);
@@ -46,11 +53,8 @@ export async function describeUpload(file: string, paced?: Paced): Promise<Objec
 }
 
 /** Uploads a file with a presigned request. Repeating an upload is harmless, and a chunked one then continues. */
-export async function uploadFile(file: string, put: SignedRequest, transfer: Transfer): Promise<void> {
-  const tries = interruptible(transfer, 'upload', async function* (signal) {
-    yield await upload(file, put, { ...transfer, signal });
-  });
-  while ((await tries.next()).done !== true);
+export function uploadFile(file: string, put: SignedRequest, transfer: Transfer): Promise<void> {
+  return whileAllowed(transfer, (allowed) => upload(file, put, allowed));
 }
 
 /** Like `uploadFile`, for a result that has waited on the disk. @throws DamagedFileError if the file no longer has the signed bytes */
@@ -63,6 +67,61 @@ export async function uploadOutput(file: string, output: ObjectRef, put: SignedR
   });
 }
 
+/** An output that waits in the journal. */
+export interface WaitingOutput {
+  readonly file: string;
+  readonly output: ObjectRef;
+}
+
+/** Uploads small outputs in one request. If that fails, `uploadOutput` finds out whether one of the files is damaged. */
+export function uploadBatch(outputs: readonly WaitingOutput[], put: SignedRequest, transfer: Transfer): Promise<void> {
+  const size = batchLength(outputs.map(({ output }) => output));
+  async function* encoded(): AsyncGenerator<Uint8Array> {
+    for (const { file, output } of outputs) {
+      // A lost or short file is filled with zeros, which the coordinator refuses. An error in the body would count as one of the network.
+      const bytes = await joinChunks(fileChunks(file, output.size)).catch(() => new Uint8Array());
+      yield batchHead(output);
+      yield bytes.length === output.size ? bytes : new Uint8Array(output.size);
+    }
+  }
+  return whileAllowed(transfer, (allowed) => sendWhole(put, () => ({ size, bytes: fixedParts(encoded(), SEND_BYTES) }), allowed));
+}
+
+async function whileAllowed(transfer: Transfer, run: (transfer: Transfer) => Promise<void>): Promise<void> {
+  const tries = interruptible(transfer, 'upload', async function* (signal) {
+    yield await run({ ...transfer, signal });
+  });
+  while ((await tries.next()).done !== true);
+}
+
+function sendWhole(put: SignedRequest, open: () => RequestBody, transfer: Transfer): Promise<void> {
+  return withRetries(retryPolicy(transfer), async (currentTry) => void (await send({ ...put, body: open() }, transfer, currentTry)));
+}
+
+/** Sends one request, and returns the text of its response. */
+async function send(
+  request: UploadRequest & Partial<Pick<SignedRequest, 'headers'>>,
+  transfer: Transfer,
+  currentTry: Try,
+): Promise<string> {
+  const { method, url, body, headers = { 'content-type': 'application/octet-stream' } } = request;
+  const { pace, takesBlocks, gridUrl } = transfer;
+  async function exchange(init: RequestInit): Promise<string> {
+    const response = await pinnedFetch(new URL(url, gridUrl), { method, signal: currentTry.signal, ...init });
+    await expectOk(response, 'upload of the output');
+    return response.text();
+  }
+  if (body === undefined) return exchange({});
+  const link = takesBlocks === true && url.startsWith('/') ? pace?.bulk.linkFor(pace, 'upload') : undefined;
+  const since = pace?.bulk.host.clock.now() ?? 0;
+  const { reply, sentBytes } = await measuredUpload(link, body, (bytes, framing) => {
+    const pieces = ReadableStream.from(piecesOf({ size: body.size, bytes }, currentTry, pace));
+    return exchange({ headers: { ...headers, ...framing }, body: pieces, ...STREAMED_BODY });
+  });
+  pace?.bulk.recordUpload(sentBytes, pace.bulk.host.clock.now() - since);
+  return reply;
+}
+
 async function upload(file: string, put: SignedRequest, transfer: Transfer): Promise<void> {
   const { pace } = transfer;
   const policy = retryPolicy(transfer);
@@ -70,22 +129,7 @@ async function upload(file: string, put: SignedRequest, transfer: Transfer): Pro
   const { size, openedFiles } = content;
   await using eviction = evictionOf(pace, openedFiles);
 
-  async function send({ method, url, body }: UploadRequest, currentTry: Try): Promise<Response> {
-    const sending = body && { body: ReadableStream.from(piecesOf(body, currentTry, pace)), ...STREAMED_BODY };
-    const type = isChunkedUpload(put) ? { 'content-type': 'application/octet-stream' } : put.headers;
-    const headers = body === undefined ? {} : { ...type, 'content-length': String(body.size) };
-    const since = pace?.bulk.host.clock.now() ?? 0;
-    const response = await pinnedFetch(new URL(url, transfer.gridUrl), { method, headers, signal: currentTry.signal, ...sending });
-    await expectOk(response, 'upload of the output');
-    pace?.bulk.recordUpload(body?.size ?? 0, pace.bulk.host.clock.now() - since);
-    return response;
-  }
-
-  if (!isChunkedUpload(put)) {
-    return withRetries(policy, async (currentTry) =>
-      (await send({ ...put, body: { size, bytes: content.read(0, size) } }, currentTry)).body?.cancel(),
-    );
-  }
+  if (!isChunkedUpload(put)) return sendWhole(put, () => ({ size, bytes: content.read(0, size) }), transfer);
   const [sha256 = ''] = /[0-9a-f]{64}/.exec(put.url) ?? [];
   await uploadChunks({
     url: put.url,
@@ -94,7 +138,7 @@ async function upload(file: string, put: SignedRequest, transfer: Transfer): Pro
     async send(request) {
       const currentTry = new Try(policy);
       try {
-        return (await (await send(request, currentTry)).json()) as UploadState;
+        return JSON.parse(await send(request, transfer, currentTry)) as UploadState;
       } finally {
         currentTry.end();
         await eviction?.countBytes(request.body?.size ?? 0);
@@ -108,11 +152,7 @@ async function upload(file: string, put: SignedRequest, transfer: Transfer): Pro
   lists.delete(sha256);
 }
 
-async function* piecesOf(
-  { size, bytes }: NonNullable<UploadRequest['body']>,
-  currentTry: Try,
-  pace: Paced['pace'],
-): AsyncGenerator<Uint8Array> {
+async function* piecesOf({ size, bytes }: RequestBody, currentTry: Try, pace: Paced['pace']): AsyncGenerator<Uint8Array> {
   // Waiting for the bandwidth limit must not count as a stall.
   currentTry.suspend();
   for await (const chunk of throttled({ pace, signal: currentTry.signal }, 'upload', bytes)) {

@@ -1,4 +1,5 @@
-import { lstat, rm, writeFile } from 'node:fs/promises';
+import { lstatSync, writeFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 
 import { MIB } from '#contract/primitives.ts';
 
@@ -20,13 +21,13 @@ export async function completeOutput(
   try {
     if (signal.aborted) return { ok: false, reason: 'stopped' };
     // A sandbox can be given only files that exist.
-    if (input === undefined) await writeFile(outputPath, '', { flag: 'wx', mode: 0o600 });
+    if (input === undefined) writeFileSync(outputPath, '', { flag: 'wx', mode: 0o600 });
     const result = await run();
     if (!result.ok) {
       await rm(outputPath, { force: true });
       return result;
     }
-    const size = result.bytes?.length ?? (await lstat(outputPath)).size;
+    const size = result.bytes?.length ?? lstatSync(outputPath).size;
     if (size <= limits.outputMiB * MIB) return { ...result, size };
     await rm(outputPath, { force: true });
     explain?.(exceeded('outputMiB', limits.outputMiB));

@@ -1,5 +1,7 @@
+import { closeSync, fsync, openSync } from 'node:fs';
 import { open, rm } from 'node:fs/promises';
 import path from 'node:path';
+import { promisify } from 'node:util';
 
 import { rename } from '#runtime/os/rename.ts';
 import { syncFolder } from '#runtime/os/sync-folder.ts';
@@ -37,10 +39,6 @@ export async function replaceFile(file: string, content: string | Uint8Array): P
 
 /** Flushes a file that another process wrote to disk. */
 export async function syncFile(file: string): Promise<void> {
-  const handle = await open(file, 'r+');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
+  const descriptor = openSync(file, 'r+');
+  await promisify(fsync)(descriptor).finally(() => closeSync(descriptor));
 }

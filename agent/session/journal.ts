@@ -1,6 +1,7 @@
 import { mkdirSync } from 'node:fs';
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import path from 'node:path';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 
 import { partPath, partsOf, removeOutput, wholeOf } from '#agent/bundle/output-parts.ts';
 import type { VoteMessage } from '#contract/agent/agent-link.ts';
@@ -125,6 +126,8 @@ class DiskJournal implements Journal {
   /** By fence, oldest first. */
   readonly #pending = new Map<string, PendingVote>();
   #pendingBytes = 0;
+  readonly #moves: Promise<void>[] = [];
+  #nextFlush: Promise<void> | undefined;
   /** The time of each acknowledged vote, by fence, oldest first. */
   readonly #acknowledged = new Map<string, number>();
 
@@ -154,18 +157,7 @@ class DiskJournal implements Journal {
     // A database that lost a lease may issue its fence again.
     this.#acknowledged.delete(key);
     try {
-      if (output !== undefined) {
-        mkdirSync(this.#outputs, { recursive: true, mode: 0o700 });
-        // Move the output first, because the attempt's folder may be removed at any time. Without its vote it is ignored.
-        const moves = new Map(partsOf(output, vote.output.size).map(({ part, offset }) => [partPath(file, offset), part])).set(
-          file,
-          output,
-        );
-        await Promise.all([...moves].map(([to, from]) => rename(from, to)));
-        for (const { part } of partsOf(file, this.#pending.get(key)?.bytes ?? 0)) if (!moves.has(part)) await rm(part);
-        for (const moved of moves.keys()) await syncFile(moved);
-        await syncFolder(this.#outputs);
-      }
+      if (output !== undefined) await this.#flushAfter(this.#moveIn(output, key, vote.output.size));
       await this.#votes.add(entry);
     } catch (error) {
       // The output would keep a full disk full. Report the original error, not that of the cleanup.
@@ -243,6 +235,27 @@ class DiskJournal implements Journal {
 
   outputOf(fence: Fence): string | null {
     return this.#pending.get(fenceText(fence))?.file ?? null;
+  }
+
+  /** The output is moved before its vote is written, because the attempt's folder may be removed at any time. Without a vote it is ignored. */
+  async #moveIn(output: string, key: string, size: number): Promise<void> {
+    const file = path.join(this.#outputs, key);
+    mkdirSync(this.#outputs, { recursive: true, mode: 0o700 });
+    const moves = new Map(partsOf(output, size).map(({ part, offset }) => [partPath(file, offset), part])).set(file, output);
+    await Promise.all([...moves].map(([to, from]) => rename(from, to)));
+    for (const { part } of partsOf(file, this.#pending.get(key)?.bytes ?? 0)) if (!moves.has(part)) await rm(part);
+    for (const moved of moves.keys()) await syncFile(moved);
+  }
+
+  /** The moves of one iteration of the event loop share a flush of the folder. They end together, so their votes stay a batch. */
+  async #flushAfter(move: Promise<void>): Promise<void> {
+    this.#moves.push(move.catch(() => undefined));
+    await (this.#nextFlush ??= yieldToEventLoop().then(async () => {
+      this.#nextFlush = undefined;
+      await Promise.all(this.#moves.splice(0));
+      await syncFolder(this.#outputs);
+    }));
+    await move;
   }
 
   #isExpired(at: number): boolean {

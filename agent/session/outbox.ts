@@ -1,12 +1,13 @@
 import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
 import { AddressError, ExpiredCredentialsError, TransferError } from '#agent/bundle/transfer.ts';
+import type { WaitingOutput } from '#agent/bundle/upload-file.ts';
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
 import { fenceText, type Fence, type SignedRequest } from '#contract/primitives.ts';
 import type { Settled, Timer } from '#runtime/actor/actor.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import type { Journal } from './journal.ts';
-import { inBatches } from './vote-batches.ts';
+import { inBatches, offersOf } from './vote-batches.ts';
 
 /** A vote that is not settled within this time is sent again, because the reply may have been lost. */
 const RESEND_MS = 60_000;
@@ -25,6 +26,16 @@ export interface OutboxOptions {
   readonly send: (message: FromAgent) => boolean;
   readonly isConnected: () => boolean;
   readonly upload: (file: string, put: SignedRequest, signal: AbortSignal, vote: VoteMessage) => Promise<void>;
+  readonly batches?: {
+    /** Whether the coordinator takes small outputs in batches. */
+    readonly areAccepted: () => boolean;
+    readonly upload: (
+      outputs: readonly WaitingOutput[],
+      put: SignedRequest,
+      signal: AbortSignal,
+      votes: readonly VoteMessage[],
+    ) => Promise<void>;
+  };
   /** The form in which a vote of the journal is sent. */
   readonly outgoing?: (vote: VoteMessage) => VoteMessage;
   /** Called when the store has finally refused the vote's output, or its file is damaged. */
@@ -43,6 +54,8 @@ export interface ResultOutbox {
   enableBatches(): void;
   /** The grid's permission to upload this vote's output; `put` is null if the store already has it. */
   upload(fence: Fence, put: SignedRequest | null): void;
+  /** Like `upload`, for the outputs of these votes in one request. */
+  uploadBatch(fences: readonly Fence[], put: SignedRequest | null): void;
   /** Whether the output of this pending vote still has to be uploaded. */
   needsUpload(fence: Fence): boolean;
   /** The votes whose outputs are being uploaded, or wait for that, by `fenceText`. */
@@ -62,7 +75,7 @@ export interface ResultOutbox {
  * Only the journal survives a restart. Each output is then offered again, and the grid asks for no upload if it already has it.
  */
 export function createOutbox(options: OutboxOptions): ResultOutbox {
-  const { journal, log, now, after, pipe, send, isConnected, upload, refused, outgoing = (vote) => vote } = options;
+  const { journal, log, now, after, pipe, send, isConnected, upload, batches, refused, outgoing = (vote) => vote } = options;
   /** When each vote was offered or sent in this session. The others are sent as soon as the link accepts them. */
   const sentAt = new Map<string, number>();
   const uploads = new Map<string, AbortController>();
@@ -70,6 +83,8 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
   const stored = new Set<string>();
   /** Outputs whose last upload URL was refused. */
   const withRefusedUrl = new Set<string>();
+  /** Outputs whose batch has failed. One damaged file must not cost the others. */
+  const unbatched = new Set<string>();
   /** How many votes of each incomplete batch are in the journal, by signature. */
   const arrived = new Map<string, number>();
   let sendsBatches = false;
@@ -89,9 +104,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
     const due = journal.pending().filter(isDue);
     const awaitingUpload = due.filter(({ fence }) => needsUpload(fence));
     const votes = due.filter(({ fence }) => !needsUpload(fence)).map(outgoing);
-    const offers = awaitingUpload.map(({ fence, job, shard, output }) => {
-      return { message: { type: 'offer' as const, fence, job, shard, output }, fences: [fence] };
-    });
+    const offers = offersOf(awaitingUpload, ({ fence }) => batches?.areAccepted() === true && !unbatched.has(fenceText(fence)));
     const messages = sendsBatches ? inBatches(votes) : votes.map((vote) => ({ message: vote, fences: [vote.fence] }));
     for (const { message, fences } of [...offers, ...messages]) {
       if (!send(message)) return;
@@ -99,10 +112,40 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
     }
   }
 
-  function markStored(key: string): void {
-    stored.add(key);
-    sentAt.delete(key);
+  /** Sends the next message about each of these votes now. */
+  function proceed(keys: readonly string[]): void {
+    for (const key of keys) sentAt.delete(key);
     if (isConnected()) sendDue();
+  }
+
+  function markStored(...keys: string[]): void {
+    for (const key of keys) stored.add(key);
+    proceed(keys);
+  }
+
+  function uploadBatch(fences: readonly Fence[], put: SignedRequest | null): void {
+    const pending = new Map(journal.pending().map((vote) => [fenceText(vote.fence), vote]));
+    const keys = fences
+      .filter(needsUpload)
+      .map(fenceText)
+      .filter((key) => pending.has(key) && !uploads.has(key));
+    if (put === null) return markStored(...keys);
+    // The permission is for exactly these outputs, so the remaining ones need another.
+    if (keys.length < fences.length || batches === undefined) return proceed(keys);
+    const votes = keys.flatMap((key) => pending.get(key) ?? []);
+    const outputs = votes.map(({ fence, output }) => ({ file: journal.outputOf(fence) ?? '', output }));
+    const abort = new AbortController();
+    for (const key of keys) uploads.set(key, abort);
+    pipe(batches.upload(outputs, put, abort.signal, votes), (result) => {
+      const remaining = keys.filter((key) => uploads.get(key) === abort);
+      for (const key of remaining) uploads.delete(key);
+      if (result.ok) return markStored(...remaining);
+      if (!abort.signal.aborted) {
+        log.warn({ error: result.error }, 'a batch of outputs was not stored; each is now uploaded alone');
+        for (const key of remaining) unbatched.add(key);
+      }
+      proceed(remaining);
+    });
   }
 
   return {
@@ -152,6 +195,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
         log.warn({ fence: key, error }, 'an output is not stored yet');
       });
     },
+    uploadBatch,
     needsUpload,
     uploading: () => [...uploads.keys()],
     recall(fences) {
@@ -169,6 +213,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       const key = fenceText(fence);
       sentAt.delete(key);
       stored.delete(key);
+      unbatched.delete(key);
       withRefusedUrl.delete(key);
       uploads.get(key)?.abort();
       uploads.delete(key);

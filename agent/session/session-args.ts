@@ -1,7 +1,9 @@
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import type { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
-import type { BulkWork, Pace } from '#agent/bulk/bulk-work.ts';
+import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
+import type { Transfer } from '#agent/bundle/transfer.ts';
+import type { WaitingOutput } from '#agent/bundle/upload-file.ts';
 import type { Contribute } from '#agent/control/contribution.ts';
 import type { JobRunner } from '#agent/drivers/driver.ts';
 import type { EnvironmentCache } from '#agent/environments/environment-cache.ts';
@@ -48,7 +50,8 @@ export interface SessionArgs {
   readonly peerService?: PeerService | undefined;
   readonly workFolder: string;
   /** Uploads a file with a presigned request. */
-  readonly upload: (file: string, put: SignedRequest, signal: AbortSignal, pace: Pace | undefined, output: ObjectRef) => Promise<void>;
+  readonly upload: (file: string, put: SignedRequest, terms: UploadTerms, output: ObjectRef) => Promise<void>;
+  readonly uploadBatch: (outputs: readonly WaitingOutput[], put: SignedRequest, terms: UploadTerms) => Promise<void>;
   readonly bulk?: BulkWork | undefined;
   /** The agent may never run here again, so it delivers its results before it stops. */
   readonly isLastRun?: boolean;
@@ -67,3 +70,5 @@ export interface SessionArgs {
   readonly onState: (connected: boolean) => void;
   readonly onUpdate?: (order: Extract<ToAgent, { type: 'update' | 'restart' }>, report: (message: FromAgent) => void) => void;
 }
+
+export type UploadTerms = Pick<Transfer, 'signal' | 'pace' | 'takesBlocks'>;

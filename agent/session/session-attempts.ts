@@ -1,6 +1,7 @@
 import type { AttemptOwner, AttemptRef } from '#agent/attempt/attempt.protocol.ts';
 import { createVoteSigner, type VoteSigner } from '#agent/attempt/vote-signer.ts';
 import { WorkerLease } from '#agent/attempt/worker-lease.ts';
+import { ownInputs } from '#agent/bundle/packed-inputs.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
 import { UserInput } from '#agent/interactive/user-input.ts';
 import {
@@ -435,6 +436,7 @@ export class SessionAttempts {
       onStarted,
       onMemory,
       calls: attempt.lease,
+      otherInputs: () => this.commands().flatMap((other) => (other.job === job ? ownInputs(other) : [])),
       user,
     };
     const ref = this.#context.spawn({

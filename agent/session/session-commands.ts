@@ -85,6 +85,7 @@ export class SessionCommands {
       case 'recall':
         return outbox.recall(message.fences);
       case 'upload':
+        if (message.others !== undefined) return outbox.uploadBatch([message.fence, ...message.others], message.put ?? null);
         return outbox.upload(message.fence, message.put ?? null);
       case 'uploadCheckpoint':
         return void attempts.refOf(message.fence)?.uploadCheckpoint({ sha256: message.sha256, put: message.put ?? null });
@@ -139,8 +140,8 @@ export class SessionCommands {
 
   async #run(command: AttemptSpec): Promise<void> {
     const { uplink, attempts, results } = this.#parts;
-    const { fence, partition, reports, codes, voteReports, anyUsage } = command;
-    uplink.accepts = { reports, codes, voteReports, anyUsage };
+    const { fence, partition, reports, codes, voteReports, anyUsage, outputBatches } = command;
+    uplink.accepts = { reports, codes, voteReports, anyUsage, outputBatches };
     if (voteReports === true) results.outbox.enableBatches();
     if (attempts.has(fence) || this.#stoppedEarly.delete(fenceText(fence))) return;
     const refusal = attempts.refusalOf(command);

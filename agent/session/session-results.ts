@@ -9,7 +9,7 @@ import { fenceText, type Fence } from '#contract/primitives.ts';
 
 import { withBasicUsage } from './legacy/basic-usage.ts';
 import { createOutbox, type ResultOutbox } from './outbox.ts';
-import type { SessionArgs } from './session-args.ts';
+import type { SessionArgs, UploadTerms } from './session-args.ts';
 import type { SessionContext } from './session.protocol.ts';
 import type { Uplink } from './uplink.ts';
 
@@ -37,7 +37,7 @@ export class SessionResults {
 
   /** @param onEnd called when a result is settled or lost */
   constructor(context: SessionContext, args: SessionArgs, uplink: Uplink, onEnd: () => void) {
-    const { journal, log, upload, bulk } = args;
+    const { journal, log, upload, uploadBatch } = args;
     this.#context = context;
     this.#args = args;
     this.#uplink = uplink;
@@ -48,14 +48,11 @@ export class SessionResults {
     this.outbox = createOutbox({
       journal,
       log,
-      upload: (file, put, signal, vote) =>
-        upload(
-          file,
-          put,
-          signal,
-          bulk?.pace(`the result of ${describeShard(vote)}`, this.#speedRules.get(vote) ?? resultRule(), vote.fence),
-          vote.output,
-        ),
+      upload: (file, put, signal, vote) => upload(file, put, this.#termsOf([vote], signal), vote.output),
+      batches: {
+        areAccepted: () => uplink.accepts.outputBatches === true,
+        upload: (outputs, put, signal, votes) => uploadBatch(outputs, put, this.#termsOf(votes, signal)),
+      },
       now: () => context.clock.now(),
       after: (ms, run) => context.after(ms, run),
       pipe: (work, then) => context.pipe(work, then),
@@ -162,6 +159,16 @@ export class SessionResults {
     if (this.#unwritten.has(key)) return 'kept';
     await journal.discard(vote.fence);
     return 'stopped';
+  }
+
+  /** The votes belong to one job, and so have the same speed rule. */
+  #termsOf(votes: readonly VoteMessage[], signal: AbortSignal): UploadTerms {
+    const [first] = votes;
+    if (first === undefined) return { signal };
+    const what = `the result of ${describeShard(first)}${votes.length > 1 ? ` and ${votes.length - 1} more` : ''}`;
+    const fences = votes.map(({ fence }) => fence);
+    const pace = this.#args.bulk?.pace(what, this.#speedRules.get(first) ?? resultRule(), fences);
+    return { signal, pace, takesBlocks: this.#uplink.accepts.outputBatches };
   }
 
   #voteToSend({ report, ...vote }: VoteMessage): VoteMessage {

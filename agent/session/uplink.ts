@@ -18,7 +18,7 @@ export class Uplink {
   isConnected = false;
   sessionCount = 0;
   /** The optional fields that the coordinator accepts, according to its last `run` command. */
-  accepts: Pick<AttemptSpec, 'reports' | 'codes' | 'voteReports' | 'anyUsage'> = {};
+  accepts: Pick<AttemptSpec, 'reports' | 'codes' | 'voteReports' | 'anyUsage' | 'outputBatches'> = {};
   readonly link: LinkClient<FromAgent>;
   readonly #backlog = new Backlog<FromAgent>({ send: (message) => this.link.send(message), lane: laneOfReport, maxMessages: MAX_WAITING });
 

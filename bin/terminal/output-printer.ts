@@ -1,4 +1,5 @@
 import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { inOrderWithBytes } from '#sdk/client/results/output-batches.ts';
 import { isAccepted, type OpenOutput, outputBytes } from '#sdk/client/results/shard-output.ts';
 
 import { safeForTerminal, writeTo } from './log-printer.ts';
@@ -24,7 +25,7 @@ export class OutputPrinter {
     const block: Uint8Array[] = [];
     let size = 0;
     try {
-      for (const report of reports.filter(isAccepted)) {
+      for await (const report of inOrderWithBytes(reports.filter(isAccepted), this.#open)) {
         for await (const chunk of outputBytes(report, this.#open)) {
           block.push(chunk);
           if ((size += chunk.length) < BLOCK_BYTES) continue;

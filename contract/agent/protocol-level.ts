@@ -55,6 +55,9 @@ export const ONNX_MODELS = 'onnx-models';
 /** The agent understands `anyUsage` in a command. */
 export const ANY_USAGE = 'any-usage';
 
+/** The agent understands `outputBatches` in a command. */
+export const OUTPUT_BATCHES = 'output-batches';
+
 /** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, and 0.3.0 has 2. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -69,6 +72,7 @@ const LEVELS: readonly (readonly string[])[] = [
     PLACEMENT_REPORTS,
   ],
   [WATCH_RECORDS, DISPLACEMENTS, TUNNELS, SESSIONS, CHAT_REVISION_2, MODEL_TRIALS, ONNX_MODELS, ANY_USAGE],
+  [OUTPUT_BATCHES],
 ];
 
 /** From this level on, an agent delivers no result after one of its cached files was damaged. */

@@ -6,7 +6,7 @@ import { MIB, type SignedRequest } from '../primitives.ts';
 
 /** A larger object has a chunk list, and clients upload it in chunks. */
 export const CHUNKED_ABOVE_BYTES = 4 * MIB;
-/** An agent uploads a larger output in chunks. Smaller ones are many, and go to S3 without passing the coordinator. */
+/** An agent uploads a larger output in chunks. One that is too large for a batch goes to S3 without passing the coordinator. */
 export const OUTPUTS_CHUNKED_ABOVE_BYTES = 32 * MIB;
 
 /** The start of the signed URL of a chunked upload, which is always one of the coordinator. */
@@ -16,6 +16,11 @@ export const CHUNKED_UPLOADS = '/uploads/';
 export function isChunkedUpload({ url }: SignedRequest): boolean {
   return url.startsWith(CHUNKED_UPLOADS);
 }
+
+/** Where clients send a batch. Its body is a stream, which the typed routes cannot send. */
+export const BATCH_UPLOADS = '/api/objects/batch';
+/** The most objects that one request asks about. */
+export const MAX_ASKED_OBJECTS = 1_000;
 
 /** The query of a chunked upload's requests. `token` is signed, and opaque to the sender. */
 export const UploadQuery = z.object({
@@ -33,6 +38,8 @@ export type ObjectOffer =
       readonly put?: SignedRequest;
       /** The URL of a chunked upload. Absent up to `CHUNKED_ABOVE_BYTES`, and from a coordinator up to data format 3. */
       readonly chunked?: string;
+      /** The parts of the chunked upload may be compressed. Absent up to version 0.3.0. */
+      readonly takesBlocks?: true;
     };
 
 /** Within this time a connected agent repeats the offer of an output that it could not upload. */

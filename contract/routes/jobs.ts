@@ -442,7 +442,19 @@ export const JOB_ROUTES = {
     id: 'getOutput',
     summary: 'Download the output of a shard',
     roles: VIEWERS,
+    description: 'With `checked=false`, the coordinator leaves the check of the SHA-256 to the client.',
     params: ByShard,
+    query: z.object({ checked: z.enum(['true', 'false']).optional() }),
+    response: [BINARY],
+  },
+  'GET /api/jobs/:id/output-batch': {
+    id: 'getOutputBatch',
+    summary: 'Download the small outputs of several shards',
+    roles: VIEWERS,
+    description:
+      'The client checks the hashes, and requests what is absent or wrong alone. docs/reference/file-formats.md describes a batch.',
+    params: ByJob,
+    query: z.strictObject({ shards: z.string().regex(/^\d{1,7}(,\d{1,7}){0,255}$/, 'expected 1 to 256 indexes, separated by commas') }),
     response: [BINARY],
   },
 } satisfies Routes;

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import type { VerifyReport } from '../api/upkeep/object-faults.ts';
 import { SweepOrder, type SweepReport } from '../api/upkeep/sweep-report.ts';
-import { type ObjectOffer, UploadQuery } from '../data/uploads.ts';
+import { MAX_ASKED_OBJECTS, type ObjectOffer, UploadQuery } from '../data/uploads.ts';
 import { ObjectRef, Sha256, SINGLE_UPLOAD_LIMIT } from '../primitives.ts';
 import { ADMINS, BINARY, json, NO_KEY, type Routes, SUBMITTERS } from './route.ts';
 
@@ -17,6 +17,12 @@ const CHUNKED = {
   params: ByHash,
   query: UploadQuery,
 };
+const BATCH = {
+  description: 'docs/reference/file-formats.md describes a batch.',
+  upload: { [BINARY]: {} },
+  response: z.object({ objects: z.number() }),
+  streamed: true,
+} as const;
 const SIGNED = { wildcard: 'path', description: 'Use the signed URL as it was issued. This route does not exist on a grid with S3.' };
 
 export const OBJECT_ROUTES = {
@@ -40,6 +46,30 @@ export const OBJECT_ROUTES = {
     streamed: true,
     description: 'For browsers, which cannot use a signed request to S3.',
     audit: ['jobs', 'upload/uploaded the file {hash}', 'step'],
+  },
+  'POST /api/objects/missing': {
+    id: 'findMissingObjects',
+    summary: 'Find the files that have to be uploaded',
+    roles: SUBMITTERS,
+    body: z.strictObject({ objects: z.array(ObjectRef).max(MAX_ASKED_OBJECTS) }),
+    response: z.object({ missing: z.array(Sha256) }),
+    audit: ['jobs', 'start/started an upload', 'step'],
+  },
+  'POST /api/objects/batch': {
+    id: 'uploadBatch',
+    summary: 'Upload small files in one request',
+    roles: SUBMITTERS,
+    ...BATCH,
+    audit: ['jobs', 'upload/uploaded a batch of files', 'step'],
+  },
+  'PUT /uploads/:sha256/batch': {
+    id: 'putOutputBatch',
+    summary: 'Upload an agent’s small outputs to a signed URL',
+    roles: NO_KEY,
+    params: ByHash,
+    query: UploadQuery.pick({ token: true }),
+    ...BATCH,
+    audit: false,
   },
   'POST /uploads/:sha256': {
     id: 'startChunkedUpload',

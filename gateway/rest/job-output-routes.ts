@@ -4,8 +4,12 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
 import { deleteDamaged } from '#actors/job/damaged-object.ts';
+import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { mapBounded } from '#runtime/map-bounded.ts';
+import { acceptsBlocks, IS_IN_BLOCKS, toBlocks } from '#runtime/net/deflate-blocks.ts';
+import { batchHead, cutIntoBatches, MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
 import { DamagedObject } from '#runtime/objects/verified-reads.ts';
 import { jsonArray } from '#runtime/json-array.ts';
 import { parseRange } from '#runtime/objects/byte-range.ts';
@@ -13,6 +17,16 @@ import { parseRange } from '#runtime/objects/byte-range.ts';
 import type { GatewayArgs } from '../context.ts';
 import { whenClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
+
+const MAX_PARALLEL_READS = 16;
+/** An output is untrusted data from a user's program: a browser must not run it as a page of this origin. */
+const OUTPUT_HEADERS = {
+  'content-type': 'application/octet-stream',
+  'content-disposition': 'attachment',
+  'content-security-policy': "sandbox; default-src 'none'",
+};
+
+const blockStream = (source: Readable | Uint8Array[]): Readable => Readable.from(toBlocks(source), { objectMode: false });
 
 /** The outputs and receipts of jobs. */
 export function jobOutputRoutes(serve: Serve, { jobs, services }: GatewayArgs): void {
@@ -35,8 +49,23 @@ export function jobOutputRoutes(serve: Serve, { jobs, services }: GatewayArgs): 
     return sendOutput(reply, await jobs.output(id, summary.shards - 1, scope));
   });
 
-  serve('GET /api/jobs/:id/shards/:index/output', async ({ params: { id, index }, scope, reply }) => {
-    return sendOutput(reply, await jobs.output(id, index, scope));
+  serve('GET /api/jobs/:id/shards/:index/output', async ({ params: { id, index }, query, scope, reply }) => {
+    return sendOutput(reply, await jobs.output(id, index, scope), query.checked !== 'false');
+  });
+
+  serve('GET /api/jobs/:id/output-batch', async ({ params: { id }, query, scope, reply }) => {
+    const shards = query.shards.split(',').map(Number);
+    const from = Math.min(...shards);
+    const accepted = await jobs.outputs(id, scope, { from, to: Math.min(Math.max(...shards) + 1, from + MAX_SHARD_REPORTS) });
+    const wanted = accepted.filter(({ index, ref }) => shards.includes(index) && ref.size <= MAX_BATCH_BYTES);
+    const [refs = []] = cutIntoBatches([...new Map(wanted.map(({ ref }) => [ref.sha256, ref])).values()], ({ size }) => size);
+    const parts = await mapBounded(refs, MAX_PARALLEL_READS, async (ref) => {
+      const bytes = await objects.read(ref);
+      return bytes === null ? [] : [batchHead(ref), bytes];
+    });
+    const batch = Buffer.concat(parts.flat());
+    void reply.headers(OUTPUT_HEADERS);
+    return acceptsBlocks(reply.request.headers) ? reply.headers(IS_IN_BLOCKS).send(blockStream([batch])) : reply.send(batch);
   });
 
   serve('GET /api/jobs/:id/shards/:index/chunks', async ({ params: { id, index }, scope, reply }) => {
@@ -70,16 +99,15 @@ export function jobOutputRoutes(serve: Serve, { jobs, services }: GatewayArgs): 
     return jobs.exportResults(params.id, body, scope, left.signal);
   });
 
-  async function sendOutput(reply: FastifyReply, { ref, bytes }: { ref: ObjectRef; bytes: Uint8Array | null }): Promise<FastifyReply> {
-    // An output is untrusted data from a user's program: a browser must not run it as a page of this origin.
-    void reply
-      .type('application/octet-stream')
-      .header('content-disposition', 'attachment')
-      .header('content-security-policy', "sandbox; default-src 'none'")
-      .header('etag', `"${ref.sha256}"`);
+  async function sendOutput(
+    reply: FastifyReply,
+    { ref, bytes }: { ref: ObjectRef; bytes: Uint8Array | null },
+    isChecked = true,
+  ): Promise<FastifyReply> {
+    void reply.headers({ ...OUTPUT_HEADERS, etag: `"${ref.sha256}"` });
     if (bytes !== null) return reply.send(Buffer.from(bytes));
     const range = wantedPart(reply.request, ref);
-    const opened = await objects.open(ref.sha256, range);
+    const opened = await (isChecked || !objects.openUnchecked ? objects.open(ref.sha256, range) : objects.openUnchecked(ref.sha256, range));
     if (opened === null) throw new GridError('OBJECT_MISSING', `object ${ref.sha256} is missing from the store`);
     if (opened.size !== ref.size) {
       opened.stream.destroy();
@@ -87,6 +115,12 @@ export function jobOutputRoutes(serve: Serve, { jobs, services }: GatewayArgs): 
       throw new DamagedObject(ref.sha256);
     }
     if (range !== undefined) void reply.code(206).header('content-range', `bytes ${range.first}-${range.last}/${ref.size}`);
+    if (acceptsBlocks(reply.request.headers)) {
+      // A generator that was never started does not close its source, or listen for its errors.
+      const blocks = blockStream(opened.stream).once('close', () => opened.stream.destroy());
+      opened.stream.once('error', (error) => blocks.destroy(error));
+      return reply.headers(IS_IN_BLOCKS).send(blocks);
+    }
     const length = range === undefined ? opened.size : range.last - range.first + 1;
     return reply.headers({ 'accept-ranges': 'bytes', 'content-length': length }).send(opened.stream satisfies Readable);
   }

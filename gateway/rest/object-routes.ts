@@ -23,7 +23,10 @@ export function objectRoutes(serve: Serve, { services, host, retention, diskFull
     return {
       state: 'missing',
       ...(ref.size <= SINGLE_UPLOAD_LIMIT && { put: await services.objects.presignPut(ref, UPLOAD_TTL_SECONDS, tenant) }),
-      ...(ref.size > CHUNKED_ABOVE_BYTES && { chunked: chunkedUploadUrl(services.key, { object: ref, tenant }, host.clock.wall()) }),
+      ...(ref.size > CHUNKED_ABOVE_BYTES && {
+        chunked: chunkedUploadUrl(services.key, { object: ref, tenant }, host.clock.wall()),
+        takesBlocks: true,
+      }),
     };
   });
 

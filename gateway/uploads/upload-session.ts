@@ -3,6 +3,7 @@ import type { Readable } from 'node:stream';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import type { UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { GridError } from '#runtime/errors.ts';
+import { decodedBody } from '#runtime/net/deflate-blocks.ts';
 
 import type { Uploader } from './receive-object.ts';
 
@@ -20,9 +21,16 @@ const IDLE_MS = 120_000;
 /** The longest delay of a response. An agent treats ten seconds without one as a stall. */
 const ANSWER_MS = 4_000;
 
+/** The body of a PUT, and its value of `ENCODING_HEADER`. */
+export interface SentPart {
+  readonly offset: number;
+  readonly body: Readable;
+  readonly encoding?: unknown;
+}
+
 type Phase =
   | { readonly is: 'working' | 'stored' }
-  | { readonly is: 'wants'; readonly start: number; readonly end: number; readonly take: (body: Readable) => void }
+  | { readonly is: 'wants'; readonly start: number; readonly end: number; readonly take: (part: SentPart) => void }
   | { readonly is: 'receiving'; readonly body: Readable }
   | { readonly is: 'failed'; readonly error: unknown };
 
@@ -82,7 +90,7 @@ export class UploadSession {
    *
    * @throws the error of the write
    */
-  async answer(part?: { readonly offset: number; readonly body: Readable }): Promise<UploadState> {
+  async answer(part?: SentPart): Promise<UploadState> {
     this.#activeAt = this.#host.clock.now();
     // The uploader has given up on that request, although its connection may look open.
     if (this.#phase.is === 'receiving') await this.#untilBodyEnds(this.#phase.body.destroy());
@@ -91,7 +99,7 @@ export class UploadSession {
       const phase = this.#phase;
       if (phase.is === 'wants' && phase.start === part.offset) {
         this.#enter({ is: 'receiving', body: part.body });
-        phase.take(part.body);
+        phase.take(part);
         await this.#untilBodyEnds(part.body);
       }
       // Most clients read the response only after they have sent everything.
@@ -137,19 +145,21 @@ export class UploadSession {
       if (body !== null && this.#stopped.signal.aborted && this.#isReceiving(body)) body.destroy();
     });
     for (let at = start; at < end && !signal.aborted;) {
-      const taken = Promise.withResolvers<Readable>();
+      const taken = Promise.withResolvers<SentPart>();
       this.#enter({ is: 'wants', start: at, end, take: taken.resolve });
-      body = await Promise.race([taken.promise, aborted.promise]);
-      if (body === null) return;
+      const part = await Promise.race([taken.promise, aborted.promise]);
+      if (part === null) return;
+      body = part.body;
       try {
-        for await (const piece of body.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
+        for await (const piece of decodedBody(body.iterator({ destroyOnReturn: false }), part.encoding, end - at)) {
           this.#activeAt = this.#host.clock.now();
           const wanted = piece.subarray(0, end - at);
           at += wanted.length;
           yield wanted;
           if (at === end) break;
         }
-      } catch {
+      } catch (error) {
+        if (error instanceof GridError) throw error;
         this.#hasBroken = true;
       } finally {
         if (this.#isReceiving(body)) this.#enter({ is: 'working' });

@@ -1,5 +1,3 @@
-import type { Readable } from 'node:stream';
-
 import type { UploadGrant } from '#actors/services/chunks/upload-token.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -9,7 +7,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { ownersOf, receiveObject, type Uploader } from './receive-object.ts';
-import { UploadSession } from './upload-session.ts';
+import { type SentPart, UploadSession } from './upload-session.ts';
 
 /** The chunked uploads in progress on this coordinator. They are in memory: after a restart, a new session continues each. */
 
@@ -56,7 +54,7 @@ export class UploadSessions {
   }
 
   /** @throws the error that has ended the session, once */
-  async answer(grant: UploadGrant, id: string, part?: { readonly offset: number; readonly body: Readable }): Promise<UploadState> {
+  async answer(grant: UploadGrant, id: string, part?: SentPart): Promise<UploadState> {
     const owner = ownersOf(grant).listOwner;
     const { sha256 } = grant.object;
     const upload = this.#uploads.get(id);

@@ -1,11 +1,11 @@
 import { sha256Of } from '../files/file-platform.ts';
 
 /** Hashing a smaller input takes less time than handing it to another thread. */
-const MIN_THREAD_BYTES = 64 * 1024;
+const MIN_THREAD_BYTES = 32 * 1024;
 
 /**
- * The SHA-256 of a chunk, computed on another thread, because the caller's thread hashes the whole object. The caller may reuse `bytes` as
- * soon as this returns: Web Crypto copies its input.
+ * The SHA-256 of a chunk, computed on another thread. The caller may reuse `bytes` as soon as this returns:
+ * Web Crypto copies its input.
  */
 export async function hashChunk(bytes: Uint8Array): Promise<string> {
   // Browsers do not provide `crypto.subtle` to pages on plain HTTP.

@@ -35,7 +35,7 @@ export function extractFileSet(
       const location = await prepare(entry);
       if (entry.type === 'link') links.push({ target: entry.target, location });
       if (entry.type === 'file') onFile?.(location);
-      if (entry.type === 'file') await writeNewFile(location, reader.contents(entry), entry.executable ? 0o755 : 0o644);
+      if (entry.type === 'file') await writeNewFile(location, reader.contents(entry), entry.executable ? 0o755 : 0o644, entry.size);
     }
     await reader.finish();
     // Links come last, so nothing is created through one, even where the file system ignores letter case.

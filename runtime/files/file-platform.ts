@@ -70,8 +70,8 @@ export interface FilePlatform {
   readonly readChunks: (location: string) => AsyncIterable<Uint8Array>;
   /** With `regular`, it does not follow a link and does not wait for the writer of a FIFO. */
   readonly open: (location: string, mode?: 'regular') => Promise<OpenFile>;
-  /** Does not wait for the writer of a FIFO. */
-  readonly openSync: (location: string) => OpenFileSync;
+  /** Does not wait for the writer of a FIFO. With `regular`, it does not follow a link. */
+  readonly openSync: (location: string, mode?: 'regular') => OpenFileSync;
   readonly createSha256: () => Hash;
   /** Cheaper than `createSha256` for small inputs. */
   readonly sha256Of: (bytes: Uint8Array) => string;
@@ -105,8 +105,8 @@ const node: FilePlatform = {
   readText: (location) => fs.readFileSync(location, 'utf8'),
   readChunks: (location) => fs.createReadStream(location),
   open: (location, mode) => fs.promises.open(location, mode === 'regular' ? O_RDONLY | O_NOFOLLOW | O_NONBLOCK : O_RDONLY),
-  openSync(location) {
-    const descriptor = fs.openSync(location, O_RDONLY | O_NONBLOCK);
+  openSync(location, mode) {
+    const descriptor = fs.openSync(location, O_RDONLY | O_NONBLOCK | (mode === 'regular' ? O_NOFOLLOW : 0));
     return {
       stat: () => fs.fstatSync(descriptor),
       read: (buffer, length, position) => fs.readSync(descriptor, buffer, 0, length, position),

@@ -1,18 +1,26 @@
 import { isExecutable } from './executable.ts';
-import { createSha256, open, type OpenFile } from './file-platform.ts';
+import { createSha256, open, openSync } from './file-platform.ts';
 import { encodeListing, type Entry, type FileEntry, FileSetError } from './file-set.ts';
+import { readSmallFile, shareEventLoop, SMALL_FILE_BYTES } from './small-files.ts';
 
 /** Makes file sets from files on disk. Memory use does not depend on the size of the files. */
 
-const CHUNK_BYTES = 512 * 1024;
+const CHUNK_BYTES = 1024 * 1024;
 
-async function* chunksOf(handle: OpenFile, size: number): AsyncGenerator<Uint8Array> {
-  for (let at = 0; at < size;) {
-    const buffer = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, size - at));
-    const { bytesRead } = await handle.read(buffer, 0, buffer.length, at);
-    if (bytesRead === 0) return;
-    at += bytesRead;
-    yield buffer.subarray(0, bytesRead);
+/** The first `size` bytes of a regular file, or all of a shorter one. */
+export async function* fileChunks(location: string, size: number): AsyncGenerator<Uint8Array> {
+  if (size <= SMALL_FILE_BYTES) return yield await readSmallFile(location, size);
+  const handle = await open(location, 'regular');
+  try {
+    for (let at = 0; at < size;) {
+      const buffer = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, size - at));
+      const { bytesRead } = await handle.read(buffer, 0, buffer.length, at);
+      if (bytesRead === 0) return;
+      at += bytesRead;
+      yield buffer.subarray(0, bytesRead);
+    }
+  } finally {
+    await handle.close();
   }
 }
 
@@ -23,15 +31,16 @@ async function* chunksOf(handle: OpenFile, size: number): AsyncGenerator<Uint8Ar
  * @throws if it is a link or not a regular file
  */
 export async function describeFile(location: string, name: string, { hashes = true } = {}): Promise<FileEntry> {
-  const handle = await open(location, 'regular');
+  await shareEventLoop();
+  const file = openSync(location, 'regular');
   try {
-    const stats = await handle.stat();
+    const stats = file.stat();
     if (!stats.isFile()) throw new FileSetError(`${JSON.stringify(name)} is not a regular file`);
     const hash = createSha256();
-    for await (const chunk of chunksOf(handle, hashes ? stats.size : 0)) hash.update(chunk);
+    if (hashes) for await (const chunk of fileChunks(location, stats.size)) hash.update(chunk);
     return { type: 'file', path: name, size: stats.size, sha256: hash.digest('hex'), executable: isExecutable(location, stats.mode) };
   } finally {
-    await handle.close();
+    file.close();
   }
 }
 
@@ -50,17 +59,12 @@ export async function* fileSetBytes(entries: readonly Entry[], locate: (entry: F
 
 /** Yields the contents of an entry's file, and returns their SHA-256. @throws FileSetError if the file has become shorter */
 export async function* hashedContents(entry: FileEntry, location: string): AsyncGenerator<Uint8Array, string> {
-  const handle = await open(location, 'regular');
   const hash = createSha256();
   let missing = entry.size;
-  try {
-    for await (const chunk of chunksOf(handle, entry.size)) {
-      hash.update(chunk);
-      missing -= chunk.length;
-      yield chunk;
-    }
-  } finally {
-    await handle.close();
+  for await (const chunk of fileChunks(location, entry.size)) {
+    hash.update(chunk);
+    missing -= chunk.length;
+    yield chunk;
   }
   if (missing > 0) throw changedError(entry);
   return hash.digest('hex');

@@ -40,6 +40,10 @@ export class FileSetError extends Error {
   override readonly name = 'FileSetError';
 }
 
+export function mismatchError({ path }: FileEntry): FileSetError {
+  return new FileSetError(`${JSON.stringify(path)}: the contents do not match their SHA-256`);
+}
+
 export function sortEntries<E extends Entry>(entries: readonly E[]): E[] {
   return entries.toSorted((a, b) => comparePaths(a.path, b.path));
 }
@@ -89,6 +93,8 @@ export interface FileSetReader {
   readonly totalBytes: number;
   /** The contents of the next regular file. Read every file, in order. Throws FileSetError at the end if the SHA-256 differs. */
   contents(entry: FileEntry): AsyncGenerator<Uint8Array>;
+  /** Like `contents`, for a caller that checks the SHA-256 on another thread. */
+  uncheckedContents(entry: FileEntry): AsyncGenerator<Uint8Array>;
   /** Reads the source to its end. @throws FileSetError if bytes follow the last file */
   finish(): Promise<void>;
 }
@@ -126,16 +132,22 @@ export async function readFileSet<T>(source: Source, use: (reader: FileSetReader
     return Buffer.concat(parts);
   }
 
-  async function* contents({ path, size, sha256 }: FileEntry): AsyncGenerator<Uint8Array> {
-    const hash = createSha256();
+  async function* uncheckedContents({ path, size }: FileEntry): AsyncGenerator<Uint8Array> {
     for (let left = size; left > 0;) {
       const chunk = await take(left);
       if (chunk.length === 0) throw new FileSetError(`${JSON.stringify(path)}: the data ends before the file does`);
       left -= chunk.length;
+      yield chunk;
+    }
+  }
+
+  async function* contents(entry: FileEntry): AsyncGenerator<Uint8Array> {
+    const hash = createSha256();
+    for await (const chunk of uncheckedContents(entry)) {
       hash.update(chunk);
       yield chunk;
     }
-    if (hash.digest('hex') !== sha256) throw new FileSetError(`${JSON.stringify(path)}: the contents do not match their SHA-256`);
+    if (hash.digest('hex') !== entry.sha256) throw mismatchError(entry);
   }
 
   async function finish(): Promise<void> {
@@ -149,7 +161,7 @@ export async function readFileSet<T>(source: Source, use: (reader: FileSetReader
     const entries = parseListing(listing);
     const listingBytes = magic.length + listing.length;
     const totalBytes = entries.reduce((sum, entry) => sum + (entry.type === 'file' ? entry.size : 0), listingBytes);
-    return await use({ entries, listingBytes, totalBytes, contents, finish });
+    return await use({ entries, listingBytes, totalBytes, contents, uncheckedContents, finish });
   } finally {
     await chunks.return();
   }

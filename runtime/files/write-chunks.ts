@@ -1,4 +1,8 @@
+import { writeFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
+
+import { joinChunks } from '../objects/fixed-parts.ts';
+import { shareEventLoop, SMALL_FILE_BYTES } from './small-files.ts';
 
 /** A chunk from a socket has at most 64 KiB, and one write for each takes longer than hashing it. */
 const BATCH_BYTES = 1024 * 1024;
@@ -47,8 +51,12 @@ export async function writeChunks(file: FileHandle, chunks: Chunks, { flushesEar
   await flushing;
 }
 
-/** `writeChunks` for a file that does not exist yet. After a failure the caller removes it. */
-export async function writeNewFile(path: string, chunks: Chunks, mode = 0o666): Promise<void> {
+/** `writeChunks` for a file of at most `size` bytes that does not exist yet. After a failure the caller removes it. */
+export async function writeNewFile(path: string, chunks: Chunks, mode = 0o666, size = Infinity): Promise<void> {
+  if (size <= SMALL_FILE_BYTES) {
+    await shareEventLoop();
+    return writeFileSync(path, await joinChunks(chunks), { flag: 'wx', mode });
+  }
   const file = await open(path, 'wx', mode);
   try {
     await writeChunks(file, chunks);

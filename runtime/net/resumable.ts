@@ -1,5 +1,9 @@
 import type { Cancellable } from '#runtime/actor/host.ts';
 
+import { BLOCK_BYTES } from './deflate-blocks.ts';
+import type { LinkSpeed } from './link-speed.ts';
+import { MeasuredDownload } from './measured-transfer.ts';
+
 /** Requests that are repeated after a failure, and the download that resumes after the last byte received. */
 
 export interface RetryPolicy {
@@ -65,17 +69,28 @@ export interface Span {
   readonly size?: number | undefined;
 }
 
-/** Sends a GET with this `Range` header, which starts at the byte `from`. It rejects unless the status is 200, 206 or 416. */
-export type RangeRequest = (range: string, signal: AbortSignal, from: number) => Promise<Response>;
+/** Sends a GET with this `Range` header, which starts at the byte `from`, and with `headers`. It rejects unless the status is 200, 206 or 416. */
+export type RangeRequest = (
+  range: string,
+  signal: AbortSignal,
+  from: number,
+  headers: Readonly<Record<string, string>>,
+) => Promise<Response>;
 
 /**
  * Yields each byte of the span once. After a failure it requests the rest; if the server ignores the range, it skips what it has yielded.
  * The caller checks size and hash, because the file may be shorter or longer than `size`. The stall timer is stopped while the caller
  * handles a chunk.
  *
+ * @param link the link to a coordinator, which compresses if that is slow
  * @throws as `withRetries`
  */
-export async function* download(policy: RetryPolicy, request: RangeRequest, { start, end, size }: Span): AsyncGenerator<Uint8Array> {
+export async function* download(
+  policy: RetryPolicy,
+  request: RangeRequest,
+  { start, end, size }: Span,
+  link?: LinkSpeed,
+): AsyncGenerator<Uint8Array> {
   // A span that ends with the file has no limit, so that the caller notices a file that is too long.
   const limit = end === size ? Infinity : end;
   for (let next = start, failures = 0; next < end;) {
@@ -83,10 +98,13 @@ export async function* download(policy: RetryPolicy, request: RangeRequest, { st
     const currentTry = new Try(policy);
     let response: Response | undefined;
     try {
-      response = await request(`bytes=${from}-${end === size ? '' : end - 1}`, currentTry.signal, from);
+      const measured = new MeasuredDownload(link, end - from);
+      response = await request(`bytes=${from}-${end === size ? '' : end - 1}`, currentTry.signal, from, measured.headers);
       if (response.status === 416) return;
       let at = firstByteOf(response, from);
-      for await (const chunk of response.body ?? []) {
+      // A server that ignores the range has a block that crosses its end.
+      const maxBytes = end - at + (response.status === 206 || end === size ? 0 : BLOCK_BYTES);
+      for await (const chunk of measured.read(response.headers, response.body ?? [], maxBytes, () => currentTry.progressed())) {
         const fresh = chunk.subarray(next - at, limit - at);
         at += chunk.length;
         if (fresh.length > 0) {

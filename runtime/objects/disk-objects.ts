@@ -1,7 +1,9 @@
-import { createHash, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
+import { writeFile } from 'node:fs';
 import { link, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
 
 import { GridError } from '#runtime/errors.ts';
 import { writeChunks } from '#runtime/files/write-chunks.ts';
@@ -11,11 +13,13 @@ import { isMissing, nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
 import { syncFolder } from '#runtime/os/sync-folder.ts';
 
-import { diskReader, objectFile, openToRead, quarantineFile } from './disk-reader.ts';
+import { StreamHash, hashStream } from '../chunks/stream-hash.ts';
+import { diskReader, objectFile, openToRead, quarantineFile, readExactly } from './disk-reader.ts';
 import { resumeOnDisk } from './disk-resume.ts';
-import { checkedName, checkExpectation, checkReceived, tooLarge } from './validation.ts';
+import { totalSize } from './object-batch.ts';
+import { checkedName, checkExpectation, checkHashes, checkReceived, tooLarge } from './validation.ts';
 import { createObjectHandler, type MayRead } from './object-handler.ts';
-import { isSha256, type ObjectRef, type Objects } from './objects.ts';
+import { type HeldObject, isSha256, type ObjectRef, type Objects } from './objects.ts';
 import { createUrlSigner, type UrlSignerOptions } from './signed-url.ts';
 import { stagingArea } from './staging.ts';
 
@@ -60,7 +64,7 @@ const SPACE_CHECK_BYTES = 64 * 1024 ** 2;
 /** A temporary file that is unchanged for this long is abandoned, because no request waits as long for its body. */
 const ABANDONED_MS = 3_600_000;
 const IDLE_UPLOAD_MS = 600_000;
-const MAX_PARALLEL_RENAMES = 8;
+const MAX_PARALLEL_FILES = 8;
 /** A client could notice the time that reading or deleting a larger file takes. */
 const LARGE_BYTES = 1024 ** 2;
 
@@ -144,8 +148,32 @@ export async function openDiskObjects({
     }
   }
 
+  /** The files are flushed concurrently, and then their folders, so that they share the commits of the file system's journal. */
+  async function putAll(all: readonly HeldObject[]): Promise<void> {
+    const refs = all.map(({ ref }) => ref);
+    for (const ref of refs) checkExpectation(ref, maxSize);
+    await Promise.all([checkHashes(all), checkFreeSpace(totalSize(refs))]);
+    await mapBounded(all, MAX_PARALLEL_FILES, async ({ ref, bytes }) => {
+      const temporary = join(uploads, randomUUID());
+      try {
+        await promisify(writeFile)(temporary, bytes, { flag: 'wx', mode: 0o600, flush: true });
+        await (ref.size > LARGE_BYTES ? replace(temporary, ref.sha256) : rename(temporary, fileOf(ref.sha256)));
+      } catch (error) {
+        await rm(temporary, { force: true });
+        throw asDiskFullError(error, folder);
+      }
+    });
+    await syncFoldersOf(refs.map(({ sha256 }) => sha256));
+  }
+
+  async function syncFoldersOf(hashes: readonly string[]): Promise<void> {
+    await mapBounded([...new Set(hashes.map(folderOf))], MAX_PARALLEL_FILES, syncFolder);
+  }
+
   const objects: Objects = {
     ...diskReader(folder),
+    putAll,
+    read: async ({ sha256, size }) => readExactly(fileOf(sha256), size),
     put: async (source, expected) => (await store(source instanceof Uint8Array ? source : copied(source), expected)).ref,
     resume: (owner, ref) => resumeOnDisk({ folder: partial, hasRoom: room.hasRoom, storeThrough }, owner, ref),
 
@@ -199,8 +227,8 @@ export async function openDiskObjects({
 
     async promoteStaged(tenant, hashes) {
       const area = stagingArea(tenant);
-      await mapBounded(hashes, MAX_PARALLEL_RENAMES, (sha256) => replace(stagedFileOf(area, sha256), sha256).catch(nullIfMissing));
-      await mapBounded([...new Set(hashes.map(folderOf))], MAX_PARALLEL_RENAMES, syncFolder);
+      await mapBounded(hashes, MAX_PARALLEL_FILES, (sha256) => replace(stagedFileOf(area, sha256), sha256).catch(nullIfMissing));
+      await syncFoldersOf(hashes);
     },
 
     presignPut: async ({ sha256, size }, ttlSeconds, stageFor) =>
@@ -254,7 +282,7 @@ async function writeSynced(
   source: AsyncIterable<Uint8Array> | Uint8Array,
   { expected, limit, checkFreeSpace }: WriteChecks,
 ): Promise<ObjectRef> {
-  const hash = createHash('sha256');
+  using hash = new StreamHash();
   let size = 0;
   async function* checked(): AsyncGenerator<Uint8Array> {
     let nextCheckAt = 0;
@@ -265,14 +293,14 @@ async function writeSynced(
         await checkFreeSpace(Math.max(expected.size ?? 0, size) - (size - chunk.length));
         nextCheckAt = size + SPACE_CHECK_BYTES;
       }
-      hash.update(chunk);
+      await hash.update(chunk);
       yield chunk;
     }
   }
   const file = await open(path, 'wx', 0o600);
   try {
     await writeChunks(file, checked(), { flushesEarly: true });
-    const ref = { sha256: hash.digest('hex'), size };
+    const ref = { sha256: await hash.digest(), size };
     checkReceived(ref, expected);
     await file.sync();
     return ref;
@@ -333,8 +361,5 @@ function diskRoom(
 
 async function hasHash(path: string, sha256: string): Promise<boolean> {
   const file = await openToRead(path);
-  if (file === null) return false;
-  const hash = createHash('sha256');
-  for await (const chunk of file.createReadStream()) hash.update(chunk as Buffer);
-  return hash.digest('hex') === sha256;
+  return file !== null && (await hashStream(file.createReadStream())).sha256 === sha256;
 }

@@ -8,7 +8,7 @@ import { boundsOf, checkedName } from './validation.ts';
 import type { ObjectReader } from './objects.ts';
 
 /** The default of 64 KiB takes three times as long for a large object. */
-const READ_BYTES = 512 * 1024;
+const READ_BYTES = 1024 * 1024;
 
 /** The path of an object in a disk store's folder. */
 export function objectFile(folder: string, sha256: string): string {
@@ -44,6 +44,13 @@ export function diskReader(folder: string): ObjectReader {
       return found && { sha256, size: found.size };
     },
   };
+}
+
+/** Returns null if the file does not exist or has another size. */
+export async function readExactly(path: string, size: number): Promise<Uint8Array | null> {
+  await using file = await openToRead(path);
+  const read = await file?.read(Buffer.allocUnsafe(size + 1), 0, size + 1, 0);
+  return read?.bytesRead === size ? read.buffer.subarray(0, size) : null;
 }
 
 /** Returns null if the file does not exist. */

@@ -12,3 +12,10 @@ export async function* fixedParts(source: AsyncIterable<Uint8Array> | Iterable<U
   }
   if (length > 0) yield Buffer.concat(held);
 }
+
+/** All bytes of a stream. `buffer` of node:stream/consumers copies them more often, through a Blob. */
+export async function joinChunks(source: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<Buffer> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of source) chunks.push(chunk);
+  return Buffer.concat(chunks);
+}

@@ -5,6 +5,7 @@ import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, statusOf } from '#runtime/errors.ts';
 import { FOLLOWS_REDIRECTS } from '#runtime/net/redirects.ts';
 
+import { ACCEPT_HEADER, acceptsBlocks, decodedBody, ENCODING_HEADER, IS_IN_BLOCKS, toBlocks } from '../net/deflate-blocks.ts';
 import { parseRange } from './byte-range.ts';
 import type { ObjectRef, Objects, SignedRequest } from './objects.ts';
 import type { SignedTarget, UrlSigner } from './signed-url.ts';
@@ -39,7 +40,8 @@ const JSON_HEADERS = { 'content-type': 'application/json', 'cache-control': 'no-
 
 export function createObjectHandler({ objects, store, redirect, signer, onDefect }: ObjectHandlerOptions) {
   async function put(request: IncomingMessage, response: ServerResponse, { area, ...ref }: SignedTarget): Promise<void> {
-    const announced = request.headers['content-length'];
+    const encoding = request.headers[ENCODING_HEADER];
+    const announced = encoding === undefined ? request.headers['content-length'] : undefined;
     if (announced !== undefined && Number(announced) > ref.size) {
       throw new GridError('TOO_LARGE', `${announced} bytes announced, but this URL is for an object of ${ref.size}`, {
         path: 'content-length',
@@ -51,7 +53,8 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
       });
     }
     // Leaving the loop early must not destroy the request, because the response uses the same socket.
-    const { ref: stored, existed } = await store(request.iterator({ destroyOnReturn: false }) as AsyncIterable<Uint8Array>, ref, area);
+    const body = decodedBody(request.iterator({ destroyOnReturn: false }), encoding, ref.size);
+    const { ref: stored, existed } = await store(body, ref, area);
     response.writeHead(200, JSON_HEADERS).end(JSON.stringify({ ...stored, existed }));
   }
 
@@ -68,9 +71,12 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
       response.setHeader('content-range', `bytes */${found.size}`);
       throw new RangeNotSatisfiable('BAD_REQUEST', `the object has ${found.size} bytes and none in that range`, { path: 'range' });
     }
+    // A reader would refuse to inflate a copy that has grown, instead of reporting it as damaged.
+    const compresses = acceptsBlocks(request.headers) && found.size === size;
     const headers = {
       'content-type': 'application/octet-stream',
-      'content-length': range === null ? found.size : range.last - range.first + 1,
+      ...(compresses ? IS_IN_BLOCKS : { 'content-length': range === null ? found.size : range.last - range.first + 1 }),
+      vary: ACCEPT_HEADER,
       'cache-control': 'private, max-age=31536000, immutable',
       // Objects are user content, so a browser must never render one as a page of this site.
       'x-content-type-options': 'nosniff',
@@ -88,7 +94,7 @@ export function createObjectHandler({ objects, store, redirect, signer, onDefect
     if (opened === null) throw missing(sha256);
     response.writeHead(status, headers);
     // `pipeline` does not close its source if the client has already disconnected.
-    await pipeline(opened.stream, response).finally(() => opened.stream.destroy());
+    await pipeline(compresses ? toBlocks(opened.stream) : opened.stream, response).finally(() => opened.stream.destroy());
   }
 
   async function refuse(request: IncomingMessage, response: ServerResponse, error: unknown): Promise<void> {

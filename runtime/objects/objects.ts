@@ -12,6 +12,12 @@ export interface Objects {
    * hash differs; BAD_REQUEST if `expected` is malformed
    */
   put(source: AsyncIterable<Uint8Array> | Uint8Array, expected?: Partial<ObjectRef>): Promise<ObjectRef>;
+  /**
+   * Stores small objects durably, and takes as long whether they were stored before or not. After a failure some may be stored.
+   *
+   * @throws GridError HASH_MISMATCH, before any is stored
+   */
+  putAll(objects: readonly HeldObject[]): Promise<void>;
   /** Begins a try to store this object, and finds what earlier tries of the same owner have left. */
   resume(owner: string, ref: ObjectRef): Promise<ResumedUpload>;
   /**
@@ -21,6 +27,10 @@ export interface Objects {
    * @throws GridError BAD_REQUEST if the range is invalid or starts past the last byte
    */
   open(sha256: string, range?: ByteRange): Promise<{ readonly size: number; readonly stream: Readable } | null>;
+  /** `open` for a reader that checks the hash itself. Absent if `open` does not check it. */
+  readonly openUnchecked?: Objects['open'];
+  /** The bytes of a small object, unchecked. Null if it does not exist or has another size. */
+  read(ref: ObjectRef): Promise<Uint8Array | null>;
   /** Returns null if the object does not exist. */
   head(sha256: string): Promise<ObjectRef | null>;
   /** Reads the object, and returns whether it exists and still has this SHA-256. */
@@ -83,6 +93,12 @@ export interface ObjectRef {
   readonly sha256: string;
   /** Bytes. */
   readonly size: number;
+}
+
+/** An object in memory. */
+export interface HeldObject {
+  readonly ref: ObjectRef;
+  readonly bytes: Uint8Array;
 }
 
 export interface ByteRange {

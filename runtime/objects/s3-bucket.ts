@@ -20,6 +20,7 @@ import {
   UploadPartCopyCommand,
 } from '@aws-sdk/client-s3';
 
+import { bodyHashes } from './s3-body-hash.ts';
 import { statusOfS3, unreachable } from './s3-errors.ts';
 import type { S3Settings } from './s3-settings.ts';
 
@@ -69,7 +70,10 @@ export function s3Bucket(client: S3Client, settings: S3Settings) {
     remove,
     removeIfPresent: (Key: string) => requestOrNull(() => client.send(new DeleteObjectCommand({ Bucket, Key }))),
     check: (ms: number) => request(() => client.send(new HeadBucketCommand({ Bucket }), { abortSignal: AbortSignal.timeout(ms) })),
-    put: (Key: string, Body: Uint8Array) => request(() => client.send(new PutObjectCommand({ Bucket, Key, Body }))),
+    put(Key: string, Body: Uint8Array, sha256?: string): Promise<unknown> {
+      if (sha256 !== undefined) bodyHashes.set(Body, sha256);
+      return request(() => client.send(new PutObjectCommand({ Bucket, Key, Body })));
+    },
     /** Null if the upload has finished in the meantime. */
     abortUpload: ({ Key, UploadId }: MultipartUpload) =>
       requestOrNull(() => client.send(new AbortMultipartUploadCommand({ Bucket, Key, UploadId }))),

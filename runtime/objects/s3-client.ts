@@ -2,6 +2,7 @@ import { S3Client } from '@aws-sdk/client-s3';
 
 import { proxyFor, proxySettings } from '#runtime/net/proxy.ts';
 
+import { withHashingOffThread } from './s3-body-hash.ts';
 import type { S3Settings } from './s3-settings.ts';
 
 const CONNECT_MS = 30_000;
@@ -12,7 +13,7 @@ export function createS3Client({ endpoint, region, accessKeyId, secretAccessKey,
   // With the default of 50 sockets, long downloads that the coordinator relays would hold up all other requests.
   const maxSockets = Infinity;
   const hasKeys = accessKeyId !== undefined && secretAccessKey !== undefined;
-  return new S3Client({
+  const client = new S3Client({
     endpoint,
     region,
     forcePathStyle: true,
@@ -32,4 +33,5 @@ export function createS3Client({ endpoint, region, accessKeyId, secretAccessKey,
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
   });
+  return withHashingOffThread(client);
 }

@@ -1,4 +1,4 @@
-import { createHash, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 
 import { GetObjectCommand } from '@aws-sdk/client-s3';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
@@ -6,7 +6,9 @@ import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import type { Clock } from '#runtime/actor/host.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
-import { boundsOf, checkedName, checkExpectation, checkReceived, checkRef, checkTtl, tooLarge } from './validation.ts';
+import { StreamHash, hashStream } from '../chunks/stream-hash.ts';
+import { joinChunks } from './fixed-parts.ts';
+import { boundsOf, checkedName, checkExpectation, checkHashes, checkReceived, checkRef, checkTtl, tooLarge } from './validation.ts';
 import { isSha256, objectKey, type ObjectRef, type Objects, type SignedRequest } from './objects.ts';
 import { type PartUpload, type S3Bucket, s3Bucket } from './s3-bucket.ts';
 import { createS3Client } from './s3-client.ts';
@@ -52,7 +54,7 @@ const FOUR_GIB = 4 * 1024 ** 3;
 const EIGHT_MIB = 8 * 1024 ** 2;
 /** S3's limit for the parts of one object. */
 const MAX_PARTS = 10_000;
-const MAX_PARALLEL_COPIES = 32;
+const MAX_PARALLEL_REQUESTS = 32;
 
 const keyOf = (sha256: string): string => objectKey(checkedName(sha256));
 const quarantineKeyOf = (sha256: string): string => `damaged/${checkedName(sha256)}`;
@@ -76,10 +78,7 @@ export async function openS3Objects({
 
   async function verify(sha256: string, Key = keyOf(sha256)): Promise<boolean> {
     const opened = await bucket.open(Key);
-    if (opened === null) return false;
-    const hash = createHash('sha256');
-    for await (const chunk of opened.stream) hash.update(chunk as Uint8Array);
-    return hash.digest('hex') === sha256;
+    return opened !== null && (await hashStream(opened.stream)).sha256 === sha256;
   }
 
   try {
@@ -91,6 +90,17 @@ export async function openS3Objects({
 
   return {
     put: (source, expected = {}) => put(bucket, sizes, source, expected),
+    async putAll(all) {
+      for (const { ref } of all) checkExpectation(ref, maxSize);
+      await checkHashes(all);
+      await mapBounded(all, MAX_PARALLEL_REQUESTS, ({ ref, bytes }) => bucket.put(keyOf(ref.sha256), bytes, ref.sha256));
+    },
+    async read({ sha256, size }) {
+      const opened = await bucket.open(keyOf(sha256));
+      if (opened?.size === size) return bucket.request(() => joinChunks(opened.stream));
+      opened?.stream.destroy();
+      return null;
+    },
     resume(owner, ref) {
       const pieceBytes = Math.max(partSize, ref.size / MAX_PARTS);
       return resumeInBucket({ bucket, pieceBytes, put: (source) => put(bucket, sizes, source, ref) }, owner, ref);
@@ -123,7 +133,7 @@ export async function openS3Objects({
     },
 
     async promoteStaged(tenant, hashes) {
-      await mapBounded(hashes, MAX_PARALLEL_COPIES, (sha256) => bucket.moveIfPresent(stagedKeyOf(tenant, sha256), keyOf(sha256)));
+      await mapBounded(hashes, MAX_PARALLEL_REQUESTS, (sha256) => bucket.moveIfPresent(stagedKeyOf(tenant, sha256), keyOf(sha256)));
     },
 
     async quarantine(sha256) {
@@ -193,7 +203,7 @@ async function put(
   const partBytes = Math.max(partSize, Math.ceil((expected.size ?? 0) / MAX_PARTS));
   const temporary = `uploads/${randomUUID()}`;
   const Key = expected.sha256 === undefined ? temporary : keyOf(expected.sha256);
-  const hash = createHash('sha256');
+  using hash = new StreamHash();
   let size = 0;
   let buffered: Uint8Array[] = [];
   let bufferedBytes = 0;
@@ -202,7 +212,7 @@ async function put(
     for await (const chunk of source instanceof Uint8Array ? piecesOf(source, partBytes) : source) {
       size += chunk.length;
       if (size > limit) throw tooLarge(limit);
-      hash.update(chunk);
+      await hash.update(chunk);
       // Copy the chunk, because the source may reuse its buffer.
       buffered.push(Buffer.from(chunk));
       bufferedBytes += chunk.length;
@@ -214,10 +224,10 @@ async function put(
       buffered = [rest];
       bufferedBytes = rest.length;
     }
-    const ref = { sha256: hash.digest('hex'), size };
+    const ref = { sha256: await hash.digest(), size };
     checkReceived(ref, expected);
     if (upload === null) {
-      await bucket.put(keyOf(ref.sha256), Buffer.concat(buffered));
+      await bucket.put(keyOf(ref.sha256), Buffer.concat(buffered), ref.sha256);
       return ref;
     }
     if (bufferedBytes > 0) await upload.part(Buffer.concat(buffered));

@@ -1,6 +1,7 @@
 import { GridError } from '#runtime/errors.ts';
 
-import { type ByteRange, isSha256, type ObjectRef } from './objects.ts';
+import { hashChunk } from '../chunks/hash-chunk.ts';
+import { type ByteRange, type HeldObject, isSha256, type ObjectRef } from './objects.ts';
 
 /** Validation that all object stores share, so that they report the same errors. */
 
@@ -53,6 +54,10 @@ export function checkReceived(got: ObjectRef, expected: Partial<ObjectRef>): voi
       fix: 'Send the bytes that were announced.',
     });
   }
+}
+
+export async function checkHashes(objects: readonly HeldObject[]): Promise<void> {
+  await Promise.all(objects.map(async ({ ref, bytes }) => checkReceived({ sha256: await hashChunk(bytes), size: bytes.length }, ref)));
 }
 
 /** First and last byte, both included. */

@@ -1,10 +1,10 @@
-import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
-import { buffer } from 'node:stream/consumers';
 
 import { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
+import { StreamHash } from '../chunks/stream-hash.ts';
+import { joinChunks } from './fixed-parts.ts';
 import { boundsOf } from './validation.ts';
 import type { ByteRange, ObjectReader, Objects } from './objects.ts';
 
@@ -43,7 +43,11 @@ export function withVerifiedReads(objects: Objects, log: Pick<Log, 'error'>): Ob
       log.error({ sha256, error }, 'a damaged object could not be quarantined');
     }
   }
-  return { ...objects, open: (sha256, range) => openVerified(objects, sha256, { range, onDamaged }) };
+  return {
+    ...objects,
+    openUnchecked: (sha256, range) => objects.open(sha256, range),
+    open: (sha256, range) => openVerified(objects, sha256, { range, onDamaged }),
+  };
 }
 
 interface VerifiedOpen {
@@ -82,20 +86,20 @@ export async function openVerified(
     source.once('error', (error) => stream.destroy(error));
     return { size, stream };
   }
-  const bytes = await buffer(chunks);
+  const bytes = await joinChunks(chunks);
   const { start, end } = range === undefined ? { start: 0, end: bytes.length - 1 } : boundsOf(range, bytes.length);
   return { size, stream: Readable.from([bytes.subarray(start, end + 1)], { objectMode: false }) };
 }
 
 async function* verifiedChunks(source: Readable, sha256: string, onDamaged: VerifiedOpen['onDamaged']): AsyncGenerator<Uint8Array> {
-  const hash = createHash('sha256');
+  using hash = new StreamHash();
   let withheld: Uint8Array | undefined;
   for await (const chunk of source as AsyncIterable<Uint8Array>) {
-    hash.update(chunk);
+    await hash.update(chunk);
     if (withheld !== undefined) yield withheld;
     withheld = chunk;
   }
-  if (hash.digest('hex') !== sha256) {
+  if ((await hash.digest()) !== sha256) {
     await onDamaged?.(sha256);
     throw new DamagedObject(sha256);
   }

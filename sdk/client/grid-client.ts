@@ -1,13 +1,10 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-
 import type { ClientOptions, WebSocket } from 'ws';
 
 import { STANDBY_HEADER } from '#contract/api/words/coordinator-words.ts';
-import type { ObjectRef } from '#contract/primitives.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import type { UploadRequest, UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { GridError } from '#runtime/errors.ts';
 import { keepFetchAlive } from '#runtime/net/keep-alive.ts';
+import { LinkSpeed } from '#runtime/net/link-speed.ts';
 import { PIN_MISMATCH, tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
@@ -16,12 +13,11 @@ import { signInRoutes } from './api/sign-in.ts';
 import { type ApiRequest, requestInit, verbsOf } from './api/transport.ts';
 import { Coordinators } from './coordinators.ts';
 import { directRequest } from './direct-request.ts';
-import { awaitRestart, throughRestarts } from './follow.ts';
+import { throughRestarts } from './follow.ts';
 import { createGridApi, type GridApi } from './grid-api.ts';
 import { nodeRequest, type Reply } from './node-request.ts';
-import type { PackedObject } from './pack/packed-object.ts';
+import type { NodeUploader } from './node-uploader.ts';
 import { problemOf, textAt } from './problem.ts';
-import type { UploadTransport } from './upload-object.ts';
 
 export const DEFAULT_PORT = 7070;
 export const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
@@ -30,34 +26,20 @@ export const DEFAULT_URL = `http://127.0.0.1:${DEFAULT_PORT}`;
 const TIMEOUT_MS = 60_000;
 /** The timeout for uploads, and for requests to which the grid responds only when the work is done. */
 const LONG_TIMEOUT_MS = 3_600_000;
-/** The pause of an upload while the grid has too many others. */
-const BUSY_MS = 1_000;
-/** A client that avoids loading `fetch` sends objects up to this size from memory. */
-const SMALL_BYTES = 256 * 1024;
 
 /** Whether `fetch` failed because it received nothing for five minutes. */
 function isFetchTimeout(error: unknown): boolean {
   return ['UND_ERR_HEADERS_TIMEOUT', 'UND_ERR_BODY_TIMEOUT'].includes(textAt(error, 'cause', 'code') ?? '');
 }
 
-/** The bytes of an object, which are read when they are needed, and again when an upload is repeated. */
-export type ObjectSource = { readonly bytes: Uint8Array } | { readonly file: string } | Omit<PackedObject, 'ref'>;
-
-export interface UploadListener {
-  /** Gets the position in the object, which includes the bytes that the grid already had. */
-  readonly onProgress?: ((bytes: number) => void) | undefined;
-  /** Called while the upload waits for the grid to come back. */
-  readonly onUnreachable?: (() => void) | undefined;
-}
-
 /** The API of one grid over Node's transport, with uploads and failover between coordinators. Every failure is a GridError. */
-export interface GridClient extends GridApi {
+export interface GridClient extends GridApi, NodeUploader {
   /** The URL of the coordinator that is currently used. */
   readonly url: string;
   /** These routes need no key. */
   readonly signIn: ReturnType<typeof signInRoutes>;
-  /** Uploads what the grid lacks of an object, and returns the number of bytes sent. It continues after a restart of the coordinator. */
-  upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal, listener?: UploadListener): Promise<number>;
+  /** The speed of this client's downloads, which decides whether they are compressed. */
+  readonly downlink: LinkSpeed;
   /** Starts to open a WebSocket to the current coordinator, with the key. */
   openSocket(path: string, options: ClientOptions): Promise<WebSocket>;
   /** Untyped requests, for tests and benchmarks. The product uses the typed routes. */
@@ -263,25 +245,18 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
   const { get, post, put, remove } = verbsOf({ json, open });
   const restarts = { probe: () => api.whoami(), hasAnswered: () => hasAnswered, signal: undefined, onUnreachable: undefined };
 
-  async function upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal, listener: UploadListener = {}): Promise<number> {
-    const { uploadObject } = await import('./upload-object.ts');
-    const request = async (given: UploadRequest, headers: Record<string, string>): Promise<Response> =>
-      send(pinnedFetch, given.url, await streamedInit(given, headers, signal), { isSlow: given.body !== undefined, isText: true });
-    const transport: UploadTransport = {
-      offer: () => api.offerObject(ref, signal),
-      async sendWhole({ method, url, headers }, bytes) {
-        if (jsonWith !== nodeRequest || ref.size > SMALL_BYTES) return request({ method, url, body: { size: ref.size, bytes } }, headers);
-        const body = await (await import('node:stream/consumers')).buffer(bytes);
-        const init = { method, headers: { ...headers, 'content-length': String(body.length) }, body, signal: signal ?? null };
-        return send(nodeRequest, url, init, { isSlow: true, isText: true });
-      },
-      send: async (given) => (await jsonOf(await request(given, { 'content-type': 'application/octet-stream' }))) as UploadState,
-      async recover(error, failures) {
-        if (error instanceof GridError && error.code === 'BUSY') await sleep(BUSY_MS, undefined, { signal });
-        else await awaitRestart(error, failures, { ...restarts, signal, onUnreachable: listener.onUnreachable });
-      },
-    };
-    return uploadObject(transport, await objectOf(ref, source), listener.onProgress);
+  let uploader: Promise<NodeUploader> | undefined;
+  /** Loaded on demand, because most commands upload nothing. */
+  function loadUploader(): Promise<NodeUploader> {
+    async function request(at: string, init: RequestInit): Promise<Reply> {
+      // Signed URLs need no key, and may be those of S3.
+      const headers = { ...(init.headers as object), ...(at.startsWith('/api/') && { authorization: `Bearer ${checkedKey()}` }) };
+      const fetch = init.body instanceof Uint8Array ? jsonWith : pinnedFetch;
+      return send<Reply>(fetch, at, { ...init, headers }, { isSlow: init.body !== undefined, isText: true });
+    }
+    return (uploader ??= import('./node-uploader.ts').then(({ createNodeUploader }) =>
+      createNodeUploader({ api, request, jsonOf, restarts }),
+    ));
   }
 
   return {
@@ -290,7 +265,9 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
     get url() {
       return coordinators.current;
     },
-    upload,
+    downlink: new LinkSpeed(),
+    upload: async (...args) => (await loadUploader()).upload(...args),
+    batchTransport: async (...args) => (await loadUploader()).batchTransport(...args),
     async openSocket(path, options) {
       const { openWebSocket } = await import('#runtime/net/open-web-socket.ts');
       const url = new URL(path, coordinators.current.replace(/^http/, 'ws'));
@@ -304,17 +281,4 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
     remove,
     open: (path, signal) => open({ path, signal }),
   };
-}
-
-async function objectOf(ref: ObjectRef, source: ObjectSource): Promise<PackedObject> {
-  if ('open' in source) return { ...source, ref };
-  const { objectIn } = await import('./pack/packed-object.ts');
-  if ('file' in source) return objectIn(ref, (await import('#runtime/files/disk-file.ts')).diskFile(source.file, ref.size));
-  return objectIn(ref, { read: (start, end) => [source.bytes.subarray(start, end)] });
-}
-
-async function streamedInit({ method, body }: UploadRequest, headers: Record<string, string>, signal?: AbortSignal): Promise<RequestInit> {
-  if (body === undefined) return { method, signal: signal ?? null };
-  const stream = (await import('node:stream/web')).ReadableStream.from(body.bytes);
-  return { method, headers: { ...headers, 'content-length': String(body.size) }, body: stream, signal: signal ?? null, ...STREAMED_BODY };
 }

@@ -1,10 +1,15 @@
-import type { ObjectRef } from '#contract/primitives.ts';
+import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
+import { cutIntoBatches, MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
 
 import type { PackedObject } from './pack/packed-object.ts';
+import { type BatchTransport, findMissing, uploadBatch } from './upload-batch.ts';
 
 /** Enough to hide the latency of the store's fsync, and few enough for a laptop. */
 const CONCURRENT_UPLOADS = 4;
+
+/** Shards wait for their whole batch, which shares a slow link with the other uploads. */
+const BATCH_BYTES = 2 * MIB;
 
 export interface UploadClient {
   /** Resolves to the number of bytes that it has sent. */
@@ -14,6 +19,8 @@ export interface UploadClient {
     signal: AbortSignal,
     listener: { readonly onProgress: (bytes: number) => void; readonly onUnreachable: (() => void) | undefined },
   ): Promise<number>;
+  /** Without it, each object is uploaded alone. */
+  batchTransport?(signal: AbortSignal, onUnreachable?: () => void): Promise<BatchTransport>;
 }
 
 export interface UploadOptions {
@@ -40,11 +47,23 @@ export async function uploadAll(
   const ended = signal === undefined ? failure.signal : AbortSignal.any([signal, failure.signal]);
   const sent = new Map<string, number>();
   const totalBytes = sizeOf(objects);
-  let doneBytes = 0;
 
-  async function upload(object: PackedObject): Promise<void> {
+  const transport = await client.batchTransport?.(ended, onUnreachable);
+  const missing =
+    transport &&
+    (await findMissing(
+      transport,
+      objects.map(({ ref }) => ref),
+    ));
+  const present = objects.filter(({ ref }) => missing?.has(ref.sha256) === false);
+  const wanted = objects.filter(({ ref }) => missing?.has(ref.sha256) !== false);
+  let doneBytes = sizeOf(present);
+  for (const { ref } of present) sent.set(ref.sha256, 0);
+  if (present.length > 0) onStored?.(present.map(({ ref }) => ref));
+
+  async function upload(batch: readonly PackedObject[]): Promise<void> {
     let counted = 0;
-    /** The position in an object may fall after an outage. */
+    /** The position may fall after an outage. */
     const count = (bytes: number): void => {
       doneBytes += bytes - counted;
       counted = bytes;
@@ -53,13 +72,20 @@ export async function uploadAll(
       count(bytes);
       onBytes?.(doneBytes, totalBytes);
     };
-    sent.set(object.ref.sha256, await client.upload(object.ref, object, ended, { onProgress, onUnreachable }));
-    count(object.ref.size);
-    onStored?.([object.ref]);
+    if (missing && sizeOf(batch) <= MAX_BATCH_BYTES) {
+      await uploadBatch(transport, batch, onProgress);
+      for (const { ref } of batch) sent.set(ref.sha256, ref.size);
+    } else {
+      for (const object of batch)
+        sent.set(object.ref.sha256, await client.upload(object.ref, object, ended, { onProgress, onUnreachable }));
+    }
+    count(sizeOf(batch));
+    onStored?.(batch.map(({ ref }) => ref));
   }
 
   try {
-    await mapBounded(objects, CONCURRENT_UPLOADS, upload);
+    const batches = missing ? cutIntoBatches(wanted, ({ ref }) => ref.size, BATCH_BYTES) : wanted.map((object) => [object]);
+    await mapBounded(batches, CONCURRENT_UPLOADS, upload);
   } catch (error) {
     failure.abort();
     throw error;

@@ -6,11 +6,12 @@ import { GridError } from '#runtime/errors.ts';
 
 import { hashedObject, type PackedObject } from './pack/packed-object.ts';
 
-/** Uploads an object, for Node and for a browser: nothing if the grid has it, a small one whole, and of a large one what the grid lacks. */
+/** Uploads the chunks of a large object that the grid lacks, for Node and for a browser. upload-batch.ts uploads small objects. */
 
 /** The requests for one object. They reject with a GridError. */
 export interface UploadTransport extends Pick<ChunkedUpload, 'send' | 'recover'> {
   offer(): Promise<ObjectOffer>;
+  /** For a coordinator that takes no batches (up to version 0.3.0) or no chunks (up to data format 3). */
   sendWhole(put: SignedRequest, bytes: AsyncIterable<Uint8Array>): Promise<unknown>;
 }
 
@@ -76,7 +77,7 @@ export async function uploadObject(
       await uploadChunks({ url, list, read, send, recover: transport.recover, onProgress });
       break;
     } catch (error) {
-      if (hasCode(error, 'HASH_MISMATCH')) throw changed(object, error);
+      if (hasCode(error, 'HASH_MISMATCH')) throw changedDuringUpload([object], error);
       // The URL has expired during an earlier session, or while the grid was busy.
       if (!hasCode(error, 'FORBIDDEN') || last !== 'POST' || requests === 1) throw error;
     }
@@ -86,11 +87,11 @@ export async function uploadObject(
 
 async function listOf(object: PackedObject): Promise<ChunkList> {
   const { ref, list } = await hashedObject({ size: object.ref.size, read: () => object.open() });
-  if (list === undefined || ref.sha256 !== object.ref.sha256) throw changed(object);
+  if (list === undefined || ref.sha256 !== object.ref.sha256) throw changedDuringUpload([object]);
   return list;
 }
 
-function changed(object: PackedObject, cause?: unknown): GridError {
-  object.onChanged?.();
+export function changedDuringUpload(objects: readonly PackedObject[], cause?: unknown): GridError {
+  for (const object of objects) object.onChanged?.();
   return new GridError('CONFLICT', 'a file changed while it was uploaded', { fix: 'try again when nothing writes to it', cause });
 }

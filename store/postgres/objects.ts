@@ -1,6 +1,7 @@
 import { sql } from 'kysely';
 
 import type { ObjectRef } from '#contract/primitives.ts';
+import { PREPARED } from '#runtime/database/prepared-statements.ts';
 
 import { SINGLE_USER_TIME, type ObjectMethods } from '../objects.ts';
 import type { ObjectOwnerMethods } from '../object-owners.ts';
@@ -104,14 +105,15 @@ function upsertObjects(objects: readonly ObjectRef[], at: number) {
 export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoints> & ObjectOwnerMethods {
   return {
     async recordObjects(objects, at) {
-      await upsertObjects(objects, at).execute(db);
+      await sql`${PREPARED} ${upsertObjects(objects, at)}`.execute(db);
     },
-    async grantObjects(tenant, objects, at) {
+    async grantObjects(tenants, objects, at) {
       // An owner's row is written only under the lock of its object's row, which the sweep also takes.
       await sql`
-        with recorded as (${upsertObjects(objects, at)} returning sha256)
+        ${PREPARED} with recorded as (${upsertObjects(objects, at)} returning sha256)
         insert into object_owners (sha256, tenant, size)
-        select sha256, ${tenant}, size from recorded join ${asRows(sorted(objects))} given (sha256, size) using (sha256) on conflict do nothing
+        select sha256, tenant, size from recorded join ${asRows(sorted(objects))} given (sha256, size) using (sha256)
+        cross join unnest(${[tenants].flat()}::text[]) tenant on conflict do nothing
       `.execute(db);
     },
     async ownedObjects(tenant, hashes) {

@@ -130,20 +130,26 @@ export function storageMethods(db: Database): StorageMethods {
       `.execute(db);
       return new Map(rows.map(({ name, ...level }) => [name, level]));
     },
-    reserveUpload: (tenant, { sha256, size }, at) =>
+    reserveUpload: (tenant, objects, at) =>
       inTransaction(db, async (tx) => {
         tx.send(sql`select from tenants where name = ${tenant} and storage_bytes is not null for no key update`);
         const current = sql`upload_reservations where tenant = ${tenant} and at > ${at - RESERVED_MS}`;
         const { rows } = await sql`
-          insert into upload_reservations (tenant, sha256, size, at) select ${tenant}, ${sha256}, ${size}::bigint, ${at}::bigint
-          where exists (select from ${current} and sha256 = ${sha256} and size = ${size}) or not exists (
-            select from tenants where name = ${tenant} and storage_bytes is not null
-              and stored_bytes + ${size}::bigint + (select coalesce(sum(size), 0) from ${current}) > storage_bytes
+          with wanted as (
+            select distinct * from unnest(${objects.map((o) => o.sha256)}::text[], ${objects.map((o) => o.size)}::bigint[]) w (hash, bytes)
           )
+          insert into upload_reservations (tenant, sha256, size, at) select ${tenant}, hash, bytes, ${at}::bigint from wanted
+          where not exists (
+            select from tenants where name = ${tenant} and storage_bytes is not null
+              -- The first sum is null, and so admits the objects, if all of them are reserved already.
+              and (select sum(bytes) from wanted where not exists (select from ${current} and sha256 = hash and size = bytes))
+                + stored_bytes + (select coalesce(sum(size), 0) from ${current}) > storage_bytes
+          )
+          order by hash, bytes
           on conflict (tenant, sha256, size) do update set at = excluded.at returning at
         `.execute(tx);
         tx.send(deleteReservations(sql`tenant = ${tenant} and at <= ${at - RESERVED_MS}`));
-        return rows.length === 1;
+        return rows.length > 0 || objects.length === 0;
       }),
     async discardUploads(tenant, sha256) {
       await deleteReservations(sql`tenant = ${tenant} and sha256 = coalesce(${sha256 ?? null}::text, sha256)`).execute(db);

@@ -53,7 +53,7 @@ export async function exported(withObjects = true) {
   await runner.prepare();
   for (const { steps } of historyOf(7, 60)) for (const step of steps) await runner.concurrently([step], false);
   const text = 'ü\n"\\ with \u2028 and 😀';
-  await runner.store.reserveUpload('acme', { sha256: 'e'.repeat(64), size: 2 ** 33 }, 1);
+  await runner.store.reserveUpload('acme', [{ sha256: 'e'.repeat(64), size: 2 ** 33 }], 1);
   await runner.store.saveFile({
     id: 'file-1',
     tenant: 'acme',

@@ -56,7 +56,7 @@ export function storeSchedulesContract(open: OpenStore): void {
 
     it('keeps their objects from the sweep and counts them for the quota, until they are deleted', async () => {
       const { store } = await Scene.open(open);
-      await store.reserveUpload('acme', MODULE, 1);
+      await store.reserveUpload('acme', [MODULE], 1);
       await store.grantObjects('acme', [MODULE], 1);
       await store.saveSchedule(SCHEDULE, { steps });
       expect(await store.findUnwanted(9, 9)).toEqual([]);

@@ -58,14 +58,14 @@ export function storeStorageContract(open: OpenStore): void {
     it('admits concurrent uploads only up to its quota, and a repeated one for nothing', async () => {
       const { store } = await limited(350);
       const uploads = Array.from({ length: 8 }, (_, n) => object(`upload${n}`, 100));
-      const admitted = await Promise.all(uploads.map((upload) => store.reserveUpload('acme', upload, NOW)));
+      const admitted = await Promise.all(uploads.map((upload) => store.reserveUpload('acme', [upload], NOW)));
       expect(admitted.filter(Boolean)).toHaveLength(3);
-      expect(await Promise.all(uploads.map((upload) => store.reserveUpload('acme', upload, NOW)))).toEqual(admitted);
-      expect(await store.reserveUpload('other', MODULE, NOW)).toBe(true);
+      expect(await Promise.all(uploads.map((upload) => store.reserveUpload('acme', [upload], NOW)))).toEqual(admitted);
+      expect(await store.reserveUpload('other', [MODULE], NOW)).toBe(true);
       expect(await store.measureStorage('acme', NOW)).toMatchObject({ usedBytes: 300, kinds: { uploads: 300 } });
       await store.discardUploads('acme', uploads[admitted.indexOf(true)]?.sha256);
       expect((await store.measureStorage('acme', NOW)).usedBytes).toBe(200);
-      expect(await store.reserveUpload('acme', object('late', 350), NOW + RESERVED_MS)).toBe(true);
+      expect(await store.reserveUpload('acme', [object('late', 350)], NOW + RESERVED_MS)).toBe(true);
       await store.discardUploads('acme');
       expect((await store.measureStorage('acme', NOW)).usedBytes).toBe(0);
       expect((await store.measureStorage('other', NOW)).usedBytes).toBe(MODULE.size);
@@ -74,7 +74,7 @@ export function storeStorageContract(open: OpenStore): void {
     it.each([true, false])('is free as soon as its job is deleted (measured before: %s)', async (isMeasured) => {
       const scene = await limited(2 ** 40);
       const { store } = scene;
-      await store.reserveUpload('acme', MODULE, NOW);
+      await store.reserveUpload('acme', [MODULE], NOW);
       await store.grantObjects('acme', [MODULE], NOW);
       await scene.queuedJob({ module: MODULE });
       if (isMeasured) expect((await store.measureStorage('acme', NOW)).kinds.uploads).toBe(0);

@@ -52,6 +52,14 @@ export function memoryObjects(): MemoryObjects {
       for await (const part of source) parts.push(part);
       return save(Buffer.concat(parts));
     },
+    async putAll(all) {
+      for (const { ref, bytes } of all) checkReceived({ sha256: sha256Hex(bytes), size: bytes.length }, ref);
+      for (const { bytes } of all) save(bytes);
+    },
+    async read({ sha256, size }) {
+      const bytes = stored.get(sha256);
+      return bytes?.length === size ? bytes : null;
+    },
     async resume(owner, ref) {
       const url = urlOf(ref.sha256, owner);
       const kept = partial.get(url) ?? new Uint8Array();

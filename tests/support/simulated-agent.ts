@@ -1,3 +1,4 @@
+import { uploaderOf } from '#actors/services/ownership/device-uploads.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { PROCESSOR } from '#agent/inference/compute-device.ts';
@@ -214,6 +215,14 @@ export class SimulatedAgent {
       environments: new EnvironmentCache({ folder: '', maxBytes: 0, now: () => 0 }),
       workFolder: '',
       upload: async (file, put) => this.#world.attempt.upload(this.disk.outputs.get(file) ?? new Uint8Array(), put),
+      // The simulation has no gateway, so each output is staged for the owner that the URL's token names.
+      uploadBatch: async (outputs, put) => {
+        const { tenant, work } = JSON.parse(Buffer.from(/token=([^.]+)/.exec(put.url)?.[1] ?? '', 'base64url').toString());
+        for (const { file, output } of outputs) {
+          const url = `memory:${output.sha256}#${uploaderOf({ tenant, ...work })}`;
+          await this.#world.attempt.upload(this.disk.outputs.get(file) ?? new Uint8Array(), { ...put, url });
+        }
+      },
       attempt: simulatedAttempt({
         ...this.#world.attempt,
         files,

@@ -43,7 +43,9 @@ export function createVoteRelay({ attempts, jobs, sender, slots, takesChunks, va
   return {
     received(message) {
       if (message.type !== 'offer') return voted(message);
-      const uploading = attempts.received([message.fence], message).filter((one) => attempts.admitUpload(one, message.output.size, slots));
+      const uploading = [message, ...(message.others ?? [])].flatMap(({ fence, output }) =>
+        attempts.received([fence], message).filter((one) => attempts.admitUpload(one, output.size, slots)),
+      );
       const fresh = attempts.vacate(uploading);
       if (fresh.length > 0) vacated(fresh);
       tell(message, false);

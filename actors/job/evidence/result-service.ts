@@ -3,7 +3,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { JobService } from '../jobs.protocol.ts';
-import { requireJob } from '../require-job.ts';
+import { checkJobVisible, requireJob } from '../require-job.ts';
 import { exportResults } from './export-results.ts';
 import { provingVotes } from './proving-votes.ts';
 import { Receipts } from './receipts.ts';
@@ -24,9 +24,9 @@ export function createResultService(services: Services, clock: Clock): ResultSer
   const exporting: string[] = [];
 
   return {
-    async outputs(id, tenant) {
-      await requireJob(store, id, tenant);
-      const shards = await store.shardsOf(id);
+    async outputs(id, tenant, range) {
+      await checkJobVisible(store, id, tenant);
+      const shards = await store.shardsOf(id, range);
       return shards.flatMap((s) => (s.output === null ? [] : [{ index: s.index, ref: s.output }])).sort((a, b) => a.index - b.index);
     },
     async output(id, index, tenant) {

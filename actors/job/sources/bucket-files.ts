@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
 
 import { withBucket } from '#actors/services/buckets/bucket-access.ts';
@@ -10,6 +9,7 @@ import { type ImportedObject, type JobBuckets, splitBucketUrl } from '#contract/
 import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_SOURCE_FILES } from '#contract/jobs/job-sources.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
+import { StreamHash } from '#runtime/chunks/stream-hash.ts';
 import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { jsonArray } from '#runtime/json-array.ts';
@@ -133,13 +133,13 @@ async function copiesOf(
   function open(object: BucketObject) {
     const read = { ...object, version: null as string | null, sha256: '' };
     async function* contents(): AsyncGenerator<Uint8Array> {
-      const hash = createHash('sha256');
+      using hash = new StreamHash();
       for await (const chunk of bucket.read(object, (version) => (read.version = version))) {
-        hash.update(chunk);
+        await hash.update(chunk);
         onProgress(`reads s3://${place.bucket}: ${Math.floor((100 * (done += chunk.length)) / total)} % of ${Math.ceil(total / MIB)} MiB`);
         yield chunk;
       }
-      read.sha256 = hash.digest('hex');
+      read.sha256 = await hash.digest();
     }
     return { read, contents: contents() };
   }

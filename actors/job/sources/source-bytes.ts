@@ -1,10 +1,10 @@
-import { createHash } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
 
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
+import { hashChunk } from '#runtime/chunks/hash-chunk.ts';
+import { StreamHash } from '#runtime/chunks/stream-hash.ts';
 import { GridError } from '#runtime/errors.ts';
 import { encodeListing, type Entry } from '#runtime/files/file-set.ts';
-import { sha256Hex } from '#runtime/identity/digest.ts';
 import { fixedParts } from '#runtime/objects/fixed-parts.ts';
 import type { ByteRange, Objects } from '#runtime/objects/objects.ts';
 
@@ -59,7 +59,7 @@ export class SourceBytes {
   /** @throws LostOutput */
   async whole(object: ObjectRef): Promise<Buffer> {
     const bytes = await buffer(this.stream(object));
-    if (sha256Hex(bytes) !== object.sha256) throw new LostOutput();
+    if ((await hashChunk(bytes)) !== object.sha256) throw new LostOutput();
     return bytes;
   }
 
@@ -68,12 +68,12 @@ export class SourceBytes {
     if (entry.type !== 'file' || entry.size === 0) return;
     try {
       const kept = (await this.#readCached(object))?.subarray(offset, offset + entry.size);
-      const hash = createHash('sha256');
+      using hash = new StreamHash();
       for await (const chunk of kept ? [kept] : this.stream(object, { first: offset, last: offset + entry.size - 1 })) {
-        hash.update(chunk);
+        await hash.update(chunk);
         yield chunk;
       }
-      if (hash.digest('hex') !== entry.sha256) throw new LostOutput();
+      if ((await hash.digest()) !== entry.sha256) throw new LostOutput();
     } catch (error) {
       if (!(error instanceof LostOutput)) throw error;
       throw new UnusableSources(`the file ${entry.path} of a source is damaged or missing in the store: run that job again`);

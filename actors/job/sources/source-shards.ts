@@ -1,7 +1,6 @@
-import { createHash } from 'node:crypto';
-
 import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
 import { MIB, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
+import { StreamHash } from '#runtime/chunks/stream-hash.ts';
 import { encodeListing } from '#runtime/files/file-set.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
@@ -104,15 +103,15 @@ async function writePack(bytes: SourceBytes, items: readonly SourceItem[]) {
         );
       }
       const offset = end;
-      const hash = createHash('sha256');
+      using hash = new StreamHash();
       for (const source of item.isFolder ? [bytes.fileSet(item.files)] : item.files.map((file) => bytes.contents(file))) {
         for await (const chunk of source) {
-          hash.update(chunk);
+          await hash.update(chunk);
           end += chunk.length;
           yield chunk;
         }
       }
-      places.set(item, { offset, size: end - offset, sha256: hash.digest('hex') });
+      places.set(item, { offset, size: end - offset, sha256: await hash.digest() });
     }
   }
   return {

@@ -1,14 +1,13 @@
-import { createHash } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import type { Readable } from 'node:stream';
-import { buffer } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 
 import type { CompletedPart, S3 } from '@aws-sdk/client-s3';
 
 import { MIB } from '#contract/primitives.ts';
+import { md5Of } from '#runtime/chunks/stream-hash.ts';
 import { machineNetwork, type Network } from '#runtime/net/route.ts';
-import { fixedParts } from '#runtime/objects/fixed-parts.ts';
+import { fixedParts, joinChunks } from '#runtime/objects/fixed-parts.ts';
 
 import { BucketError, requestError } from './bucket-error.ts';
 import { contentTypeOf } from './content-type.ts';
@@ -142,8 +141,8 @@ export class Bucket {
         },
       );
     if (size <= PART_BYTES) {
-      const Body = await buffer(fixedParts(contents, PART_BYTES));
-      return commit((Bucket, http) => this.#s3.putObject({ Bucket, Key, ...withChecksum(Body), ...headers, ...condition }, http));
+      const body = await withChecksum(await joinChunks(contents));
+      return commit((Bucket, http) => this.#s3.putObject({ Bucket, Key, ...body, ...headers, ...condition }, http));
     }
     const { UploadId } = await this.#request(Key, (Bucket, http) => this.#s3.createMultipartUpload({ Bucket, Key, ...headers }, http));
     const upload = { Bucket: this.access.name, Key, UploadId };
@@ -152,7 +151,8 @@ export class Bucket {
       // Some servers require parts of equal size.
       for await (const Body of fixedParts(contents, Math.max(PART_BYTES, Math.ceil(size / MAX_PARTS)))) {
         const PartNumber = Parts.length + 1;
-        const { ETag } = await this.#request(Key, (_, http) => this.#s3.uploadPart({ ...upload, PartNumber, ...withChecksum(Body) }, http));
+        const body = await withChecksum(Body);
+        const { ETag } = await this.#request(Key, (_, http) => this.#s3.uploadPart({ ...upload, PartNumber, ...body }, http));
         Parts.push({ PartNumber, ETag });
       }
       // Some servers ignore the condition, and the upload may have taken hours.
@@ -201,8 +201,8 @@ export class Bucket {
 type Send<T> = (bucket: string, http: { readonly abortSignal: AbortSignal }) => Promise<T>;
 
 /** A bucket with Object Lock refuses a write without a checksum. MD5 is the checksum that every server knows. */
-function withChecksum(Body: Uint8Array): { Body: Uint8Array; ContentMD5: string } {
-  return { Body, ContentMD5: createHash('md5').update(Body).digest('base64') };
+async function withChecksum(Body: Uint8Array): Promise<{ Body: Uint8Array; ContentMD5: string }> {
+  return { Body, ContentMD5: await md5Of(Body) };
 }
 
 /** An ETag with its quotes. Some servers leave out the quotes in listings. */

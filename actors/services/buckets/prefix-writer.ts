@@ -1,8 +1,9 @@
-import { createHash, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
 
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
+import { hashStream } from '#runtime/chunks/stream-hash.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { BucketMethods, BucketPlace, BucketWrite } from '#store/buckets.ts';
@@ -117,9 +118,8 @@ export class PrefixWriter {
     if (row?.writeId !== writeId)
       return row?.etag === etag ? { etag, writeId, sha256: row.writeId === null ? row.sha256 : null } : 'foreign';
     // The ETag of this write was never recorded, and some tools keep the metadata of an object that they edit.
-    const hash = createHash('sha256');
-    for await (const chunk of this.#bucket.read(found, () => {})) hash.update(chunk);
-    return hash.digest('hex') === row.sha256 ? { etag, writeId, sha256: row.sha256 } : 'foreign';
+    const { sha256 } = await hashStream(this.#bucket.read(found, () => {}));
+    return sha256 === row.sha256 ? { etag, writeId, sha256: row.sha256 } : 'foreign';
   }
 
   /** Null if the key is free. */

@@ -7,6 +7,7 @@ import type { BucketCredentials } from '#contract/data/bucket-secret.ts';
 import type { AddressScope } from '#runtime/net/address-scope.ts';
 import { connectChecked } from '#runtime/net/connect-checked.ts';
 import type { Endpoint, Network } from '#runtime/net/route.ts';
+import { withHashingOffThread } from '#runtime/objects/s3-body-hash.ts';
 
 import { BucketError } from './bucket-error.ts';
 
@@ -47,7 +48,7 @@ export function connectToS3(access: BucketAccess, network: Network, signal: Abor
     connectChecked(endpointOf(access), network, signal).then((socket) => done?.(null, socket), done as (error: Error) => void);
     return undefined;
   };
-  return new S3({
+  const client = new S3({
     endpoint: access.endpoint,
     region: access.region,
     credentials: { ...access.keys },
@@ -69,4 +70,5 @@ export function connectToS3(access: BucketAccess, network: Network, signal: Abor
     streamCollector: collect,
     requestHandler: { httpAgent: agent, httpsAgent: agent, connectionTimeout: CONNECT_MS, socketTimeout: SILENCE_MS },
   });
+  return withHashingOffThread(client);
 }

@@ -2,10 +2,12 @@ import { CHUNKED_UPLOADS } from '#contract/data/uploads.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';
+import { batchHead, batchLength } from '#runtime/objects/object-batch.ts';
 
-/** The permission for a chunked upload, which travels in its URL with the grid's signature. */
+/** The permission for a chunked upload or a batch, which travels in its URL with the grid's signature. */
 export interface UploadGrant {
   readonly object: ObjectRef;
   readonly tenant: string;
@@ -22,6 +24,21 @@ const signedBytes = (payload: string): Buffer => Buffer.from(`corpgrid.upload.v1
 export function chunkedUploadUrl(key: KeyPair, grant: Omit<UploadGrant, 'expiresAt'>, at: number): string {
   const payload = Buffer.from(JSON.stringify({ ...grant, expiresAt: at + UPLOAD_TTL_SECONDS * 1_000 })).toString('base64url');
   return `${CHUNKED_UPLOADS}${grant.object.sha256}?token=${payload}.${Buffer.from(key.sign(signedBytes(payload))).toString('base64url')}`;
+}
+
+/** Stands for exactly these objects in this order, as the `object` of the grant for their batch. */
+export function batchRef(refs: readonly ObjectRef[]): ObjectRef {
+  return { sha256: sha256Hex(Buffer.concat(refs.map(batchHead))), size: batchLength(refs) };
+}
+
+/** The URL to which a device sends these outputs in one batch. */
+export function batchUploadUrl(key: KeyPair, { tenant, pools, needsTrust }: JobScope, refs: readonly ObjectRef[], at: number): string {
+  return chunkedUploadUrl(key, { object: batchRef(refs), tenant, work: { pools, needsTrust } }, at).replace('?', '/batch?');
+}
+
+/** @throws GridError FORBIDDEN if an upload with this grant may no longer start */
+export function checkUnexpired({ expiresAt }: UploadGrant, now: number): void {
+  if (now >= expiresAt) throw new GridError('FORBIDDEN', 'this URL has expired', { fix: 'Request a new one from the grid.' });
 }
 
 /** @throws GridError FORBIDDEN unless the grid has signed the token for this object */

@@ -82,6 +82,21 @@ export async function claimObjects(
   return available;
 }
 
+/** Those of `refs` that the owner has to upload. It ignores staged uploads, so a new object costs no request to the object store. */
+export async function missingObjects(
+  services: OwnershipServices,
+  owner: string,
+  refs: readonly ObjectRef[],
+  at: number,
+): Promise<ObjectRef[]> {
+  const hashes = refs.map(({ sha256 }) => sha256);
+  const ownedHashes = await services.store.ownedObjects(owner, hashes);
+  const owned = refs.filter(({ sha256 }) => ownedHashes.has(sha256));
+  const stored = await claimObjects(services, { tenant: owner }, owned, at);
+  // With another size, the stored copy is damaged or the request is wrong. The uploaded bytes decide.
+  return refs.filter(({ sha256, size }) => stored.get(sha256)?.size !== size);
+}
+
 /**
  * The order makes concurrent and interrupted claims safe. Ownership is written before an upload leaves the staging area, and read after
  * the staging area was checked, so one of the two always shows the upload. The grant also precedes the lookup of the bytes, as the sweep

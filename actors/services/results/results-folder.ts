@@ -1,11 +1,10 @@
-import { createHash } from 'node:crypto';
-
 import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
 import * as layout from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
+import { StreamHash } from '#runtime/chunks/stream-hash.ts';
 import { GridError } from '#runtime/errors.ts';
-import { type FileEntry, FileSetError, type FileSetReader, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
+import { type FileEntry, FileSetError, type FileSetReader, mismatchError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
 import { foldedName } from '#runtime/files/relative-path.ts';
 import { Spool } from '#runtime/files/spool.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
@@ -82,13 +81,14 @@ export class ResultsFolder {
   /** Adds a generated file, such as shards.json. It is spooled, because its size must be known first. */
   async addRecord(path: string, parts: AsyncIterable<string | Uint8Array> | Iterable<string>): Promise<void> {
     const spool = new Spool();
-    const hash = createHash('sha256');
+    using hash = new StreamHash();
     try {
       for await (const part of parts) {
-        spool.write(Buffer.from(part));
-        hash.update(part);
+        const bytes = Buffer.from(part);
+        spool.write(bytes);
+        await hash.update(bytes);
       }
-      await this.#add({ path, size: spool.size, sha256: hash.digest('hex'), executable: false }, spool.read());
+      await this.#add({ path, size: spool.size, sha256: await hash.digest(), executable: false }, spool.read());
     } finally {
       spool.close();
     }
@@ -134,7 +134,7 @@ export class ResultsFolder {
     if (report.failedOutput === undefined) return undefined;
     const failed = { ...report, output: report.failedOutput };
     const isUsable = await this.#readFiles(failed, async (files, reader) => {
-      for (const file of files) for await (const chunk of reader.contents(file)) void chunk;
+      for (const file of files) for await (const chunk of contentsOf(reader, file)) void chunk;
       return true;
     }).catch((error: unknown) => (error instanceof GridError ? false : Promise.reject(error)));
     return isUsable ? this.#addDeclared(failed, (path) => layout.failedName(report.shard, path)) : undefined;
@@ -145,7 +145,7 @@ export class ResultsFolder {
       const saved: layout.SavedFile[] = [];
       for (const file of files) {
         const savedAs = pathOf(file.path);
-        await this.#add({ ...file, path: savedAs }, reader.contents(file));
+        await this.#add({ ...file, path: savedAs }, contentsOf(reader, file));
         saved.push({ ...file, savedAs });
       }
       await reader.finish();
@@ -198,4 +198,14 @@ export class ResultsFolder {
 
 function isAccepted(report: ShardReport): report is Accepted {
   return report.output !== null;
+}
+
+/** `reader.contents`, hashed on another thread. */
+async function* contentsOf(reader: FileSetReader, file: FileEntry): AsyncGenerator<Uint8Array> {
+  using hash = new StreamHash();
+  for await (const chunk of reader.uncheckedContents(file)) {
+    await hash.update(chunk);
+    yield chunk;
+  }
+  if ((await hash.digest()) !== file.sha256) throw mismatchError(file);
 }

@@ -2,6 +2,7 @@ import { sizeText } from '#contract/data/size-text.ts';
 import { deleteCommand, type TenantStorage } from '#contract/data/storage.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
+import { totalSize } from '#runtime/objects/object-batch.ts';
 import { isFull, MEASURED_MS, type StorageLevel, type StorageMethods } from '#store/tenant-policy.ts';
 
 /** Storage quotas (decision 0082). New data is refused here, and the store's claim holds back the shards of a full tenant. */
@@ -64,16 +65,21 @@ export async function fullTenants(services: StorageServices, at: number): Promis
  *
  * @throws GridError STORAGE_QUOTA, and only after a new measurement, so a deletion makes room at once
  */
-export async function admitBytes(services: StorageServices, tenant: string, wanted: ObjectRef | 0, at: number): Promise<void> {
+export async function admitBytes(
+  services: StorageServices,
+  tenant: string,
+  wanted: ObjectRef | readonly ObjectRef[] | 0,
+  at: number,
+): Promise<void> {
   const level = (await currentLevels(services, at, (each) => each === tenant)).get(tenant);
   const fits = async (known: Parameters<typeof isFull>[0] | undefined): Promise<boolean> =>
-    wanted === 0 ? known === undefined || !isFull(known) : services.store.reserveUpload(tenant, wanted, at);
+    wanted === 0 ? known === undefined || !isFull(known) : services.store.reserveUpload(tenant, [wanted].flat(), at);
   if (await fits(level)) return;
   const storage = await measureStorage(services, tenant, at);
   const { usedBytes, kinds, quotaBytes } = storage;
   // Work is submitted after its files, whose upload has been admitted.
   if (quotaBytes !== null && !(await fits({ storedBytes: usedBytes - kinds.uploads, quotaBytes })))
-    throw refusal(storage, quotaBytes, wanted && wanted.size);
+    throw refusal(storage, quotaBytes, wanted && totalSize([wanted].flat()));
 }
 
 /** Ends a reservation for data that the coordinator has stored itself, or has failed to store. A measurement takes its place first. */

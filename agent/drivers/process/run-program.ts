@@ -1,4 +1,4 @@
-import { rm } from 'node:fs/promises';
+import { unlinkSync } from 'node:fs';
 import { devNull } from 'node:os';
 
 import { savedOutputs } from '#agent/interactive/saved-outputs.ts';
@@ -288,7 +288,7 @@ async function collectFailed({ tree }: BorrowedSandbox, request: PreparedAttempt
 async function collect({ tree }: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
   const { process, outputPath, limits, explain } = request;
   if (process?.collect === undefined) return null;
-  await rm(outputPath);
+  unlinkSync(outputPath);
   try {
     const tooLarge = (): void => explain?.(exceeded('outputMiB', limits.outputMiB));
     return await process.collect(tree.files(), noteWriterFor(request), tooLarge, ({ code, text }) => warn(request, code, text));

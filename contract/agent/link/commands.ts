@@ -130,6 +130,8 @@ export const AttemptSpec = z.strictObject({
   samples: z.literal(true).optional(),
   /** The coordinator accepts any field in `usage`, and drops those that it does not know. For agents with the feature `any-usage`. */
   anyUsage: z.literal(true).optional(),
+  /** The coordinator accepts `others` in an `offer`, and compressed uploads. For agents with the feature `output-batches`. */
+  outputBatches: z.literal(true).optional(),
   /** The coordinator wants `record` in the attempt's last report. For agents with the feature `watch-records`. */
   watch: z.literal(true).optional(),
   /** The result is compared with those of other machines, so the program must count only the job's cores. Needs `watch-records` too. */
@@ -292,7 +294,13 @@ export const ToAgent = z.discriminatedUnion('type', [
    * agents with the feature `recall`.
    */
   z.strictObject({ type: z.literal('recall'), fences: z.array(Fence).max(MAX_VOTE_BATCH) }),
-  z.strictObject({ type: z.literal('upload'), fence: Fence, put: SignedRequest.optional() }),
+  /** The reply to an `offer`. With `others`, `put` takes one batch with the outputs of `fence` and of those, in this order. */
+  z.strictObject({
+    type: z.literal('upload'),
+    fence: Fence,
+    others: z.array(Fence).max(MAX_VOTE_BATCH).optional(),
+    put: SignedRequest.optional(),
+  }),
   /** Permission to upload an offered checkpoint, or the files of a failed attempt. Without `put`, the store already has it. */
   z.strictObject({ type: z.literal('uploadCheckpoint'), fence: Fence, sha256: Sha256, put: SignedRequest.optional() }),
   /**

@@ -74,6 +74,8 @@ export type CheckpointMessage = z.infer<typeof CheckpointMessage>;
 export const FailedFilesOffer = z.strictObject({ type: z.literal('offerFailedFiles'), fence: Fence, files: ObjectRef });
 export type FailedFilesOffer = z.infer<typeof FailedFilesOffer>;
 
+const OfferedOutput = z.strictObject({ fence: Fence, shard: z.number().int().nonnegative(), output: ObjectRef });
+
 /** Agent to coordinator. */
 export const FromAgent = z.discriminatedUnion('type', [
   z.strictObject({
@@ -119,7 +121,12 @@ export const FromAgent = z.discriminatedUnion('type', [
   /** Nothing runs here and no vote is unsettled. */
   z.strictObject({ type: z.literal('drained') }),
   /** Asks for permission to upload a large output. The reply is `upload`, without `put` if the store already has it. */
-  z.strictObject({ type: z.literal('offer'), fence: Fence, job: JobId, shard: z.number().int().nonnegative(), output: ObjectRef }),
+  OfferedOutput.extend({
+    type: z.literal('offer'),
+    job: JobId,
+    /** Asks for one batch with this output and these, which may be none. */
+    others: z.array(OfferedOutput).max(MAX_VOTE_BATCH).optional(),
+  }),
   CheckpointMessage,
   FailedFilesOffer,
   z.strictObject({

@@ -1,12 +1,18 @@
 import type { ObjectRef } from '#contract/primitives.ts';
 
-import type { RouteCalls } from './transport.ts';
+import type { ApiRequest, RouteCalls } from './transport.ts';
 
 /** Uploads, chunk lists, buckets and storage. */
 export function dataRoutes({ call, open }: RouteCalls) {
   return {
     /** Says whether the key's tenant has the object, and otherwise how to upload it. */
     offerObject: (ref: ObjectRef, signal?: AbortSignal) => call('POST /api/objects', { body: ref, signal }),
+    /** The hashes of those objects that the key's tenant has to upload. */
+    missingObjects: (objects: readonly ObjectRef[], signal?: AbortSignal) =>
+      call('POST /api/objects/missing', { body: { objects }, signal }),
+    /** A batch with the outputs of these shards. The caller checks their hashes. */
+    outputBatch: (id: string, shards: readonly number[], options: Pick<ApiRequest, 'signal' | 'headers'>) =>
+      open('GET /api/jobs/:id/output-batch', { params: { id }, query: { shards: shards.join() }, ...options }),
     /** The chunk list of a shard's output. The grid answers NOT_FOUND if it has none. */
     outputChunks: (id: string, index: number, signal?: AbortSignal) =>
       open('GET /api/jobs/:id/shards/:index/chunks', { params: { id, index }, signal }),

@@ -9,7 +9,7 @@ import { specToSend } from '#contract/agent/auto-memory.ts';
 import type { UploadReport } from '#contract/api/job-upload.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import type { Query, RouteCalls } from './transport.ts';
+import type { ApiRequest, Query, RouteCalls } from './transport.ts';
 
 /** Coordinators up to version 0.2.0 lack the route. */
 function explainMissingSuspension(cause: unknown): never {
@@ -80,8 +80,13 @@ export function jobRoutes({ call, open }: RouteCalls) {
     shardReports: (id: string, from: number, limit?: number) =>
       call('GET /api/jobs/:id/shards', { params: { id }, query: { from, limit } }),
     /** A coordinator up to data format 2 ignores `range`, and sends the whole output. */
-    output: (id: string, index: number, signal?: AbortSignal, range?: string) =>
-      open('GET /api/jobs/:id/shards/:index/output', { params: { id, index }, signal, range }),
+    output: (
+      id: string,
+      index: number,
+      signal?: AbortSignal,
+      range?: string,
+      more?: Pick<ApiRequest, 'headers'> & { query?: { checked: false } },
+    ) => open('GET /api/jobs/:id/shards/:index/output', { params: { id, index }, signal, range, ...more }),
     /** The file set of the declared outputs that a failed shard left. */
     failedFiles: (id: string, index: number, signal?: AbortSignal, range?: string) =>
       open('GET /api/jobs/:id/shards/:index/failed-files', { params: { id, index }, signal, range }),

@@ -11,6 +11,7 @@ import { followJob } from '../follow-job.ts';
 import { retrying } from '../follow.ts';
 import { bytesOf, type GridClient } from '../grid-client.ts';
 import { currentUpdate } from '../job-updates.ts';
+import { batchOpener } from './output-batches.ts';
 import { resumingOpener } from './resume-output.ts';
 import { type ResultSource, type SavedResults, saveResults } from './save-results.ts';
 import type { OpenOutput } from './shard-output.ts';
@@ -51,7 +52,10 @@ export async function* shardReportsOf(
 
 export function outputOpener(client: GridClient, job: string, signal?: AbortSignal, untilOver?: () => Promise<unknown>): OpenOutput {
   const requestList = (shard: number): Promise<Response> => client.outputChunks(job, shard, signal);
-  return resumingOpener((shard, ended, range) => client.output(job, shard, ended, range), { untilOver, requestList, signal });
+  const options = { untilOver, requestList, signal, link: client.downlink };
+  const opener = (more: { query?: { checked: false } }): OpenOutput =>
+    resumingOpener((shard, ended, range, headers) => client.output(job, shard, ended, range, { headers, ...more }), options);
+  return Object.assign(opener({}), { unchecked: opener({ query: { checked: false } }), batch: batchOpener(client, job, signal) });
 }
 
 export function notFinalError(job: JobSummary): GridError {

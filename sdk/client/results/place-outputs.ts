@@ -1,8 +1,11 @@
-import { lstat, readdir } from 'node:fs/promises';
+import { lstatSync } from 'node:fs';
+import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 
 import { collisionTest, shardName } from '#contract/jobs/results-layout.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { foldedName, parentsOf } from '#runtime/files/relative-path.ts';
+import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 /** Equal for the paths that name one file on this system. */
 export const keyOf = process.platform === 'linux' ? (name: string): string => name : foldedName;
@@ -31,8 +34,9 @@ export class FreePlaces {
 
   async #kindOf(name: string): Promise<'absent' | 'folder' | 'blocked'> {
     if (this.#replaceable.has(name)) return 'absent';
-    const stats = await lstat(path.join(this.#folder, name)).catch(() => null);
-    return stats === null ? 'absent' : stats.isDirectory() ? 'folder' : 'blocked';
+    await shareEventLoop();
+    const stats = ifPossible(() => lstatSync(path.join(this.#folder, name), { throwIfNoEntry: false }));
+    return stats === undefined ? 'absent' : stats.isDirectory() ? 'folder' : 'blocked';
   }
 
   async #willBeRemoved(folder: string): Promise<boolean> {

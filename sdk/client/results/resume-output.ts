@@ -1,7 +1,8 @@
 import { buffer } from 'node:stream/consumers';
 
 import { GridError } from '#runtime/errors.ts';
-import { download } from '#runtime/net/resumable.ts';
+import type { LinkSpeed } from '#runtime/net/link-speed.ts';
+import { download, type RangeRequest } from '#runtime/net/resumable.ts';
 
 import { retrying } from '../follow.ts';
 import { interruptedResponseError, bytesOf, TIMERS } from '../grid-client.ts';
@@ -16,13 +17,14 @@ export interface ResumeOptions {
   readonly untilOver?: (() => Promise<unknown>) | undefined;
   /** Requests the chunk list of an output. With it, chunks that the machine has are not downloaded. */
   readonly requestList?: (shard: number) => Promise<Response>;
+  readonly link?: LinkSpeed;
   readonly signal?: AbortSignal | undefined;
 }
 
 /** Opens outputs whose download resumes after its last byte after an outage of the grid. The reader checks the hash of the whole. */
 export function resumingOpener(
-  request: (shard: number, signal: AbortSignal, range: string) => Promise<Response>,
-  { untilOver, requestList, signal = new AbortController().signal }: ResumeOptions,
+  request: (shard: number, signal: AbortSignal, range: string, headers: Readonly<Record<string, string>>) => Promise<Response>,
+  { untilOver, requestList, link, signal = new AbortController().signal }: ResumeOptions,
 ): OpenOutput {
   return async (shard, size, earlier = []) => {
     let hasWaited = false;
@@ -35,12 +37,9 @@ export function resumingOpener(
       hasWaited = true;
       await untilOver();
     }
+    const send: RangeRequest = (range, ended, _from, headers) => retrying(() => request(shard, ended, range, headers), ended);
     const read = (start: number, end: number, until: AbortSignal): AsyncGenerator<Uint8Array> =>
-      download({ ...STALL, signal: until, recover }, (range, ended) => retrying(() => request(shard, ended, range), ended), {
-        start,
-        end,
-        size,
-      });
+      download({ ...STALL, signal: until, recover }, send, { start, end, size }, link);
     if (earlier.length === 0 || requestList === undefined) return read(0, size, signal);
     // Without a list, as from a coordinator up to data format 3, the whole output is downloaded.
     const list = await requestList(shard)

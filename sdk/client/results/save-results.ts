@@ -147,13 +147,13 @@ async function download(
   { onOutput, signal }: SaveOptions,
 ): Promise<Staged[]> {
   const shards: Staged[] = [];
-  const lost = new Set<ShardReport>();
+  const lost = new Set<number>();
   let started = 0;
   for await (const page of pages) {
     const outputs = await staging.add(page, open, {
       signal,
       onOutput: () => onOutput?.((started += 1)),
-      onLost: (report) => lost.add(report),
+      onLost: (shard) => lost.add(shard),
     });
     const failed = await staging.addFailed(page, openFailed);
     for (const [n, report] of page.entries()) {
@@ -161,8 +161,8 @@ async function download(
         failed[n] && withStorableNames(failed[n]).map((file) => ({ ...file, savedAs: failedName(report.shard, file.name) }));
       const { stdout, files } = outputs[n] ?? {};
       shards.push({
-        entry: shardEntryOf(lost.has(report) ? { ...report, output: null } : report),
-        isLost: lost.has(report),
+        entry: shardEntryOf(lost.has(report.shard) ? { ...report, output: null } : report),
+        isLost: lost.has(report.shard),
         ...(stdout !== undefined && { stdout: { name: stdoutName(report.shard, report.shard === mergeShard), staged: stdout } }),
         ...(files && { files: withStorableNames(files) }),
         ...(failedFiles && { failedFiles }),

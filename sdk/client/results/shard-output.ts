@@ -9,9 +9,16 @@ import { type FileEntry, FileSetError, outputsProblem, readFileSet } from '#runt
 import { writeNewFile } from '#runtime/files/write-chunks.ts';
 
 /** Opens the output of a shard that is too large to be in its report. `earlier` are local bytes that may have many of its chunks. */
-export type OpenOutput = (shard: number, size: number, earlier?: readonly ByteFile[]) => Promise<AsyncIterable<Uint8Array>>;
+export interface OpenOutput {
+  (shard: number, size: number, earlier?: readonly ByteFile[]): Promise<AsyncIterable<Uint8Array>>;
+  /** The same without the coordinator's own check of the hash, which finds out whether the store is at fault. */
+  readonly unchecked?: OpenOutput;
+  /** Downloads small outputs in one request, and returns the intact ones by their hash. It never rejects. */
+  readonly batch?: (reports: readonly AcceptedShard[]) => Promise<ReadonlyMap<string, Uint8Array>>;
+}
 
-export type AcceptedShard = ShardReport & { readonly output: ObjectRef };
+/** `verified` are the bytes of the output, if a batch has brought them. */
+export type AcceptedShard = ShardReport & { readonly output: ObjectRef; readonly verified?: Uint8Array | undefined };
 
 export function isAccepted(report: ShardReport): report is AcceptedShard {
   return report.output !== null;
@@ -19,9 +26,15 @@ export function isAccepted(report: ShardReport): report is AcceptedShard {
 
 /** The bytes of a shard's output. @throws GridError HASH_MISMATCH at their end if they are not the accepted ones */
 export async function* outputBytes(
-  { shard, output, outputBase64 }: Pick<AcceptedShard, 'shard' | 'output'> & { readonly outputBase64?: string | undefined },
+  {
+    shard,
+    output,
+    outputBase64,
+    verified,
+  }: Pick<AcceptedShard, 'shard' | 'output' | 'verified'> & { readonly outputBase64?: string | undefined },
   open: OpenOutput,
 ): AsyncGenerator<Uint8Array> {
+  if (verified !== undefined) return yield verified;
   const hash = createHash('sha256');
   let size = 0;
   for await (const chunk of outputBase64 === undefined ? await open(shard, output.size) : [Buffer.from(outputBase64, 'base64')]) {
@@ -56,7 +69,7 @@ export async function stageFiles(
           report.outputPatterns ?? [],
         );
       if (problem !== null) throw new FileSetError(problem);
-      for (const file of files) await writeNewFile(file.staged, reader.contents(file), file.executable ? 0o777 : 0o666);
+      for (const file of files) await writeNewFile(file.staged, reader.contents(file), file.executable ? 0o777 : 0o666, file.size);
       await reader.finish();
       return files;
     });

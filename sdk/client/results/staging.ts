@@ -11,12 +11,15 @@ import { GridError } from '#runtime/errors.ts';
 import type { FileEntry } from '#runtime/files/file-set.ts';
 import { writeNewFile } from '#runtime/files/write-chunks.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
+import { MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 
 import { interruptedIn, savedOutputsIn } from './earlier-bytes.ts';
+import { batchesOf, withBytes } from './output-batches.ts';
 import { type AcceptedShard, isAccepted, type OpenOutput, outputBytes, stageFiles } from './shard-output.ts';
 
 const PARALLEL_DOWNLOADS = 8;
+const PARALLEL_BATCHES = 3;
 const UNUSABLE_OUTPUT_CODES: ReadonlySet<string> = new Set(['NOT_FOUND', 'OBJECT_MISSING', 'HASH_MISMATCH', 'BAD_BUNDLE']);
 /** Whether a process of another machine still runs is unknown, so its folder counts as abandoned after this long without a new file. */
 const ABANDONED_AFTER_MS = 24 * 3_600_000;
@@ -32,7 +35,7 @@ export interface StageOptions {
   /** Called before each shard's output is staged. */
   readonly onOutput?: (() => void) | undefined;
   /** With this, an output that the grid has lost is reported and left out. */
-  readonly onLost?: (report: ShardReport) => void;
+  readonly onLost?: (shard: number) => void;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -98,17 +101,35 @@ export class Staging {
   async add(reports: readonly ShardReport[], open: OpenOutput, options: StageOptions = {}): Promise<(StagedOutput | undefined)[]> {
     const failures: unknown[] = [];
     function failed(report: ShardReport, error: unknown): undefined {
-      if (options.onLost !== undefined && error instanceof GridError && error.code === 'OBJECT_MISSING') options.onLost(report);
+      if (options.onLost !== undefined && error instanceof GridError && error.code === 'OBJECT_MISSING') options.onLost(report.shard);
       else failures.push(error);
     }
+    const staged = new Map<number, StagedOutput | undefined>();
+    const wanted: AcceptedShard[] = [];
+    for (const report of reports.filter(isAccepted)) {
+      const known = this.#outputs.get(report.shard);
+      if (known?.sha256 !== report.output.sha256 || !isOnDisk(known)) wanted.push(report);
+      else {
+        options.signal?.throwIfAborted();
+        options.onOutput?.();
+        staged.set(report.shard, known);
+      }
+    }
     // All downloads end before a failure is thrown, so none writes into the folder while it is being removed.
-    const staged = await mapBounded(reports, PARALLEL_DOWNLOADS, async (report) =>
-      isAccepted(report) && failures.length === 0
-        ? this.#stage(report, open, options).catch((error: unknown) => failed(report, error))
-        : undefined,
-    );
+    const stage = async (report: AcceptedShard): Promise<void> => {
+      if (failures.length > 0) return;
+      staged.set(report.shard, await this.#stage(report, open, options).catch((error: unknown) => failed(report, error)));
+    };
+    const alone: AcceptedShard[] = [];
+    await mapBounded(batchesOf(wanted), PARALLEL_BATCHES, async (group) => {
+      for (const report of failures.length === 0 ? await withBytes(group, open) : []) {
+        if (report.verified === undefined) alone.push(report);
+        else await stage(report);
+      }
+    });
+    await mapBounded(alone, PARALLEL_DOWNLOADS, stage);
     if (failures.length > 0) throw failures[0];
-    return staged;
+    return reports.map(({ shard }) => staged.get(shard));
   }
 
   /** Like `add`, for a job that still runs. It never rejects: the download after the job's end tries again and reports the error. */
@@ -142,13 +163,15 @@ export class Staging {
   async #stage(report: AcceptedShard, open: OpenOutput, { onOutput, signal }: StageOptions): Promise<StagedOutput> {
     signal?.throwIfAborted();
     onOutput?.();
-    const { sha256 } = report.output;
-    const known = this.#outputs.get(report.shard);
-    if (known?.sha256 === sha256 && isOnDisk(known)) return known;
     const folder = await this.folder();
-    const output = await (report.output.size > OUTPUTS_CHUNKED_ABOVE_BYTES
-      ? this.#writeLarge(report, open)
-      : this.#write(report, open, folder));
+    const { size } = report.output;
+    const write = (from: OpenOutput): Promise<StagedOutput> =>
+      size > OUTPUTS_CHUNKED_ABOVE_BYTES ? this.#writeLarge(report, from) : this.#write(report, from, folder);
+    const first = size > MAX_BATCH_BYTES ? (open.unchecked ?? open) : open;
+    const output = await write(first).catch((error: unknown) => {
+      if (first === open || !(error instanceof GridError) || !['HASH_MISMATCH', 'BAD_BUNDLE'].includes(error.code)) throw error;
+      return write(open);
+    });
     this.#outputs.set(report.shard, output);
     return output;
   }
@@ -177,7 +200,7 @@ export class Staging {
     const newFile = (): string => path.join(folder, String((this.#fileCount += 1)));
     if (report.outputPatterns !== undefined) return { sha256, files: await stageFiles(report, open, newFile) };
     const stdout = newFile();
-    await writeNewFile(stdout, outputBytes(report, open));
+    await writeNewFile(stdout, outputBytes(report, open), 0o666, report.output.size);
     return { sha256, stdout };
   }
 }

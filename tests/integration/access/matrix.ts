@@ -98,6 +98,9 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'PUT /uploads/:sha256': chunked,
   'POST /api/objects': { access: 'anyKey', body: ({ job: { spec } }) => spec.module },
   'PUT /api/objects/:sha256': { access: 'anyKey', of: () => createHash('sha256').update('{}').digest('hex'), query: { size: '2' }, body: {} },
+  'PUT /uploads/:sha256/batch': chunked,
+  'POST /api/objects/missing': { access: 'anyKey', body: ({ job: { spec } }) => ({ objects: [spec.module] }) },
+  'POST /api/objects/batch': { access: 'anyKey' },
   'POST /api/objects/sweep': { access: 'admin', body: { dryRun: true } },
   'POST /api/objects/verify': { access: 'admin', body: { quarantine: false } },
 
@@ -150,6 +153,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/jobs/:id/shards/:index': job,
   'GET /api/jobs/:id/shards/:index/why': job,
   'GET /api/jobs/:id/shards/:index/output': job,
+  'GET /api/jobs/:id/output-batch': { ...job, query: { shards: '0' } },
   'GET /api/jobs/:id/shards/:index/chunks': { ...job, status: 404 },
   'GET /api/jobs/:id/shards/:index/failed-files': { ...job, status: 404 },
   'GET /api/jobs/:id/shards/:index/receipt': job,

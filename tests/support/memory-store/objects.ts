@@ -90,22 +90,24 @@ export function objectMethods(connection: Connection, tables: Tables): Objects &
       .sort((a, b) => (a.sha256 < b.sha256 ? -1 : 1));
   }
 
-  function record(objects: readonly ObjectRef[], at: number, owner?: string): Promise<void> {
-    return connection.transaction(owner === undefined ? 'recordObjects' : 'grantObjects', async (tx) => {
+  function record(objects: readonly ObjectRef[], at: number, owners?: readonly string[]): Promise<void> {
+    return connection.transaction(owners === undefined ? 'recordObjects' : 'grantObjects', async (tx) => {
       await tx.statement();
       for (const { sha256, size } of sorted(objects)) {
         await tx.lock('object', [sha256], 'update');
         const known = tables.objects.get(sha256);
         tx.put(tables.objects, sha256, { ...known, size: known?.size ?? size, recordedAt: Math.max(at, known?.recordedAt ?? at) });
-        if (owner !== undefined && !tables.objectOwners.get(sha256)?.has(owner)) tx.put(tables.ownedSizes, `${owner} ${sha256}`, size);
-        if (owner !== undefined) tx.put(tables.objectOwners, sha256, new Set(tables.objectOwners.get(sha256)).add(owner));
+        for (const owner of owners ?? []) {
+          if (!tables.objectOwners.get(sha256)?.has(owner)) tx.put(tables.ownedSizes, `${owner} ${sha256}`, size);
+          tx.put(tables.objectOwners, sha256, new Set(tables.objectOwners.get(sha256)).add(owner));
+        }
       }
     });
   }
 
   return {
     recordObjects: (objects, at) => record(objects, at),
-    grantObjects: (tenant, objects, at) => record(objects, at, tenant),
+    grantObjects: (tenants, objects, at) => record(objects, at, [tenants].flat()),
     ownedObjects: (tenant, hashes) =>
       connection.read('ownedObjects', () => new Set(hashes.filter((sha256) => tables.objectOwners.get(sha256)?.has(tenant)))),
     objectsWithRows: (hashes) => connection.read('objectsWithRows', () => new Set(hashes.filter((sha256) => tables.objects.has(sha256)))),

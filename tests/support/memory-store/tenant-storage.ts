@@ -108,12 +108,14 @@ export function storageMethods(connection: Connection, tables: Tables): StorageM
         const levels = [...tables.tenantPolicies.keys()].map((tenant) => [tenant, storageLevelOf(tables, tenant)] as const);
         return new Map(levels.flatMap(([tenant, level]) => (level === undefined ? [] : [[tenant, level] as const])));
       }),
-    reserveUpload: (tenant, { sha256, size }, at) =>
+    reserveUpload: (tenant, objects, at) =>
       locked('reserveUpload', tenant, (tx) => {
         const [level, rows] = [storageLevelOf(tables, tenant), reserved(tenant, at)];
-        const isNew = !rows.some((row) => row.sha256 === sha256 && row.size === size);
-        if (isNew && level !== undefined && level.storedBytes + size + sum(rows.map((row) => row.size)) > level.quotaBytes) return false;
-        tx.put(tables.uploadReservations, `${tenant} ${sha256} ${size}`, { tenant, sha256, size, at });
+        const wanted = new Map(objects.map(({ sha256, size }) => [`${tenant} ${sha256} ${size}`, { tenant, sha256, size, at }]));
+        const added = [...wanted.values()].filter(({ sha256, size }) => !rows.some((row) => row.sha256 === sha256 && row.size === size));
+        const bytes = sum([...added, ...rows].map((row) => row.size));
+        if (added.length > 0 && level !== undefined && level.storedBytes + bytes > level.quotaBytes) return false;
+        for (const [key, row] of wanted) tx.put(tables.uploadReservations, key, row);
         return true;
       }),
     discardUploads: (tenant, only) =>

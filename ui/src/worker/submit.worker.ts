@@ -2,20 +2,18 @@ import '../app/no-eval.ts';
 
 import { expose } from 'comlink';
 
-import type { ObjectRef } from '#contract/primitives.ts';
 import type { NewSchedule } from '#contract/schedules/schedules.ts';
 import { packJob, packJobs, type PackedJob } from '#sdk/client/pack-job.ts';
-import type { PackedObject } from '#sdk/client/pack/packed-object.ts';
 import type { LeftOut, PackOptions } from '#sdk/client/pack/packing.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
-import { submitPacked, uploadJobs } from '#sdk/client/submit-job.ts';
+import { type SubmitClient, submitPacked, uploadJobs } from '#sdk/client/submit-job.ts';
 
 import { createGridHttp } from '../live/grid-http.ts';
 import { mountFiles, type DroppedFile } from '../platform/mounted-files.ts';
 import { type Earlier, withEarlier } from '../routes/jobs/new/earlier-job.ts';
 import { type Outcome, outcomeOf } from './outcome.ts';
-import { uploadFromBrowser } from './upload-object.ts';
+import { batchesFromBrowser, uploadFromBrowser } from './upload-object.ts';
 
 /** Packs, uploads and submits jobs with the code of the CLI. It keeps the packed jobs between `pack` and `submit`. */
 
@@ -63,28 +61,17 @@ const submitter = {
 
   /** Resolves to the ids of the jobs; a `schedule` has none yet. After a failure it may be called again, and creates no job twice. */
   submit(key: string, onBytes: (sent: number, total: number) => void, schedule?: ScheduleRequest): Promise<Outcome<string[]>> {
-    const sizes = new Map(packed.flatMap((job) => job.objects).map(({ ref }) => [ref.sha256, ref.size]));
-    const total = [...sizes.values()].reduce((sum, size) => sum + size, 0);
-    let sent = 0;
-
-    async function upload(ref: ObjectRef, object: PackedObject): Promise<number> {
-      let counted = 0;
-      const count = (bytes: number): void => {
-        sent += bytes - counted;
-        counted = bytes;
-        onBytes(sent, total);
-      };
-      const bytes = await uploadFromBrowser(key, object, count);
-      count(ref.size);
-      return bytes;
-    }
-
     const { submit, saveSchedule } = createGridHttp({ base: '', key, fetch: (url, init) => fetch(url, init) });
+    const client: SubmitClient = {
+      submit,
+      upload: (_ref, object, _signal, { onProgress }) => uploadFromBrowser(key, object, onProgress),
+      batchTransport: async () => batchesFromBrowser(key),
+    };
     // The objects must stay readable for another try. The page ends the worker, which frees them.
     const jobs = packed.map((job) => ({ ...job, close() {} }));
-    if (schedule === undefined) return outcomeOf(async () => (await submitPacked({ upload, submit }, jobs)).map(({ id }) => id));
+    if (schedule === undefined) return outcomeOf(async () => (await submitPacked(client, jobs, { onBytes })).map(({ id }) => id));
     const { name, ...options } = schedule;
-    return outcomeOf(() => uploadJobs({ upload, submit }, jobs).then(async () => (await saveSchedule(name, jobs, options), [])));
+    return outcomeOf(() => uploadJobs(client, jobs, { onBytes }).then(async () => (await saveSchedule(name, jobs, options), [])));
   },
 };
 

@@ -1,8 +1,9 @@
 import type { ProblemJson } from '#contract/api/live.ts';
-import type { ObjectOffer } from '#contract/data/uploads.ts';
+import { BATCH_UPLOADS, type ObjectOffer } from '#contract/data/uploads.ts';
 import type { UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { type ErrorCode, ERRORS, GridError } from '#runtime/errors.ts';
 import type { PackedObject } from '#sdk/client/pack/packed-object.ts';
+import type { BatchTransport } from '#sdk/client/upload-batch.ts';
 import { uploadObject } from '#sdk/client/upload-object.ts';
 
 import { asProblem, isTransient, RETRY_MS, UNREACHABLE } from '../live/problem.ts';
@@ -51,6 +52,27 @@ function send<T>(key: string, method: string, path: string, body?: Blob, onSent?
   });
 }
 
+const jsonBlob = (value: unknown): Blob => new Blob([JSON.stringify(value)], { type: 'application/json' });
+
+/** Only an upload that has begun waits through an outage. */
+async function recover(error: unknown, failures: number, hasBegun: boolean): Promise<void> {
+  const mayWait = error instanceof GridError && (error.code === 'BUSY' || (hasBegun && isTransient(error)));
+  if (!mayWait || failures > MAX_FAILURES) throw error;
+  await new Promise((resolve) => void setTimeout(resolve, RETRY_MS));
+}
+
+export function batchesFromBrowser(key: string): BatchTransport {
+  let hasBegun = false;
+  return {
+    askMissing: (objects) => send(key, 'POST', '/api/objects/missing', jsonBlob({ objects })),
+    async sendBatch({ bytes }) {
+      await send(key, 'POST', BATCH_UPLOADS, await blobOf(bytes));
+      hasBegun = true;
+    },
+    recover: (error, failures) => recover(error, failures, hasBegun),
+  };
+}
+
 /** Uploads what the grid lacks of an object through the coordinator, and resolves to the number of bytes sent. */
 export function uploadFromBrowser(key: string, object: PackedObject, onPosition: (bytes: number) => void): Promise<number> {
   const { ref } = object;
@@ -58,7 +80,7 @@ export function uploadFromBrowser(key: string, object: PackedObject, onPosition:
   // A body is read before it is sent, so only the requests know the progress.
   return uploadObject(
     {
-      offer: () => send<ObjectOffer>(key, 'POST', '/api/objects', new Blob([JSON.stringify(ref)], { type: 'application/json' })),
+      offer: () => send<ObjectOffer>(key, 'POST', '/api/objects', jsonBlob(ref)),
       sendWhole: async (_put, bytes) => send(key, 'PUT', `/api/objects/${ref.sha256}?size=${ref.size}`, await blobOf(bytes), onPosition),
       async send({ method, url, body }) {
         const offset = new URL(url, location.href).searchParams.get('offset');
@@ -68,11 +90,7 @@ export function uploadFromBrowser(key: string, object: PackedObject, onPosition:
         if (state.state === 'working') onPosition(state.position);
         return state;
       },
-      async recover(error, failures) {
-        const mayWait = error instanceof GridError && (error.code === 'BUSY' || (hasBegun && isTransient(error)));
-        if (!mayWait || failures > MAX_FAILURES) throw error;
-        await new Promise((resolve) => void setTimeout(resolve, RETRY_MS));
-      },
+      recover: (error, failures) => recover(error, failures, hasBegun),
     },
     object,
   );

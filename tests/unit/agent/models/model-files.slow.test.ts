@@ -1,10 +1,10 @@
-import { createHash, randomBytes } from 'node:crypto';
+import { createHash, hash, randomBytes } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 
-import { ChunkHashes } from '#actors/model-download/chunk-hashes.ts';
+import { CHUNK_BYTES, chunkCount } from '#actors/model-download/chunk-hashes.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import { inspectModelFile } from '#agent/inference/model-file.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
@@ -39,9 +39,8 @@ beforeEach(async () => {
 afterEach(() => server.close());
 
 function order(bytes: Uint8Array = model): ModelDelivery {
-  const hashes = new ChunkHashes();
-  hashes.add(bytes);
-  const chunks = hashes.digest();
+  const starts = Array.from({ length: chunkCount(bytes.length) }, (_, n) => n * CHUNK_BYTES);
+  const chunks = Buffer.concat(starts.map((at) => hash('sha256', bytes.subarray(at, at + CHUNK_BYTES), 'buffer')));
   return {
     size: bytes.length,
     get: { method: 'GET', url: '/x.gguf', headers: {} },

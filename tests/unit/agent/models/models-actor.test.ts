@@ -1,9 +1,9 @@
-import { randomUUID } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
 
 import { expect, it, onTestFinished } from 'vitest';
 
 import type { LoadPlan } from '#contract/inference/model-settings.ts';
-import { ChunkHashes } from '#actors/model-download/chunk-hashes.ts';
+import { CHUNK_BYTES, chunkCount } from '#actors/model-download/chunk-hashes.ts';
 import { PROCESSOR } from '#agent/inference/compute-device.ts';
 import type { EngineEvents, EngineProcess } from '#agent/inference/engine.ts';
 import type { GpuPlan } from '#agent/inference/gpu-plan.ts';
@@ -116,9 +116,8 @@ async function scene(
       logs: new GenerationLogs({ after: (ms, run) => host.scheduler.after(ms, run), send }),
     },
   }); // prettier-ignore
-  const hashes = new ChunkHashes();
-  hashes.add(bytes);
-  const chunks = hashes.digest();
+  const starts = Array.from({ length: chunkCount(bytes.length) }, (_, n) => n * CHUNK_BYTES);
+  const chunks = Buffer.concat(starts.map((at) => hash('sha256', bytes.subarray(at, at + CHUNK_BYTES), 'buffer')));
   const file = {
     size: bytes.length,
     get: { method: 'GET', url: '/x.gguf', headers: {} },

@@ -1,0 +1,135 @@
+import { GridError } from '../errors.ts';
+import { fixedParts } from '../objects/fixed-parts.ts';
+import { oneAtATime } from '../one-at-a-time.ts';
+import { LinkSpeed } from './link-speed.ts';
+
+/**
+ * The compression of files in transit. A body is a series of blocks, each with a head of 32 bits (little-endian): twice the length of what
+ * follows, plus 1 if that is raw deflate. Unlike `Content-Encoding`, this passes incompressible blocks on at no cost, leaves the meaning
+ * of `Range` alone, and lets the receiver limit the size. It uses deflate, because Node 20 and Python have no zstd.
+ */
+
+const NAME = 'deflate-blocks';
+/** The header of a body that consists of blocks. */
+export const ENCODING_HEADER = 'x-corpgrid-encoding';
+export const IS_IN_BLOCKS = { [ENCODING_HEADER]: NAME };
+/** The header of a request whose response may consist of blocks. */
+export const ACCEPT_HEADER = 'x-corpgrid-accept';
+export const ACCEPTS_BLOCKS = { [ACCEPT_HEADER]: NAME };
+/** The limit of a block, before and after compression. */
+export const BLOCK_BYTES = 256 * 1024;
+/** A sender judges the link again after this many bytes. Socket buffers take the first few MiB at once on any link. */
+export const WINDOW_BYTES = 16 * 1024 ** 2;
+const HEAD_BYTES = 4;
+/** A block is compressed if a sample of this size shrinks to `MAX_RATIO`. */
+const SAMPLE_BYTES = 4096;
+const MAX_RATIO = 0.9;
+/** With more blocks waiting, the processor is the limit. */
+const MAX_WAITING_BLOCKS = 32;
+
+type Bytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+type Headers = Readonly<Record<string, unknown>>;
+
+/** Compression takes at most two of the four threads of Node's pool, which also reads and writes the files. */
+const lanes = [oneAtATime(), oneAtATime()] as const;
+let blockCount = 0;
+let waitingBlocks = 0;
+
+export const acceptsBlocks = (headers: Headers): boolean => headers[ACCEPT_HEADER] === NAME;
+
+function zlib(method: 'deflateRaw' | 'inflateRaw', bytes: Uint8Array, size: number): Promise<Uint8Array> {
+  const options = { chunkSize: size + 1024, ...(method === 'deflateRaw' ? { level: 1 } : { maxOutputLength: size }) };
+  return new Promise((resolve, reject) => {
+    process.getBuiltinModule('node:zlib')[method](bytes, options, (error, result) => (error === null ? resolve(result) : reject(error)));
+  });
+}
+
+/** Null if the block is not worth compressing. */
+async function deflated(block: Uint8Array): Promise<Uint8Array | null> {
+  if (block.length < SAMPLE_BYTES || waitingBlocks >= MAX_WAITING_BLOCKS) return null;
+  const middle = (block.length - SAMPLE_BYTES) >> 1;
+  async function compress(): Promise<Uint8Array | null> {
+    const sample = await zlib('deflateRaw', block.subarray(middle, middle + SAMPLE_BYTES), SAMPLE_BYTES);
+    const whole = sample.length > MAX_RATIO * SAMPLE_BYTES ? block : await zlib('deflateRaw', block, block.length);
+    return whole.length < block.length ? whole : null;
+  }
+  waitingBlocks += 1;
+  const result = await lanes[(blockCount += 1) % 2 === 0 ? 0 : 1](compress).catch(() => null);
+  waitingBlocks -= 1;
+  return result;
+}
+
+/** Encodes a body. Blocks are compressed for as long as the consumer, which is the link, takes them slowly. */
+export async function* toBlocks(source: Bytes): AsyncGenerator<Uint8Array> {
+  const link = new LinkSpeed();
+  let window = { bytes: 0, ms: 0 };
+  async function* send(block: Uint8Array, compressing: Promise<Uint8Array | null> | null): AsyncGenerator<Uint8Array> {
+    const bytes = (await compressing) ?? block;
+    const head = Buffer.alloc(HEAD_BYTES);
+    head.writeUInt32LE(2 * bytes.length + Number(bytes !== block));
+    const since = performance.now();
+    yield head;
+    yield bytes;
+    window.ms += performance.now() - since;
+    if ((window.bytes += bytes.length) < WINDOW_BYTES) return;
+    link.record(window.bytes, window.ms);
+    window = { bytes: 0, ms: 0 };
+  }
+  // Each block is compressed while the previous one is sent.
+  let previous: Bytes = [];
+  for await (const block of fixedParts(source, BLOCK_BYTES)) {
+    const next = send(block, link.isSlow ? deflated(block) : null);
+    yield* previous;
+    previous = next;
+  }
+  yield* previous;
+}
+
+/**
+ * The bytes of a body with this value of `ENCODING_HEADER`. The source must not reuse its buffers.
+ *
+ * @throws GridError BAD_REQUEST if its blocks are malformed, or hold more than `maxBytes`
+ */
+export function decodedBody(source: AsyncIterable<Uint8Array>, encoding: unknown, maxBytes: number): AsyncIterable<Uint8Array> {
+  if (encoding === undefined || encoding === null) return source;
+  if (encoding === NAME) return fromBlocks(source, maxBytes);
+  throw new GridError('BAD_REQUEST', `the only encoding is ${NAME}`, { path: ENCODING_HEADER });
+}
+
+async function* fromBlocks(source: AsyncIterable<Uint8Array>, maxBytes: number): AsyncGenerator<Uint8Array> {
+  const malformed = (cause?: unknown): GridError =>
+    new GridError('BAD_REQUEST', `the compressed body is malformed, or holds more than ${maxBytes} bytes`, { path: 'body', cause });
+  const pieces: Uint8Array[] = [];
+  let part: 'head' | 'plain' | 'deflated' = 'head';
+  /** The bytes that the current part still lacks. */
+  let missing = HEAD_BYTES;
+  let left = maxBytes;
+  for await (const chunk of source) {
+    for (let at = 0; at < chunk.length;) {
+      const piece = chunk.subarray(at, at + missing);
+      at += piece.length;
+      if (part === 'plain') yield piece;
+      else pieces.push(piece);
+      if ((missing -= piece.length) > 0) continue;
+      const whole = Buffer.concat(pieces.splice(0));
+      const limit = Math.min(BLOCK_BYTES, left);
+      if (part === 'head') {
+        missing = whole.readUInt32LE() >>> 1;
+        part = whole.readUInt32LE() % 2 === 1 ? 'deflated' : 'plain';
+        if (missing === 0 || missing > limit) throw malformed();
+        if (part === 'plain') left -= missing;
+        continue;
+      }
+      if (part === 'deflated') {
+        const block = await zlib('inflateRaw', whole, limit).catch((cause: unknown) => Promise.reject(malformed(cause)));
+        if (block.length <= whole.length) throw malformed();
+        left -= block.length;
+        // A short block must not keep zlib's whole buffer alive.
+        yield block.length < limit / 2 ? Buffer.from(block) : block;
+      }
+      part = 'head';
+      missing = HEAD_BYTES;
+    }
+  }
+  if (part !== 'head' || missing < HEAD_BYTES) throw malformed();
+}

@@ -1,0 +1,109 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { BATCH_UPLOADS } from '#contract/data/uploads.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import type { UploadRequest, UploadState } from '#runtime/chunks/upload-chunks.ts';
+import { GridError } from '#runtime/errors.ts';
+import { diskFile } from '#runtime/files/disk-file.ts';
+import { LinkSpeed } from '#runtime/net/link-speed.ts';
+import { measuredUpload } from '#runtime/net/measured-transfer.ts';
+import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
+import { joinChunks } from '#runtime/objects/fixed-parts.ts';
+import { MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
+
+import { awaitRestart, type RestartOptions } from './follow.ts';
+import type { GridApi } from './grid-api.ts';
+import type { Reply } from './node-request.ts';
+import { objectIn, type PackedObject } from './pack/packed-object.ts';
+import { type BatchTransport, findMissing, uploadBatch } from './upload-batch.ts';
+import { uploadObject, type UploadTransport } from './upload-object.ts';
+
+/** The pause of an upload while the grid has too many others. */
+const BUSY_MS = 1_000;
+/** A body up to this size is sent from memory, so that a short command need not load `fetch`. */
+const SMALL_BYTES = 256 * 1024;
+
+/** The bytes of an object, which are read when they are needed, and again when an upload is repeated. */
+type ObjectSource = { readonly bytes: Uint8Array } | { readonly file: string } | Omit<PackedObject, 'ref'>;
+
+interface UploadListener {
+  /** Gets the position in the object, which includes the bytes that the grid already had. */
+  readonly onProgress?: ((bytes: number) => void) | undefined;
+  /** Called while the upload waits for the grid to come back. */
+  readonly onUnreachable?: (() => void) | undefined;
+}
+
+/** The uploads of a client under Node. */
+export interface NodeUploader {
+  /** Uploads what the grid lacks of an object, and returns the number of bytes sent. It continues after a restart of the coordinator. */
+  upload(ref: ObjectRef, source: ObjectSource, signal?: AbortSignal, listener?: UploadListener): Promise<number>;
+  batchTransport(signal?: AbortSignal, onUnreachable?: () => void): Promise<BatchTransport>;
+}
+
+interface Connection {
+  readonly api: Pick<GridApi, 'offerObject' | 'missingObjects'>;
+  /** Sends to a path of the API or to a signed URL. It rejects unless the status is 2xx. */
+  readonly request: (at: string, init: RequestInit) => Promise<Reply>;
+  readonly jsonOf: (reply: Reply) => Promise<unknown>;
+  readonly restarts: RestartOptions;
+}
+
+const BINARY = { 'content-type': 'application/octet-stream' };
+
+export function createNodeUploader({ api, request, jsonOf, restarts }: Connection): NodeUploader {
+  const uplink = new LinkSpeed();
+
+  async function send(
+    given: UploadRequest & { headers?: object },
+    link: LinkSpeed | undefined,
+    signal: AbortSignal | null = null,
+  ): Promise<Reply> {
+    const { method, url, body, headers = BINARY } = given;
+    if (body === undefined) return request(url, { method, signal });
+    const { reply } = await measuredUpload(link, body, async (bytes, framing) => {
+      const init = { method, signal, headers: { ...headers, ...framing } };
+      if (body.size <= SMALL_BYTES) return request(url, { ...init, body: await joinChunks(bytes) });
+      return request(url, { ...init, body: (await import('node:stream/web')).ReadableStream.from(bytes), ...STREAMED_BODY });
+    });
+    return reply;
+  }
+
+  async function batchTransport(signal?: AbortSignal, onUnreachable?: () => void): Promise<BatchTransport> {
+    return {
+      askMissing: (refs) => api.missingObjects(refs, signal),
+      sendBatch: (body) => send({ method: 'POST', url: BATCH_UPLOADS, body }, uplink, signal),
+      async recover(error, failures) {
+        if (error instanceof GridError && error.code === 'BUSY') await sleep(BUSY_MS, undefined, { signal });
+        else await awaitRestart(error, failures, { ...restarts, signal, onUnreachable });
+      },
+    };
+  }
+
+  return {
+    batchTransport,
+    async upload(ref, source, signal, { onProgress, onUnreachable } = {}) {
+      const object = objectOf(ref, source);
+      const batches = await batchTransport(signal, onUnreachable);
+      const missing = ref.size <= MAX_BATCH_BYTES ? await findMissing(batches, [ref]) : null;
+      if (missing?.size === 0) return 0;
+      if (missing !== null) return uploadBatch(batches, [object], onProgress).then(() => ref.size);
+      let link: LinkSpeed | undefined;
+      const transport: UploadTransport = {
+        async offer() {
+          const offer = await api.offerObject(ref, signal);
+          link = 'takesBlocks' in offer ? uplink : undefined;
+          return offer;
+        },
+        sendWhole: (put, bytes) => send({ ...put, body: { size: ref.size, bytes } }, undefined, signal),
+        send: async (given) => (await jsonOf(await send(given, link, signal))) as UploadState,
+        recover: batches.recover,
+      };
+      return uploadObject(transport, object, onProgress);
+    },
+  };
+}
+
+function objectOf(ref: ObjectRef, source: ObjectSource): PackedObject {
+  if ('open' in source) return { ...source, ref };
+  return objectIn(ref, 'file' in source ? diskFile(source.file, ref.size) : { read: (start, end) => [source.bytes.subarray(start, end)] });
+}

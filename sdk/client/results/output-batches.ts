@@ -1,0 +1,48 @@
+import { hash } from 'node:crypto';
+
+import { MeasuredDownload } from '#runtime/net/measured-transfer.ts';
+import { batchLength, cutIntoBatches, MAX_BATCH_BYTES, splitBatch } from '#runtime/objects/object-batch.ts';
+
+import { bytesOf, type GridClient } from '../grid-client.ts';
+import type { AcceptedShard, OpenOutput } from './shard-output.ts';
+
+/**
+ * Downloads small outputs in batches. Whatever a batch does not bring is downloaded alone, which waits through an outage, names a damaged
+ * output, and works with a coordinator up to version 0.3.0.
+ */
+
+/** Cuts reports into groups whose outputs fit one batch. A large output is a group of its own. */
+export function batchesOf(reports: readonly AcceptedShard[]): AcceptedShard[][] {
+  return cutIntoBatches(reports, ({ output }) => output.size);
+}
+
+/** Adds the bytes to the reports of one group. */
+export async function withBytes(group: readonly AcceptedShard[], open: OpenOutput): Promise<readonly AcceptedShard[]> {
+  const wanted = group.filter(({ output, outputBase64 }) => outputBase64 === undefined && output.size <= MAX_BATCH_BYTES);
+  if (wanted.length === 0 || open.batch === undefined) return group;
+  const found = await open.batch(wanted);
+  return group.map((report) => ({ ...report, verified: found.get(report.output.sha256) }));
+}
+
+/** Yields the reports in their order, with one batch in memory at a time. */
+export async function* inOrderWithBytes(reports: readonly AcceptedShard[], open: OpenOutput): AsyncGenerator<AcceptedShard> {
+  for (const group of batchesOf(reports)) yield* await withBytes(group, open);
+}
+
+export function batchOpener(client: GridClient, job: string, signal?: AbortSignal): NonNullable<OpenOutput['batch']> {
+  async function download(reports: readonly AcceptedShard[]): Promise<ReadonlyMap<string, Uint8Array>> {
+    const length = batchLength(reports.map(({ output }) => output));
+    const shards = reports.map(({ shard }) => shard);
+    const measured = new MeasuredDownload(client.downlink, length);
+    const response = await client.outputBatch(job, shards, { signal, headers: measured.headers });
+    const batch = Buffer.allocUnsafe(length);
+    let filled = 0;
+    for await (const piece of measured.read(response.headers, bytesOf(response, signal), length)) {
+      batch.set(piece, filled);
+      filled += piece.length;
+    }
+    // Damaged bytes get a name that no report has.
+    return new Map(splitBatch(batch.subarray(0, filled)).map(({ bytes }) => [hash('sha256', bytes), bytes]));
+  }
+  return (reports) => download(reports).catch(() => new Map());
+}
