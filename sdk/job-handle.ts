@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
-import { buffer, json } from 'node:stream/consumers';
+import { json } from 'node:stream/consumers';
 
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -18,7 +18,8 @@ import { bytesOf, type GridClient } from './client/grid-client.ts';
 import { jobUpdates } from './client/job-updates.ts';
 import { followLogs, readLogs } from './client/read-logs.ts';
 import { fetchResults, outputOpener, shardReportsOf } from './client/results/fetch-results.ts';
-import { isAccepted, outputBytes } from './client/results/shard-output.ts';
+import { lazyReader } from './client/results/output-batches.ts';
+import { isAccepted } from './client/results/shard-output.ts';
 import { Staging } from './client/results/staging.ts';
 import type { Job, LogChunk, ShardResult } from './job.ts';
 import { verifyReceipt } from './verify.ts';
@@ -75,11 +76,10 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
     async results({ signal } = {}) {
       const reports = await finalReports(signal);
       await warnOfMissed(signal);
-      return reports.map((report) => resultOf(client, id, report));
+      return resultsOf(client, id, reports);
     },
     async *stream({ signal } = {}) {
-      for await (const { reports } of jobUpdates(client, id, { reports: true, signal }))
-        yield* reports.map((report) => resultOf(client, id, report));
+      for await (const { reports } of jobUpdates(client, id, { reports: true, signal })) yield* resultsOf(client, id, reports);
       await warnOfMissed(signal);
     },
     async download(given, { signal } = {}) {
@@ -136,7 +136,12 @@ export function jobHandle(client: GridClient, reportedKey: string, id: string, w
   };
 }
 
-function resultOf(client: GridClient, job: string, report: ShardReport): ShardResult {
+function resultsOf(client: GridClient, job: string, reports: readonly ShardReport[]): ShardResult[] {
+  const read = lazyReader(reports.filter(isAccepted), outputOpener(client, job));
+  return reports.map((report) => resultOf(report, read));
+}
+
+function resultOf(report: ShardReport, read: ReturnType<typeof lazyReader>): ShardResult {
   const { shard, input, exitCode, entered } = report;
   const error = isAccepted(report) ? null : (report.reason ?? `the job ended while the shard was ${report.state}`);
   async function bytes(): Promise<Buffer> {
@@ -144,7 +149,7 @@ function resultOf(client: GridClient, job: string, report: ShardReport): ShardRe
     if (report.outputPatterns !== undefined) {
       throw new GridError('BAD_REQUEST', `the result of shard ${shard} is a set of files`, { fix: 'call job.download(folder)' });
     }
-    return buffer(outputBytes(report, outputOpener(client, job)));
+    return read(report);
   }
   const failure = error !== null && report.reason !== null && { failure: shardFailureOf(report) };
   const text = async (): Promise<string> => (await bytes()).toString();

@@ -4,6 +4,7 @@ import { OpenJobClient, type OpenJobRoutes } from '#contract/api/open-job-client
 import type { FinishedShard } from '#contract/api/open-jobs.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { MeasuredDownload } from '#runtime/net/measured-transfer.ts';
 
 import { bytesOf, type GridClient } from './grid-client.ts';
 import { outputBytes } from './results/shard-output.ts';
@@ -27,7 +28,14 @@ export class RemoteOpenJob extends OpenJobClient {
       repeat,
     });
     this.upload = store;
-    this.output = (result, ends) => buffer(outputBytes(result, async (shard) => bytesOf(await client.output(id, shard, ends), ends)));
+    this.output = (result, ends) => {
+      async function open(shard: number, size: number): Promise<AsyncIterable<Uint8Array>> {
+        const measured = new MeasuredDownload(client.downlink, size);
+        const response = await client.output(id, shard, ends, undefined, { headers: measured.headers });
+        return measured.read(response.headers, bytesOf(response, ends), size);
+      }
+      return buffer(outputBytes(result, open));
+    };
   }
 
   /** Keeps the job open until the timer is cleared. A failure shows in the next call of `next`. */

@@ -324,6 +324,7 @@ describe('the disk store with bad requests and faults', () => {
         code: 'UNREACHABLE',
         message: expect.stringContaining(`disk full: the object store in ${full.folder}`),
       });
+      await expect(full.objects.putAll([{ ref, bytes: body }])).rejects.toThrow('disk full');
       expect([await full.objects.head(ref.sha256), readdirSync(join(full.folder, 'tmp'))]).toEqual([null, []]);
     } finally {
       await full.dispose();

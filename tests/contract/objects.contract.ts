@@ -65,6 +65,16 @@ export function objectsContract(name: string, make: () => Promise<ObjectsUnderTe
 
     afterEach(() => test.dispose());
 
+    it('stores a batch only if all its hashes are right, and reads each object back', async () => {
+      const batch = [0, 5_000, 5_000, 2_000_000].map((size) => Buffer.alloc(size, 'batch')).map((bytes) => ({ ref: refOf(bytes), bytes }));
+      const [, { ref }] = batch;
+      expect(await codeOf(objects.putAll([...batch, { ref, bytes: Buffer.alloc(5_000) }]))).toBe('HASH_MISMATCH');
+      expect(await objects.read(ref)).toBeNull();
+      await objects.putAll(batch);
+      for (const each of batch) expect(refOf(await objects.read(each.ref))).toEqual(each.ref);
+      for (const size of [4_999, 5_001]) expect(await objects.read({ ...ref, size })).toBeNull();
+    });
+
     describe('a resumed upload', () => {
       /** Yields the body up to `end`, and then breaks if that is not all. */
       async function* partsUpTo(end: number, bytes: Uint8Array = large): AsyncGenerator<UploadPart> {

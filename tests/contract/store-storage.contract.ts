@@ -71,6 +71,15 @@ export function storeStorageContract(open: OpenStore): void {
       expect((await store.measureStorage('other', NOW)).usedBytes).toBe(MODULE.size);
     });
 
+    it('admits a batch of uploads whole or not at all, and counts each object once', async () => {
+      const { store } = await limited(350);
+      const [a, b, c, d] = Array.from({ length: 4 }, (_, n) => object(`upload${n}`, 100));
+      expect(await store.reserveUpload('acme', [a, a, b, b], NOW)).toBe(true);
+      expect(await store.reserveUpload('acme', [b, c, d], NOW)).toBe(false);
+      expect((await store.measureStorage('acme', NOW)).usedBytes).toBe(200);
+      expect(await store.reserveUpload('acme', [a, b, c], NOW)).toBe(true);
+    });
+
     it.each([true, false])('is free as soon as its job is deleted (measured before: %s)', async (isMeasured) => {
       const scene = await limited(2 ** 40);
       const { store } = scene;

@@ -88,8 +88,8 @@ export function jobRoutes({ call, open }: RouteCalls) {
       more?: Pick<ApiRequest, 'headers'> & { query?: { checked: false } },
     ) => open('GET /api/jobs/:id/shards/:index/output', { params: { id, index }, signal, range, ...more }),
     /** The file set of the declared outputs that a failed shard left. */
-    failedFiles: (id: string, index: number, signal?: AbortSignal, range?: string) =>
-      open('GET /api/jobs/:id/shards/:index/failed-files', { params: { id, index }, signal, range }),
+    failedFiles: (id: string, index: number, signal?: AbortSignal, range?: string, headers: ApiRequest['headers'] = {}) =>
+      open('GET /api/jobs/:id/shards/:index/failed-files', { params: { id, index }, signal, range, headers }),
     /** The parameters, outcomes and results of the first shards. */
     table: (id: string, limit: number) => call('GET /api/jobs/:id/table', { params: { id }, query: { limit } }),
     /** The table of all shards: a `ResultTable`, or a CSV file. */

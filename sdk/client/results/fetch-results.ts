@@ -86,7 +86,10 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     mergeShard: job.hasMerge ? job.shards - 1 : null,
     pages: shardReportsOf(client, job, signal),
     open: outputOpener(client, job.id, signal, () => followJob(client, job.id, {}, signal)),
-    openFailed: resumingOpener((shard, ended, range) => client.failedFiles(job.id, shard, ended, range), { signal }),
+    openFailed: resumingOpener((shard, ended, range, headers) => client.failedFiles(job.id, shard, ended, range, headers), {
+      signal,
+      link: client.downlink,
+    }),
     record(outputs, missing, hasLost) {
       if (hasReceipts && !hasLost) return { name: 'receipts', write: writeReceipts };
       return { name: 'partial', write: (file) => writeFile(file, partialRecord(job, outputs, missing)) };

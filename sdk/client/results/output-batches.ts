@@ -1,10 +1,11 @@
 import { hash } from 'node:crypto';
+import { buffer } from 'node:stream/consumers';
 
 import { MeasuredDownload } from '#runtime/net/measured-transfer.ts';
 import { batchLength, cutIntoBatches, MAX_BATCH_BYTES, splitBatch } from '#runtime/objects/object-batch.ts';
 
 import { bytesOf, type GridClient } from '../grid-client.ts';
-import type { AcceptedShard, OpenOutput } from './shard-output.ts';
+import { type AcceptedShard, type OpenOutput, outputBytes } from './shard-output.ts';
 
 /**
  * Downloads small outputs in batches. Whatever a batch does not bring is downloaded alone, which waits through an outage, names a damaged
@@ -27,6 +28,21 @@ export async function withBytes(group: readonly AcceptedShard[], open: OpenOutpu
 /** Yields the reports in their order, with one batch in memory at a time. */
 export async function* inOrderWithBytes(reports: readonly AcceptedShard[], open: OpenOutput): AsyncGenerator<AcceptedShard> {
   for (const group of batchesOf(reports)) yield* await withBytes(group, open);
+}
+
+/** Returns a function that reads one output of these reports. Its first use within a group downloads the whole group. */
+export function lazyReader(reports: readonly AcceptedShard[], open: OpenOutput): (report: AcceptedShard) => Promise<Buffer> {
+  /** A group's bytes are freed when each of its outputs has been read once. */
+  const unread = new Map<number, () => Promise<AcceptedShard | undefined>>();
+  for (const group of batchesOf(reports)) {
+    let loaded: ReturnType<typeof withBytes> | undefined;
+    for (const [n, { shard }] of group.entries()) unread.set(shard, async () => (await (loaded ??= withBytes(group, open)))[n]);
+  }
+  return async (report) => {
+    const load = unread.get(report.shard);
+    unread.delete(report.shard);
+    return buffer(outputBytes((await load?.()) ?? report, open));
+  };
 }
 
 export function batchOpener(client: GridClient, job: string, signal?: AbortSignal): NonNullable<OpenOutput['batch']> {

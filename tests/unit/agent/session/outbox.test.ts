@@ -114,3 +114,72 @@ it('an output that every URL rejects is given up, and the grid is told why', asy
     expect(refused).toEqual(reasons);
   }
 });
+
+/** An outbox that has offered three small outputs. `take` returns the messages since its last call. */
+async function holdingBatch(areAccepted = true) {
+  const folder = await temporaryFolder('outbox');
+  const journal = await openJournal(folder, log, { clock: { wall: () => 0 } });
+  const fences = [1, 2, 3].map((seq) => ({ epoch: 1, seq }));
+  for (const fence of fences) {
+    await writeFile(path.join(folder, 'made'), 'output');
+    await journal.add({ ...VOTE, fence }, path.join(folder, 'made'));
+  }
+  const sent: string[] = [];
+  const upload = Promise.withResolvers<void>();
+  let settled = Promise.resolve();
+  const outbox = createOutbox({
+    journal,
+    log,
+    now: () => 0,
+    pipe(work, then) {
+      settled = work.then(
+        (value) => then({ ok: true, value }),
+        (error: unknown) => then({ ok: false, error }),
+      );
+    },
+    send: ({ type, fence, others }) =>
+      sent.push(`${type} ${fence.seq}${others ? ` with [${others.map((each) => each.fence.seq)}]` : ''}`) > 0,
+    isConnected: () => true,
+    batches: {
+      areAccepted: () => areAccepted,
+      upload(_outputs, _put, signal) {
+        signal.addEventListener('abort', upload.reject);
+        return upload.promise;
+      },
+    },
+  });
+  outbox.send();
+  return { outbox, journal, fences, upload, settled: () => settled, take: () => sent.splice(0) };
+}
+
+it('the votes of a batch are sent only when it is stored', async () => {
+  const { outbox, fences, upload, settled, take } = await holdingBatch();
+  outbox.uploadBatch(fences, PUT);
+  outbox.send();
+  expect(take()).toEqual(['offer 1 with [2,3]']);
+  upload.resolve();
+  await settled();
+  expect(take()).toEqual(['vote 1', 'vote 2', 'vote 3']);
+});
+
+it('a coordinator of version 0.3.0 gets one offer for each output', async () => {
+  expect((await holdingBatch(false)).take()).toEqual(['offer 1', 'offer 2', 'offer 3']);
+});
+
+it('the outputs of a refused batch are offered alone', async () => {
+  const { outbox, fences, upload, settled, take } = await holdingBatch();
+  outbox.uploadBatch(fences, PUT);
+  upload.reject(new TransferError('the store answered 400'));
+  await settled();
+  expect(take().slice(1)).toEqual(['offer 1', 'offer 2', 'offer 3']);
+});
+
+it.each(['before', 'during'])('an output that is stopped %s the upload leaves its batch', async (when) => {
+  const { outbox, journal, fences, settled, take } = await holdingBatch();
+  if (when === 'during') outbox.uploadBatch(fences, PUT);
+  outbox.forget(fences[0]);
+  await journal.discard(fences[0]);
+  if (when === 'before') outbox.uploadBatch(fences, PUT);
+  await settled();
+  expect(take().slice(1)).toEqual(['offer 2 with [3]']);
+});

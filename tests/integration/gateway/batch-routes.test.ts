@@ -1,0 +1,67 @@
+import { hash } from 'node:crypto';
+
+import { afterAll, beforeAll, expect, it } from 'vitest';
+
+import { IS_IN_BLOCKS, toBlocks } from '#runtime/net/deflate-blocks.ts';
+import { joinChunks } from '#runtime/objects/fixed-parts.ts';
+import { batchHead, MAX_BATCH_BYTES, MAX_BATCH_OBJECTS } from '#runtime/objects/object-batch.ts';
+import { createGridClient } from '#sdk/client/grid-client.ts';
+import { bytesObject } from '#sdk/client/pack/packed-object.ts';
+import { uploadAll } from '#sdk/client/upload-all.ts';
+import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+import { seededBytes } from '#tests/support/seeded-bytes.ts';
+
+let grid: Grid;
+beforeAll(async () => void (grid = await startGrid()));
+afterAll(() => endWithoutLeak(grid));
+
+const refOf = (bytes: Uint8Array) => ({ sha256: hash('sha256', bytes), size: bytes.length });
+const batchOf = (...all: Uint8Array[]) => Buffer.concat(all.flatMap((bytes) => [batchHead(refOf(bytes)), bytes]));
+
+async function send(body: Uint8Array, { key = grid.adminKey, headers = {}, method = 'POST', at = '/api/objects/batch' } = {}) {
+  const all = { authorization: `Bearer ${key}`, 'content-type': 'application/octet-stream', ...headers };
+  return (await fetch(grid.url + at, { method, headers: all, body })).json();
+}
+
+it('a client sends only what the grid lacks, on both sides of each limit of a batch', async () => {
+  const sizes = [0, MAX_BATCH_BYTES, MAX_BATCH_BYTES + 1, ...Array.from({ length: MAX_BATCH_OBJECTS + 1 }, () => 20)];
+  const objects = sizes.map((size, n) => bytesObject(seededBytes(size, n)));
+  const sentBytes = async (some: typeof objects) => [...(await uploadAll(grid.client, some, {})).values()].reduce((a, b) => a + b);
+  expect(await sentBytes(objects)).toBe(sizes.reduce((a, b) => a + b));
+  expect(await sentBytes([...objects, bytesObject(seededBytes(77))])).toBe(77);
+});
+
+it('a batch gives a tenant only the objects whose bytes it has sent', async () => {
+  const bytes = seededBytes(9_000, 'private');
+  const ref = refOf(bytes);
+  const { key } = await grid.client.post('/api/keys', { name: 'other', tenant: 'other', role: 'submitter' });
+  const other = createGridClient({ url: grid.url, key });
+  const first = await send(batchOf(bytes));
+  expect(await send(Buffer.concat([batchHead(ref), Buffer.alloc(ref.size)]), { key })).toMatchObject({ code: 'HASH_MISMATCH' });
+  expect(await other.missingObjects([ref])).toEqual({ missing: [ref.sha256] });
+  expect(await send(batchOf(bytes), { key })).toEqual(first);
+  expect(await other.missingObjects([ref])).toEqual({ missing: [] });
+});
+
+it('a malformed or oversized batch is refused with its cause', async () => {
+  const large = batchOf(Buffer.alloc(2 * MAX_BATCH_BYTES));
+  const many = batchOf(...Array.from({ length: MAX_BATCH_OBJECTS + 1 }, () => Buffer.alloc(1)));
+  expect((await send(batchOf(seededBytes(100)).subarray(0, -1))).message).toContain('it ends within object 1');
+  expect((await send(many)).message).toContain('more than 256 objects');
+  expect((await send(large)).code).toBe('TOO_LARGE');
+  expect((await send(await joinChunks(toBlocks([large])), { headers: IS_IN_BLOCKS })).message).toContain('holds more than');
+  expect((await send(many, { headers: { 'x-corpgrid-encoding': 'gzip' } })).message).toContain('the only encoding is deflate-blocks');
+});
+
+it('the URL of a chunked upload takes no batch', async () => {
+  const { chunked } = await grid.client.offerObject({ sha256: 'a'.repeat(64), size: 2 * MAX_BATCH_BYTES });
+  expect((await send(batchOf(seededBytes(5)), { method: 'PUT', at: chunked.replace('?', '/batch?') })).code).toBe('FORBIDDEN');
+});
+
+it('a file that has changed since it was hashed is an error', async () => {
+  for (const size of [99, 100, 101]) {
+    const upload = grid.client.upload(refOf(seededBytes(100, 'before')), bytesObject(seededBytes(size, 'after')));
+    await expect(upload).rejects.toThrow('a file changed while it was uploaded');
+  }
+});
