@@ -1,5 +1,3 @@
-import { hashChunk } from '#runtime/chunks/hash-chunk.ts';
-import { hashStream } from '#runtime/chunks/stream-hash.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 import type { Store } from '#store/store.ts';
 
@@ -19,14 +17,14 @@ export async function wantObject({ store, objects }: ObjectStores, ref: ObjectRe
 
 /** Stores bytes and marks the object as in use. */
 export async function keepBytes({ store, objects }: ObjectStores, bytes: Uint8Array, at: number): Promise<ObjectRef> {
-  const ref = { sha256: await hashChunk(bytes), size: bytes.length };
+  const ref = await objects.refOf([bytes]);
   await store.recordObjects([ref], at);
   return objects.put(bytes, ref);
 }
 
 /** As `keepBytes`, for a stream. `read` is called twice: to hash the bytes, and to store them. */
 export async function keepStream({ store, objects }: ObjectStores, read: () => AsyncIterable<Uint8Array>, at: number): Promise<ObjectRef> {
-  const ref = await hashStream(read());
+  const ref = await objects.refOf(read());
   await store.recordObjects([ref], at);
   return objects.put(read(), ref);
 }

@@ -37,7 +37,7 @@ export async function writeFileSet(target: string, files: readonly OutputFile[],
       hashed.push({ ...entry, sha256: yield* hashedContents(entry, entry.location) });
     }
   }
-  if (files.reduce((sum, { size }) => sum + size, offset) <= MAX_BATCH_BYTES) {
+  if (files.every(({ moveFrom }) => moveFrom === undefined) && files.reduce((sum, { size }) => sum + size, offset) <= MAX_BATCH_BYTES) {
     const bytes = await joinChunks(throttledDiskWork(paced, bytesUntilNextMovedFile(), []));
     bytes.set(encodeListing(hashed));
     return bytes.length <= SMALL_FILE_BYTES ? writeFileSync(target, bytes) : writeFile(target, bytes);

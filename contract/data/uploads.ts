@@ -17,8 +17,6 @@ export function isChunkedUpload({ url }: SignedRequest): boolean {
   return url.startsWith(CHUNKED_UPLOADS);
 }
 
-/** Where clients send a batch. Its body is a stream, which the typed routes cannot send. */
-export const BATCH_UPLOADS = '/api/objects/batch';
 /** The most objects that one request asks about. */
 export const MAX_ASKED_OBJECTS = 1_000;
 

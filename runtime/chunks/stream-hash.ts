@@ -114,7 +114,10 @@ export class StreamHash implements Disposable {
 }
 
 /** Reads a stream to its end, and returns its SHA-256 and its size. @throws the signal's reason */
-export async function hashStream(source: AsyncIterable<Uint8Array>, signal?: AbortSignal): Promise<{ sha256: string; size: number }> {
+export async function hashStream(
+  source: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  signal?: AbortSignal,
+): Promise<{ sha256: string; size: number }> {
   using hash = new StreamHash();
   let size = 0;
   for await (const chunk of source) {

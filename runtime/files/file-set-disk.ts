@@ -1,5 +1,5 @@
 import { isExecutable } from './executable.ts';
-import { createSha256, open, openSync } from './file-platform.ts';
+import { checkReadable, createSha256, lstatSync, open } from './file-platform.ts';
 import { encodeListing, type Entry, type FileEntry, FileSetError } from './file-set.ts';
 import { readSmallFile, shareEventLoop, SMALL_FILE_BYTES } from './small-files.ts';
 
@@ -32,16 +32,12 @@ export async function* fileChunks(location: string, size: number): AsyncGenerato
  */
 export async function describeFile(location: string, name: string, { hashes = true } = {}): Promise<FileEntry> {
   await shareEventLoop();
-  const file = openSync(location, 'regular');
-  try {
-    const stats = file.stat();
-    if (!stats.isFile()) throw new FileSetError(`${JSON.stringify(name)} is not a regular file`);
-    const hash = createSha256();
-    if (hashes) for await (const chunk of fileChunks(location, stats.size)) hash.update(chunk);
-    return { type: 'file', path: name, size: stats.size, sha256: hash.digest('hex'), executable: isExecutable(location, stats.mode) };
-  } finally {
-    file.close();
-  }
+  const stats = lstatSync(location);
+  if (!stats.isFile()) throw new FileSetError(`${JSON.stringify(name)} is not a regular file`);
+  checkReadable(location, stats);
+  const hash = createSha256();
+  if (hashes) for await (const chunk of fileChunks(location, stats.size)) hash.update(chunk);
+  return { type: 'file', path: name, size: stats.size, sha256: hash.digest('hex'), executable: isExecutable(location, stats.mode) };
 }
 
 /**

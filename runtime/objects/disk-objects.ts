@@ -173,6 +173,7 @@ export async function openDiskObjects({
   const objects: Objects = {
     ...diskReader(folder),
     putAll,
+    refOf: hashStream,
     read: async ({ sha256, size }) => readExactly(fileOf(sha256), size),
     put: async (source, expected) => (await store(source instanceof Uint8Array ? source : copied(source), expected)).ref,
     resume: (owner, ref) => resumeOnDisk({ folder: partial, hasRoom: room.hasRoom, storeThrough }, owner, ref),

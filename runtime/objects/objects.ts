@@ -18,6 +18,8 @@ export interface Objects {
    * @throws GridError HASH_MISMATCH, before any is stored
    */
   putAll(objects: readonly HeldObject[]): Promise<void>;
+  /** The hash and size that `put` would return. It is a method, because the simulation cannot wait for another thread. */
+  refOf(source: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<ObjectRef>;
   /** Begins a try to store this object, and finds what earlier tries of the same owner have left. */
   resume(owner: string, ref: ObjectRef): Promise<ResumedUpload>;
   /**

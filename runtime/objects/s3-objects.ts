@@ -90,6 +90,7 @@ export async function openS3Objects({
 
   return {
     put: (source, expected = {}) => put(bucket, sizes, source, expected),
+    refOf: hashStream,
     async putAll(all) {
       for (const { ref } of all) checkExpectation(ref, maxSize);
       await checkHashes(all);

@@ -9,6 +9,7 @@ import { PIN_MISMATCH, tlsProblem } from '#runtime/net/pin.ts';
 import { pinnedFetch, pinOrigins } from '#runtime/net/pinned.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 
+import { BATCH_UPLOADS } from './api/data.ts';
 import { signInRoutes } from './api/sign-in.ts';
 import { type ApiRequest, requestInit, verbsOf } from './api/transport.ts';
 import { Coordinators } from './coordinators.ts';
@@ -250,7 +251,7 @@ export function createGridClient({ url: given, key, pin, jsonWith = pinnedFetch,
   function loadUploader(): Promise<NodeUploader> {
     async function request(at: string, init: RequestInit): Promise<Reply> {
       // Signed URLs need no key, and may be those of S3.
-      const headers = { ...(init.headers as object), ...(at.startsWith('/api/') && { authorization: `Bearer ${checkedKey()}` }) };
+      const headers = { ...(init.headers as object), ...(at === BATCH_UPLOADS && { authorization: `Bearer ${checkedKey()}` }) };
       const fetch = init.body instanceof Uint8Array ? jsonWith : pinnedFetch;
       return send<Reply>(fetch, at, { ...init, headers }, { isSlow: init.body !== undefined, isText: true });
     }

@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { BATCH_UPLOADS } from '#contract/data/uploads.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { UploadRequest, UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -11,6 +10,7 @@ import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
 import { joinChunks } from '#runtime/objects/fixed-parts.ts';
 import { MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
 
+import { BATCH_UPLOADS } from './api/data.ts';
 import { awaitRestart, type RestartOptions } from './follow.ts';
 import type { GridApi } from './grid-api.ts';
 import type { Reply } from './node-request.ts';

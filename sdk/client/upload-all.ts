@@ -48,7 +48,7 @@ export async function uploadAll(
   const sent = new Map<string, number>();
   const totalBytes = sizeOf(objects);
 
-  const transport = await client.batchTransport?.(ended, onUnreachable);
+  const transport = client.batchTransport && (await client.batchTransport(ended, onUnreachable));
   const missing =
     transport &&
     (await findMissing(

@@ -103,16 +103,14 @@ it('runs one command with few modules and requests, and without `fetch`', async 
   expect(bundledBytes).toBeGreaterThan(0);
   expect(bundledBytes).toBeLessThan(1_200_000);
   expect([processes, builtins.filter((name) => /undici|^tls$/.test(name))]).toEqual([0, []]);
-  // How often the long poll is renewed depends on time. The two objects are the folder and the times of its files.
+  // How often the long poll is renewed depends on time. The batch has the folder and the times of its files.
   const others = requests.filter((request) => !request.includes('seen=')).map((request) => request.replaceAll(/\?.*|[\da-f-]{36,}/g, ''));
   expect(others.sort()).toEqual([
     'GET /api/jobs//record',
     'GET /api/jobs//updates',
     'POST /api/jobs',
-    'POST /api/objects',
-    'POST /api/objects',
-    'PUT /objects/sha256/',
-    'PUT /objects/sha256/',
+    'POST /api/objects/batch',
+    'POST /api/objects/missing',
   ]);
 });
 

@@ -1,6 +1,7 @@
 import { Readable } from 'node:stream';
 
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { joinChunks } from '#runtime/objects/fixed-parts.ts';
 import type { ObjectRef, Objects, SignedRequest } from '#runtime/objects/objects.ts';
 import { checkReceived } from '#runtime/objects/validation.ts';
 
@@ -52,6 +53,7 @@ export function memoryObjects(): MemoryObjects {
       for await (const part of source) parts.push(part);
       return save(Buffer.concat(parts));
     },
+    refOf: (source) => joinChunks(source).then((bytes) => ({ sha256: sha256Hex(bytes), size: bytes.length })),
     async putAll(all) {
       for (const { ref, bytes } of all) checkReceived({ sha256: sha256Hex(bytes), size: bytes.length }, ref);
       for (const { bytes } of all) save(bytes);

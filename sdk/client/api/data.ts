@@ -2,6 +2,9 @@ import type { ObjectRef } from '#contract/primitives.ts';
 
 import type { ApiRequest, RouteCalls } from './transport.ts';
 
+/** Where clients send a batch. Its body is a stream, which the typed routes cannot send. */
+export const BATCH_UPLOADS = '/api/objects/batch';
+
 /** Uploads, chunk lists, buckets and storage. */
 export function dataRoutes({ call, open }: RouteCalls) {
   return {

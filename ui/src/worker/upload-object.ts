@@ -1,7 +1,8 @@
 import type { ProblemJson } from '#contract/api/live.ts';
-import { BATCH_UPLOADS, type ObjectOffer } from '#contract/data/uploads.ts';
+import type { ObjectOffer } from '#contract/data/uploads.ts';
 import type { UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { type ErrorCode, ERRORS, GridError } from '#runtime/errors.ts';
+import { BATCH_UPLOADS } from '#sdk/client/api/data.ts';
 import type { PackedObject } from '#sdk/client/pack/packed-object.ts';
 import type { BatchTransport } from '#sdk/client/upload-batch.ts';
 import { uploadObject } from '#sdk/client/upload-object.ts';
