@@ -11,13 +11,11 @@ import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Audience } from '#actors/feed/feed.actor.ts';
 import type { Revive } from '#actors/generation/revive.ts';
 import { withoutPrivateJobs, withoutPrivateUpdates } from '#actors/job/hide-private-jobs.ts';
-
-import { isOllamaUrl, managementRefusal } from './dialects/ollama/paths.ts';
-
 import { parseReader } from '#actors/services/ownership/reader.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError } from '#runtime/errors.ts';
 
+import { isOllamaUrl, managementRefusal } from './dialects/ollama/paths.ts';
 import { AuditLog } from './access/audit-log.ts';
 import { guardRoutes } from './access/guard-routes.ts';
 import type { GatewayArgs } from './context.ts';
@@ -70,6 +68,7 @@ import { openAgentSocket } from './sockets/agent-socket.ts';
 import { openJobSocket } from './sockets/job-socket.ts';
 import { Transcriber } from './transcription/transcriber.ts';
 import { batchRoutes } from './uploads/batch-routes.ts';
+import { wholeUploadRoute } from './uploads/legacy/whole-upload.ts';
 import { uploadRoutes } from './uploads/upload-routes.ts';
 
 export interface Gateway {
@@ -142,6 +141,7 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   objectRoutes(serve, args);
   uploadRoutes(app, serve, args);
   batchRoutes(serve, args);
+  wholeUploadRoute(serve, args);
   const jobUpdates = new JobUpdates(args);
   jobRoutes(serve, args, jobUpdates);
   jobOutputRoutes(serve, args);

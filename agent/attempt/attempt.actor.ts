@@ -193,7 +193,7 @@ export const attemptActor = defineActor({
       isHashing = false;
       if (command.process?.build !== undefined) await buildCache?.keep(made.output.sha256, files.outputPath, made.output.sha256);
       const claim = { job, shard, fence, module: command.module.sha256, inputDigest: command.inputDigest, output: made.output };
-      const signed = await args.signer.sign(job, voteBytes(claim));
+      const signed = await args.signer.sign(job, voteBytes(claim), made.bytes === undefined ? result.seconds : 0);
       const vote: VoteMessage = { type: 'vote', fence, job, shard, ...made, seconds: result.seconds, ...signed };
       return made.bytes === undefined ? { vote, report, output: files.outputPath } : { vote, report };
     }

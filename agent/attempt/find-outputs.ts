@@ -140,8 +140,8 @@ export class OutputFinder {
 
   async #visitFolder(folder: VisitedPath): Promise<void> {
     if (folder.isMatched) this.#folders.add(folder.name);
-    const listing = listFolder(path.join(this.workdir, folder.real));
-    const entries = await (folder.isMatched ? explainReadErrors(folder.name, () => listing) : listing.catch(ignoreUnreadable));
+    const list = (): Promise<Dirent[]> => listFolder(path.join(this.workdir, folder.real));
+    const entries = await (folder.isMatched ? explainReadErrors(folder.name, list) : list().catch(ignoreUnreadable));
     if (folder.isMatched && entries.length === 0 && folder.real !== '' && !this.#inputsByPath.has(folder.real))
       this.emptyFolders.push(folder.name);
     const changed =

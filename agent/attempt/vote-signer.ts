@@ -7,6 +7,8 @@ import type { KeyPair } from '#runtime/identity/keys.ts';
 const GATHER_MS = 5;
 /** While more attempts of the job are queued, no slot waits for the votes, so they can form a larger batch. */
 const QUEUED_GATHER_MS = 200;
+/** A batch saves an upload several requests and statements, so its vote may wait this share of its run time, up to the time above. */
+const UPLOAD_GATHER_SHARE = 0.03;
 /** A batch of this many votes is signed at once. */
 const MAX_VOTES = 256;
 
@@ -17,7 +19,8 @@ export interface SignedVote {
 
 /** Signs this machine's votes. Votes on one job that finish together share one signature. */
 export interface VoteSigner {
-  sign(job: string, vote: Uint8Array): Promise<SignedVote>;
+  /** @param secondsBeforeUpload the attempt's run time, if its output has to be uploaded */
+  sign(job: string, vote: Uint8Array, secondsBeforeUpload?: number): Promise<SignedVote>;
 }
 
 export interface VoteSignerOptions {
@@ -58,14 +61,16 @@ export function createVoteSigner({ key, slots, hasQueue, attemptsOf, after }: Vo
   }
 
   return {
-    sign(job, vote) {
+    sign(job, vote, secondsBeforeUpload = 0) {
       const signed = Promise.withResolvers<SignedVote>();
       const batch = batches.get(job) ?? { votes: [], waitMs: Number.POSITIVE_INFINITY };
       batches.set(job, batch);
       const isFull = batch.votes.push({ vote, signed }) >= MAX_VOTES;
       const mayGrow = (): boolean => slots > 1 && attemptsOf(job) > batch.votes.length;
-      const waitMs = isFull ? 0 : hasQueue(job) ? QUEUED_GATHER_MS : mayGrow() ? GATHER_MS : 0;
-      if (waitMs < batch.waitMs) {
+      const gatherMs = Math.min(QUEUED_GATHER_MS, Math.max(GATHER_MS, UPLOAD_GATHER_SHARE * 1_000 * secondsBeforeUpload));
+      const waitMs = isFull ? 0 : hasQueue(job) ? QUEUED_GATHER_MS : mayGrow() ? gatherMs : 0;
+      // A slightly shorter wait that starts now could end later than the current one.
+      if (waitMs < batch.waitMs / 2) {
         batch.waitMs = waitMs;
         batch.timer?.cancel();
         if (waitMs === 0) signAll(job, batch);

@@ -13,8 +13,7 @@ import { measuredUpload } from '#runtime/net/measured-transfer.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { Try, withRetries } from '#runtime/net/resumable.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
-import { fixedParts, joinChunks } from '#runtime/objects/fixed-parts.ts';
-import { batchHead, batchLength } from '#runtime/objects/object-batch.ts';
+import { batchHead } from '#runtime/objects/object-batch.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
 import { hashFile } from './fetch-object.ts';
@@ -74,17 +73,15 @@ export interface WaitingOutput {
 }
 
 /** Uploads small outputs in one request. If that fails, `uploadOutput` finds out whether one of the files is damaged. */
-export function uploadBatch(outputs: readonly WaitingOutput[], put: SignedRequest, transfer: Transfer): Promise<void> {
-  const size = batchLength(outputs.map(({ output }) => output));
-  async function* encoded(): AsyncGenerator<Uint8Array> {
-    for (const { file, output } of outputs) {
-      // A lost or short file is filled with zeros, which the coordinator refuses. An error in the body would count as one of the network.
-      const bytes = await joinChunks(fileChunks(file, output.size)).catch(() => new Uint8Array());
-      yield batchHead(output);
-      yield bytes.length === output.size ? bytes : new Uint8Array(output.size);
-    }
+export async function uploadBatch(outputs: readonly WaitingOutput[], put: SignedRequest, transfer: Transfer): Promise<void> {
+  // The files are read first, because the journal removes that of an attempt which is stopped during the upload.
+  const parts: Uint8Array[] = [];
+  for (const { file, output } of outputs) {
+    parts.push(batchHead(output));
+    for await (const chunk of fileChunks(file, output.size)) parts.push(chunk);
   }
-  return whileAllowed(transfer, (allowed) => sendWhole(put, () => ({ size, bytes: fixedParts(encoded(), SEND_BYTES) }), allowed));
+  const batch = Buffer.concat(parts.splice(0));
+  await whileAllowed(transfer, (allowed) => sendWhole(put, () => ({ size: batch.length, bytes: [batch] }), allowed));
 }
 
 async function whileAllowed(transfer: Transfer, run: (transfer: Transfer) => Promise<void>): Promise<void> {

@@ -137,13 +137,12 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
     const abort = new AbortController();
     for (const key of keys) uploads.set(key, abort);
     pipe(batches.upload(outputs, put, abort.signal, votes), (result) => {
+      if (abort.signal.aborted) return;
       const remaining = keys.filter((key) => uploads.get(key) === abort);
       for (const key of remaining) uploads.delete(key);
       if (result.ok) return markStored(...remaining);
-      if (!abort.signal.aborted) {
-        log.warn({ error: result.error }, 'a batch of outputs was not stored; each is now uploaded alone');
-        for (const key of remaining) unbatched.add(key);
-      }
+      log.warn({ error: result.error }, 'a batch of outputs was not stored; each is now uploaded alone');
+      for (const key of remaining) unbatched.add(key);
       proceed(remaining);
     });
   }
@@ -215,8 +214,10 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       stored.delete(key);
       unbatched.delete(key);
       withRefusedUrl.delete(key);
-      uploads.get(key)?.abort();
+      const abort = uploads.get(key);
       uploads.delete(key);
+      // A batch continues while any of its outputs is needed.
+      if (abort !== undefined && ![...uploads.values()].includes(abort)) abort.abort();
     },
     close() {
       for (const abort of uploads.values()) abort.abort();

@@ -14,7 +14,7 @@ import type { Serve } from '../http/router.ts';
 const SWEEP_TIMEOUT = { timeoutMs: 3_600_000 };
 
 /** Uploads of objects, their verification, and the sweep of those that nothing refers to. */
-export function objectRoutes(serve: Serve, { services, host, retention, diskFull }: GatewayArgs): void {
+export function objectRoutes(serve: Serve, { services, host, retention }: GatewayArgs): void {
   serve('POST /api/objects', async ({ body: ref, by: { tenant } }) => {
     const stored = (await claimObjects(services, { tenant }, [ref], host.clock.wall())).get(ref.sha256);
     // With another size, the stored copy is damaged or the request is wrong. The uploaded bytes decide.
@@ -22,30 +22,13 @@ export function objectRoutes(serve: Serve, { services, host, retention, diskFull
     await admitBytes(services, tenant, ref, host.clock.wall());
     return {
       state: 'missing',
+      // Clients up to version 0.3.0 send a small object with this request, and not in a batch.
       ...(ref.size <= SINGLE_UPLOAD_LIMIT && { put: await services.objects.presignPut(ref, UPLOAD_TTL_SECONDS, tenant) }),
       ...(ref.size > CHUNKED_ABOVE_BYTES && {
         chunked: chunkedUploadUrl(services.key, { object: ref, tenant }, host.clock.wall()),
         takesBlocks: true,
       }),
     };
-  });
-
-  // For browsers, which may not send to the origin of an S3 store.
-  serve('PUT /api/objects/:sha256', async ({ params, query, by: { tenant }, request }) => {
-    const ref = { ...params, ...query };
-    const full = await diskFull();
-    if (full !== null) throw full;
-    await admitBytes(services, tenant, ref, host.clock.wall());
-    // The row comes first, so that a sweep cannot delete a stored copy during the upload. It grants nothing.
-    await services.store.recordObjects([ref], host.clock.wall());
-    try {
-      // `put` reads and hashes the whole body even if the object is stored, which proves that the tenant has the bytes.
-      await services.objects.put(request.raw.iterator({ destroyOnReturn: false }), ref);
-    } catch (error) {
-      throw request.raw.errored === null ? error : new GridError('BAD_REQUEST', 'the upload was interrupted', { cause: error });
-    }
-    await services.store.grantObjects(tenant, [ref], host.clock.wall());
-    return ref;
   });
 
   serve('POST /api/objects/verify', ({ body: { quarantine }, reply }) => {

@@ -73,6 +73,7 @@ export function batchRoutes(serve: Serve, { services, host, diskFull }: GatewayA
     async ({ request, params, query }) => {
       const grant = readUploadToken(key, params.sha256, query.token);
       checkUnexpired(grant, host.clock.wall());
+      // Unlike new inputs, finished results may use the reserve of the database's disk.
       const { owner } = ownersOf(grant);
       const batch = await receive(request, [owner, grant.tenant], async (refs) => {
         if (grant.work !== undefined && isDeepStrictEqual(batchRef(refs), grant.object)) return;

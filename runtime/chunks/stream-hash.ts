@@ -17,7 +17,7 @@ let lastId = 0;
 class HashThread {
   /** The number of unfinished hashes. */
   users = 0;
-  readonly #worker = new Worker(new URL('stream-hash.main.ts', import.meta.url), { execArgv: [] });
+  readonly #worker = new Worker(new URL('./stream-hash.main.ts', import.meta.url), { execArgv: [] });
   readonly #pending: PromiseWithResolvers<Block | string>[] = [];
   readonly #idle = setTimeout(() => this.users === 0 && this.#end(new Error('the hashing thread has ended')), IDLE_MS).unref();
   #failure: Error | undefined;

@@ -8,12 +8,16 @@ export const SMALL_FILE_BYTES = 256 * 1024;
 const SLICE_MS = 10;
 
 let yieldedAt = 0;
+let yielding: Promise<void> | undefined;
 
 /** Await it before each file, so that a series of synchronous calls does not delay timers and heartbeats. */
 export async function shareEventLoop(): Promise<void> {
   if (performance.now() - yieldedAt < SLICE_MS) return;
-  await yieldToEventLoop();
-  yieldedAt = performance.now();
+  // Concurrent callers share the next slice.
+  await (yielding ??= yieldToEventLoop().then(() => {
+    yieldedAt = performance.now();
+    yielding = undefined;
+  }));
 }
 
 /** The first `size` bytes of a regular file, or all of a shorter one. */

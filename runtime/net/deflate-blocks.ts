@@ -21,6 +21,8 @@ export const BLOCK_BYTES = 256 * 1024;
 /** A sender judges the link again after this many bytes. Socket buffers take the first few MiB at once on any link. */
 export const WINDOW_BYTES = 16 * 1024 ** 2;
 const HEAD_BYTES = 4;
+/** Only the last block may be shorter, because each block costs the receiver more than a few bytes do. */
+const MIN_BLOCK_BYTES = 4096;
 /** A block is compressed if a sample of this size shrinks to `MAX_RATIO`. */
 const SAMPLE_BYTES = 4096;
 const MAX_RATIO = 0.9;
@@ -104,6 +106,7 @@ async function* fromBlocks(source: AsyncIterable<Uint8Array>, maxBytes: number):
   /** The bytes that the current part still lacks. */
   let missing = HEAD_BYTES;
   let left = maxBytes;
+  let leftBeforeBlock = Infinity;
   for await (const chunk of source) {
     for (let at = 0; at < chunk.length;) {
       const piece = chunk.subarray(at, at + missing);
@@ -116,7 +119,8 @@ async function* fromBlocks(source: AsyncIterable<Uint8Array>, maxBytes: number):
       if (part === 'head') {
         missing = whole.readUInt32LE() >>> 1;
         part = whole.readUInt32LE() % 2 === 1 ? 'deflated' : 'plain';
-        if (missing === 0 || missing > limit) throw malformed();
+        if (missing === 0 || missing > limit || leftBeforeBlock - left < MIN_BLOCK_BYTES) throw malformed();
+        leftBeforeBlock = left;
         if (part === 'plain') left -= missing;
         continue;
       }

@@ -56,8 +56,9 @@ export function checkReceived(got: ObjectRef, expected: Partial<ObjectRef>): voi
   }
 }
 
+/** Even the smallest objects are hashed on another thread, because a batch has many. */
 export async function checkHashes(objects: readonly HeldObject[]): Promise<void> {
-  await Promise.all(objects.map(async ({ ref, bytes }) => checkReceived({ sha256: await hashChunk(bytes), size: bytes.length }, ref)));
+  await Promise.all(objects.map(async ({ ref, bytes }) => checkReceived({ sha256: await hashChunk(bytes, 0), size: bytes.length }, ref)));
 }
 
 /** First and last byte, both included. */

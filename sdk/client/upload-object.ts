@@ -12,7 +12,7 @@ import { hashedObject, type PackedObject } from './pack/packed-object.ts';
 export interface UploadTransport extends Pick<ChunkedUpload, 'send' | 'recover'> {
   offer(): Promise<ObjectOffer>;
   /** For a coordinator that takes no batches (up to version 0.3.0) or no chunks (up to data format 3). */
-  sendWhole(put: SignedRequest, bytes: AsyncIterable<Uint8Array>): Promise<unknown>;
+  sendWhole?(put: SignedRequest, bytes: AsyncIterable<Uint8Array>): Promise<unknown>;
 }
 
 const hasCode = (error: unknown, code: string): boolean => error instanceof GridError && error.code === code;
@@ -48,7 +48,8 @@ export async function uploadObject(
         const offer = await transport.offer();
         if (offer.state === 'present') return undefined;
         if (offer.chunked !== undefined) return offer.chunked;
-        if (offer.put === undefined) throw new GridError('INTERNAL', 'the grid’s reply lacks the URL for the upload');
+        if (offer.put === undefined || transport.sendWhole === undefined)
+          throw new GridError('INTERNAL', 'the grid’s reply lacks the URL for the upload');
         await transport.sendWhole(offer.put, counted(object.open(), onProgress));
         sent = ref.size;
         return undefined;

@@ -83,10 +83,12 @@ it('a damaged output in the agent’s journal costs only its own shard', async (
   const waiting = () => globSync('*/outputs/*', { cwd: grid.folder });
   // Only the stalled batch is left when every shard has an accepted or a waiting output.
   await expect.poll(async () => (await grid.client.outputs(id)).length + waiting().length).toBe(SHARDS);
+  await agent.kill();
   const [oldest] = waiting().sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
   const file = path.join(grid.folder, oldest);
   writeFileSync(file, readFileSync(file).fill(0, 1_000, 2_000));
   ofAgent.cut();
+  await startAgent();
   await expectResults(id, job);
   expect(agent.output().match(/the object store refused an output/g)).toHaveLength(1);
 });

@@ -10,10 +10,11 @@ import { OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { openSync } from '#runtime/files/file-platform.ts';
 import { hashedObject } from '#sdk/client/pack/packed-object.ts';
+import { uploadAll } from '#sdk/client/upload-all.ts';
 
 import { mountFiles } from '../platform/mounted-files.ts';
 import { type Outcome, outcomeOf } from './outcome.ts';
-import { uploadFromBrowser } from './upload-object.ts';
+import { browserUploads } from './upload-object.ts';
 
 /** Checks the header of a GGUF model, hashes it and uploads it. The parts of a multi-part model become one file, as in the CLI. */
 
@@ -62,7 +63,7 @@ const uploader = {
       const model = modelOf(files);
       if (model.size > OBJECT_LIMIT) throw new GridError('TOO_LARGE', 'a model file can be at most 1 TiB');
       const object = await hashedObject(model, (bytes) => onStep('read', bytes, model.size));
-      await uploadFromBrowser(key, object, (bytes) => onStep('uploaded', bytes, model.size));
+      await uploadAll(browserUploads(key), [object], { onBytes: (bytes) => onStep('uploaded', bytes, model.size) });
       return object.ref;
     });
   },

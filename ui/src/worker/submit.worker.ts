@@ -7,13 +7,13 @@ import { packJob, packJobs, type PackedJob } from '#sdk/client/pack-job.ts';
 import type { LeftOut, PackOptions } from '#sdk/client/pack/packing.ts';
 import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
-import { type SubmitClient, submitPacked, uploadJobs } from '#sdk/client/submit-job.ts';
+import { submitPacked, uploadJobs } from '#sdk/client/submit-job.ts';
 
 import { createGridHttp } from '../live/grid-http.ts';
 import { mountFiles, type DroppedFile } from '../platform/mounted-files.ts';
 import { type Earlier, withEarlier } from '../routes/jobs/new/earlier-job.ts';
 import { type Outcome, outcomeOf } from './outcome.ts';
-import { batchesFromBrowser, uploadFromBrowser } from './upload-object.ts';
+import { browserUploads } from './upload-object.ts';
 
 /** Packs, uploads and submits jobs with the code of the CLI. It keeps the packed jobs between `pack` and `submit`. */
 
@@ -62,11 +62,7 @@ const submitter = {
   /** Resolves to the ids of the jobs; a `schedule` has none yet. After a failure it may be called again, and creates no job twice. */
   submit(key: string, onBytes: (sent: number, total: number) => void, schedule?: ScheduleRequest): Promise<Outcome<string[]>> {
     const { submit, saveSchedule } = createGridHttp({ base: '', key, fetch: (url, init) => fetch(url, init) });
-    const client: SubmitClient = {
-      submit,
-      upload: (_ref, object, _signal, { onProgress }) => uploadFromBrowser(key, object, onProgress),
-      batchTransport: async () => batchesFromBrowser(key),
-    };
+    const client = { ...browserUploads(key), submit };
     // The objects must stay readable for another try. The page ends the worker, which frees them.
     const jobs = packed.map((job) => ({ ...job, close() {} }));
     if (schedule === undefined) return outcomeOf(async () => (await submitPacked(client, jobs, { onBytes })).map(({ id }) => id));

@@ -4,6 +4,7 @@ import type { UploadState } from '#runtime/chunks/upload-chunks.ts';
 import { type ErrorCode, ERRORS, GridError } from '#runtime/errors.ts';
 import { BATCH_UPLOADS } from '#sdk/client/api/data.ts';
 import type { PackedObject } from '#sdk/client/pack/packed-object.ts';
+import type { UploadClient } from '#sdk/client/upload-all.ts';
 import type { BatchTransport } from '#sdk/client/upload-batch.ts';
 import { uploadObject } from '#sdk/client/upload-object.ts';
 
@@ -62,7 +63,14 @@ async function recover(error: unknown, failures: number, hasBegun: boolean): Pro
   await new Promise((resolve) => void setTimeout(resolve, RETRY_MS));
 }
 
-export function batchesFromBrowser(key: string): BatchTransport {
+export function browserUploads(key: string): UploadClient {
+  return {
+    upload: (_ref, object, _signal, { onProgress }) => uploadLarge(key, object, onProgress),
+    batchTransport: async () => batchTransport(key),
+  };
+}
+
+function batchTransport(key: string): BatchTransport {
   let hasBegun = false;
   return {
     askMissing: (objects) => send(key, 'POST', '/api/objects/missing', jsonBlob({ objects })),
@@ -75,14 +83,13 @@ export function batchesFromBrowser(key: string): BatchTransport {
 }
 
 /** Uploads what the grid lacks of an object through the coordinator, and resolves to the number of bytes sent. */
-export function uploadFromBrowser(key: string, object: PackedObject, onPosition: (bytes: number) => void): Promise<number> {
+function uploadLarge(key: string, object: PackedObject, onPosition: (bytes: number) => void): Promise<number> {
   const { ref } = object;
   let hasBegun = false;
   // A body is read before it is sent, so only the requests know the progress.
   return uploadObject(
     {
       offer: () => send<ObjectOffer>(key, 'POST', '/api/objects', jsonBlob(ref)),
-      sendWhole: async (_put, bytes) => send(key, 'PUT', `/api/objects/${ref.sha256}?size=${ref.size}`, await blobOf(bytes), onPosition),
       async send({ method, url, body }) {
         const offset = new URL(url, location.href).searchParams.get('offset');
         const onSent = (bytes: number): void => void (offset !== null && onPosition(Number(offset) + bytes));

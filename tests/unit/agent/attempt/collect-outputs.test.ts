@@ -1,9 +1,9 @@
 import { linkSync } from 'node:fs';
 import { execFileSync } from 'node:child_process';
-import { readFile, symlink, truncate, utimes } from 'node:fs/promises';
+import { mkdir, readFile, symlink, truncate, utimes } from 'node:fs/promises';
 import path from 'node:path';
 
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 
 import { collectOutputs } from '#agent/attempt/collect-outputs.ts';
 import { FILE_TIME } from '#agent/sandbox/process-tree.ts';
@@ -36,6 +36,14 @@ it('takes an input when the program wrote it, even with the same bytes, or when 
     Promise.all(['same.csv', 'edited.csv', 'named.txt'].map((name) => utimes(path.join(workdir, name), FILE_TIME, FILE_TIME)));
   const result = await collect(['*.csv', 'named.txt'], { ...given, 'edited.csv': 'xyz' }, { given, prepare });
   expect(result).toEqual(fileSetOf({ 'edited.csv': 'xyz', 'rewritten.csv': 'abc', 'named.txt': 'abc' }));
+});
+
+it.runIf(process.platform === 'linux')('an output folder that cannot be listed fails the attempt, and not the agent', async () => {
+  // Each step then yields to the event loop, where a rejection without a handler is reported.
+  let now = performance.now();
+  using _clock = vi.spyOn(performance, 'now').mockImplementation(() => (now += 10));
+  const prepare = (workdir: string) => mkdir(Buffer.from(`${workdir}/out/\xff`, 'latin1'));
+  expect(await collect(['out/*'], { 'out/a': 'x' }, { prepare })).toContain('too long or not UTF-8');
 });
 
 it('does not deliver the original of a declared output that the program deleted', async () => {

@@ -174,12 +174,16 @@ it('the outputs of a refused batch are offered alone', async () => {
   expect(take().slice(1)).toEqual(['offer 1', 'offer 2', 'offer 3']);
 });
 
-it.each(['before', 'during'])('an output that is stopped %s the upload leaves its batch', async (when) => {
-  const { outbox, journal, fences, settled, take } = await holdingBatch();
+it.each([
+  ['before', ['offer 2 with [3]']],
+  ['during', ['vote 2', 'vote 3']],
+])('an output that is stopped %s the upload does not hold up its batch', async (when, next) => {
+  const { outbox, journal, fences, upload, settled, take } = await holdingBatch();
   if (when === 'during') outbox.uploadBatch(fences, PUT);
   outbox.forget(fences[0]);
   await journal.discard(fences[0]);
   if (when === 'before') outbox.uploadBatch(fences, PUT);
+  upload.resolve();
   await settled();
-  expect(take().slice(1)).toEqual(['offer 2 with [3]']);
+  expect(take().slice(1)).toEqual(next);
 });

@@ -43,6 +43,7 @@ describe('a compressed body', () => {
     ['blocks whose sum is above the size', Buffer.concat([zeros(6_000), zeros(6_000)]), 10_000],
     ['plain bytes above the size', block(seededBytes(101), false), 100],
     ['a block above the limit of blocks', zeros(BLOCK_BYTES + 1), 10 * BLOCK_BYTES],
+    ['a short block before another', Buffer.concat([zeros(4_095), zeros(100)]), 10_000],
     ['an empty block', zeros(0), 100],
     ['a cut block', zeros(6_000).subarray(0, -1), 10_000],
     ['a cut head', Buffer.alloc(2, 1), 100],
