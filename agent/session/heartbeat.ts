@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { isDiskFull, isTooHot, type Vitals } from '#contract/agent/vitals.ts';
 import type { Timer } from '#runtime/actor/actor.ts';
 import { UPDATE_RULE } from '#agent/bulk/speed-rules.ts';
+import { validBytes, validVitals } from '#agent/telemetry/valid-readings.ts';
 
 import type { SessionArgs } from './session-args.ts';
 import type { SessionContext } from './session.protocol.ts';
@@ -42,8 +43,8 @@ export class Heartbeat {
   #lastReported: Vitals | null = null;
 
   constructor(context: SessionContext, { vitals, readLoad, bulk }: SessionArgs, uplink: Uplink, work: CurrentWork) {
-    this.vitals = vitals;
-    this.isTooHot = isTooHot(vitals, false);
+    this.vitals = validVitals(vitals);
+    this.isTooHot = isTooHot(this.vitals, false);
     this.#context = context;
     this.#readLoad = readLoad;
     this.#uplink = uplink;
@@ -66,7 +67,8 @@ export class Heartbeat {
   }
 
   /** Takes a new reading. Changes that affect placement are reported at once. */
-  updateVitals(now: Vitals): void {
+  updateVitals(reading: Vitals): void {
+    const now = validVitals(reading);
     const { vitals: before, isTooHot: wasTooHot } = this;
     this.vitals = now;
     this.isTooHot = isTooHot(now, wasTooHot);
@@ -120,7 +122,8 @@ export class Heartbeat {
     const { load, memoryFreeBytes: freeBytes } = this.#readLoad();
     const { memoryFreeBytes, gpuUsedBytes } = this.#work.available({ memoryFreeBytes: freeBytes, gpuUsedBytes: this.vitals.gpuUsedBytes });
     const vitals = { ...this.vitalsToReport, gpuUsedBytes };
-    const beat = { type: 'beat', load, memoryFreeBytes, running: this.#work.running() } as const;
+    const usage = { load: Number.isFinite(load) ? Math.max(0, load) : 0, memoryFreeBytes: validBytes(memoryFreeBytes) };
+    const beat = { type: 'beat', ...usage, running: this.#work.running() } as const;
     if (this.#uplink.send(isDeepStrictEqual(vitals, this.#lastReported) ? beat : { ...beat, vitals })) this.#lastReported = vitals;
   }
 }

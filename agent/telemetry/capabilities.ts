@@ -41,6 +41,7 @@ import { PROTOCOL_LEVEL } from '#contract/agent/protocol-level.ts';
 import { readCpuFamily } from './cpu-family.ts';
 import { usableMemoryBytes } from './group-kill.ts';
 import { allocatedBytes, allocatedCores } from './allocation.ts';
+import { validBytes, validGpu } from './valid-readings.ts';
 
 /**
  * What coordinators of version 0.1.0 expect every agent to list. Add nothing here: a new feature goes into
@@ -122,22 +123,22 @@ interface Options extends Pick<Capabilities, 'gpus' | 'site' | 'sandbox' | 'ownS
 
 /** The capabilities that this machine advertises. `slots` defaults to its cores; an agent that only serves models has none. */
 export function readCapabilities(options: Options): Capabilities {
-  const cores = allocatedCores();
+  const cores = Math.min(allocatedCores(), Capabilities.shape.cores.maxValue ?? Infinity);
   const slots = options.slots ?? cores;
   const ownSandbox = options.kinds.includes('process') ? options.ownSandbox : undefined;
   // With the weaker sandbox `own`, `process` is not listed. Only a coordinator that knows who may use that sandbox adds it again.
   const kinds = options.kinds.filter((kind) => kind !== 'process' || ownSandbox === undefined);
   const parsed = Capabilities.safeParse({
     agentVersion: options.version,
-    hostname: hostname().slice(0, 120),
+    hostname: hostname().slice(0, 120) || 'unnamed',
     os: process.platform,
     arch: process.arch,
     cpu: readCpuFamily(process.platform),
     cores,
-    memoryBytes: Math.min(usableMemoryBytes(), allocatedBytes(), options.maxMemoryBytes ?? Infinity),
+    memoryBytes: validBytes(Math.min(usableMemoryBytes(), allocatedBytes(), options.maxMemoryBytes ?? Infinity)),
     slots,
     kinds: [...(slots > 0 ? kinds : []), ...(options.takesModels || options.models.length > 0 ? ['inference'] : [])],
-    gpus: options.gpus,
+    gpus: options.gpus.map(validGpu),
     models: options.models.map((model) => ({
       name: model.name,
       sha256: identityOf(model),

@@ -19,6 +19,7 @@ export interface Temperature {
   readonly limit?: number | undefined;
 }
 
+const isPossible = ({ celsius }: Temperature): boolean => celsius > -100 && celsius < 400;
 const textOf = (...file: string[]): Promise<string> => readFile(path.join(...file), 'utf8').catch(() => '');
 const degreesOf = async (...file: string[]): Promise<number> => Number.parseInt(await textOf(...file), 10) / 1_000;
 
@@ -47,7 +48,7 @@ export async function readZones(root: string): Promise<Temperature[]> {
     return { celsius: await degreesOf(zone, 'temp'), limit: limitsOfZones.get(zone) };
   };
   const zones = await Promise.all((await entries(path.join(root, 'sys/class/thermal'), /^thermal_zone/)).map(read));
-  return zones.filter(({ celsius }) => celsius > -100 && celsius < 400);
+  return zones.filter(isPossible);
 }
 
 export type JudgeHeat = (sensors: readonly Temperature[]) => Pick<Vitals, 'celsius' | 'measuredCelsius'>;
@@ -55,7 +56,8 @@ export type JudgeHeat = (sensors: readonly Temperature[]) => Pick<Vitals, 'celsi
 export function heatJudge(clock: Pick<Clock, 'now'>): JudgeHeat {
   /** Starts with the last reading that is at least `LASTS_MS` old. */
   let readings = [{ at: -Infinity, scaled: WARM_CELSIUS }];
-  return (sensors) => {
+  return (all) => {
+    const sensors = all.filter(isPossible);
     if (sensors.length === 0) return { celsius: null };
     const now = clock.now();
     const measured = Math.max(...sensors.map(({ celsius }) => celsius));
