@@ -24,6 +24,10 @@ import { placeOf, SystemTree } from './system-tree.ts';
 /** The dynamic loader searches these folders without a cache. */
 const DEFAULT_LIBRARIES = /^(\/usr)?\/lib(32|64)?(\/[^/]+-linux-[^/]+)?$/;
 
+const WITHOUT_DPKG =
+  'this machine has no dpkg database, so a brought program gets only its libraries, its own folders and the time zones. Without its other ' +
+  'data, such as fonts or plug-ins, results may differ: compare one with a local run, and bring the missing folders too';
+
 const realPathOf = (location: string): string => ifPossible(() => realpathSync(location)) ?? '';
 
 /** Adds a program, a folder or a Debian package. */
@@ -133,6 +137,7 @@ export async function bringPrograms(packing: Packing, job: FileWork, names: read
     packing.step = `packing ${listed(names)}`;
     const { id, object } = await packSystemTree(packing, tree, await shippedSettings(packing, files.packages, tree), description);
     for (const [location, reason] of tree.refused) packing.leftOut.push({ path: location, reason });
+    if (index.all.length === 0) packing.warnings.push(WITHOUT_DPKG);
     packing.parts.push({ label: `brought ${listed(names)}`, contents: contentsOf(files, tree), objects: [object] });
     return { built: { ...kind, id, archive: object.ref }, changes: { run }, variables: job.env ?? {} };
   } catch (cause) {

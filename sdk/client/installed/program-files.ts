@@ -14,6 +14,9 @@ import type { SystemTree } from './system-tree.ts';
 /** What scripts take for granted. Debian has them in its essential packages. */
 const BASIC_PROGRAMS =
   'sh bash env awk basename cat chmod cp cut date dirname expr find grep head ln ls mkdir mktemp mv readlink rm sed sleep sort tail tr uname wc xargs';
+/** The time zones, and the character sets of Fedora and Arch. */
+const BASIC_DATA = ['/usr/share/zoneinfo', '/usr/lib64/gconv', '/usr/lib/gconv'];
+const DATA_FOLDERS = ['/usr/lib', '/usr/lib64', '/usr/libexec', '/usr/share'];
 const DOCUMENTATION = /^\/usr\/share\/(doc|man|info|lintian|bug)\//;
 /** Python would reject its bytecode, because an environment does not keep the times of files. */
 const NEVER_SENT = new Set(['.git', '.hg', '.svn', '__pycache__']);
@@ -57,6 +60,7 @@ export class ProgramFiles {
     this.addPackages(this.#index.all.filter(({ isEssential }) => isEssential));
     // No package depends on these. Without the time zones, a program silently uses UTC.
     this.addPackages(this.#index.named(['tzdata', 'netbase']));
+    for (const data of BASIC_DATA) if (this.#index.ownersOf(data).length === 0) this.#walk(data);
     for (const name of BASIC_PROGRAMS.split(' ')) this.#addFile(`/bin/${name}`);
     this.#walk('/usr/lib/locale/C.utf8');
   }
@@ -83,6 +87,7 @@ export class ProgramFiles {
     if (owners.length === 0) {
       this.#addInferred(installationOf(real));
       this.addFolder(real);
+      if (/^\/usr\/(?!local\/)/.test(real)) this.#addNamesakes(path.basename(real));
     }
     if (environment !== undefined) return;
     const { packages, names } = this.#index.withExtensions([...owners, ...this.#index.ownersOf(this.#tree.add(program) ?? '')]);
@@ -107,6 +112,15 @@ export class ProgramFiles {
 
   #addInferred(folder: string | undefined): void {
     for (const part of folder === undefined ? [] : softwareIn(folder, this.#packing.folder)) this.addFolder(part);
+  }
+
+  /** Without a package's list of files, a system program gets the folders with its name, such as /usr/lib64/R or /usr/share/perl5. */
+  #addNamesakes(program: string): void {
+    for (const parent of DATA_FOLDERS.filter((folder) => existsSync(folder))) {
+      for (const { name } of this.#entriesOf(parent)) {
+        if (name === program || name.replace(/-?[\d.]+$/, '') === program) this.#walk(`${parent}/${name}`);
+      }
+    }
   }
 
   /** Returns false if the item was examined before. */

@@ -47,6 +47,14 @@ describe('--bring', () => {
     expect(stderr).toMatch(/^brought .*solver without its folder.*already on the grid$/m);
   });
 
+  it('sends the system’s Python with its library and the time zones from a machine without dpkg, and warns', async () => {
+    const files = { 'project/zone.py': 'import json, time\nprint(json.dumps(time.timezone))' };
+    const run = 'corpgrid run --bring /usr/bin/python3 --env TZ=Asia/Tokyo -- /usr/bin/python3 zone.py';
+    const { stdout, stderr } = await inHome(files, `bwrap --dev-bind / / --tmpfs /var/lib/dpkg ${run}`);
+    expect(stdout).toBe('-32400\n');
+    expect(stderr).toContain('warning: this machine has no dpkg database');
+  });
+
   it('keeps the paths of an installation, and the variable that names it, for a job file', async () => {
     const files = {
       ...SOURCES,
