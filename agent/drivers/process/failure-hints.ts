@@ -1,7 +1,8 @@
 import { closeSync, existsSync, openSync, readSync } from 'node:fs';
 import path from 'node:path';
 
-import type { Sandbox } from '#agent/sandbox/sandbox.ts';
+import type { CommandExit } from '#agent/sandbox/process-tree.ts';
+import { type Sandbox, signalIn } from '#agent/sandbox/sandbox.ts';
 import { CRLF_PROBLEM, interpreterOf, SCRIPT_START_BYTES, startProblem, USER_FOLDERS } from '#contract/jobs/script-start.ts';
 
 import type { PreparedProcess } from '../driver.ts';
@@ -15,6 +16,7 @@ const SHELL_ONLY = "it is a command of the shell, so write the job's command as 
 const NO_SCHEDULER = 'the grid has no Slurm: start the program directly, and reserve cores with --cpus';
 const NO_ACTIVATION = 'name the packages with --conda or --pip instead; the job starts with its environment active';
 const NO_MOUNTS = 'the sandbox grade "own" has no /work and no /corpgrid: use relative paths, and $CONDA_PREFIX for the environment';
+const ONLY_64_BITS = 'the sandbox cannot run 32-bit programs: use a 64-bit build';
 /** Programs whose installation on the machines would not help. */
 const ADVICE_BY_COMMAND: ReadonlyMap<string, string> = new Map([
   ['source', 'sh has no such command: write . instead, or use bash -c'],
@@ -38,6 +40,7 @@ export function commandProblem(command: string, { layers = [], environment, own 
     if (entry.type !== 'file') return null;
     if (!command.includes('/')) return `the working directory is not on the PATH, so write ./${name}`;
     const start = readFileStart(path.join(folder, name));
+    if (start.startsWith('\x7fELF\x01')) return ONLY_64_BITS;
     const problem = startProblem(start, entry.executable);
     if (problem !== null) return `it ${problem}`;
     const interpreter = interpreterOf(start);
@@ -105,6 +108,12 @@ const OWN_GRADE_LIMITS = [
 export function ownLimitIn(stderr: string): string | undefined {
   const lines = stderr.split('\n');
   return OWN_GRADE_LIMITS.find(([error, file]) => lines.some((line) => error.test(line) && file.test(line)))?.[2];
+}
+
+/** The seccomp filter kills a process only for a system call of another architecture. Its parent may report that, and carry on. */
+export function architectureLimitIn({ code, signal }: CommandExit, stderr: string): string | undefined {
+  const wasKilled = (signal ?? signalIn(code)) === 'SIGSYS' || /Bad system call|Signals\.SIGSYS/.test(stderr);
+  return wasKilled && process.platform === 'linux' ? `SIGSYS usually means a 32-bit system call, and ${ONLY_64_BITS}` : undefined;
 }
 
 /** The cause that a program's exit code and stderr point to, or null. */

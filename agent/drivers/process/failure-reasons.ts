@@ -6,7 +6,7 @@ import type { LimitName, ShardFailure } from '#contract/jobs/failure.ts';
 import type { PreparedAttempt } from '../driver.ts';
 import { exceeded, memoryReason, outputReason, raiseAdvice, timeReason } from '../limit-reasons.ts';
 import { oneLine } from '../one-line.ts';
-import { causeOf, commandProblem, type HintContext } from './failure-hints.ts';
+import { architectureLimitIn, causeOf, commandProblem, type HintContext } from './failure-hints.ts';
 import { maskText } from './mask-secrets.ts';
 import { bringAdvice, condaAdvice, installable, missingLibraryIn, unknownCommandIn } from './missing-programs.ts';
 import type { ProgramLimits } from './program-limits.ts';
@@ -113,12 +113,13 @@ function lastLines(text: string): string {
 
 /** Describes the failure of a program that ended by itself. Its stdout is quoted only if it is text, and stderr is empty. */
 export function exitFailure(
-  { code, signal }: CommandExit,
+  exit: CommandExit,
   { stderr, stdout = '' }: { readonly stderr: string; readonly stdout?: string },
   { processes, memoryMiB }: ProgramLimits,
   context: HintContext = {},
 ): ShardFailure {
   const layout = context.environment?.layout;
+  const { code, signal } = exit;
   const last = lastLines(stderr);
   const text = last !== '' || stdout.includes('\0') ? last : lastLines(stdout);
   const failure = (hint: string | null): ShardFailure => ({
@@ -136,7 +137,7 @@ export function exitFailure(
     return { ...failure(`${needs}, which the machine lacks${bringAdvice(program, 'to send both')}`), missingProgram: program };
   }
   const isNotFound = code === NOT_FOUND && /not found|no such file/i.test(last);
-  const known = causeOf(code, stderr, context);
+  const known = causeOf(code, stderr, context) ?? architectureLimitIn(exit, stderr) ?? null;
   const command = isNotFound ? unknownCommandIn(last) : undefined;
   const { fix, ...facts } = notFound(command, layout);
   // For a program in a home folder, `causeOf` would recommend --input, which leaves its libraries behind.

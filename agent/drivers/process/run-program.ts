@@ -18,7 +18,7 @@ import { createTimeLimit } from '../time-limit.ts';
 import type { CheckpointStore } from './checkpoint-set.ts';
 import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
-import { ownLimitIn } from './failure-hints.ts';
+import { architectureLimitIn, ownLimitIn } from './failure-hints.ts';
 import { type Cause, exitFailure, failureFor, reportFailure, startFailure } from './failure-reasons.ts';
 import { machineDifferences } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
@@ -116,9 +116,9 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   if (!isSuccess(end, request)) {
     return isOomVictim(end, borrowed.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, ran, limits, hintContext));
   }
-  // An error caused by the sandbox grade `own` gets a warning, because a script without `set -e` succeeds in spite of it.
-  const ownLimit = own && ownLimitIn(ran.stderr);
-  if (ownLimit !== undefined) noteWriterFor(request)(`warning: ${ownLimit}`);
+  // An error caused by the sandbox gets a warning, because a script without `set -e` succeeds in spite of it.
+  const limit = (own && ownLimitIn(ran.stderr)) ?? architectureLimitIn(end, ran.stderr);
+  if (limit !== undefined) noteWriterFor(request)(`warning: ${limit}`);
   const problem = await collect(borrowed, request);
   if (problem !== null) return failed(problem);
   if (request.process?.warn !== undefined)
