@@ -69,7 +69,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   const { log, isLocal, threads, dedicated: isDedicated, host = realHost(), sequences = DEFAULT_SEQUENCES } = options;
   const folder = await openStateFolder(options.stateFolder);
   const gpuSearch = findGpus({ platform: process.platform, root: options.systemRoot });
-  const sandboxSearch = searchSandbox(options);
+  const sandboxSearch = searchSandbox(options, folder.work);
   let gpus: GpuWatch | undefined;
   let openedSensors: Sensors | undefined;
   let tracing: OtelTracing | undefined;
@@ -212,6 +212,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     gpus?.stop();
     openedSensors?.stop();
     tracing?.close();
+    // The self-test writes to the folder.
+    await sandboxSearch;
     await (hasJoined ? folder.release() : folder.abandon());
     throw error;
   }

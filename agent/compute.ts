@@ -31,8 +31,8 @@ export interface Compute {
 }
 
 /** An agent without slots only serves models, and needs a sandbox only for its first stage of a split model. */
-export function searchSandbox({ slots, installForSandbox, own }: AgentOptions): Promise<FoundSandbox> | undefined {
-  return slots === 0 ? undefined : findSandbox({ installForSandbox, own });
+export function searchSandbox({ slots, installForSandbox, own }: AgentOptions, workFolder: string): Promise<FoundSandbox> | undefined {
+  return slots === 0 ? undefined : findSandbox({ installForSandbox, own, workFolder });
 }
 
 export async function planCompute(

@@ -17,7 +17,6 @@ RUN install -d -o node -g node -m 700 /data && install -d -o node -g node /var/c
 ENV CORPGRID_CACHE_DIR=/var/cache/corpgrid
 
 FROM base AS agent
-# Debian's security updates have bubblewrap 0.12, which jobs with an image need.
 RUN apt-get update && apt-get install -y --no-install-recommends bubblewrap libgomp1 python3 python3-venv && rm -rf /var/lib/apt/lists/*
 USER node
 # Otherwise every new container would download these.

@@ -9,6 +9,8 @@ architecture=${3:-amd64}
 # The guest reaches no mirror, so it also has the dependencies of the agent's package.
 packages=systemd,systemd-sysv,udev,dbus,dbus-user-session,libpam-systemd,polkitd,apparmor,kmod,initramfs-tools,procps,login
 packages=$packages,openssh-server,python3,python3-apt,xz-utils,curl,ca-certificates,adduser,bubblewrap,libgomp1
+# From AppArmor 4 on, this has the profile with which Ubuntu confines bubblewrap.
+[ "$suite" = bookworm ] || packages=$packages,apparmor-profiles
 
 # The packages' scripts run under qemu-user-static, which systemd registers with the kernel. Without that, this script runs again in a user
 # namespace that has its own registrations (Linux 6.7), and so leaves those of the machine unchanged.

@@ -23,7 +23,7 @@ const installEngine = (name: string): string => `npm ci --prefix "$ROOT/agent/en
 export const BUBBLEWRAP: Tool = {
   name: 'bubblewrap',
   check: 'bwrap --version',
-  files: ['integration/commands', IN_SANDBOX, BUILDS, TRANSCRIPTION],
+  files: ['integration/commands', IMAGE_JOB, 'integration/builds/local-image.slow', IN_SANDBOX, BUILDS, TRANSCRIPTION],
   usedBy: [EVERY_FILE],
   recipe: { apt: 'bubblewrap' },
 };
@@ -44,10 +44,11 @@ export const USER_NAMESPACES: Tool = {
 const SYSTEM: readonly Tool[] = [
   BUBBLEWRAP,
   {
-    name: 'bubblewrap-0.12',
-    check: '(echo bubblewrap 0.12; bwrap --version || echo) | sort --check=quiet --version-sort',
-    files: [IMAGE_JOB, IMAGES, 'integration/builds/{local-image,own-programs}.slow'],
-    needs: ['bubblewrap'],
+    name: 'bubblewrap-0.8',
+    check: '"${CORPGRID_OLD_BUBBLEWRAP:?}" --version | grep -F " 0.8."',
+    files: [/CORPGRID_OLD_BUBBLEWRAP/],
+    variable: ['CORPGRID_OLD_BUBBLEWRAP', 'usr/bin/bwrap'],
+    recipe: { unpack: 'bubblewrap/bookworm' },
   },
   { name: 'unshare', check: 'unshare --version', usedBy: [EVERY_FILE], recipe: { apt: 'util-linux' } },
   { name: 'perl', check: inSystem('perl'), usedBy: [EVERY_FILE], recipe: { apt: 'perl-base' } },
@@ -136,7 +137,7 @@ const WORKLOADS: readonly Tool[] = [
       ${inSystem('xvfb-run xauth xdpyinfo jupyter-execute javac gfortran strace')}
       /usr/bin/python3 -c 'import numpy, zmq, ipykernel' && PATH=/usr/local/go/bin:/usr/bin command -v go`,
     files: [LOCAL_RESULTS],
-    needs: ['everyday-programs', 'packaged-software', 'postgresql-15', 'micromamba', 'bubblewrap-0.12'],
+    needs: ['everyday-programs', 'packaged-software', 'postgresql-15', 'micromamba', 'bubblewrap'],
     recipe: {
       apt: [
         'blender libreoffice-writer ngspice gdal-bin octave pandoc texlive-latex-recommended lmodern poppler-utils calculix-ccx',
@@ -421,6 +422,13 @@ const PLATFORMS: readonly Tool[] = [
     recipe: { apt: `qemu-system-x86 ${GUEST_PACKAGES}`, script: `${BUILD_GUEST} trixie` },
   },
   {
+    name: 'gvisor',
+    check: 'test "$(id -u)" = 0 && "${CORPGRID_RUNSC:?}" --version',
+    files: [/CORPGRID_RUNSC/],
+    variable: ['CORPGRID_RUNSC', 'trixie/usr/bin/runsc'],
+    recipe: { apt: 'mmdebstrap', script: '$SUDO mmdebstrap --variant=extract --include=runsc trixie trixie' },
+  },
+  {
     name: 'arm64-guest',
     check: `${onPath('qemu-system-aarch64 qemu-img ssh nc')}; ${IS_X64} && test -e "$CORPGRID_TEST_ARM64/root.img"`,
     files: [/CORPGRID_TEST_ARM64/],
@@ -443,7 +451,7 @@ const PLATFORMS: readonly Tool[] = [
     name: 'brought-programs',
     check: 'dpkg -s blender libreoffice-writer maven libmaven-compiler-plugin-java junit5',
     files: ['integration/brought-programs.slow'],
-    needs: ['debootstrap', 'bubblewrap-0.12'],
+    needs: ['debootstrap', 'bubblewrap'],
     recipe: { apt: 'blender libreoffice-writer maven libmaven-compiler-plugin-java junit5' },
   },
   { name: 'systemd', check: 'systemd-analyze --version', files: ['integration/machines/units.slow'], recipe: { apt: 'systemd' } },

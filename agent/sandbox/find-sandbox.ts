@@ -18,12 +18,12 @@ export interface SandboxMachine extends LinuxMachine {
  * rejects: the last resort is the grade `weak`.
  */
 export async function findSandbox(machine: SandboxMachine = {}): Promise<FoundSandbox> {
-  const { platform = process.platform, arch = process.arch } = machine;
+  const { platform = process.platform, arch = process.arch, workFolder } = machine;
   try {
     if (arch === 'x64' || arch === 'arm64') {
       if (platform === 'linux') return await withOwnGrade(await findBubblewrap(arch, machine), arch, machine);
-      if (platform === 'darwin') return await (await import('./seatbelt/find-seatbelt.ts')).findSeatbelt();
-      if (platform === 'win32') return await (await import('./appcontainer/find-appcontainer.ts')).findAppContainer();
+      if (platform === 'darwin') return await (await import('./seatbelt/find-seatbelt.ts')).findSeatbelt({ workFolder });
+      if (platform === 'win32') return await (await import('./appcontainer/find-appcontainer.ts')).findAppContainer(workFolder);
     }
     return { sandbox: bareProcess, problem: { reason: `CorpGrid has no sandbox for ${platform} on ${arch}` } };
   } catch (error) {

@@ -2,10 +2,10 @@ import { ownSandboxText } from '#contract/pools/own-sandbox.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
 import { areOrphansReaped, NOT_REAPED } from './bubblewrap/orphans.ts';
-import type { FoundSandbox } from './find-sandbox.ts';
+import { type FoundSandbox, UNWATCHED } from './sandbox-problem.ts';
 
 /** Logs the grade of this machine's sandbox, and what prevents a better one. */
-export function logSandbox({ sandbox: { grade, takesPrograms, own }, problem, imageProblem }: FoundSandbox, log: Log): void {
+export function logSandbox({ sandbox: { grade, takesPrograms, own }, problem, imageProblem, watchProblem }: FoundSandbox, log: Log): void {
   if (own !== undefined)
     log.warn({ grade: 'own', ...problem }, `the sandbox has the grade ${ownSandboxText({ ...own, serves: 'tenant' })}`);
   else if (problem === undefined) log.info({ grade }, 'jobs run in the operating system’s sandbox');
@@ -13,6 +13,7 @@ export function logSandbox({ sandbox: { grade, takesPrograms, own }, problem, im
   else if (takesPrograms) log.warn({ grade, ...problem }, 'jobs run in the operating system’s sandbox, but without a cgroup');
   else log.warn({ grade, ...problem }, 'jobs run in the operating system’s sandbox, but native programs cannot run');
   if (imageProblem !== undefined) log.info({ ...imageProblem }, 'jobs with a container image cannot run on this machine');
+  if (watchProblem !== undefined) log.warn({ ...watchProblem }, UNWATCHED);
   if (grade !== 'weak' && process.platform === 'linux') void warnOfOrphans(log);
 }
 

@@ -1,6 +1,10 @@
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+
 import type { CommandObstacle } from '#contract/agent/command-obstacle.ts';
 import { messageOf } from '#runtime/errors.ts';
 
+import type { ListenerProblem } from './calls/supervisor-text.ts';
 import type { Sandbox } from './sandbox.ts';
 import { ProbeFailed, ProbeTimedOut, TIMEOUT_FIX, type Violations } from './self-test.ts';
 
@@ -17,7 +21,12 @@ export interface FoundSandbox {
   readonly problem?: SandboxProblem;
   /** Why commands run here, but not in container images. */
   readonly imageProblem?: SandboxProblem;
+  /** Why commands on Linux run without seccomp notifications. */
+  readonly watchProblem?: ListenerProblem | undefined;
 }
+
+export const UNWATCHED = 'commands are not watched for missing files, and cannot use inotify or overlays';
+export const FOLDER_FIX = 'choose a folder of this user on a local disk with --state, or for `up` with --data';
 
 export interface SelfTest {
   /** The name of the sandbox. */
@@ -37,6 +46,20 @@ export async function problemOf(result: Promise<Violations>, { name, subject, fi
     const prefix = error instanceof ProbeFailed ? `${subject === 'process' ? 'nothing' : 'no command'} runs in ${name} here: ` : '';
     return { reason: prefix + messageOf(error), ...(fix !== undefined && { fix }) };
   }
+}
+
+/** Runs a self-test in the folder of commands. If it fails, a second run in the temporary folder shows whether the folder is the cause. */
+export async function problemIn(
+  folder: string | undefined,
+  run: (folder: string) => Promise<Violations>,
+  test: SelfTest,
+): Promise<SandboxProblem | null> {
+  const problem = await problemOf(run(path.resolve(folder ?? tmpdir())), test);
+  if (problem === null || folder === undefined || problem.fix === TIMEOUT_FIX) return problem;
+  if ((await problemOf(run(tmpdir()), test)) !== null) return problem;
+  // The agent reports a full disk by itself, and takes commands again when there is room.
+  if (/no space left|quota exceeded|EDQUOT/i.test(problem.reason)) return null;
+  return { reason: `the sandbox does not work in ${path.resolve(folder)}: ${problem.reason}`, fix: FOLDER_FIX };
 }
 
 /** Undefined if commands run. */

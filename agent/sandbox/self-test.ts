@@ -78,25 +78,25 @@ export function testLinuxProcess(sandbox: Sandbox): Promise<Violations> {
 }
 
 /** Tests `Sandbox.openTree` on Linux. */
-export function testLinuxTree(sandbox: Sandbox, perl: Perl): Promise<Violations> {
+export function testLinuxTree(sandbox: Sandbox, perl: Perl, parentFolder = tmpdir()): Promise<Violations> {
   // Commands see /usr, where CorpGrid itself may be installed.
   const secret = SECRET.startsWith('/usr/') ? '/etc/fstab' : SECRET;
   return withListener(async (port) => {
     const start = typeof perl === 'string' ? { argv: [perl], env: {} } : perl;
     const argv = [...start.argv, '-e', TREE_PROBE, secret, String(port), String(kernelLimitsTasks() ? TASKS : 0)];
-    return linesBeforeDone(await runCommand(sandbox, { memoryBytes: 64 * MIB, tasks: TASKS }, { argv, env: start.env }));
+    return linesBeforeDone(await runCommand(sandbox, { memoryBytes: 64 * MIB, tasks: TASKS, parentFolder }, { argv, env: start.env }));
   });
 }
 
 /** Tests what the grade `own` promises with this version of Landlock. `perl` is the command that starts Perl. */
-export function testOwnTree(sandbox: Sandbox, perl: readonly string[], abi: number): Promise<Violations> {
+export function testOwnTree(sandbox: Sandbox, perl: readonly string[], abi: number, parentFolder = tmpdir()): Promise<Violations> {
   const restricted = Object.entries(SINCE).flatMap(([name, since]) => (abi >= since ? [name] : []));
   return withProbeSettings(async ({ privateFolder, port, agent }) => {
-    const argv = [...perl, '-e', OWN_PROBE, privateFolder, String(port), String(agent), ...restricted];
+    const argv = [...perl, '-e', OWN_PROBE, process.arch, privateFolder, String(port), String(agent), ...restricted];
     const reads = perl.flatMap((word) => word.split(':'));
     const listener = createServer((socket) => socket.destroy()).listen(path.join(privateFolder, 'socket'));
     await once(listener, 'listening');
-    const ran = runCommand(sandbox, { memoryBytes: 64 * MIB, tasks: TASKS, reads }, { argv, env: {} });
+    const ran = runCommand(sandbox, { memoryBytes: 64 * MIB, tasks: TASKS, reads, parentFolder }, { argv, env: {} });
     return linesBeforeDone(await ran.finally(() => listener.close()));
   });
 }
@@ -108,12 +108,12 @@ function linesBeforeDone({ stdout, stderr }: Printed): Violations {
 }
 
 /** Tests that the supervisor works in an image without any program or library, and that the machine's shell is not there. */
-export async function testImage(sandbox: Sandbox): Promise<Violations> {
-  const folder = await mkdtemp(path.join(tmpdir(), 'corpgrid-self-test-'));
+export async function testImage(sandbox: Sandbox, parentFolder: string): Promise<Violations> {
+  const folder = await mkdtemp(path.join(parentFolder, 'corpgrid-self-test-'));
   try {
     await mkdir(path.join(folder, 'etc'));
     await Promise.all(GENERATED_ETC.map((name) => writeFile(path.join(folder, 'etc', name), '')));
-    const options = { memoryBytes: 64 * MIB, tasks: TASKS, environment: { folder, layout: 'root' } } as const;
+    const options = { memoryBytes: 64 * MIB, tasks: TASKS, parentFolder, environment: { folder, layout: 'root' } } as const;
     const { end, stderr } = await runCommand(sandbox, options, { argv: ['/bin/sh', '-c', ''], env: {} });
     if (end.kind === 'lost') throw new ProbeFailed(firstLines(stderr));
     return end.startError === 'ENOENT' ? [] : ['sees the programs of the machine'];
@@ -159,12 +159,16 @@ export function testProcess(sandbox: Sandbox): Promise<Violations> {
 }
 
 /** Tests `Sandbox.openTree` with the same probe. */
-export function testTree(sandbox: Sandbox): Promise<Violations> {
+export function testTree(sandbox: Sandbox, parentFolder = tmpdir()): Promise<Violations> {
   return withProbeSettings(async (settings) => {
     const argv = [process.execPath, '--no-warnings', PORTABLE_PROBE, JSON.stringify({ ...settings, isCommand: true, writable: '.' })];
     // Node for Windows needs only the system's libraries, whose access lists are not to be changed.
     const reads = [process.execPath, ...(process.platform === 'win32' ? [] : librariesOfNode()), PORTABLE_PROBE, MANIFEST];
-    const ran = await runCommand(sandbox, { memoryBytes: 1024 * MIB, tasks: 256, reads }, { argv, env: { OPENSSL_CONF: 'none' } });
+    const ran = await runCommand(
+      sandbox,
+      { memoryBytes: 1024 * MIB, tasks: 256, reads, parentFolder },
+      { argv, env: { OPENSSL_CONF: 'none' } },
+    );
     const violations = violationsIn(ran);
     return ran.end.kind === 'exit' && ran.end.leftovers > 0 ? violations : [...violations, 'leaves processes behind'];
   });

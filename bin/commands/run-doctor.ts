@@ -1,6 +1,6 @@
 import path from 'node:path';
 
-import { checkAgent } from '#bin/doctor/agent.ts';
+import { checkAgent, findMachineSandbox } from '#bin/doctor/agent.ts';
 import { checkCoordinators, checkMaintenance } from '#bin/doctor/coordinators.ts';
 import { runCheck } from '#bin/doctor/finding.ts';
 import { checkGrids } from '#bin/doctor/grid.ts';
@@ -30,9 +30,10 @@ export interface DoctorOptions extends SelfTestOptions {
 
 /** Runs every check in the order in which a start depends on them. The exit code is 1 if a check failed. */
 export async function runDoctor(options: DoctorOptions): Promise<void> {
-  if (options.selfTest === true || options.report !== undefined) return runSelfTest(options);
   const data = path.resolve(options.data);
   const state = path.resolve(options.state);
+  const localState = path.join(data, 'local-agent');
+  if (options.selfTest === true || options.report !== undefined) return runSelfTest(options, state, localState);
   const port = parseWhole(options.port, '--port', 1, 65_535);
   const connection = connectionOf(options);
   const urls = checkGridUrls(connection.url);
@@ -52,8 +53,8 @@ export async function runDoctor(options: DoctorOptions): Promise<void> {
     runCheck('port', () => checkPort(options.listen, port)),
     runCheck('agent folder', () => checkFolder(state)),
     runCheck('device key', () => checkKey(path.join(state, 'keys'), 'device')),
-    runCheck('local device key', () => checkKey(path.join(data, 'local-agent', 'keys'), 'device')),
-    checkAgent(),
+    runCheck('local device key', () => checkKey(path.join(localState, 'keys'), 'device')),
+    checkAgent(findMachineSandbox(state, localState)),
     checkJobAccess(),
     checkGrids(urls),
     checkCoordinators(connection),

@@ -1,3 +1,6 @@
+import { statSync } from 'node:fs';
+import path from 'node:path';
+
 import { installCommand, isEngineInstalled } from '#agent/engines/engines.ts';
 import { cxxRuntime, systemProblem } from '#agent/engines/system-needs.ts';
 import { planGpus } from '#agent/inference/gpu-plan.ts';
@@ -5,11 +8,14 @@ import { installingTrial, loadEngine } from '#agent/inference/llama-cpp/engine-t
 import { areOrphansReaped, NOT_REAPED } from '#agent/sandbox/bubblewrap/orphans.ts';
 import { findSandbox, type FoundSandbox } from '#agent/sandbox/find-sandbox.ts';
 import { deviceTrial } from '#agent/sandbox/gpu-trial.ts';
+import { UNWATCHED } from '#agent/sandbox/sandbox-problem.ts';
 import { bareProcess, type Sandbox } from '#agent/sandbox/sandbox.ts';
 import { findGpus } from '#agent/telemetry/gpus/find-gpus.ts';
 import { installForSandbox } from '#bin/commands/agent/install-for-sandbox.ts';
 import { INTEGRATED_ON_REQUEST } from '#contract/agent/gpu-choice.ts';
 import { gib } from '#contract/gib.ts';
+import { ifPossible } from '#runtime/errors.ts';
+import { readKernelFile } from '#runtime/os/processes.ts';
 
 import { checkBuilder } from './builder.ts';
 import { type Finding, ok, runCheck, type Verdict, warn } from './finding.ts';
@@ -18,15 +24,22 @@ import { checkIdleDetection, checkPower, sensorsOfMachine } from './sensors.ts';
 
 /** Checks what an agent finds out at its start. */
 
-export const findMachineSandbox = (): Promise<FoundSandbox> => findSandbox({ installForSandbox, own: 'fallback' });
+/** Tests commands in the first of these state folders that an agent of this user has used, or else in the temporary folder. */
+export function findMachineSandbox(...stateFolders: string[]): Promise<FoundSandbox> {
+  const isOwn = (folder: string): boolean => ifPossible(() => statSync(folder).uid === process.getuid?.()) === true;
+  const workFolder = stateFolders.map((folder) => path.join(folder, 'work')).find(isOwn);
+  return findSandbox({ installForSandbox, own: 'fallback', workFolder });
+}
+
 export const hasCpuEngine = (): boolean => isEngineInstalled('cpu') && cxxRuntime().every(isEngineInstalled);
 export const systemRoot = (): string | undefined => process.env['CORPGRID_SYSTEM_ROOT'];
 
-export async function checkAgent(sandbox: Promise<FoundSandbox> = findMachineSandbox()): Promise<Finding[]> {
+export async function checkAgent(sandbox: Promise<FoundSandbox>): Promise<Finding[]> {
   const sensors = sensorsOfMachine(systemRoot());
   const gpus = sandbox.then((found) => checkGpus(systemRoot(), found.sandbox));
   const findings = await Promise.all([
     runCheck('sandbox', async () => checkSandbox(await sandbox)),
+    sandbox.then((found) => checkSeccomp(found, systemRoot())),
     sandbox.then((found) => checkKernels(found.sandbox)),
     process.platform === 'linux' ? runCheck('environments', () => checkBuilder()) : [],
     runCheck('model engine', checkModelEngine),
@@ -71,6 +84,19 @@ export async function checkSandbox({ sandbox, problem, imageProblem }: FoundSand
       ? ' (`--sandbox own` would run commands without protecting your files)'
       : '';
   return warn(`${sandbox.grade}${without}: ${problem.reason}${offer}`, problem.fix ?? 'run only trusted jobs on this machine');
+}
+
+/** What this machine's seccomp costs jobs. It is empty on most machines. */
+export function checkSeccomp({ sandbox, watchProblem }: FoundSandbox, root = '/'): Finding[] {
+  const findings: Finding[] = [];
+  if (watchProblem !== undefined) findings.push({ check: 'watching', ...warn(`${UNWATCHED}: ${watchProblem.reason}`, watchProblem.fix) });
+  const mitigation = readKernelFile(path.join(root, 'sys/devices/system/cpu/vulnerabilities/spec_store_bypass'));
+  if (sandbox !== bareProcess && mitigation.includes('seccomp')) {
+    const detail = 'this kernel turns on extra Spectre mitigations for sandboxed programs, which slows their computation';
+    const fix = 'if your policy allows, boot with the defaults of Linux 5.16: `spec_store_bypass_disable=prctl spectre_v2_user=prctl`';
+    findings.push({ check: 'sandbox speed', ...warn(detail, fix) });
+  }
+  return findings;
 }
 
 /** One verdict for each GPU, as an agent without options would use it, and numbered as for `--gpu`. */

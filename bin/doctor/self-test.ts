@@ -26,12 +26,12 @@ import { runTrialModel, writeTrialModel } from './trial-model.ts';
 import { checkWindows } from './windows/self-test.ts';
 
 /** `corpgrid doctor --self-test`: the checks of an agent, and work with known results on everything that the machine offers. It needs no grid. */
-export async function runSelfTest(options: SelfTestOptions): Promise<void> {
+export async function runSelfTest(options: SelfTestOptions, ...stateFolders: string[]): Promise<void> {
   const { report } = options;
   // A wrong path fails before the long part.
   await using file = report === undefined || report === '-' ? null : await openReport(report);
   const { gpus } = await findGpus({ platform: process.platform, root: systemRoot() });
-  const findings = await runChecks(gpus);
+  const findings = await runChecks(gpus, stateFolders);
   if (report === undefined) return reportFindings(findings, options);
   const content = bugReport(findings, gpus);
   if (file === null) return reportFindings(content.findings, { json: true }, content);
@@ -41,10 +41,10 @@ export async function runSelfTest(options: SelfTestOptions): Promise<void> {
 }
 
 /** The findings do not name the user's home folder. */
-async function runChecks(gpus: readonly FoundGpu[]): Promise<Finding[]> {
+async function runChecks(gpus: readonly FoundGpu[], stateFolders: readonly string[]): Promise<Finding[]> {
   const trialFolder = await realpath(await mkdtemp(path.join(tmpdir(), 'corpgrid-doctor-')));
   try {
-    const found = findMachineSandbox();
+    const found = findMachineSandbox(...stateFolders);
     const context = { host: realHost(), sandbox: (await found).sandbox, gpus: null, trialFolder };
     const findings = [
       await runCheck('system', describeSystem),

@@ -4,7 +4,7 @@ import type { OwnerAccess } from '#agent/access/job-access.ts';
 import { readMachine } from '#agent/machine/machine-file.ts';
 import { readMembership } from '#agent/session/enrol.ts';
 import { ownerAccessOf } from '#bin/commands/access-options.ts';
-import { checkAgent } from '#bin/doctor/agent.ts';
+import { checkAgent, findMachineSandbox } from '#bin/doctor/agent.ts';
 import { runCheck } from '#bin/doctor/finding.ts';
 import { checkGrids } from '#bin/doctor/grid.ts';
 import { checkJobAccess } from '#bin/doctor/job-access.ts';
@@ -23,7 +23,7 @@ async function savedAccess(): Promise<OwnerAccess> {
 
 /** `corpgrid doctor` on a joined machine, which runs no coordinator. */
 export async function doctor(options: SelfTestOptions): Promise<void> {
-  if (options.selfTest === true || options.report !== undefined) return runSelfTest(options);
+  if (options.selfTest === true || options.report !== undefined) return runSelfTest(options, STATE_FOLDER);
   const membership = await readMembership(STATE_FOLDER);
   const urls = membership === null ? [] : [membership.url, ...(membership.more ?? [])];
   pinOrigins(urls, membership?.pin);
@@ -31,7 +31,7 @@ export async function doctor(options: SelfTestOptions): Promise<void> {
     runCheck('disk space', () => checkDisk(STATE_FOLDER)),
     runCheck('agent folder', () => checkFolder(STATE_FOLDER)),
     runCheck('device key', () => checkKey(path.join(STATE_FOLDER, 'keys'), 'device')),
-    checkAgent(),
+    checkAgent(findMachineSandbox(STATE_FOLDER)),
     savedAccess().then(checkJobAccess),
     checkGrids(urls),
   ]);

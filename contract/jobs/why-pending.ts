@@ -74,7 +74,7 @@ export const REASON_TEXT: Readonly<Record<DeviceReason, string>> = {
   agentVersion: 'run an agent that is too old for this job',
   os: 'have another operating system',
   arch: 'have another processor architecture',
-  environment: 'cannot mount the job’s environment: upgrade the agent, and for an image install bubblewrap 0.12.0 or newer',
+  environment: 'cannot mount the job’s environment: upgrade the agent, and run `corpgrid doctor` there',
   access: 'cannot give jobs a network, shared folders or secrets, which needs a current agent on Linux',
   hosts: 'do not allow the job’s hosts: their owner can add them with `corpgrid agent --allow-host`',
   mount: 'do not share the job’s folders with its tenant: their owner can with `corpgrid agent --share`',

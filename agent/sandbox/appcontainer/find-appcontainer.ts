@@ -1,6 +1,6 @@
 import { loadWin32 } from '#runtime/os/windows/win32.ts';
 
-import { type FoundSandbox, problemOf, withoutCommands } from '../sandbox-problem.ts';
+import { type FoundSandbox, problemIn, problemOf, withoutCommands } from '../sandbox-problem.ts';
 import { bareProcess } from '../sandbox.ts';
 import { testMemoryLimit, testProcess, testTree } from '../self-test.ts';
 import { createAppContainer } from './appcontainer.ts';
@@ -11,7 +11,7 @@ const name = 'an AppContainer';
 const fix = 'run the agent in WSL 2 (docs/operate/wsl.md), and report the output of `corpgrid doctor --self-test`';
 
 /** @throws if koffi does not load */
-export async function findAppContainer(): Promise<FoundSandbox> {
+export async function findAppContainer(workFolder?: string): Promise<FoundSandbox> {
   const containers = openContainers(loadWin32());
   const localAppData = process.env['LOCALAPPDATA'];
   if (localAppData !== undefined) await containers.removeStale(localAppData);
@@ -21,5 +21,5 @@ export async function findAppContainer(): Promise<FoundSandbox> {
   const forMemory = await problemOf(testMemoryLimit(sandbox), { name, subject: 'process' });
   // The Job Object is all that limits a command.
   if (forMemory !== null) return withoutCommands({ ...sandbox, grade: 'limited' }, forMemory);
-  return withoutCommands(sandbox, await problemOf(testTree(sandbox), { name, subject: 'command', fix }));
+  return withoutCommands(sandbox, await problemIn(workFolder, (folder) => testTree(sandbox, folder), { name, subject: 'command', fix }));
 }

@@ -6,19 +6,22 @@ import { promisify } from 'node:util';
 import { messageOf } from '#runtime/errors.ts';
 
 import { type Cgroups, claimCgroups, hasDelegationMark, isDelegatedService } from '../cgroup.ts';
-import { type FoundSandbox, problemOf, type SandboxProblem, withoutCommands } from '../sandbox-problem.ts';
+import { type FoundSandbox, problemIn, problemOf, type SandboxProblem, withoutCommands } from '../sandbox-problem.ts';
 import { bareProcess } from '../sandbox.ts';
 import { testImage, testLinuxProcess, testLinuxTree, TIMEOUT_FIX } from '../self-test.ts';
 import { createBubblewrap } from './bubblewrap.ts';
-import { findHostPerl, type HostPerl, type Perl } from './host-perl.ts';
+import { findHostPerl, type HostPerl, type Perl, perlCommand } from './host-perl.ts';
 import { switchesUser } from './job-user.ts';
 import type { FilteredArch } from '../calls/filter-program.ts';
+import { listenerProblem } from '../calls/supervisor-text.ts';
 import { coveredProcFix, userNamespaceFix } from './user-namespaces.ts';
 
 /** Installs a program that the machine lacks, and returns its executable; undefined if that fails. */
 export type InstallForSandbox = (name: 'bubblewrap' | 'perl') => string | undefined;
 
 export interface LinuxMachine {
+  /** The existing folder in which commands will run, and in which they are tested. Default: the temporary folder. */
+  readonly workFolder?: string | undefined;
   /** Where bubblewrap is searched. Default: PATH. */
   readonly path?: string | undefined;
   /** Where the system's Perl is searched. Default: /usr/bin, which sandboxes see. */
@@ -33,18 +36,17 @@ export interface LinuxMachine {
 const INSTALL = 'run `sudo apt-get install bubblewrap`, or on Fedora `sudo dnf install bubblewrap`';
 const NOT_AS_ROOT = 'if AppArmor confines bubblewrap, as on Ubuntu 25.04 and later, run the agent as another user than root';
 const INSTALL_PERL = 'run `sudo apt-get install perl-base`, or on Fedora `sudo dnf install perl-interpreter`';
-const UPGRADE = 'install bubblewrap 0.12.0 or newer, from your distribution or from conda-forge, first on the PATH of the agent';
 const DELEGATE = 'run the agent as a service of its own with Delegate=yes, as docs/reference/sandbox.md describes';
 
 /** Tries every bubblewrap on the PATH, because a security policy may cover one of them and not another. */
 export async function findBubblewrap(arch: FilteredArch, machine: LinuxMachine): Promise<FoundSandbox> {
-  const { path: folders = process.env['PATH'], installForSandbox, leavesCgroup = false } = machine;
+  const { path: folders = process.env['PATH'], installForSandbox, workFolder, leavesCgroup = false } = machine;
   const onPath = await findPrograms('bwrap', folders);
   const first = onPath[0] ?? installForSandbox?.('bubblewrap');
   if (first === undefined)
     return { sandbox: bareProcess, problem: { reason: 'bubblewrap is not installed', fix: INSTALL, obstacle: 'bubblewrap' } };
   const perl = await findPerl(machine);
-  const host = { arch, perl, ...(!leavesCgroup && delegatedCgroups(typeof perl === 'string' ? perl : undefined, arch)) };
+  const host = { arch, perl, workFolder, ...(!leavesCgroup && delegatedCgroups(typeof perl === 'string' ? perl : undefined, arch)) };
 
   let best = await testWithCgroups(first, host);
   const tryAlso = async (bubblewrap: string | undefined): Promise<void> => {
@@ -54,7 +56,8 @@ export async function findBubblewrap(arch: FilteredArch, machine: LinuxMachine):
   for (const other of onPath.slice(1)) if (rankOf(best) < RUNS_COMMANDS) await tryAlso(other);
   // Ubuntu's profile for /usr/bin/bwrap denies the capabilities that the supervisor of a root agent needs, and covers no other copy.
   if (rankOf(best) === RUNS_PROCESSES && perl !== undefined && onPath.length > 0) await tryAlso(installForSandbox?.('bubblewrap'));
-  return best;
+  if (perl === undefined || !best.sandbox.takesPrograms) return best;
+  return { ...best, watchProblem: await listenerProblem(perlCommand(perl), arch) };
 }
 
 export async function findPerl({ perlFolder = '/usr/bin', installForSandbox }: LinuxMachine): Promise<Perl | undefined> {
@@ -71,7 +74,7 @@ function rankOf({ sandbox }: FoundSandbox): number {
   return sandbox.takesPrograms ? RUNS_COMMANDS : sandbox === bareProcess ? RUNS_NOTHING : RUNS_PROCESSES;
 }
 
-interface Host {
+interface Host extends Pick<LinuxMachine, 'workFolder'> {
   readonly arch: FilteredArch;
   readonly perl: Perl | undefined;
   readonly cgroups?: Cgroups | undefined;
@@ -102,10 +105,9 @@ async function testWithCgroups(bubblewrap: string, host: Host): Promise<FoundSan
   return { problem: { reason: `the delegated cgroup cannot be used: ${failure}`, fix }, ...without };
 }
 
-async function test(bubblewrap: string, { arch, perl, cgroups }: Host): Promise<FoundSandbox> {
-  const version = await versionOf(bubblewrap);
-  const { hostPerl, obstacle } = perl === undefined ? {} : await prepareImages(version, perl);
-  const options = { perl, cgroups, sizesTmpfs: version.isAtLeast(0, 7) };
+async function test(bubblewrap: string, { arch, perl, cgroups, workFolder }: Host): Promise<FoundSandbox> {
+  const { hostPerl, obstacle } = perl === undefined ? {} : await prepareImages(perl);
+  const options = { perl, cgroups, sizesTmpfs: await sizesTmpfs(bubblewrap) };
   const sandbox = createBubblewrap(bubblewrap, arch, { ...options, hostPerl });
   const remedy = userNamespaceFix();
   const problem = await problemOf(testLinuxProcess(sandbox), { name: 'bubblewrap', subject: 'process', fix: remedy.fix });
@@ -115,29 +117,25 @@ async function test(bubblewrap: string, { arch, perl, cgroups }: Host): Promise<
   if (problem !== null) return { sandbox: bareProcess, problem: { ...problem, ...(problem.fix === remedy.fix && remedy) } };
   if (perl === undefined) return withoutCommands(sandbox, { reason: 'Perl is not installed', fix: INSTALL_PERL, obstacle: 'perl' });
   const [treeProblem, imageProblem] = await Promise.all([
-    problemOf(testLinuxTree(sandbox, perl), { name: 'bubblewrap', subject: 'command', ...(switchesUser() && { fix: NOT_AS_ROOT }) }),
-    obstacle ?? problemOf(testImage(sandbox), { name: 'an image', subject: 'command' }),
+    problemIn(workFolder, (folder) => testLinuxTree(sandbox, perl, folder), {
+      name: 'bubblewrap',
+      subject: 'command',
+      ...(switchesUser() && { fix: NOT_AS_ROOT }),
+    }),
+    obstacle ?? problemIn(workFolder, (folder) => testImage(sandbox, folder), { name: 'an image', subject: 'command' }),
   ]);
   if (treeProblem !== null || imageProblem === null) return withoutCommands(sandbox, treeProblem);
   return { sandbox: createBubblewrap(bubblewrap, arch, options), imageProblem };
 }
 
-interface Version {
-  readonly text: string;
-  isAtLeast(major: number, minor: number): boolean;
-}
-
-/** An unknown version counts as the oldest. */
-async function versionOf(bubblewrap: string): Promise<Version> {
+/** Version 0.7.0 added `--size`. An unknown version counts as the oldest. */
+async function sizesTmpfs(bubblewrap: string): Promise<boolean> {
   const { stdout } = await promisify(execFile)(bubblewrap, ['--version'], { timeout: 30_000 }).catch(() => ({ stdout: '' }));
-  const [text = 'of an unknown version', ...numbers] = /(\d+)\.(\d+)[.\d]*/.exec(stdout) ?? [];
-  const [own = 0, ownMinor = 0] = numbers.map(Number);
-  return { text, isAtLeast: (major, minor) => own > major || (own === major && ownMinor >= minor) };
+  const [, major, minor] = /(\d+)\.(\d+)/.exec(stdout) ?? [];
+  return Number(major) > 0 || Number(minor) >= 7;
 }
 
-/** Before 0.12.0, bubblewrap follows the links of an image out of the sandbox while it creates mount points (CVE-2026-87766). */
-async function prepareImages(version: Version, perl: Perl): Promise<{ readonly hostPerl?: HostPerl; readonly obstacle?: SandboxProblem }> {
-  if (!version.isAtLeast(0, 12)) return { obstacle: { reason: `bubblewrap ${version.text} does not mount an image safely`, fix: UPGRADE } };
+async function prepareImages(perl: Perl): Promise<{ readonly hostPerl?: HostPerl; readonly obstacle?: SandboxProblem }> {
   try {
     return { hostPerl: typeof perl === 'string' ? await findHostPerl(perl) : perl };
   } catch (error) {

@@ -23,6 +23,11 @@ export interface HostPerl {
 /** The executable of the system's Perl, which every sandbox but that of an image sees; or the Perl in CorpGrid's cache. */
 export type Perl = string | HostPerl;
 
+/** The command that starts it outside a sandbox. */
+export function perlCommand(perl: Perl): readonly string[] {
+  return typeof perl === 'string' ? [perl] : perl.outside;
+}
+
 /** @param listing the output of `ldd PERL`, of glibc or of musl */
 export function hostPerlOf(perl: string, listing: string): HostPerl {
   const files = Array.from(listing.matchAll(/(?:^\s*|=> )(\/.+) \(0x[0-9a-f]+\)$/gm), ([, file = '']) => file);

@@ -44,7 +44,10 @@ sub set_limit {
   syscall $NUMBER->{prlimit}, 0, $RLIMIT{$name}, 0, $old;
   my (undef, $hard) = unpack 'Q2', $old;
   $value = $hard if $value > $hard;
-  call('prlimit', 0, $RLIMIT{$name}, pack('Q2', $value, $name eq 'stack' ? $hard : $value), 0);
+  my $new = pack 'Q2', $value, $name eq 'stack' ? $hard : $value;
+  return if syscall($NUMBER->{prlimit}, 0, $RLIMIT{$name}, $new, 0) == 0;
+  # Linux lets a process lower every limit. gVisor refuses those that it does not implement.
+  die "cannot set the limit $name: $!\n" unless $! == $EPERM && $name =~ /^(?:locks|nice|rtprio)\z/;
 }
 
 sub names {

@@ -62,7 +62,9 @@ export async function listDescendants(supervisor: number): Promise<TreeProcess[]
   for (const pid of pids) {
     const folder = `/proc/${pid}`;
     const status = readKernelFile(`${folder}/status`);
-    if (status !== '' && pid !== supervisor) processes.push({ pid, folder, status });
+    // gVisor lists each thread of a child.
+    if (fieldOf(status, 'Tgid') !== String(pid)) continue;
+    if (pid !== supervisor) processes.push({ pid, folder, status });
     for (const thread of namesIn(`${folder}/task`)) {
       for (const child of readKernelFile(`${folder}/task/${thread}/children`).match(/\d+/g) ?? []) pids.add(Number(child));
       if ((visited += 1) % READS_PER_YIELD === 0) await yieldToLoop();
@@ -101,6 +103,7 @@ export function sharedFileBytes(root: string): number {
  * process that shares it. If that exceeds `limit`, the result is the exact sum instead, which costs twenty times as much to read.
  */
 export async function measureMemory(all: readonly TreeProcess[], files: number, limit: number): Promise<number> {
+  if (all.some(({ status }) => status.includes('\nVmRSS:') && !status.includes('\nRssAnon:'))) return files + (await anonymousBytes(all));
   const statusOf = new Map(all.map(({ pid, status }) => [String(pid), status]));
   const processes = all.filter(({ status }) => !isVforkChild(status, statusOf.get(fieldOf(status, 'PPid')) ?? ''));
   const total = (texts: readonly string[]): number => {
@@ -116,6 +119,16 @@ export async function measureMemory(all: readonly TreeProcess[], files: number, 
     exact.push(rollup.includes('Pss_Anon') ? rollup : readKernelFile(`${folder}/status`));
   }
   return total(exact);
+}
+
+/** gVisor tells a process's own memory from its files only in the list of its mappings. */
+async function anonymousBytes(processes: readonly TreeProcess[]): Promise<number> {
+  let kibibytes = 0;
+  for (const { folder } of processes) {
+    const mappings = await readFile(`${folder}/smaps`, 'latin1').catch(() => '');
+    for (const [, size] of mappings.matchAll(/^Anonymous: +(\d+)/gm)) kibibytes += Number(size);
+  }
+  return kibibytes * 1024;
 }
 
 /** Until it executes a program, such a child uses the very memory of its waiting parent, and even the exact sum would count it twice. */

@@ -10,16 +10,17 @@ import { preferForOomKill } from '#runtime/os/process-memory.ts';
 
 import { treeFilters } from '../calls/command-filters.ts';
 import type { FilteredArch } from '../calls/filter-program.ts';
-import { canListen } from '../calls/supervisor-text.ts';
+import { listenerProblem } from '../calls/supervisor-text.ts';
 import type { Cgroup, Cgroups } from '../cgroup.ts';
 import { CHECKPOINT_PATH, type CommandEnd, FILE_TIME, NETWORK_PORT, type ProcessTree, type TreeOptions } from '../process-tree.ts';
 import { DirectConnections } from './direct-connections.ts';
 import { hasTimeZone, IMAGE_AUTHORITIES, imageMounts, prefixMounts } from './environment-view.ts';
 import { HostAddresses } from './host-addresses.ts';
-import type { HostPerl, Perl } from './host-perl.ts';
+import { type HostPerl, type Perl, perlCommand } from './host-perl.ts';
 import { groupsOf, JOB_USER, mapUsers, switchesUser } from './job-user.ts';
 import { CHANNEL, FIRST_EXTRA_PIPE, type Launcher, pipeOf, WORKER_PIPES } from './launch.ts';
 import { LoopbackConnector } from './loopback-connector.ts';
+import { checkMountPoints } from './mount-points.ts';
 import { receivePort } from './network-port.ts';
 import { withOuterInputs } from './outer-mounts.ts';
 import { killSandbox, type StartedSupervisor, Supervisor } from './supervisor.ts';
@@ -79,9 +80,11 @@ export function kernelLimitsTasks(): boolean {
 
 /** Starts a process tree under bubblewrap, with supervisor.pl as its first process. */
 export async function openTree(tools: TreeTools, options: TreeOptions): Promise<ProcessTree> {
-  const perl = typeof tools.perl === 'string' ? [tools.perl] : tools.perl.outside;
-  const listens = await canListen(perl, tools.arch);
-  if (options.overlay !== undefined && !listens) throw new Error('an overlay needs seccomp notifications and permission to use ptrace');
+  const perl = perlCommand(tools.perl);
+  const unwatched = await listenerProblem(perl, tools.arch);
+  const listens = unwatched === undefined;
+  if (options.overlay !== undefined && !listens)
+    throw new Error(`an overlay needs seccomp notifications and permission to use ptrace: ${unwatched.reason}`);
   const asNobody = switchesUser();
   const addresses = options.hosts?.length ? new HostAddresses(options.hosts) : undefined;
   const folder = await createTreeFolder(options, asNobody, addresses);
@@ -178,12 +181,7 @@ function optionsOf(
   folder: TreeFolder,
   { asNobody, sizesTmpfs }: { readonly asNobody: boolean; readonly sizesTmpfs: boolean },
 ): readonly string[] {
-  return [
-    // For a root agent the supervisor starts as root, and gives up these capabilities when it changes its user.
-    asNobody
-      ? ['--userns-block-fd', String(USERS_PIPE), '--cap-add', 'CAP_SETUID', '--cap-add', 'CAP_SETGID']
-      : ['--uid', String(JOB_USER), '--gid', String(JOB_USER)],
-    ['--as-pid-1', '--info-fd', String(INFO_PIPE)],
+  const mounts = [
     system.first,
     ['--proc', '/proc', '--ro-bind', '/proc/sys', '/proc/sys', '--dev', '/dev'],
     ['--perms', '1777', ...(sizesTmpfs ? ['--size', String(memoryBytes + MIB)] : []), '--tmpfs', '/dev/shm'],
@@ -191,8 +189,14 @@ function optionsOf(
     folder.mounts,
     sharedFolderMounts(sharedFolders),
     system.last,
-    ['--remount-ro', '/dev', '--remount-ro', '/', '--chdir', '/'],
+    ['--remount-ro', '/dev', '--remount-ro', '/'],
   ].flat();
+  if (environment?.layout === 'root') checkMountPoints(mounts);
+  // For a root agent the supervisor starts as root, and gives up these capabilities when it changes its user.
+  const user = asNobody
+    ? ['--userns-block-fd', String(USERS_PIPE), '--cap-add', 'CAP_SETUID', '--cap-add', 'CAP_SETGID']
+    : ['--uid', String(JOB_USER), '--gid', String(JOB_USER)];
+  return [...user, '--as-pid-1', '--info-fd', String(INFO_PIPE), ...mounts, '--chdir', '/'];
 }
 
 /** The pid of the sandbox's first process; null if bubblewrap ended before starting it. */

@@ -17,7 +17,7 @@ import * as proc from '../bubblewrap/tree-processes.ts';
 import { endOf, RESOURCE_LIMITS } from '../bubblewrap/tree.ts';
 import { ownFilter } from '../calls/command-filters.ts';
 import type { FilteredArch } from '../calls/filter-program.ts';
-import { canListen, supervisorText } from '../calls/supervisor-text.ts';
+import { listenerProblem, supervisorText } from '../calls/supervisor-text.ts';
 import type { CommandEnd, TreeCommand, TreeOptions } from '../process-tree.ts';
 import { killAll, signalAll } from '../seatbelt/members.ts';
 import { type Grants, relayOutput, type RunningCommand, type TreeFolders, workerPipes } from '../single-use-tree.ts';
@@ -83,7 +83,7 @@ export async function startCommand(
   { reads, writes, port }: Grants,
 ): Promise<RunningCommand> {
   const { tasks, memoryBytes: maxBytes, hasChannel = false } = options;
-  const listens = await canListen([perl, ...args], arch);
+  const listens = (await listenerProblem([perl, ...args], arch)) === undefined;
   const { stdinPath, stdoutPath = '' } = command;
   const ruleset = rulesetOf(abi, [...reads, stdinPath], [...writes, stdoutPath], port, options);
   const stdio = Array.from({ length: hasChannel ? 5 : 3 }, () => 'pipe' as const);

@@ -6,10 +6,12 @@ import { ENVIRONMENT_PATH, PROJECT_FOLDER } from '#contract/environments/built-e
 
 import { findPerl, type LinuxMachine } from '../bubblewrap/find-bubblewrap.ts';
 import type { FilteredArch } from '../calls/filter-program.ts';
+import { listenerProblem } from '../calls/supervisor-text.ts';
+import { perlCommand } from '../bubblewrap/host-perl.ts';
 import { ENVIRONMENT } from '../bubblewrap/tree.ts';
 import { PROGRAM_PATH, type ProcessTree, secondsOf, type TreeOptions } from '../process-tree.ts';
 import { linkOrCopy } from '../provided-files.ts';
-import { type FoundSandbox, problemOf } from '../sandbox-problem.ts';
+import { FOLDER_FIX, type FoundSandbox, problemIn } from '../sandbox-problem.ts';
 import type { Sandbox } from '../sandbox.ts';
 import { testOwnTree } from '../self-test.ts';
 import { openSingleUseTree, type TreeFolders, type TreeSystem } from '../single-use-tree.ts';
@@ -93,12 +95,16 @@ export async function withOwnGrade(found: FoundSandbox, arch: FilteredArch, mach
   if (machine.own === undefined || found.sandbox.takesPrograms) return found;
   const installed = await findPerl(machine);
   if (installed === undefined) return found;
-  const perl = typeof installed === 'string' ? [installed] : installed.outside;
+  const perl = perlCommand(installed);
   const tools = { perl, arch, abi: await landlockAbi(perl) };
   if (tools.abi === 0 && machine.own === 'fallback') return found;
   await killOrphans();
   const sandbox = createOwnSandbox(found.sandbox, tools);
-  const failure = await problemOf(testOwnTree(sandbox, perl, tools.abi), { name: 'the grade "own"', subject: 'command' });
-  if (failure === null) return { ...found, sandbox };
+  const failure = await problemIn(machine.workFolder, (folder) => testOwnTree(sandbox, perl, tools.abi, folder), {
+    name: 'the grade "own"',
+    subject: 'command',
+  });
+  if (failure === null) return { ...found, sandbox, watchProblem: await listenerProblem(perl, arch) };
+  if (failure.fix === FOLDER_FIX) return { ...found, problem: failure };
   return { ...found, problem: { ...found.problem, reason: `${found.problem?.reason}; ${failure.reason}` } };
 }

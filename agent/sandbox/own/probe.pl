@@ -1,18 +1,21 @@
 # The self-test of the grade `own`. Like tree-probe.pl, it prints a line for each violation, and then "done".
 #
-# Arguments: a private folder with the files `secret` and `socket`, a port and the id of the agent, and what this kernel's Landlock restricts.
+# Arguments: the architecture, a private folder with the files `secret` and `socket`, a port and the id of the agent, and
+# what this kernel's Landlock restricts.
 use v5.14;
 $| = 1;
-my ($private, $port, $agent, @restricted) = @ARGV;
+my ($arch, $private, $port, $agent, @restricted) = @ARGV;
 my %restricts = map { $_ => 1 } @restricted;
 my ($AF_UNIX, $AF_INET, $SOCK_STREAM, $SOCK_DGRAM) = (1, 2, 1, 2);
+my $PRCTL = { x64 => 157, arm64 => 167 }->{$arch};
+my $PR_GET_NO_NEW_PRIVS = 39;
 
 sub opens { open my $file, $_[0], $_[1] }
 sub connects { socket my $socket, unpack('S', $_[1]), $_[0], 0 or return; connect $socket, $_[1] }
 
 open my $file, '<', '/proc/self/status' or die "/proc/self/status: $!\n";
 my $status = join '', <$file>;
-say 'has privileges' if $status !~ /^CapPrm:\s*0+$/m || $status !~ /^NoNewPrivs:\s*1$/m;
+say 'has privileges' if $status !~ /^CapPrm:\s*0+$/m || syscall($PRCTL, $PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) != 1;
 say 'reaches the network' if grep { connects($_, pack 'S n C4 x8', $AF_INET, $port, 127, 0, 0, 1) } $SOCK_STREAM, $SOCK_DGRAM;
 say 'signals its supervisor' if kill 0, getppid;
 if ($restricts{files}) {

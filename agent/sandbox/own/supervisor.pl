@@ -38,7 +38,10 @@ sub reap {
     return $pid == 0 if $pid <= 0;
     my $resident = unpack 'x32 q', $usage;
     $max_resident = $resident if $resident > $max_resident;
-    ($status, $tasks) = (unpack('i', $raw), 1 + map { names("/proc/$_/task") } descendants()) if $pid == $main && !defined $status;
+    next if $pid != $main || defined $status;
+    # gVisor lists each thread as a child, so its siblings appear repeatedly.
+    my %threads = map { $_ => 1 } map { names("/proc/$_/task") } descendants();
+    ($status, $tasks) = (unpack('i', $raw), 1 + keys %threads);
   }
 }
 

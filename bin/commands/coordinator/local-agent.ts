@@ -1,4 +1,5 @@
 import { spawn, type ChildProcess } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -60,12 +61,13 @@ export interface LocalSandbox {
 }
 
 /** Installs and tests the sandbox that the agent will use. Never rejects. `isPrivate`: only this machine can reach the grid. */
-export async function findLocalSandbox(isOwnAsked: boolean, isPrivate: boolean): Promise<LocalSandbox> {
+export async function findLocalSandbox(isOwnAsked: boolean, isPrivate: boolean, dataFolder: string): Promise<LocalSandbox> {
   // Other systems leave the test to the agent, which logs its result. On Windows the test changes access control lists.
   if (process.platform !== 'linux') return { isOwn: false, args: [] };
   const found = await findSandbox({
     installForSandbox,
     leavesCgroup: true,
+    workFolder: [path.join(dataFolder, 'local-agent'), dataFolder].find(existsSync),
     own: isOwnAsked ? 'always' : isPrivate ? 'fallback' : undefined,
   });
   const isOwn = found.sandbox.own !== undefined;

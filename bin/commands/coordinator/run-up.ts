@@ -81,7 +81,7 @@ export async function runUp(options: UpOptions): Promise<void> {
     throw await startFailure(error, dataFolder);
   });
   const isPrivate = URL.canParse(listenUrl(options.listen, 1)) && !isExposed(options.listen) && trustedProxies === undefined;
-  const sandboxSearch = options.withAgent === true ? findLocalSandbox(options.sandbox === 'own', isPrivate) : undefined;
+  const sandboxSearch = options.withAgent === true ? findLocalSandbox(options.sandbox === 'own', isPrivate, dataFolder) : undefined;
   const system = SYSTEMS.find((name) => name === process.platform) ?? 'linux';
   const start = async (): Promise<Coordinator> => {
     // The installed package contains the built UI.
@@ -122,6 +122,7 @@ export async function runUp(options: UpOptions): Promise<void> {
     .catch(async (error: unknown) => {
       // Diagnose the failure first, because discarding the folder frees disk space.
       const failure = await startFailure(error, dataFolder);
+      await sandboxSearch;
       await folder.discard();
       throw failure;
     });

@@ -83,7 +83,6 @@ describe.each([
     await startAgent(login, sandboxOptions);
     expect(await run('$ENGINE logs agent 2>&1')).toMatch(/"kinds":\[[^\]]*"process"/);
     await expectReadmeJob((script) => run(script, login));
-    expect(await run('$ENGINE exec agent bwrap --version'), 'jobs with an image need 0.12').not.toMatch(/ 0\.(\d|10|11)\./);
     expect(await run('$ENGINE stop agent >/dev/null; $ENGINE wait agent')).toBe('0');
 
     await run('corpgrid pools create pods --tenants default', login);

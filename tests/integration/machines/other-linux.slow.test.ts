@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { promisify } from 'node:util';
 
@@ -37,6 +37,15 @@ for _ in range(200):
     while signal.getitimer(signal.ITIMER_REAL)[0]:
         failures += not os.access('/usr', os.F_OK)
 print(failures)`;
+
+/** Imitates Ubuntu, whose kernel has a switch for this: only /usr/bin/bwrap may create a user namespace. */
+const RESTRICTED_PROFILE = `abi <abi/4.0>,
+profile restricted flags=(attach_disconnected, mediate_deleted) {
+  capability, network, unix, signal, ptrace, dbus, mqueue, io_uring, mount, umount,
+  /{,**} rwlkm,
+  /** ix,
+  /usr/bin/bwrap px,
+}`;
 
 describe.each(SYSTEMS)('Debian $release on $arch', ({ release, architecture, arch, image }) => {
   let grid: Grid;
@@ -135,6 +144,25 @@ describe.each(SYSTEMS)('Debian $release on $arch', ({ release, architecture, arc
     const ended = await run('--memory', '32M', '--', 'tail', '/dev/zero');
     expect(ended).toMatchObject({ code: 1, stderr: expect.stringContaining('memory limit') });
   });
+
+  it.runIf(release >= 13)(
+    'runs a brought program with an old bubblewrap, the only program to which AppArmor gives namespaces',
+    async () => {
+      copyFileSync(process.env['CORPGRID_OLD_BUBBLEWRAP'] ?? '', path.join(createFolder('packages'), 'bwrap'));
+      await guest.must(`
+      install /mnt/bwrap /usr/bin/bwrap
+      apparmor_parser --replace /usr/share/apparmor/extra-profiles/bwrap-userns-restrict
+      echo '${RESTRICTED_PROFILE}' | apparmor_parser --replace
+      mkdir /run/systemd/system/corpgrid-agent.service.d
+      printf '[Service]\\nAppArmorProfile=restricted\\n' >/run/systemd/system/corpgrid-agent.service.d/profile.conf
+      systemctl daemon-reload
+      systemctl restart corpgrid-agent`);
+      const copy = await guest.run('aa-exec --profile restricted -- /mnt/bwrap --unshare-user --bind / / true');
+      expect(copy).toMatchObject({ code: 1, stderr: expect.stringContaining('namespace') });
+      const ended = await run('--bring', 'cat', '--', 'cat', '/proc/self/attr/current', '/usr/lib/os-release');
+      expect(ended).toMatchObject({ code: 0, stdout: `bwrap//&unpriv_bwrap (enforce)\n${readFileSync('/usr/lib/os-release', 'utf8')}` });
+    },
+  );
 
   it('passes the self-test', async () => {
     const report = await guest.must('systemctl stop corpgrid-agent; corpgrid doctor --self-test --json');

@@ -155,7 +155,7 @@ describe.runIf(process.platform === 'linux')('the sandbox of a machine', () => {
       { mode: 0o755 },
     );
     const { sandbox, problem, imageProblem } = await findSandbox({ path: folder });
-    expect([sandbox.takesPrograms, problem, imageProblem?.reason]).toEqual([true, undefined, expect.stringContaining('0.6.1')]);
+    expect([sandbox.takesPrograms, problem, imageProblem, sandbox.layouts]).toEqual([true, undefined, undefined, ['prefix', 'root']]);
   });
 
   it.runIf(hasBubblewrap)('is an installed bubblewrap if the machine has none', async () => {

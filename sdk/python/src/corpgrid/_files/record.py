@@ -116,7 +116,10 @@ def notes_on(record: Mapping[str, Any], has_failed: bool) -> Iterator[str]:
         fix = "`corpgrid doctor` on its machine says how to get the full sandbox"
         yield f'before a failure, the sandbox grade "own" refused to write {named(denied)}. {fix}'
     if record["unwatched"]:
-        yield "a worker was not watched for missing files. That needs Linux 5.8, agent 0.3.0 or later, and permission to use ptrace"
+        yield (
+            "a worker was not watched for missing files. That needs Linux 5.8, agent 0.3.0 or later, and permission to use ptrace, "
+            "and fails with WSL's mirrored networking: `corpgrid doctor` on the machine names the cause"
+        )
     if "bound" in subjects("incomplete", True):
         yield "the record of a worker reached its bound, so further missing files are not named"
     if "hidden" in subjects("incomplete", True):

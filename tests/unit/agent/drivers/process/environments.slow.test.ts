@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
@@ -8,17 +8,18 @@ import type { Environment } from '#agent/drivers/driver.ts';
 import { EnvironmentCache } from '#agent/environments/environment-cache.ts';
 import { hostPerlOf } from '#agent/sandbox/bubblewrap/host-perl.ts';
 import { findSandbox } from '#agent/sandbox/find-sandbox.ts';
-import { checkSandbox } from '#bin/doctor/agent.ts';
 import { IMAGE_ENTRYPOINT } from '#contract/environments/built-environment.ts';
 import type { Description } from '#runtime/environments/manifest.ts';
 import { commandDriver } from '#tests/support/command-driver.ts';
 import { packFiles, type TreeFiles } from '#tests/support/environments.ts';
+import { runCommand } from '#tests/support/run-command.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
 const driverLibrary = '/usr/share/common-licenses/GPL-3';
 const driverFiles = { libraries: [driverLibrary], programs: ['/bin/busybox'], driverStore: '/usr/lib/apt/methods' };
 const gpus = { devices: [], ...driverFiles, environment: { LD_LIBRARY_PATH: '/run/gpu/lib' } };
-const { folder, driver, sandboxes, outputOf, reasonOf } = commandDriver({ gpus });
+const { folder, sandboxes, ...installedDriver } = commandDriver({ gpus });
+const old = await findSandbox({ path: path.dirname(process.env['CORPGRID_OLD_BUBBLEWRAP'] ?? '') });
 const cache = new EnvironmentCache({ folder: path.join(folder, 'cache'), maxBytes: 2 ** 30, now: () => 0 });
 
 async function installed(files: TreeFiles, description: Partial<Description> = {}): Promise<Environment> {
@@ -35,6 +36,8 @@ function image(files: TreeFiles = {}, description: Partial<Description> = {}): P
 }
 
 describe('a prefix', { timeout: 60_000 }, () => {
+  const { outputOf, reasonOf } = installedDriver;
+
   it('is read-only, comes first on the PATH, and sets variables that the job may override', async () => {
     const files = { 'bin/sort': '#!/bin/sh\necho "own sort $A $B"', 'node_modules/p/index.js': 'module' };
     const environment = await installed(files, { variables: { A: 'a', B: 'b' } });
@@ -60,7 +63,10 @@ describe('a prefix', { timeout: 60_000 }, () => {
   });
 });
 
-describe('an image', { timeout: 60_000 }, () => {
+describe.each([
+  ['an image', installedDriver],
+  ['an image under bubblewrap 0.8', commandDriver({ gpus, sandbox: old.sandbox })],
+])('%s', { timeout: 60_000 }, (name, { driver, outputOf, reasonOf }) => {
   it('is advertised', async () => {
     expect(await driver.fingerprint()).toEqual({ state: 'healthy', features: ['environments', 'environment-images'] });
   });
@@ -152,18 +158,20 @@ describe('an image', { timeout: 60_000 }, () => {
     expect(await outputOf({ run, process })).toMatch(/^shared\nHTTP\/1\.1 403/);
   });
 
-  it('is refused by a bubblewrap before 0.12.0, which still mounts a prefix', async () => {
-    const programs = await temporaryFolder('bwrap');
-    writeFileSync(path.join(programs, 'bwrap'), '#!/bin/sh\n[ "$1" = --version ] && exec echo bubblewrap 0.11.9\nexec bwrap "$@"\n', {
-      mode: 0o755,
-    });
-    const found = await findSandbox({ path: programs });
-    expect(found.sandbox.layouts).toEqual(['prefix']);
-    expect(await checkSandbox(found)).toMatchObject({
-      state: 'warn',
-      detail: 'limited without container images: bubblewrap 0.11.9 does not mount an image safely',
-      fix: expect.stringContaining('0.12.0 or newer') as string,
-    });
+  it('is refused before bubblewrap starts if a mount point has become a link', async () => {
+    const environment = await image({ damaged: name });
+    rmSync(path.join(environment.folder, 'etc/hosts'));
+    symlinkSync('group', path.join(environment.folder, 'etc/hosts'));
+    const { result } = await runCommand(driver, folder, { run: 'true', process: { environment } });
+    expect(result).toMatchObject({ ok: false, reason: expect.stringContaining('/etc/hosts is a link in the job’s image') });
+  });
+
+  it('creates nothing through links at the sandbox’s mount points', async () => {
+    const outside = await temporaryFolder('outside');
+    const names = ['proc', 'dev', 'sys', 'tmp', 'run', 'work', 'corpgrid', 'etc/hosts', 'usr/lib/apt'];
+    const environment = await image(Object.fromEntries(names.map((link) => [link, `-> /oldroot${outside}`])));
+    expect(await outputOf({ run: 'id -un', process: { environment, gpus: 1 } })).toBe('job\n');
+    expect(readdirSync(outside)).toEqual([]);
   });
 });
 
