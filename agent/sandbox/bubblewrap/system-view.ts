@@ -151,7 +151,7 @@ export function readOnlyKernelSettings(): readonly string[] {
 }
 
 /** A link stays a link, so that it exposes nothing that is not mounted anyway. */
-function mirror(file: string): string[] {
+export function mirror(file: string): string[] {
   const stats = lstatSync(file, { throwIfNoEntry: false });
   if (stats === undefined) return [];
   return stats.isSymbolicLink() ? ['--symlink', readlinkSync(file), file] : ['--ro-bind', file, file];

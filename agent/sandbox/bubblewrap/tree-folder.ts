@@ -20,6 +20,7 @@ import { fileProvider, linkOrCopy } from '../provided-files.ts';
 import { foldersAbove } from './environment-view.ts';
 import type { HostAddresses } from './host-addresses.ts';
 import { JOB_USER } from './job-user.ts';
+import { localeMounts } from './locale-archive.ts';
 import { writeMachineView } from './machine-view.ts';
 
 /**
@@ -30,6 +31,7 @@ import { writeMachineView } from './machine-view.ts';
  *   out         /corpgrid/out: a hard link to the file that is the command's stdout
  *   etc         the generated files of /etc
  *   machine     the generated files of /proc and /sys
+ *   locales     the archive of locale-archive.ts
  *
  * Mounts cannot be added to a running sandbox, which is why the files of a command reach it as hard links.
  */
@@ -79,7 +81,7 @@ export async function createTreeFolder(options: TreeOptions, switchesUser: boole
 
 async function populate(
   root: string,
-  { entries, overlay, program, binds = [], checkpointFolder, cores, memoryBytes, gpus, environment }: TreeOptions,
+  { entries, overlay, program, binds = [], checkpointFolder, cores, memoryBytes, gpus, environment, isWatched }: TreeOptions,
   switchesUser: boolean,
   addresses: HostAddresses | undefined,
 ): Promise<TreeFolder> {
@@ -118,6 +120,7 @@ async function populate(
     ['--ro-bind', at('in'), '/corpgrid/in', '--bind', at('out'), '/corpgrid/out'],
     ...Object.keys(etc).map((name) => ['--ro-bind', at('etc', name), `/etc/${name}`]),
     writeMachineView(at('machine'), { cores, memoryBytes }, gpus !== undefined),
+    isWatched === true && environment?.layout !== 'root' ? await localeMounts(at('locales')) : [],
     ...layers.map((layer) => ['--ro-bind', layer, layerPath(layer)]),
     ...binds.map(({ source, target, isWritable }) => [
       ...foldersAbove(target).flatMap((folder) => ['--dir', folder]),
