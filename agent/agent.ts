@@ -115,11 +115,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const sensors = (openedSensors = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log }));
     const { caches } = control;
     const cacheOptions = { now: () => host.clock.wall(), admit: caches.admit };
-    const { bundles, environments, jobData } = await openCaches(
-      options,
-      { folder, journal, compute, closeIdle: () => runner.closeIdle() },
-      cacheOptions,
-    );
+    const cacheUsers = { folder, journal, compute, closeIdle: () => runner.closeIdle() };
+    const { bundles, environments, jobData } = await openCaches(options, cacheUsers, cacheOptions);
     const modelFiles = { folder: modelFolder, quotaBytes: options.modelsDiskBytes, own: own.map(({ file }) => file), admit: caches.admit };
     const readRoom = await watchRoom(() => diskOf(folder.work), [bundles, environments]);
     let engines: ModelEngines | undefined = undefined;
@@ -212,8 +209,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     gpus?.stop();
     openedSensors?.stop();
     tracing?.close();
-    // The self-test writes to the folder.
-    await sandboxSearch;
+    await sandboxSearch; // The self-test writes to the folder.
     await (hasJoined ? folder.release() : folder.abandon());
     throw error;
   }

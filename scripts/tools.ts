@@ -43,13 +43,6 @@ export const USER_NAMESPACES: Tool = {
 
 const SYSTEM: readonly Tool[] = [
   BUBBLEWRAP,
-  {
-    name: 'bubblewrap-0.8',
-    check: '"${CORPGRID_OLD_BUBBLEWRAP:?}" --version | grep -F " 0.8."',
-    files: [/CORPGRID_OLD_BUBBLEWRAP/],
-    variable: ['CORPGRID_OLD_BUBBLEWRAP', 'usr/bin/bwrap'],
-    recipe: { unpack: 'bubblewrap/bookworm' },
-  },
   { name: 'unshare', check: 'unshare --version', usedBy: [EVERY_FILE], recipe: { apt: 'util-linux' } },
   { name: 'perl', check: inSystem('perl'), usedBy: [EVERY_FILE], recipe: { apt: 'perl-base' } },
   { name: 'python', check: inSystem('python3'), usedBy: [EVERY_FILE], recipe: { apt: 'python3' } },
@@ -420,13 +413,6 @@ const PLATFORMS: readonly Tool[] = [
     files: [/CORPGRID_TEST_DEBIAN_13/],
     variable: ['CORPGRID_TEST_DEBIAN_13', '.'],
     recipe: { apt: `qemu-system-x86 ${GUEST_PACKAGES}`, script: `${BUILD_GUEST} trixie` },
-  },
-  {
-    name: 'gvisor',
-    check: 'test "$(id -u)" = 0 && "${CORPGRID_RUNSC:?}" --version',
-    files: [/CORPGRID_RUNSC/],
-    variable: ['CORPGRID_RUNSC', 'trixie/usr/bin/runsc'],
-    recipe: { apt: 'mmdebstrap', script: '$SUDO mmdebstrap --variant=extract --include=runsc trixie trixie' },
   },
   {
     name: 'arm64-guest',

@@ -14,6 +14,20 @@ export const DEPLOYMENT: readonly Tool[] = [
     recipe: { apt: 'slurm-wlm-basic-plugins libreadline8 strace', unpack: 'slurmctld slurmd slurm-client munge' },
   },
   {
+    name: 'bubblewrap-0.8',
+    check: '"${CORPGRID_OLD_BUBBLEWRAP:?}" --version | grep -F " 0.8."',
+    files: [/CORPGRID_OLD_BUBBLEWRAP/],
+    variable: ['CORPGRID_OLD_BUBBLEWRAP', 'usr/bin/bwrap'],
+    recipe: { unpack: 'bubblewrap/bookworm' },
+  },
+  {
+    name: 'gvisor',
+    check: 'test "$(id -u)" = 0 && "${CORPGRID_RUNSC:?}" --version',
+    files: [/CORPGRID_RUNSC/],
+    variable: ['CORPGRID_RUNSC', 'trixie/usr/bin/runsc'],
+    recipe: { apt: 'mmdebstrap', script: '$SUDO mmdebstrap --variant=extract --include=runsc trixie trixie' },
+  },
+  {
     name: 'podman',
     check: `${onPath('runc catatonit iptables debootstrap')}; unshare --net "\${CORPGRID_PODMAN:-/usr/bin/podman}" --version`,
     files: [CONTAINERS],

@@ -42,7 +42,13 @@ for (const kind of KINDS)
       expect(record, JSON.stringify(finished)).toBeDefined();
       const { observations, failed } = WatchRecord.parse(record);
       const of = (wanted: string): string[] => observations.flatMap(([each, subject]) => (each === wanted ? subject : []));
-      return { ...finished, observations, failed, of, missing: of('missing').filter((name) => !/^\/(etc|usr|lib|bin|var)\//.test(name)) };
+      return {
+        ...finished,
+        observations,
+        failed,
+        of,
+        missing: of('missing').filter((name) => name === import.meta.filename || !/^\/(etc|usr|lib|bin|var)\//.test(name)),
+      };
     }
 
     it('names what it missed, wherever it started from, and nothing that it was given or only wrote', async () => {
