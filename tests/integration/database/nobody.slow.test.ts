@@ -1,6 +1,6 @@
 import { chmod, cp, mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import path from 'node:path';
-import { describe, expect, it, onTestFinished, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { binariesIn, findBinaries } from '#runtime/database/embedded/binaries.ts';
 import { clusterFolder } from '#runtime/database/embedded/cluster-folder.ts';
 import { readClusterState } from '#runtime/database/embedded/cluster-state.ts';
