@@ -3,7 +3,6 @@ import { z } from 'zod';
 import { CondaChannel, CondaPackage } from '#contract/environments/packages.ts';
 import { GridError } from '#runtime/errors.ts';
 
-import { readJobFile } from '../read-job-file.ts';
 import { type PackageFiles, parsed, quoted, warnOfUnknown } from './package-files.ts';
 
 /** Reads an environment.yml, as people write it and as `conda env export` does. */
@@ -56,6 +55,8 @@ export function condaChannels(names: readonly string[], where: string): string[]
 }
 
 export async function readCondaFile(files: PackageFiles, name: string): Promise<CondaEnvironment> {
+  // Most jobs need no parser of YAML.
+  const { readJobFile } = await import('../read-job-file.ts');
   const source = await files.source(name);
   const value = await readJobFile(source, { verbatimFields: ['variables'], ifEmpty: 'list the packages under `dependencies`' });
   const { channels, dependencies, variables } = parsed(CondaFile, value, name);
