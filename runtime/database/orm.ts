@@ -40,7 +40,7 @@ interface PgClient {
   /** The backend's process id, as reported when the connection was accepted. */
   readonly processID: number;
   readonly connection: {
-    readonly stream: { destroy(): void };
+    readonly stream: { destroy(): void; cork(): void; uncork(): void };
     on(event: 'errorMessage', listener: (error: { code?: string }) => void): void;
   };
 }
@@ -118,6 +118,16 @@ function preparePool(pool: PgPool, { url, log, timeoutMs = 0, onLost }: OrmOptio
     // Only a direct connection may use prepared statements, which `prepareMarked` enables.
     const direct = client.query(`select ${settings} where pg_backend_pid() = ${client.processID}`);
     direct.then(({ rows }) => (rows.length > 0 ? prepareMarked(client) : undefined)).catch(() => {});
+  });
+  // Pipelined statements leave in one write, because each write wakes the server.
+  pool.on('connect', (client) => {
+    const query = client.query.bind(client);
+    client.query = (...args) => {
+      const { stream } = client.connection;
+      stream.cork();
+      process.nextTick(() => stream.uncork());
+      return query(...args);
+    };
   });
   // The next connection resolves the address again, and so reaches the new primary.
   pool.on('connect', ({ connection }) =>
