@@ -12,18 +12,23 @@ export interface JobTimes {
   readonly received: Layer['timeOf'];
 }
 
-const known = new WeakMap<object, JobTimes>();
+const known = new WeakMap<object, Promise<JobTimes>>();
 
 /** Reads the extracted `fileTimes` of a job, once for all its attempts. @throws if the list is malformed */
-export async function readJobTimes(tree: Pick<Layer, 'folder' | 'entries'>): Promise<JobTimes> {
+export function readJobTimes(tree: Pick<Layer, 'folder' | 'entries'>): Promise<JobTimes> {
   const cached = known.get(tree);
   if (cached !== undefined) return cached;
+  const times = parseJobTimes(tree);
+  known.set(tree, times);
+  times.catch(() => known.delete(tree));
+  return times;
+}
+
+async function parseJobTimes(tree: Pick<Layer, 'folder' | 'entries'>): Promise<JobTimes> {
   const isFile = tree.entries.some((entry) => entry.type === 'file' && entry.path === FILE_TIMES_NAME);
   const { data } = FileTimes.safeParse(isFile ? JSON.parse(await readFile(path.join(tree.folder, FILE_TIMES_NAME), 'utf8')) : null);
   if (data === undefined) throw new Error('the job’s `fileTimes` is not a list of paths and times');
   const byPath = new Map(data);
   const newest = data.reduce((latest, [, time]) => Math.max(latest, time), 0);
-  const times = { submitted: (name: string) => byPath.get(name), received: () => newest + 1000 };
-  known.set(tree, times);
-  return times;
+  return { submitted: (name: string) => byPath.get(name), received: () => newest + 1000 };
 }

@@ -8,7 +8,8 @@ import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
-import { acceptsBlocks, IS_IN_BLOCKS, toBlocks } from '#runtime/net/deflate-blocks.ts';
+import { acceptsBlocks, BLOCK_BYTES, IS_IN_BLOCKS, toBlocks } from '#runtime/net/deflate-blocks.ts';
+import { fixedParts } from '#runtime/objects/fixed-parts.ts';
 import { batchHead, cutIntoBatches, MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
 import { DamagedObject } from '#runtime/objects/verified-reads.ts';
 import { jsonArray } from '#runtime/json-array.ts';
@@ -63,9 +64,9 @@ export function jobOutputRoutes(serve: Serve, { jobs, services }: GatewayArgs): 
       const bytes = await objects.read(ref);
       return bytes === null ? [] : [batchHead(ref), bytes];
     });
-    const batch = Buffer.concat(parts.flat());
     void reply.headers(OUTPUT_HEADERS);
-    return acceptsBlocks(reply.request.headers) ? reply.headers(IS_IN_BLOCKS).send(blockStream([batch])) : reply.send(batch);
+    if (acceptsBlocks(reply.request.headers)) return reply.headers(IS_IN_BLOCKS).send(blockStream(parts.flat()));
+    return reply.send(Readable.from(fixedParts(parts.flat(), BLOCK_BYTES)));
   });
 
   serve('GET /api/jobs/:id/shards/:index/chunks', async ({ params: { id, index }, scope, reply }) => {

@@ -23,9 +23,8 @@ export const WINDOW_BYTES = 16 * 1024 ** 2;
 const HEAD_BYTES = 4;
 /** Only the last block may be shorter, because each block costs the receiver more than a few bytes do. */
 const MIN_BLOCK_BYTES = 4096;
-/** A block is compressed if a sample of this size shrinks to `MAX_RATIO`. */
-const SAMPLE_BYTES = 4096;
-const MAX_RATIO = 0.9;
+/** A block is compressed if a sample of its bytes has less entropy than this many bits each. The step is prime, because records have fixed sizes. */
+const SAMPLE = { maxBits: 7.2, step: 61, minBytes: 2048 };
 /** With more blocks waiting, the processor is the limit. */
 const MAX_WAITING_BLOCKS = 32;
 
@@ -46,19 +45,25 @@ function zlib(method: 'deflateRaw' | 'inflateRaw', bytes: Uint8Array, size: numb
   });
 }
 
+/** A trial with deflate would cost a JPEG file more than sending it does. */
+function mayShrink(block: Uint8Array): boolean {
+  const counts = new Uint32Array(256);
+  const total = Math.max(SAMPLE.minBytes, Math.floor(block.length / SAMPLE.step));
+  for (let n = 0; n < total; n++) {
+    const byte = block[(n * SAMPLE.step) % block.length] ?? 0;
+    counts[byte] = (counts[byte] ?? 0) + 1;
+  }
+  return counts.reduce((bits, count) => (count === 0 ? bits : bits - (count / total) * Math.log2(count / total)), 0) < SAMPLE.maxBits;
+}
+
 /** Null if the block is not worth compressing. */
 async function deflated(block: Uint8Array): Promise<Uint8Array | null> {
-  if (block.length < SAMPLE_BYTES || waitingBlocks >= MAX_WAITING_BLOCKS) return null;
-  const middle = (block.length - SAMPLE_BYTES) >> 1;
-  async function compress(): Promise<Uint8Array | null> {
-    const sample = await zlib('deflateRaw', block.subarray(middle, middle + SAMPLE_BYTES), SAMPLE_BYTES);
-    const whole = sample.length > MAX_RATIO * SAMPLE_BYTES ? block : await zlib('deflateRaw', block, block.length);
-    return whole.length < block.length ? whole : null;
-  }
+  if (block.length < MIN_BLOCK_BYTES || waitingBlocks >= MAX_WAITING_BLOCKS || !mayShrink(block)) return null;
+  const inTurn = lanes[(blockCount += 1) % 2 === 0 ? 0 : 1];
   waitingBlocks += 1;
-  const result = await lanes[(blockCount += 1) % 2 === 0 ? 0 : 1](compress).catch(() => null);
+  const result = await inTurn(() => zlib('deflateRaw', block, block.length)).catch(() => block);
   waitingBlocks -= 1;
-  return result;
+  return result.length < block.length ? result : null;
 }
 
 /** Encodes a body. Blocks are compressed for as long as the consumer, which is the link, takes them slowly. */

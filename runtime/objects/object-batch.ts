@@ -18,14 +18,14 @@ export const totalSize = (refs: readonly ObjectRef[]): number => refs.reduce((su
 /** The length of the encoded batch. */
 export const batchLength = (refs: readonly ObjectRef[]): number => totalSize(refs) + refs.length * HEAD_BYTES;
 
-/** Cuts a list into batches of at most `maxBytes`, and keeps its order. A larger item is alone. */
-export function cutIntoBatches<T>(items: readonly T[], sizeOf: (item: T) => number, maxBytes = MAX_BATCH_BYTES): T[][] {
+/** Cuts a list into batches, and keeps its order. An item above `MAX_BATCH_BYTES` is alone. */
+export function cutIntoBatches<T>(items: readonly T[], sizeOf: (item: T) => number): T[][] {
   const batches: T[][] = [];
   let bytes = 0;
   for (const item of items) {
     const last = batches.at(-1);
     bytes += sizeOf(item);
-    if (last !== undefined && last.length < MAX_BATCH_OBJECTS && bytes <= maxBytes) last.push(item);
+    if (last !== undefined && last.length < MAX_BATCH_OBJECTS && bytes <= MAX_BATCH_BYTES) last.push(item);
     else {
       batches.push([item]);
       bytes = sizeOf(item);

@@ -1,4 +1,4 @@
-import { MIB, type ObjectRef } from '#contract/primitives.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { cutIntoBatches, MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
 
@@ -8,8 +8,8 @@ import { type BatchTransport, findMissing, uploadBatch } from './upload-batch.ts
 /** Enough to hide the latency of the store's fsync, and few enough for a laptop. */
 const CONCURRENT_UPLOADS = 4;
 
-/** Shards wait for their whole batch, which shares a slow link with the other uploads. */
-const BATCH_BYTES = 2 * MIB;
+/** One batch is sent while the grid stores another. With more on a slow link, each would arrive later, and its shards wait for it. */
+const CONCURRENT_BATCHES = 2;
 
 export interface UploadClient {
   /** Resolves to the number of bytes that it has sent. */
@@ -84,8 +84,9 @@ export async function uploadAll(
   }
 
   try {
-    const batches = missing ? cutIntoBatches(wanted, ({ ref }) => ref.size, BATCH_BYTES) : wanted.map((object) => [object]);
-    await mapBounded(batches, CONCURRENT_UPLOADS, upload);
+    const batches = missing ? cutIntoBatches(wanted, ({ ref }) => ref.size) : wanted.map((object) => [object]);
+    const areAllBatched = missing && wanted.every(({ ref }) => ref.size <= MAX_BATCH_BYTES);
+    await mapBounded(batches, areAllBatched ? CONCURRENT_BATCHES : CONCURRENT_UPLOADS, upload);
   } catch (error) {
     failure.abort();
     throw error;

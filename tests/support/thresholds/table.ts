@@ -27,7 +27,6 @@ export const COMPARED: readonly Compared[] = [
   ['runtime/files/file-set-disk.ts', 'CHUNK_BYTES', 'a file is read in pieces', 'sizes', 64 * KIB],
   ['runtime/objects/verified-reads.ts', 'MAX_BUFFERED_BYTES', 'an object is checked while it is sent', 'sizes', 256 * KIB],
   ['runtime/objects/object-batch.ts', 'MAX_BATCH_BYTES', 'an object travels alone', 'sizes', 768 * KIB],
-  ['sdk/client/upload-all.ts', 'BATCH_BYTES', 'an upload takes several batches', 'sizes', 768 * KIB],
   ['runtime/files/small-files.ts', 'SMALL_FILE_BYTES', 'a file is read and written on another thread', 'sizes'],
   ['runtime/net/deflate-blocks.ts', 'BLOCK_BYTES', 'a compressed body has several blocks', 'sizes'],
   ['runtime/chunks/stream-hash.ts', 'HASH_BLOCK_BYTES', 'the coordinator hashes in a worker thread', 'sizes', 256 * KIB],
