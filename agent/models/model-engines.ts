@@ -53,16 +53,17 @@ export class ModelEngines {
   async builtIn(gpus: readonly number[], waiter: Waiter): Promise<ReadyEngine> {
     await this.#needCpu(waiter);
     const mayUseGpu = gpus.length + this.#lacking.length > 0 || this.#args.plan.gpus.some(({ memoryBytes }) => memoryBytes === 0);
-    if (this.#plan !== this.#args.plan && this.#plan.hasTimedOut === true) this.#retryInBackground();
+    if (this.#plan !== this.#args.plan && this.#plan.hasTimedOut === true)
+      this.#retryInBackground(() => this.#tryBuiltIn({ signal: this.#closed.signal }));
     else if (!this.#isFinal && mayUseGpu) await this.#tryBuiltIn(waiter);
     return { plan: this.#plan, tryEngine: tryOwnEngine };
   }
 
   /** The driver may hang, so only one load waits for the long limit. A failed retry leaves the plan as it is. */
-  #retryInBackground(): void {
+  #retryInBackground(retry: () => Promise<void>): void {
     if (this.#isRetrying) return;
     this.#isRetrying = true;
-    void Promise.allSettled([this.#tryBuiltIn({ signal: this.#closed.signal })]).then(() => (this.#isRetrying = false));
+    void Promise.allSettled([retry()]).then(() => (this.#isRetrying = false));
   }
 
   async #tryBuiltIn(waiter: Waiter): Promise<void> {
@@ -88,9 +89,12 @@ export class ModelEngines {
     this.#samples.set(file, vocabulary);
     const program = path.join(engineFiles(name), SERVER_PROGRAM);
     const tryEngine: PlanOptions['tryEngine'] = async (engine, visible) =>
-      engine === 'cuda' ? { reason: 'CUDA needs a build of your own (--llama-server)' } : tryLlamaServer(program, engine, visible);
+      engine === 'cuda'
+        ? { reason: 'CUDA needs a build of your own (--llama-server)' }
+        : tryLlamaServer(program, engine, visible, this.#closed.signal);
     const plan = await (this.#serverPlans[name] ??= this.#planWith(tryEngine));
-    if (plan.hasTimedOut === true) delete this.#serverPlans[name];
+    const retry = async (): Promise<void> => void (this.#serverPlans[name] = Promise.resolve(await this.#planWith(tryEngine)));
+    if (plan.hasTimedOut === true) this.#retryInBackground(retry);
     return { name, plan, tryEngine, server: llamaServer({ ...this.#args, program, file, vocabulary }) };
   }
 

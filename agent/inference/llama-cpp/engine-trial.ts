@@ -165,8 +165,14 @@ function notLoaded(engine: ModelEngine, reason: string): Unused {
 }
 
 /** Lists the GPUs that a llama-server sees, for an agent that uses it instead of the built-in engine. */
-export async function tryLlamaServer(program: string, engine: ModelEngine, visible?: Variables): Promise<EngineTrial> {
-  const { stdout, stderr, failed, killed } = await runTrial(program, ['--list-devices'], hostEnvironment(process.env, visible), FIRST_LOAD);
+export async function tryLlamaServer(
+  program: string,
+  engine: ModelEngine,
+  visible?: Variables,
+  signal?: AbortSignal,
+): Promise<EngineTrial> {
+  const limit = { ...FIRST_LOAD, signal };
+  const { stdout, stderr, failed, killed } = await runTrial(program, ['--list-devices'], hostEnvironment(process.env, visible), limit);
   if (killed) return timedOut(engine, FIRST_LOAD);
   const seen = parseLlamaDevices(`${stdout}\n${stderr}`, engine);
   return !failed && seen.names.length > 0 ? seen : { reason: `${program} was built without ${engine}, or sees no GPU` };
