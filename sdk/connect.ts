@@ -187,10 +187,13 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
   const submit: typeof client.submit = (submission) =>
     transport === 'http' ? client.submit(submission) : submitOverSocket(client.url, key, submission);
 
-  async function start(job: PackedJob): Promise<Job> {
+  /** With `uploadsFirst`, a broken upload leaves no job behind, and the job cannot fail before later ones name it. */
+  async function start(job: PackedJob, uploadsFirst = false): Promise<Job> {
     const { submitPacked } = await import('./client/submit-job.ts');
     const warnings = warningsOf(job);
-    const submitted = await submitPacked({ ...client, submit }, [job], { onWarning: (text) => warnings.push(text) });
+    const { reportUpload, ...rest } = client;
+    const submitter = { ...rest, submit, ...(!uploadsFirst && { reportUpload }) };
+    const submitted = await submitPacked(submitter, [job], { onWarning: (text) => warnings.push(text) });
     for (const { id, module } of submitted) await protectInputs(job.locations, [id, module]);
     const { rememberOrigin } = await import('./client/missed/job-misses.ts');
     rememberOrigin(job.id, job.origin);
@@ -220,9 +223,9 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
       delete: client.deleteSchedule,
     },
     usage: usageOf(client),
-    async run(job, { cwd = '.', id = randomUUID() } = {}) {
+    async run(job, { cwd = '.', id } = {}) {
       const { packDefinition } = await import('./client/pack-job.ts');
-      return start(await packDefinition(job, cwd, id, { variables: process.env }));
+      return start(await packDefinition(job, cwd, id ?? randomUUID(), { variables: process.env }), id !== undefined);
     },
     async open(job, { cwd = '.' } = {}) {
       const { openJobHandle, packOpenJob } = await import('./open-job-handle.ts');
@@ -233,7 +236,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
       const packed = await packJobs(file, randomUUID, {}, { variables: process.env });
       const handles: Job[] = [];
       try {
-        for (const job of packed) handles.push(await start(job));
+        for (const job of packed) handles.push(await start(job, packed.length > 1));
       } finally {
         // `start` has closed the others, including one that failed.
         for (const job of packed.slice(handles.length + 1)) job.close();

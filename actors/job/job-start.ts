@@ -153,7 +153,9 @@ export function createJobStart({
       job.update({ spec: row.spec });
       for (const { index } of reused) job.shards.set(index, 'provisional');
     }
-    if (job.state === 'queued') job.update(row);
+    // More inputs may have arrived since the row was read.
+    const { upload: _upload, ...stored } = row;
+    if (job.state === 'queued') job.update(stored);
   }
 
   return check;

@@ -1,4 +1,5 @@
-import { hash } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
+import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
@@ -8,7 +9,9 @@ import { batchHead, MAX_BATCH_BYTES, MAX_BATCH_OBJECTS } from '#runtime/objects/
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { bytesObject } from '#sdk/client/pack/packed-object.ts';
 import { uploadAll } from '#sdk/client/upload-all.ts';
+import { connect } from '#sdk/index.ts';
 import { endWithoutLeak } from '#tests/faults/grid-under-test.ts';
+import { fileJob } from '#tests/support/file-job.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
 
@@ -57,6 +60,19 @@ it('a malformed or oversized batch is refused with its cause', async () => {
 it('the URL of a chunked upload takes no batch', async () => {
   const { chunked } = await grid.client.offerObject({ sha256: 'a'.repeat(64), size: 2 * MAX_BATCH_BYTES });
   expect((await send(batchOf(seededBytes(5)), { method: 'PUT', at: chunked.replace('?', '/batch?') })).code).toBe('FORBIDDEN');
+});
+
+it('a submission with a given id can be repeated after its upload was refused', async () => {
+  const { key } = await grid.client.post('/api/keys', { name: 'service', tenant: 'service', role: 'submitter' });
+  const service = await connect({ url: grid.url, key });
+  const { cwd } = fileJob(path.join(grid.folder, 'service'), [seededBytes(2e6, 'a'), seededBytes(2e6, 'b')]);
+  const id = randomUUID();
+  const submit = () => service.run({ run: ['cat', '{file}'], workdir: false, shards: { each: 'in/*' } }, { cwd, id });
+  await grid.corpgrid('tenants', 'set', 'service', '--storage', '1M');
+  await expect(submit()).rejects.toMatchObject({ code: 'STORAGE_QUOTA' });
+  await grid.corpgrid('tenants', 'set', 'service', '--storage', '1G');
+  await submit();
+  await expect.poll(async () => (await grid.client.job(id)).state).toBe('running');
 });
 
 it('a file that has changed since it was hashed is an error', async () => {
