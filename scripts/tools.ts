@@ -15,7 +15,7 @@ const IMAGE_JOB = 'integration/builds/image-job';
 const IMAGES = 'integration/builds/images.slow';
 const BUILDS = 'integration/builds/{conda,packages,images,notebook,pypi,functions,own-programs}.slow';
 const TRANSCRIPTION = '{integration/transcription/*,e2e/ui-transcription}.slow';
-const IN_SANDBOX = 'integration/{built-environments,commands,sdk,workers,functions,references,package}.slow';
+const IN_SANDBOX = 'integration/{built-environments,commands,photos,sdk,workers,functions,references,package}.slow';
 
 /** The engine's lockfile has the versions. */
 const installEngine = (name: string): string => `npm ci --prefix "$ROOT/agent/engines/${name}" --ignore-scripts --no-audit --no-fund`;
@@ -106,7 +106,7 @@ const WORKLOADS: readonly Tool[] = [
   {
     name: 'workloads',
     check: inSystem('make gcc python3 ffmpeg convert'),
-    files: ['unit/agent/drivers/process/real-programs.slow', 'integration/{commands,platforms/seatbelt}.slow'],
+    files: ['unit/agent/drivers/process/real-programs.slow', 'integration/{commands,photos,platforms/seatbelt}.slow'],
     recipe: { apt: 'make gcc libc6-dev python3 ffmpeg imagemagick' },
   },
   {
