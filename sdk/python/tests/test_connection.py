@@ -151,7 +151,7 @@ def test_another_server_is_not_a_grid(grid: Connection) -> None:
 
 def test_a_wrong_address_fails_at_once(dead_url: str) -> None:
     with pytest.raises(UnreachableError, match=f"no grid answers at {dead_url}"):
-        Connection(dead_url, "cg_test", "none").upload(b"data")
+        Connection(dead_url, "cg_test", "none").upload_parts([b"data"])
 
 
 def test_an_upload_gets_a_new_url_if_it_has_expired_while_the_grid_was_busy(grid: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -165,7 +165,7 @@ def test_an_upload_gets_a_new_url_if_it_has_expired_while_the_grid_was_busy(grid
 
     monkeypatch.setattr(grid, "_send", send)
     monkeypatch.setattr(grid._closed, "wait", lambda _: False)
-    grid.upload(b"data")
+    grid.upload_parts([bytes(5 * 2**20)])
     assert answers == []
 
 

@@ -74,6 +74,7 @@ const SCRIPTS = 'tests/unit/sdk/client/pack/step-files.test.ts › has the file 
 const ARGUMENTS = 'sdk/python/tests/test_thresholds.py › test_arguments_of_any_size_arrive_unchanged';
 const FILES = 'sdk/python/tests/test_file_thresholds.py';
 const SIZES = 'sdk/python/tests/slow/test_file_sizes.py';
+const CONNECTION = 'sdk/python/tests/slow/test_real_connection.py';
 const BATCHES = 'sdk/python/tests/slow/test_executor.py › test_values_on_both_sides_of_each_threshold';
 
 /** Those that a test of their own crosses. */
@@ -108,6 +109,9 @@ export const TESTED: readonly Tested[] = [
   [`${PYTHON}/_pickling.py`, '_COPIED_BYTES', 'an argument is uploaded without a copy', ARGUMENTS],
   [`${PYTHON}/_pickling.py`, 'MAX_FILES', 'large arguments share one file', ARGUMENTS],
   [`${PYTHON}/_open_job.py`, '_INLINE_BYTES', 'a batch is uploaded', BATCHES],
+  [`${PYTHON}/_open_job.py`, '_INLINE_BUDGET_BYTES', 'smaller batches are uploaded too', `${CONNECTION} › test_a_job_keeps_a_bounded_amount`],
+  [`${PYTHON}/_open_job.py`, '_SMALL_INLINE_BYTES', 'a batch of a large job is uploaded', `${CONNECTION} › test_a_job_keeps_a_bounded_amount`],
+  [`${PYTHON}/_object_batch.py`, 'MAX_BATCH_BYTES', 'an object travels alone', `${CONNECTION} › test_text_crosses_a_slow_link`],
   [`${PYTHON}/_chunks.py`, '_PART_BYTES', 'an upload takes several requests', BATCHES],
   [`${PYTHON}/_batches.py`, '_MAX_BYTES', 'calls fill several batches', BATCHES],
   [`${PYTHON}/_batches.py`, '_MAX_CALLS', 'calls fill several batches', BATCHES],

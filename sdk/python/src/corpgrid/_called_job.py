@@ -57,8 +57,8 @@ class CalledJob(OpenJob):
         was_idle = first > 0 and len(self.batches) == len(shards) and time.time() - self._answered_at > _IDLE_SECONDS
         if was_idle and super().results(0)["ended"]:
             raise ConflictError("CONFLICT", f"job {self.id} has ended")
-        for index, (data, files) in enumerate(shards, first):
-            call = index, self._shard(data, files)
+        for index, shard in enumerate(shards, first):
+            call = index, self._upload_inputs([shard])[0]
             self.stored = index + 1
             if self._threads < len(self.batches):
                 with contextlib.suppress(RuntimeError):  # Python 3.12 starts no thread while the program exits.
@@ -88,8 +88,8 @@ class CalledJob(OpenJob):
         waiting = self._waiting
         return {**page, "results": results, "shards": stored, **({"waiting": waiting} if waiting else {})}
 
-    def output(self, result: Mapping[str, Any]) -> bytes:
-        return super().output({**result, "shard": result["stored_as"]})
+    def _stored_index(self, result: Mapping[str, Any]) -> int:
+        return int(result["stored_as"])
 
     def stop_shard(self, shard: int) -> bool:
         with contextlib.suppress(GridError):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import hashlib
 import json as jsonlib
 import os
@@ -14,13 +15,15 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from http.client import HTTPException, HTTPResponse, IncompleteRead
 from io import BytesIO
-from typing import IO, Any, TypeVar
+from typing import IO, Any, NamedTuple, TypeVar
 from urllib.parse import urlsplit
 
+from ._blocks import ACCEPTS_BLOCKS, ENCODING_HEADER, IS_IN_BLOCKS, LinkSpeed, copy_blocks, to_blocks
 from ._chunks import ChunkedUpload, Content, Part, changed, size_of
 from ._credentials import find_credentials, origin_of
-from ._errors import BusyError, ForbiddenError, GridError, TooLargeError, UnreachableError, error_of_problem, grid_error
+from ._errors import BusyError, ForbiddenError, GridError, NotFoundError, TooLargeError, UnreachableError, error_of_problem, grid_error
 from ._failover import STANDBY_HEADER, Coordinators, interrupt
+from ._object_batch import MAX_BATCH_BYTES, cut_into_batches, join_batch
 from ._sockets import Channel, expect_acknowledgement, open_channel, proxy_for
 
 T = TypeVar("T")
@@ -34,6 +37,13 @@ OUTAGE_SECONDS = 60.0
 _IDLE_SECONDS = 30
 """Less than the time after which the coordinator closes an idle connection, so that no request meets that moment."""
 _PIECE_BYTES = 2**20
+_BINARY = {"content-type": "application/octet-stream"}
+
+
+class _Download(NamedTuple):
+    file: IO[bytes]
+    max_size: int
+    """The limit for inflating the response. With 0, the request does not accept a compressed one."""
 
 
 class Connection:
@@ -46,7 +56,11 @@ class Connection:
     def __init__(self, url: str | None = None, key: str | None = None, pin: str | None = None) -> None:
         self._credentials = find_credentials(url, key, pin)
         self._coordinators = Coordinators(self._credentials.urls, self._credentials.pins)
+        self._authorization = {"authorization": f"Bearer {self._credentials.key}"}
         self._has_answered = False
+        self._takes_batches = True
+        self._uplink = LinkSpeed()
+        self._downlink = LinkSpeed()
         self._closed = threading.Event()
         self._lock = threading.Lock()
         self._process = os.getpid()
@@ -83,70 +97,106 @@ class Connection:
         timeout: float = TIMEOUT_SECONDS,
     ) -> bytes:
         """Like `request`, with raw bodies."""
-        headers = {"authorization": f"Bearer {self._credentials.key}", **({} if body is None else {"content-type": content_type})}
+        headers = {**self._authorization, **({} if body is None else {"content-type": content_type})}
         return self._send(method, path, headers, body, timeout)
 
-    def upload(self, data: bytes | bytearray | memoryview) -> str:
-        """Stores an object unless the grid has it, and returns its SHA-256 in hex. It survives a restart of the coordinator."""
-        return self.upload_parts([memoryview(data).cast("B")])
-
     def upload_parts(self, parts: Sequence[Part]) -> str:
-        """Like `upload`, for these parts end to end. Of a large object it sends only the chunks that the grid lacks."""
+        """Stores these parts end to end as one object, and returns its SHA-256 in hex."""
         if (size := sum(map(size_of, parts))) > OBJECT_LIMIT:
             raise TooLargeError("TOO_LARGE", f"{size:,} bytes exceed the limit of 1 TiB for one object", fix="send the data in parts")
         content = Content(parts)
-
-        def begin() -> str | None:
-            offer = self.request("POST", "/api/objects", {"sha256": content.sha256, "size": size})
-            if offer["state"] != "present" and "chunked" not in offer:
-                self._send("PUT", offer["put"]["url"], offer["put"]["headers"], content.read(0, size), TRANSFER_TIMEOUT_SECONDS)
-            return str(offer["chunked"]) if "chunked" in offer else None
-
-        while (url := self.retrying(begin)) is not None and not self._upload_chunks(url, content):
-            pass
+        self.upload_all([content])
         return content.sha256
 
-    def _upload_chunks(self, url: str, content: Content) -> bool:
+    def upload_all(self, contents: Sequence[Content]) -> None:
+        """Sends the objects and chunks that the grid lacks, also through a restart of the coordinator. Small objects share requests."""
+        try:
+            for batch in cut_into_batches({each.sha256: each for each in contents}.values(), lambda each: each.size):
+                if self._takes_batches and batch[0].size <= MAX_BATCH_BYTES:
+                    try:
+                        self._when_free(functools.partial(self._upload_batch, batch))
+                        continue
+                    except NotFoundError:  # A coordinator up to version 0.3.0.
+                        self._takes_batches = False
+                for content in batch:
+                    self._upload_alone(content)
+        except GridError as error:
+            if error.code == "HASH_MISMATCH":
+                raise changed("the data") from error
+            raise
+
+    def _upload_batch(self, batch: Sequence[Content]) -> None:
+        if missing := self.request("POST", "/api/objects/missing", {"objects": [each.reference for each in batch]})["missing"]:
+            body = join_batch(each for each in batch if each.sha256 in missing)
+            self._send_measured("POST", "/api/objects/batch", {**self._authorization, **_BINARY}, body)
+
+    def _upload_alone(self, content: Content) -> None:
+        def begin() -> Any:
+            offer = self.request("POST", "/api/objects", content.reference)
+            if offer["state"] != "present" and "chunked" not in offer:
+                self._send("PUT", offer["put"]["url"], offer["put"]["headers"], content.read(0, content.size), TRANSFER_TIMEOUT_SECONDS)
+            return offer
+
+        while "chunked" in (offer := self.retrying(begin)) and not self._upload_chunks(offer, content):
+            pass
+
+    def _upload_chunks(self, offer: Mapping[str, Any], content: Content) -> bool:
         """Returns False if the URL has expired meanwhile."""
 
         def send(method: str, target: str, body: bytes | memoryview | None) -> Any:
-            headers = {} if body is None else {"content-type": "application/octet-stream"}
-            return jsonlib.loads(self._send(method, target, headers, body, TRANSFER_TIMEOUT_SECONDS))
+            if method == "PUT" and body is not None and offer.get("takesBlocks"):
+                return jsonlib.loads(self._send_measured(method, target, _BINARY, body))
+            return jsonlib.loads(self._send(method, target, {} if body is None else _BINARY, body, TRANSFER_TIMEOUT_SECONDS))
 
-        upload = ChunkedUpload(url, content, send)
+        upload = ChunkedUpload(offer["chunked"], content, send)
+        try:
+            while not self._when_free(upload.step):
+                pass
+        except ForbiddenError:
+            if upload.may_have_expired:
+                return False
+            raise
+        return True
+
+    def _when_free(self, call: Callable[[], T]) -> T:
+        """Like `retrying`, and it also waits while the grid has too many uploads."""
         while True:
             try:
-                if self.retrying(upload.step):
-                    return True
+                return self.retrying(call)
             except BusyError:
                 if self._closed.wait(1):
                     raise
-            except GridError as error:
-                if isinstance(error, ForbiddenError) and upload.may_have_expired:
-                    return False
-                if error.code == "HASH_MISMATCH":
-                    raise changed("the data") from error
-                raise
 
-    def download(self, sha256: str, source: str | Mapping[str, Any]) -> bytes:
+    def _send_measured(self, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview) -> bytes:
+        """Compresses the body if the link has been slow."""
+        if self._uplink.is_slow_for(len(body)) and (blocks := to_blocks(body)):
+            headers, body = {**headers, **IS_IN_BLOCKS}, blocks
+        started = time.perf_counter()
+        answer = self._send(method, target, headers, body, TRANSFER_TIMEOUT_SECONDS)
+        self._uplink.record(len(body), time.perf_counter() - started)
+        return answer
+
+    def download(self, sha256: str, source: str | Mapping[str, Any], max_size: int = 0) -> bytes:
         """Returns the object with this hash, from a route such as /api/jobs/ID/shards/N/output or from a signed request of the grid."""
         received = BytesIO()
-        self.download_into(received, source)
+        self.download_into(received, source, max_size)
         data = received.getvalue()
         if hashlib.sha256(data).hexdigest() != sha256:
             fix = "an admin can find damaged objects with `corpgrid objects verify`"
             raise grid_error("HASH_MISMATCH", f"the downloaded data does not have the SHA-256 {sha256}", fix=fix)
         return data
 
-    def download_into(self, received: IO[bytes], source: str | Mapping[str, Any]) -> None:
-        """After an interruption it requests only the missing bytes."""
+    def download_into(self, received: IO[bytes], source: str | Mapping[str, Any], max_size: int = 0) -> None:
+        """After an interruption it requests only the missing bytes. With `max_size`, they may cross a slow link compressed."""
         if isinstance(source, str):
-            source = {"url": source, "headers": {"authorization": f"Bearer {self._credentials.key}"}}
+            source = {"url": source, "headers": self._authorization}
         url, headers = source["url"], source["headers"]
+        if self._downlink.is_slow_for(max_size):
+            headers = {**headers, **ACCEPTS_BLOCKS}
         while True:
             before = received.tell()
             try:
-                self.retrying(lambda: self._send("GET", url, headers, None, TRANSFER_TIMEOUT_SECONDS, received))
+                self.retrying(lambda: self._send("GET", url, headers, None, TRANSFER_TIMEOUT_SECONDS, _Download(received, max_size)))
                 return
             except UnreachableError:
                 # A download that advances may outlast the limit for one outage.
@@ -186,7 +236,7 @@ class Connection:
         headers: Mapping[str, str],
         body: bytes | memoryview | None,
         timeout: float,
-        received: IO[bytes] | None = None,
+        received: _Download | None = None,
     ) -> bytes:
         """`target` is a path of the grid, or a whole signed URL. A GET may fail over, and any request that no coordinator has acted on.
 
@@ -230,17 +280,17 @@ class Connection:
         headers: Mapping[str, str],
         body: bytes | memoryview | None,
         timeout: float,
-        received: IO[bytes] | None,
+        received: _Download | None,
     ) -> bytes:
-        if received is not None and received.tell():
-            headers = {**headers, "range": f"bytes={received.tell()}-"}
+        if received is not None and received.file.tell():
+            headers = {**headers, "range": f"bytes={received.file.tell()}-"}
         is_reusable = False
         try:
             channel.http.sock.settimeout(timeout)
             expect_acknowledgement(channel.http.sock, len(body or b""))
             is_whole = _write(channel, method, path if channel.proxy_headers is None else origin + path, headers, body)
             response = channel.http.getresponse()
-            answer = _read(response, received)
+            answer = _read(response, received, self._downlink)
             channel.was_refused = response.getheader(STANDBY_HEADER) is not None
             # Proxies such as tinyproxy close the connection without announcing it.
             is_reusable = is_whole and not response.will_close and channel.proxy_headers is None
@@ -332,15 +382,21 @@ def _write(channel: Channel, method: str, target: str, headers: Mapping[str, str
     return True
 
 
-def _read(response: HTTPResponse, received: IO[bytes] | None) -> bytes:
+def _read(response: HTTPResponse, received: _Download | None, link: LinkSpeed) -> bytes:
     if received is None or response.status not in (200, 206):
         return response.read()
     if response.status == 200:  # The server may ignore a range.
-        received.seek(0)
-        received.truncate()
-    shutil.copyfileobj(response, received)
+        received.file.seek(0)
+        received.file.truncate()
+    started = time.perf_counter()
+    if response.getheader(ENCODING_HEADER) is None:
+        wire_bytes = response.length or 0
+        shutil.copyfileobj(response, received.file)
+    else:
+        wire_bytes = copy_blocks(response, *received)
     if response.length:
         raise IncompleteRead(b"", response.length)
+    link.record(wire_bytes, time.perf_counter() - started)
     return b""
 
 

@@ -421,7 +421,7 @@ class Dispatcher:
 
     def _deliver_all(self, job: OpenJob, results: Iterable[Mapping[str, Any]]) -> None:
         has_read_log = False
-        for result in results:
+        for result in job.with_outputs(results):
             if (batch := job.batches.get(result["shard"])) is None:
                 continue
             device = printable(result.get("deviceName") or result.get("device") or "a device")

@@ -8,15 +8,18 @@ import math
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum, auto
+from io import BytesIO
 from typing import Any, TypeVar
 from urllib.parse import quote
 
 from ._batches import Call
+from ._chunks import Content
 from ._connection import Connection
 from ._errors import BusyError, GridError, NotFoundError, UnreachableError
 from ._files.missed import MissedFiles
+from ._object_batch import HEAD, cut_into_batches, split_batch
 from ._pickling import Reference
 
 T = TypeVar("T")
@@ -25,6 +28,9 @@ MAX_SHARDS = 1_000_000
 OUTAGE_SECONDS = 600
 """How long calls wait for a coordinator that does not answer, as in the TypeScript client."""
 _INLINE_BYTES = 64 * 2**10
+_INLINE_BUDGET_BYTES = 8 * 2**20
+"""An inline input needs no upload, but stays in the grid's database. After so many bytes, a job sends only small inputs inline."""
+_SMALL_INLINE_BYTES = 4 * 2**10
 _START_PAUSES = (1, 2, 4, 8, 16)
 
 
@@ -62,6 +68,10 @@ class Starts:
             self.fatal = error if self._paused_until == math.inf else None
 
 
+def _download_size(result: Mapping[str, Any]) -> int:
+    return int(result["output"]["size"]) if result["state"] == "done" and "outputBase64" not in result else 0
+
+
 class OpenJob:
     max_batches = 5000
     missed: MissedFiles
@@ -88,6 +98,7 @@ class OpenJob:
         self._log_cursor = ""
         self._reading_log = threading.Lock()
         self._has_warned = False
+        self._inline_bytes = 0
 
     @property
     def is_full(self) -> bool:
@@ -105,7 +116,9 @@ class OpenJob:
 
     def append(self, first: int, shards: list[tuple[bytes, list[Reference]]], is_awaited: bool = False) -> None:
         """`is_awaited`: the response should also bring the result, if that comes soon. This saves `results` a request."""
-        body = {"first": first, "shards": [self._shard(data, files) for data, files in shards]}
+        inline_limit = _INLINE_BYTES if self._inline_bytes < _INLINE_BUDGET_BYTES else _SMALL_INLINE_BYTES
+        self._inline_bytes += sum(len(data) for data, _ in shards if _SMALL_INLINE_BYTES < len(data) <= inline_limit)
+        body = {"first": first, "shards": self._upload_inputs(shards, inline_limit)}
         query = f"?cursor={quote(self._cursor)}" if is_awaited else ""
         # Replaced before `stored` grows, because an older page would suggest that the coordinator has lost shards.
         self._page = self._request("POST", f"{self._path}/shards{query}", body).get("page")
@@ -141,12 +154,36 @@ class OpenJob:
         with contextlib.suppress(GridError):
             self._connection.request("POST", f"{self._path}/results", {"cursor": self._cursor, "waitMs": 0})
 
+    def with_outputs(self, results: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
+        """Yields the results, and downloads their small outputs in batches for `output`."""
+        for group in cut_into_batches(results, _download_size):
+            wanted = [result for result in group if _download_size(result) > 0]
+            received = BytesIO()
+            if len(wanted) > 1:
+                route = f"{self._path}/output-batch?shards={','.join(str(self._stored_index(result)) for result in wanted)}"
+                # `output` then downloads each alone, which names the problem, and works with a coordinator up to version 0.3.0.
+                with contextlib.suppress(GridError):
+                    self._connection.download_into(received, route, sum(HEAD.size + _download_size(result) for result in wanted))
+            downloaded = split_batch(received.getvalue())
+            yield from ({**result, "downloaded": downloaded} for result in group)
+
     def output(self, result: Mapping[str, Any]) -> bytes:
         if "outputBase64" in result:
             return base64.b64decode(result["outputBase64"])
-        return self._patiently(
-            lambda: self._connection.download(result["output"]["sha256"], f"{self._path}/shards/{result['shard']}/output")
-        )
+        sha256, size = result["output"]["sha256"], result["output"]["size"]
+        if sha256 in result.get("downloaded", ()):
+            return bytes(result["downloaded"][sha256])
+        route = f"{self._path}/shards/{self._stored_index(result)}/output"
+        try:
+            return self._patiently(lambda: self._connection.download(sha256, f"{route}?checked=false", size))
+        except GridError as error:
+            if error.code != "HASH_MISMATCH":
+                raise
+        # The coordinator's own check finds out whether its copy is damaged.
+        return self._patiently(lambda: self._connection.download(sha256, route, size))
+
+    def _stored_index(self, result: Mapping[str, Any]) -> int:
+        return int(result["shard"])
 
     def new_log_entries(self) -> Iterator[dict[str, Any]]:
         with self._reading_log:
@@ -193,11 +230,20 @@ class OpenJob:
         with contextlib.suppress(GridError):
             self._connection.request("POST", f"{self._path}/{action}", body, timeout=5)
 
-    def _shard(self, data: bytes, files: list[Reference]) -> dict[str, Any]:
-        shard: dict[str, Any] = {"bundles": [{"object": file, "readOnly": True} for file in files]} if files else {}
-        if len(data) <= _INLINE_BYTES:
-            return {**shard, "inputBase64": base64.b64encode(data).decode()}
-        return {**shard, "input": {"sha256": self._patiently(lambda: self._connection.upload(data)), "size": len(data)}}
+    def _upload_inputs(self, shards: list[tuple[bytes, list[Reference]]], inline_limit: int = _INLINE_BYTES) -> list[dict[str, Any]]:
+        """Uploads the inputs above the limit, and returns the shards as a request describes them."""
+        described: list[dict[str, Any]] = []
+        uploads: list[Content] = []
+        for data, files in shards:
+            shard = {"bundles": [{"object": file, "readOnly": True} for file in files]} if files else {}
+            if len(data) <= inline_limit:
+                described.append({**shard, "inputBase64": base64.b64encode(data).decode()})
+            else:
+                uploads.append(Content([data]))
+                described.append({**shard, "input": uploads[-1].reference})
+        if uploads:
+            self._patiently(lambda: self._connection.upload_all(uploads))
+        return described
 
     def _request(self, method: str, path: str, body: object = None) -> Any:
         return self._patiently(lambda: self._connection.request(method, path, body))

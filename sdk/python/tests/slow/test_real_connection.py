@@ -13,9 +13,10 @@ from typing import Any
 
 import pytest
 
-from corpgrid import AuthenticationError, ConflictError, NotFoundError, UnreachableError, _file_set
+from corpgrid import AuthenticationError, ConflictError, NotFoundError, UnreachableError, _blocks, _file_set, _open_job
 from corpgrid._chunks import Content, file_part
 from corpgrid._connection import Connection
+from corpgrid._object_batch import MAX_BATCH_BYTES
 
 
 @pytest.fixture
@@ -26,8 +27,8 @@ def grid() -> Iterator[Connection]:
 
 def test_an_object_goes_through_a_job_and_back(grid: Connection) -> None:
     data = os.urandom(3_000_000)
-    reference = {"sha256": grid.upload(data), "size": len(data)}
-    assert reference["sha256"] == hashlib.sha256(data).hexdigest() == grid.upload(data)
+    reference = {"sha256": grid.upload_parts([data]), "size": len(data)}
+    assert reference["sha256"] == hashlib.sha256(data).hexdigest() == grid.upload_parts([data])
     assert grid.request("POST", "/api/objects", reference) == {"state": "present"}
     job = str(uuid.uuid4())
     spec = {
@@ -69,11 +70,11 @@ def watch_parts(grid: Connection, monkeypatch: pytest.MonkeyPatch, lost: int = -
 def test_a_large_upload_continues_and_an_insertion_sends_only_its_chunk(grid: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     data = bytearray(random.Random(0).randbytes(20 * 2**20))
     sent = watch_parts(grid, monkeypatch, lost=0)
-    assert grid.upload(data) == hashlib.sha256(data).hexdigest()
+    assert grid.upload_parts([bytes(data)]) == hashlib.sha256(data).hexdigest()
     assert sum(sent) == len(data)
     sent.clear()
     data[5_000_000:5_000_000] = b"more"
-    reference = {"sha256": grid.upload(data), "size": len(data)}
+    reference = {"sha256": grid.upload_parts([bytes(data)]), "size": len(data)}
     assert 0 < sum(sent) <= 2 * 2**20
     assert grid.request("POST", "/api/objects", reference) == {"state": "present"}
 
@@ -95,6 +96,57 @@ def test_files_are_read_from_disk_and_a_grown_one_moves_no_other(grid: Connectio
     files["b"].write_bytes(bytes(stale.size))
     with pytest.raises(ConflictError, match="changed while it was uploaded"):
         grid.upload_parts([stale])
+
+
+def watch_routes(grid: Connection, monkeypatch: pytest.MonkeyPatch, unknown: str = "none") -> list[str]:
+    """Returns the last segments of the paths of all later requests. The coordinator seems to lack the route `unknown`."""
+    routes: list[str] = []
+    send = grid._send
+
+    def watched(method: str, target: str, *rest: Any) -> bytes:
+        routes.append(target.partition("?")[0].rpartition("/")[2])
+        return send(method, "/api/unknown" if routes[-1] == unknown else target, *rest)
+
+    monkeypatch.setattr(grid, "_send", watched)
+    return routes
+
+
+def copy_on_grid(grid: Connection, *appends: list[bytes]) -> None:
+    job = _open_job.OpenJob(grid, print)
+    job.submit({"version": 1, "name": "copy", "run": ["cat"], "open": {}, "constraints": {"owner": "any", "power": "any"}})
+    for inputs in appends:
+        job.append(job.stored, [(data, []) for data in inputs])
+    job.detach()
+    results: list[dict[str, Any]] = []
+    while len(results) < job.stored:
+        results += job.results(10)["results"]
+    results.sort(key=lambda result: result["shard"])
+    assert [job.output(result) for result in job.with_outputs(results)] == [data for inputs in appends for data in inputs]
+
+
+@pytest.mark.parametrize(("unknown", "counts"), [("none", [1, 0, 1, 0]), ("missing", [0, 3, 1, 0]), ("output-batch", [1, 0, 1, 3])])
+def test_small_objects_share_requests_where_they_can(
+    grid: Connection, monkeypatch: pytest.MonkeyPatch, unknown: str, counts: list[int]
+) -> None:
+    routes = watch_routes(grid, monkeypatch, unknown)
+    copy_on_grid(grid, [b"inline", *(os.urandom(300_000) for _ in range(3))])
+    assert [routes.count(route) for route in ("batch", "objects", "output-batch", "output")] == counts
+
+
+def test_a_job_keeps_a_bounded_amount_of_larger_inputs_in_the_database(grid: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_open_job, "_INLINE_BUDGET_BYTES", 10_000)
+    routes = watch_routes(grid, monkeypatch)
+    copy_on_grid(grid, *([os.urandom(size)] for size in (10_000, _open_job._SMALL_INLINE_BYTES, _open_job._SMALL_INLINE_BYTES + 1)))
+    assert [route for route in routes if route in ("shards", "batch")] == ["shards", "shards", "batch", "shards"]
+
+
+def test_text_crosses_a_slow_link_compressed(grid: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    wire_bytes: list[int] = []
+    # A link without measurements counts as slow.
+    monkeypatch.setattr(_blocks.LinkSpeed, "record", lambda _link, size, _seconds: wire_bytes.append(size))
+    sizes = (300_000, 300_000, MAX_BATCH_BYTES, MAX_BATCH_BYTES + 1)
+    copy_on_grid(grid, [os.urandom(size).hex()[:size].encode() for size in sizes])
+    assert 0.5 < sum(wire_bytes) / (2 * sum(sizes)) < 0.65
 
 
 def test_problems_have_their_classes(grid: Connection) -> None:
