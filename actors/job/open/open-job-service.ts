@@ -1,5 +1,3 @@
-import { buffer } from 'node:stream/consumers';
-
 import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import { type Append, type FinishedShard, MAX_INLINE_OUTPUT_BYTES, MAX_RESULTS, type ResultsPage } from '#contract/api/open-jobs.ts';
@@ -11,6 +9,7 @@ import type { NamedObject } from '#contract/jobs/spec-objects.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
+import { hashChunk } from '#runtime/chunks/hash-chunk.ts';
 import { GridError, isListed } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
@@ -165,11 +164,8 @@ async function readResults(
 /** Null also if the object cannot be read: its download then says why, and the other results are not held back. */
 async function smallOutput(objects: Source['objects'], { output, bytes }: ShardOutcome): Promise<Uint8Array | null> {
   if (bytes !== null || output === null || output.size > MAX_INLINE_OUTPUT_BYTES) return bytes;
-  const stored = await objects
-    .open(output.sha256)
-    .then((opened) => opened && buffer(opened.stream))
-    .catch(() => null);
-  return stored !== null && sha256Hex(stored) === output.sha256 ? stored : null;
+  const stored = await objects.read(output).catch(() => null);
+  return stored !== null && (await hashChunk(stored)) === output.sha256 ? stored : null;
 }
 
 function resultOf({ index, output, reason, stderr, stderrSize, ...attempt }: ShardOutcome, bytes: Uint8Array | null): FinishedShard {

@@ -5,6 +5,7 @@ import path from 'node:path';
 import type { ProcessTree, WorkerChannel } from '#agent/sandbox/process-tree.ts';
 import { MAX_LEASE_BYTES } from '#contract/agent/lease-link.ts';
 import type { FailurePlace } from '#contract/jobs/failure-words.ts';
+import { MIB } from '#contract/primitives.ts';
 
 import type { DriverHost, LeasedCalls, PreparedAttempt } from '../driver.ts';
 import { OutputWriter } from '../output-writer.ts';
@@ -106,7 +107,7 @@ export class WorkerShard {
     const { inputPath } = this.request;
     if (input !== undefined) return void requests.write(Buffer.concat([encodeHead(header, input.length), input]));
     requests.write(encodeHead(header, (await stat(inputPath)).size));
-    for await (const chunk of createReadStream(inputPath)) {
+    for await (const chunk of createReadStream(inputPath, { highWaterMark: MIB })) {
       // The callback also comes if the worker has ended.
       if (await new Promise((resolve) => requests.write(chunk as Buffer, resolve))) return;
     }

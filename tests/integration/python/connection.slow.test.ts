@@ -18,7 +18,7 @@ async function gridWith(environment: Record<string, string> = {}): Promise<Grid>
 async function expectToPass({ url, adminKey, pin = '' }: Grid, more: Record<string, string> = {}): Promise<void> {
   const env = { CORPGRID_URL: url, CORPGRID_KEY: adminKey, CORPGRID_PIN: pin, ...more };
   const { output, ...counts } = await pytestInTest(['tests/slow/test_real_connection.py'], env);
-  expect(counts, output).toEqual({ passed: 11, failed: 0, skipped: 0 });
+  expect(counts, output).toEqual({ passed: 12, failed: 0, skipped: 0 });
 }
 
 it('the Python client reaches a pinned grid with objects on disk', async () => {

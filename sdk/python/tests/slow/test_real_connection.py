@@ -133,6 +133,20 @@ def test_small_objects_share_requests_where_they_can(
     assert [routes.count(route) for route in ("batch", "objects", "output-batch", "output")] == counts
 
 
+def test_an_output_that_arrives_damaged_is_requested_with_the_coordinators_check(grid: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    routes = watch_routes(grid, monkeypatch)
+    download = grid.download_into
+
+    def damage_unchecked(received: BytesIO, route: str, max_size: int) -> None:
+        download(received, route, max_size)
+        if not route.endswith("/output"):
+            received.getbuffer()[-1] ^= 1
+
+    monkeypatch.setattr(grid, "download_into", damage_unchecked)
+    copy_on_grid(grid, [os.urandom(300_000) for _ in range(2)])
+    assert routes[-3:] == ["output-batch", "output", "output"]
+
+
 def test_a_job_keeps_a_bounded_amount_of_larger_inputs_in_the_database(grid: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(_open_job, "_INLINE_BUDGET_BYTES", 10_000)
     routes = watch_routes(grid, monkeypatch)
