@@ -145,17 +145,17 @@ def test_a_call_is_ended_at_its_time_limit() -> None:
 
 def test_a_large_argument_is_uploaded_once(grid: corpgrid.Executor, monkeypatch: pytest.MonkeyPatch) -> None:
     sizes: list[int] = []
-    upload = Connection.upload
+    upload_all = Connection.upload_all
 
-    def counted(connection: Connection, data: bytes) -> str:
-        sizes.append(len(data))
-        return upload(connection, data)
+    def counted(connection: Connection, contents: list[_chunks.Content]) -> None:
+        sizes.extend(content.size for content in contents)
+        upload_all(connection, contents)
 
     grid.submit(abs, 0).result()
-    monkeypatch.setattr(Connection, "upload", counted)
+    monkeypatch.setattr(Connection, "upload_all", counted)
     data = os.urandom(5 * 2**20)
     assert list(grid.map(lambda data, at: data[at], itertools.repeat(data), range(200))) == list(data[:200])
-    assert sum(sizes) < 1.1 * len(data)
+    assert len(data) < sum(sizes) < 1.1 * len(data)
 
 
 def test_an_initializer_runs_once_in_each_worker() -> None:
