@@ -1,8 +1,9 @@
 import { closeSync, existsSync, openSync, readSync } from 'node:fs';
+import { constants } from 'node:os';
 import path from 'node:path';
 
 import type { CommandExit } from '#agent/sandbox/process-tree.ts';
-import { type Sandbox, signalIn } from '#agent/sandbox/sandbox.ts';
+import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import { CRLF_PROBLEM, interpreterOf, SCRIPT_START_BYTES, startProblem, USER_FOLDERS } from '#contract/jobs/script-start.ts';
 
 import type { PreparedProcess } from '../driver.ts';
@@ -112,7 +113,7 @@ export function ownLimitIn(stderr: string): string | undefined {
 
 /** The seccomp filter kills a process only for a system call of another architecture. Its parent may report that, and carry on. */
 export function architectureLimitIn({ code, signal }: CommandExit, stderr: string): string | undefined {
-  const wasKilled = (signal ?? signalIn(code)) === 'SIGSYS' || /Bad system call|Signals\.SIGSYS/.test(stderr);
+  const wasKilled = signal === 'SIGSYS' || code === 128 + constants.signals.SIGSYS || /Bad system call|Signals\.SIGSYS/.test(stderr);
   return wasKilled && process.platform === 'linux' ? `SIGSYS usually means a 32-bit system call, and ${ONLY_64_BITS}` : undefined;
 }
 
