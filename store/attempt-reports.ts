@@ -73,6 +73,15 @@ export interface LogQuery {
 /** A page of logs ends with the chunk that reaches one of these limits. */
 export const LOG_PAGE = { chunks: 2_000, bytes: 4 * 1024 * 1024 } as const;
 
+/** The shards with a known run time: their number, the sum of their times, the lowest index, and the longest one. */
+export interface ShardTimes {
+  readonly shards: number;
+  readonly seconds: number;
+  readonly firstShard: number;
+  readonly longestShard: number;
+  readonly longestSeconds: number;
+}
+
 export interface AttemptReportMethods {
   /**
    * Stores the reports, and deletes log chunks that now lie entirely between the head and the tail of their stream. Idempotent. Reports
@@ -81,6 +90,8 @@ export interface AttemptReportMethods {
   recordAttemptReports(reports: readonly NewAttemptReport[]): Promise<void>;
   /** By shard, then by attempt. Attempts that reported neither progress nor usage are missing. */
   attemptReports(job: string, range: { readonly from: number; readonly to: number }): Promise<readonly AttemptReportRow[]>;
+  /** Each shard counts with its last attempt that was not stopped or lost. Null if none has reported its time. */
+  shardTimes(job: string): Promise<ShardTimes | null>;
   /** One page. An empty page means that there is nothing further yet. */
   readLogs(job: string, query: LogQuery): Promise<readonly LogRow[]>;
   /** The records of the job's attempts together. A shard has run to its end if it has a result or an exit code. */

@@ -1,6 +1,7 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { KeySummary, TokenSummary } from '#contract/api/access.ts';
+import type { JobTiming } from '#contract/api/job-timing.ts';
 import type { JobUpload } from '#contract/api/job-upload.ts';
 import type { JobInterruptions } from '#contract/api/live.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
@@ -37,6 +38,7 @@ export interface JobRow {
   readonly entered?: readonly EnteredAttempt[];
   /** Until it has finished, the spec may name inputs that are missing or belong to other tenants. Only those of ready shards may be read. */
   readonly upload?: JobUpload;
+  readonly timing?: JobTiming;
 }
 
 export interface ShardRow {

@@ -1,5 +1,6 @@
 import type { KeyLimits } from '#contract/api/usage.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
+import type { JobTiming } from '#contract/api/job-timing.ts';
 import type { JobUpload } from '#contract/api/job-upload.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
@@ -201,6 +202,8 @@ export interface Store
   setPriority(job: string, epoch: number, priority: number): Promise<void>;
   /** Replaces the state of the job's upload, unless more objects had arrived. Claims then lease its `readyShards`. */
   recordUpload(job: string, epoch: number, upload: JobUpload): Promise<void>;
+  /** Stores what the job has gained, for its summary. */
+  recordTiming(job: string, epoch: number, timing: JobTiming): Promise<void>;
   /** Replaces the job's warning. */
   noteWarning(job: string, warning: string): Promise<void>;
   /** Records in the job's `entered` that someone has used `corpgrid exec` in this attempt. */

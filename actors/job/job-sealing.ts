@@ -14,6 +14,7 @@ import { exportResults } from './evidence/export-results.ts';
 import { makeManifest, type Sealed } from './evidence/manifest.ts';
 import { reviewPass } from './review-pass.ts';
 import { emptyOutputWarning } from './explain/empty-outputs.ts';
+import { measureTiming } from './explain/measure-timing.ts';
 import { unchangedOutputWarning } from './explain/unchanged-outputs.ts';
 
 /** After this many reviews of a job, a result that is still in doubt goes to a trusted device at once. */
@@ -112,6 +113,13 @@ export function createJobSealing(
     }
   }
 
+  async function noteTiming(): Promise<void> {
+    const timing = await measureTiming(store, job.row, context.clock.wall());
+    if (timing === null) return;
+    await store.recordTiming(id, epoch, timing);
+    job.update({ timing });
+  }
+
   async function seal(): Promise<void> {
     // The client closed the job without appending a shard, so there is nothing to sign.
     if (job.shards.states.length === 0) return void (await job.move(['running'], 'done'));
@@ -134,6 +142,7 @@ export function createJobSealing(
     if (ofShards !== undefined && job.shards.settled === 0)
       return void (await job.move(['sealing'], 'failed', ofShards.reason, ofShards.failure));
     const failed = await writeToBucket(ofShards);
+    await noteTiming().catch((error: unknown) => log.warn({ job: id, error }, 'the timing of a job was not stored'));
     const at = context.clock.wall();
     const manifest = makeManifest(job.row, evidence.sealed, epoch, { key: services.key, at });
     if (!(await store.seal(manifest, epoch, failed?.reason, failed?.failure)))

@@ -13,6 +13,7 @@ type StateMethods =
   | 'moveJob'
   | 'setPriority'
   | 'recordUpload'
+  | 'recordTiming'
   | 'resolveSpec'
   | 'noteWarning'
   | 'countInterruptions'
@@ -39,6 +40,7 @@ export type JobStoreMethods =
   | keyof StorageMethods
   | 'chunkListsOf'
   | 'readLogs'
+  | 'shardTimes'
   | 'recordObjects'
   | 'grantObjects';
 

@@ -3,6 +3,7 @@ import { hasResultsInBucket, isGrowing, NO_MATCH, soFar } from '#contract/api/jo
 import type { JobSummary } from '#contract/api/live.ts';
 import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
 import { uploadText } from '#contract/api/upload-status.ts';
+import { timingText } from '#contract/api/words/timing-words.ts';
 import type { ExportedResults } from '#contract/data/buckets.ts';
 import { connectArguments } from '#contract/exec/connect-arguments.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -40,6 +41,7 @@ export function jobLines(job: JobSummary, waiting: string | null = null, hasFlag
     job.shardsUnknown === true
       ? `${job.state}: no shards have been made from the files of its sources`
       : `${job.skipped ? 'skipped' : isSuspended(job) ? 'suspended' : (job.waiting?.status ?? job.state)}: ${accepted} of ${job.shards} shards${soFar(job)}${checks}`,
+    timingText(job) ?? [],
     job.from === undefined ? [] : `from: ${job.from.join(', ')}`,
     job.schedule === undefined ? [] : `a run of the schedule ${job.schedule.name}, due at ${new Date(job.schedule.dueAt).toISOString()}`,
     hasResultsInBucket(job) ? `its results are in ${job.buckets?.out}` : [],

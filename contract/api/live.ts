@@ -13,6 +13,7 @@ import { View } from '../jobs/view.ts';
 import { JobWait } from '../jobs/why-pending.ts';
 import { Bytes, DeviceId, Fence, JobId, ObjectRef, Sha256 } from '../primitives.ts';
 import { JobEnvironment } from './environments.ts';
+import { JobTiming } from './job-timing.ts';
 import { JobUpload } from './job-upload.ts';
 
 /** The responses of the HTTP API and the payloads of the socket.io events (docs/reference/socketio.md). */
@@ -107,6 +108,8 @@ export const JobSummary = z.strictObject({
   environment: JobEnvironment.optional(),
   /** Present if its client submitted it during the upload of its files, or after a long one. */
   upload: JobUpload.optional(),
+  /** What it gained. Present once a job of over ten seconds with several shards is sealed, unless it is an open job. */
+  timing: JobTiming.optional(),
   /** While it runs: the share of its work that is done, including what programs report. `secondsLeft` is null until a rate is known. */
   progress: z.strictObject({ fraction: z.number(), secondsLeft: z.number().nullable(), noEstimate: NoEstimate.optional() }).optional(),
   /** Absent if no shard was suspended, copied or restarted. */

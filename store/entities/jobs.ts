@@ -1,5 +1,6 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
+import type { JobTiming } from '#contract/api/job-timing.ts';
 import type { JobUpload } from '#contract/api/job-upload.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -134,6 +135,8 @@ export const Job = defineEntity({
     deployment: p.uuid().nullable(),
     /** How much of its inputs has arrived. Claims lease only the shards that have theirs. */
     upload: p.json<JobUpload>().nullable(),
+    /** Its time beside that of its shards, as measured just before its seal. */
+    timing: p.json<JobTiming>().nullable(),
   },
   indexes: [
     { name: 'jobs_open', properties: ['partition'], where: "state in ('queued', 'running', 'paused', 'sealing')" },

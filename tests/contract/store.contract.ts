@@ -26,6 +26,7 @@ import { storeTrustContract } from './store-trust.contract.ts';
 import { storeUsageContract } from './store-usage.contract.ts';
 import type { OpenStore } from './store-scene.ts';
 import { storeCopiesContract } from './store-copies.contract.ts';
+import { storeTimingContract } from './store-timing.contract.ts';
 import { storeUploadsContract } from './store-uploads.contract.ts';
 import { storeWatchRecordsContract } from './store-watch-records.contract.ts';
 
@@ -55,6 +56,7 @@ export function storeContract(open: OpenStore): void {
   storePoolsContract(open);
   storeOpenWorkContract(open);
   storeUploadsContract(open);
+  storeTimingContract(open);
   storeRetentionContract(open);
   storeErasuresContract(open);
   storeNoticesContract(open);

@@ -8,6 +8,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import type { JobSummary } from '#contract/api/live.ts';
+import { JobSpec } from '#contract/jobs/job-spec.ts';
 import { MIB } from '#contract/primitives.ts';
 import { openDatabase } from '#runtime/database/open-database.ts';
 import { createLog } from '#runtime/observe/log.ts';
@@ -182,6 +183,14 @@ describe('a job that starts during its upload', { timeout: 180_000 }, () => {
     expect([code === 0, stderr]).toEqual([false, expect.stringContaining('in/2.bin changed')]);
     expect((await latestJob()).failure?.message).toContain('in/2.bin changed');
     expect(existsSync(path.join(run.results, '0.sum'))).toBe(false);
+  });
+
+  it('names the upload if that took most of its time', async () => {
+    const submission = { id: crypto.randomUUID(), spec: JobSpec.parse({ version: 1, name: 'slow', run: ['true'], shards: { count: 3 } }) };
+    await grid.client.submit({ ...submission, upload: { seconds: 3_600 } });
+    const { stdout, stderr } = await grid.corpgrid('results', submission.id, '--wait', '--json', '--out', await folderWith({}));
+    expect(stderr).toMatch(/^ {2}took \d+ min; its shards add up to \d+ s; the upload took 60 min$/m);
+    expect(JSON.parse(stdout)).toMatchObject({ timing: { shards: 3, mostly: { cause: 'upload', seconds: 3_600 } } });
   });
 
   it('can be retried after it failed early', async () => {

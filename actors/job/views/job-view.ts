@@ -33,6 +33,7 @@ export function listedSummary({ outline, tally, ...job }: ListedJob): JobSummary
     ...outline,
     ...tally,
     ...(job.upload && { upload: job.upload }),
+    ...(job.timing && job.finishedAt !== null && { timing: job.timing }),
     ...(text && { waiting: { status: 'waiting', reason: displaced === undefined ? 'owner' : 'slots', text } }),
     ...(outline.open && { shards: Object.values(tally.counts).reduce((sum, count) => sum + count, 0) }),
     ...(warnings.length > 0 && { warning: warnings.join('\n') }),

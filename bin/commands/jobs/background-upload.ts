@@ -47,7 +47,8 @@ export class BackgroundUpload {
   async finish([job]: readonly JobSummary[], signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
     if (job?.state === 'cancelled' && !this.isComplete) return this.stop();
-    if (job?.failure?.shard !== undefined && !this.isComplete)
+    // A job that the upload itself has failed gets the upload's error instead.
+    if (job?.failure !== undefined && !job.failure.message.endsWith(REPEAT_SUBMISSION) && !this.isComplete)
       note(`${onOneLine(job.failure.message)}\nthe job has failed; its upload continues for a retry, and Ctrl-C stops it`);
     signal.addEventListener('abort', () => this.#stopped.abort());
     await withProgress((line) => this.#showing(line, this.done)).finally(() => signal.throwIfAborted());

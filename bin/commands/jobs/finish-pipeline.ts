@@ -10,6 +10,7 @@ import { warningLines } from '#bin/terminal/warning-lines.ts';
 import { failureOfJob, hasResultsInBucket, isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { blockerOf, stepsBefore } from '#contract/api/step-status.ts';
+import { timingText } from '#contract/api/words/timing-words.ts';
 import { outlivesFailure } from '#contract/jobs/needs.ts';
 import { lastStepFolders } from '#contract/jobs/results-layout.ts';
 import { shortId } from '#contract/jobs/short-id.ts';
@@ -102,6 +103,7 @@ async function outcomeLines(
 ): Promise<string[]> {
   const lines: string[] = [];
   for (const step of steps) {
+    if (step.state === 'done' && step.timing) lines.push(`${onOneLine(step.name)} ${timingText(step)}`);
     if (step.state === 'done') lines.push(...warningLines(step, { step: step.name }));
     if (step.state === 'done' || step.skipped || blockerOf(step, steps) !== undefined) continue;
     lines.push(...jobLines(step), ...(await failureSummary(client, step, { isStep: steps.length > 1 })).lines);

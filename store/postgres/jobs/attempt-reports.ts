@@ -12,6 +12,7 @@ import {
   type LogRow,
   mergeReport,
   type NewAttemptReport,
+  type ShardTimes,
   type StoredAttemptReport,
 } from '../../attempt-reports.ts';
 import { ADVISORY_LOCKS } from '../advisory-locks.ts';
@@ -33,6 +34,20 @@ export function attemptReportMethods(db: Database): AttemptReportMethods {
         order by shard_index, attempt
       `.execute(db);
       return rows.map(({ failedFiles, ...row }) => ({ ...row, ...(failedFiles && { failedFiles }) }));
+    },
+    async shardTimes(job) {
+      // The condition on `reason` selects the index `shard_attempts_disturbed`.
+      const { rows } = await sql<ShardTimes>`
+        with times as materialized (
+          select distinct on (shard_index) shard_index, seconds from attempt_reports
+          where job_id = ${job} and seconds is not null and attempt not in (
+            select seq from shard_attempts where job_id = ${job} and reason is not null and state not in ('voted', 'failed')
+          ) order by shard_index desc, attempt desc
+        )
+        select * from (select count(*)::int as shards, sum(seconds) as seconds, min(shard_index) as "firstShard" from times) sums,
+          (select shard_index as "longestShard", seconds as "longestSeconds" from times order by 2 desc, 1 limit 1) longest
+      `.execute(db);
+      return rows[0] ?? null;
     },
     readLogs: async (job, query) => (isJobId(job) ? readLogs(db, job, query) : []),
     watchRecord: async (job, bounds) => (isJobId(job) ? mergeRecords(db, job, bounds) : NO_RECORD),

@@ -1,5 +1,6 @@
 import { type RawBuilder, sql } from 'kysely';
 
+import type { JobTiming } from '#contract/api/job-timing.ts';
 import type { JobUpload } from '#contract/api/job-upload.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
@@ -27,6 +28,10 @@ export interface JobMove {
 
 export async function setPriority(db: Database, id: string, epoch: number, priority: number): Promise<void> {
   await updateInEpoch(db, { id, epoch }, sql`update jobs set priority = ${priority} where id = ${id}`);
+}
+
+export async function recordTiming(db: Database, id: string, epoch: number, timing: JobTiming): Promise<void> {
+  await updateInEpoch(db, { id, epoch }, sql`update jobs set timing = ${JSON.stringify(timing)}::jsonb where id = ${id}`);
 }
 
 export async function recordUpload(db: Database, id: string, epoch: number, upload: JobUpload): Promise<void> {

@@ -9,7 +9,7 @@ import {
   mergeReport,
   type NewAttemptReport,
 } from '#store/attempt-reports.ts';
-import type { MemoryJob, Tables } from './tables.ts';
+import { attemptsOfShard, type MemoryJob, type Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 import { mergeRecords } from './watch-records.ts';
 
@@ -62,6 +62,27 @@ export function attemptReportMethods(connection: Connection, tables: Tables): At
           .map(({ record: _record, ...row }) => row)
           .sort((a, b) => a.index - b.index || a.attempt - b.attempt),
       ),
+    shardTimes: (id) =>
+      connection.read('shardTimes', () => {
+        const job = tables.jobs.get(id);
+        const times = (job?.shards ?? []).flatMap((shard) =>
+          attemptsOfShard(tables, shard)
+            .filter(({ state, reason }) => reason === null || state === 'voted' || state === 'failed')
+            .flatMap(({ fence }) => job?.reports.get(fence.seq)?.seconds ?? [])
+            .slice(-1)
+            .map((seconds) => ({ index: shard.index, seconds })),
+        );
+        const [longest] = times.toSorted((a, b) => b.seconds - a.seconds);
+        if (longest === undefined) return null;
+        const seconds = times.reduce((sum, time) => sum + time.seconds, 0);
+        return {
+          shards: times.length,
+          seconds,
+          firstShard: times[0]?.index ?? 0,
+          longestShard: longest.index,
+          longestSeconds: longest.seconds,
+        };
+      }),
     watchRecord: (id, bounds) =>
       connection.read('watchRecord', () => {
         const job = tables.jobs.get(id);

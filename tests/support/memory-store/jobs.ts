@@ -41,6 +41,7 @@ type JobChanges = Pick<
   | 'noteDecided'
   | 'setPriority'
   | 'recordUpload'
+  | 'recordTiming'
   | 'markEntered'
 >;
 type JobReads = Pick<
@@ -245,6 +246,14 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
         await tx.lock('job', [id], 'no key update');
         const job = tables.jobs.get(id);
         if (job?.row.upload && job.row.upload.objects <= upload.objects) tx.set<MemoryJob>(job, { row: { ...job.row, upload } });
+      }),
+    recordTiming: (id, epoch, timing) =>
+      connection.transaction('recordTiming', async (tx) => {
+        await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
+        await tx.statement();
+        await tx.lock('job', [id], 'no key update');
+        const job = tables.jobs.get(id);
+        if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, timing } });
       }),
     markEntered: (id, mark) =>
       connection.transaction('markEntered', async (tx) => {

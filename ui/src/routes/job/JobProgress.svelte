@@ -4,6 +4,7 @@
   import type { JobSummary } from '#contract/api/live.ts';
   import { restsOnTrusted } from '#contract/api/rests-on-trusted.ts';
   import { uploadText } from '#contract/api/upload-status.ts';
+  import { timingText } from '#contract/api/words/timing-words.ts';
 
   import { useNow } from '../../app/context.ts';
   import { jobHref } from '../../app/links.ts';
@@ -62,7 +63,7 @@
     <p class="figures flow">
       <span><b>{count(acceptedOf(counts))}</b> of {count(summary.shards)} done</span>
       {#each figures as figure (figure.label)}<span class:bad={figure.label === 'failed'}><b>{count(figure.shards)}</b> {figure.label}</span>{/each}
-      <span>{summary.finishedAt === null ? `${took} so far` : `took ${took}`}</span>
+      <span>{summary.finishedAt === null ? `${took} so far` : (timingText(summary) ?? `took ${took}`)}</span>
       {#if interruptions}<span>{interruptions}</span>{/if}
       {#if progress && progress.fraction > 0}
         <span class="running">{percent(progress.fraction, 1)} of the work{estimateText(progress) === null ? '' : `, ${estimateText(progress)}`}</span>
