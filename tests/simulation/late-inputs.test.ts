@@ -41,7 +41,7 @@ async function sceneOf(stage: Stage) {
     store,
     report,
     join: () => grid.addDevice('desk', ({ shard }) => (started.push(shard), { output: Buffer.from('result') }), AGENT),
-    submit(changes: object = {}, id = JOB) {
+    submit: (changes: object = {}, id = JOB) => {
       const spec = JobSpec.parse({
         version: 1,
         name: 'late',

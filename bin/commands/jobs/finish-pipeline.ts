@@ -21,6 +21,7 @@ import { type FetchedResults, outputOpener } from '#sdk/client/results/fetch-res
 import { Staging } from '#sdk/client/results/staging.ts';
 
 import type { BackgroundUpload } from './background-upload.ts';
+import { EarlyDownloads } from './early-downloads.ts';
 import { download } from './finish-run.ts';
 import { outlivesTerminal } from './hangup.ts';
 import { interruptible } from '../interruptible.ts';
@@ -57,14 +58,16 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
   if (!options.wait) return commands.forEach((command) => print(`results: ${command}`));
   if (outlivesTerminal()) process.once('SIGHUP', () => note(`hangup ignored; if this process ends, ${wayBack}`));
   await interruptible(async (signal) => {
+    const early = new EarlyDownloads();
     const stagings = new Map(Array.from(options.out === undefined ? [] : folders, ([id, out]) => [id, new Staging(path.resolve(out))]));
     try {
       const ended = await showPipelineProgress(client, submitted, signal, (id) => {
         const staging = stagings.get(id);
         const open = outputOpener(client, id, signal);
-        return staging && (async (reports, job) => (isOver(job) ? undefined : staging.addEarly(reports, open, signal)));
+        return staging && (async (reports, job) => (isOver(job) ? undefined : early.add(staging.addEarly(reports, open, signal))));
       });
       await options.upload?.finish(ended, signal);
+      await early.ended;
       const steps = await withMissed(client, ended);
       const say = options.json === true ? note : print;
       for (const line of await outcomeLines(client, steps, options)) say(line);
@@ -90,6 +93,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
       if (!(cause instanceof GridError) || cause.status < 500) throw cause;
       throw new GridError(cause.code, cause.message, { fix: `the jobs stay on the grid; ${wayBack}`, cause });
     } finally {
+      await early.ended;
       for (const staging of stagings.values()) await staging.remove();
     }
   });

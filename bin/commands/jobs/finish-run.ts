@@ -21,6 +21,7 @@ import { logReader } from '#sdk/client/read-logs.ts';
 import { type FetchedResults, fetchResults, outputOpener } from '#sdk/client/results/fetch-results.ts';
 import { Staging } from '#sdk/client/results/staging.ts';
 
+import { EarlyDownloads } from './early-downloads.ts';
 import type { SessionOptions } from './run/run-session.ts';
 import { type Following, prefixOf, returnCommand, whileFollowing } from './way-back.ts';
 import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
@@ -61,14 +62,16 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
     const open = outputOpener(client, submitted.id, signal);
     const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
     const printer = prints ? new OutputPrinter(outputOpener(client, submitted.id, signal, untilOver), signal) : undefined;
+    const early = new EarlyDownloads();
     async function onReports(reports: readonly ShardReport[], job: JobSummary): Promise<void> {
       await printer?.print(reports);
-      if (!isOver(job)) await staging?.addEarly(reports, open, signal);
+      if (!isOver(job)) await early.add(staging?.addEarly(reports, open, signal));
     }
     try {
       const followed = await followToEnd(client, submitted, { signal, onReports, isMidLine: () => printer?.isMidLine === true });
       const job = followed instanceof ResultsChanged ? followed.job : followed;
       await options.upload?.finish([job], signal);
+      await early.ended;
       const failures = await failureSummary(client, job, { localCommand: options.localCommand });
       const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
       const saves = staging !== undefined && (hasFiles || job.counts.provisional + job.counts.sealed > 0 || job.shards > 1);
@@ -96,6 +99,7 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
         process.exitCode = EXIT.failed;
       }
     } finally {
+      await early.ended;
       await staging?.remove();
     }
   });
