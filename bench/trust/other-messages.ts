@@ -23,4 +23,12 @@ const UNHEARD = {
 };
 
 /** The handlers of the job messages that the benchmark's stand-in for a job does not need. */
-export const OTHER_MESSAGES = { ...UNASKED, ...IGNORED, ...UNHEARD, suspend: unasked, setPriority: unasked, restartShard: unasked };
+export const OTHER_MESSAGES = {
+  ...UNASKED,
+  ...IGNORED,
+  ...UNHEARD,
+  suspend: unasked,
+  setPriority: unasked,
+  restartShard: unasked,
+  uploaded: unasked,
+};

@@ -57,7 +57,10 @@ export async function submitPacked(client: SubmitClient, jobs: readonly PackedJo
     const upload = late.length > 0 || seconds >= NOTABLE_UPLOAD_SECONDS ? { seconds, continues: late.length > 0 } : undefined;
     for (const job of jobs) submitted.push(await submitOne(client, job, listener, job === jobs[0] ? upload : undefined, uploadRest));
     const [job] = jobs;
-    if (job === undefined || reportUpload === undefined || !submitted.some(lacksInputs)) return submitted;
+    if (job === undefined || reportUpload === undefined || !submitted.some(lacksInputs)) {
+      await uploadRest();
+      return submitted;
+    }
     listener.onStarted?.(submitted);
     return submitted.with(0, await uploadLateInputs({ job, late, upload: uploadRest, reportUpload, signal }));
   } catch (error) {

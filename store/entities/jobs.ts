@@ -1,6 +1,6 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
-import type { JobTiming } from '#contract/api/job-timing.ts';
+import type { JobTiming } from '#contract/jobs/job-timing.ts';
 import type { JobUpload } from '#contract/api/job-upload.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';

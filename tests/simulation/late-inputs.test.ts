@@ -133,6 +133,7 @@ it(
     await expect(settled(jobs.reportUpload(JOB, { objects: 0, error: 'x' }, { ...ANN, tenant: 'finance' }))).rejects.toMatchObject({
       code: 'NOT_FOUND',
     });
+    await expect(settled(jobs.reportUpload(JOB, { objects: 0, error: 'x' }, admin))).rejects.toMatchObject({ code: 'FORBIDDEN' });
     await settled(jobs.control(JOB, 'cancel', null));
     expect(await refusal()).toEqual(whileAbsent[0]);
     await expect(settled(jobs.retry(JOB, OTHER, ANN))).rejects.toMatchObject({ code: 'OBJECT_MISSING' });

@@ -47,7 +47,7 @@ export class InputArrivals {
     const timer = context.every(UPLOAD_REPORT_MS, () => (lacksInputs(job.row) ? this.#countSilence(job.row.upload) : timer.cancel()));
   }
 
-  /** Resolves when the arrivals are stored. @throws GridError NOT_FOUND, BAD_REQUEST, OBJECT_MISSING */
+  /** Resolves when the arrivals are stored. @throws GridError NOT_FOUND, FORBIDDEN, BAD_REQUEST, OBJECT_MISSING */
   async report(order: UploadOrder): Promise<void> {
     const { context, job, args } = this.#parts;
     const claiming = checkReport(job.row, order, this.#inputs.length);

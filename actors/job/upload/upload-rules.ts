@@ -27,10 +27,13 @@ export function uploadAtSubmission(spec: JobSpec, { seconds, continues = false }
   return { ...upload, finishedAt: at, objects: inputs.length, bytes: upload.totalBytes, readyShards: mapShardCount(spec) };
 }
 
-/** Returns whose uploads count for a job with this number of inputs. @throws GridError NOT_FOUND, BAD_REQUEST */
-export function checkReport(job: JobRow, { by, objects }: UploadOrder, inputs: number): ClaimingTenant {
+/** Returns whose uploads count for a job with this number of inputs. @throws GridError NOT_FOUND, FORBIDDEN, BAD_REQUEST */
+export function checkReport(job: JobRow, { by, objects, error }: UploadOrder, inputs: number): ClaimingTenant {
   if (by.role !== 'admin' && by.tenant !== job.tenant)
     throw new GridError('NOT_FOUND', `no job ${job.id}`, { fix: '`corpgrid jobs` lists them' });
+  // Reports are not in the audit log, so they must not end someone else's job.
+  if (error !== undefined && by.name !== job.submittedBy)
+    throw new GridError('FORBIDDEN', 'only the job’s submitter can give up its upload', { path: 'error', fix: 'cancel the job instead' });
   if (lacksInputs(job) && objects > inputs) {
     const fix = 'count the entries of `shards.inputs` or `shards.table.packs`';
     throw new GridError('BAD_REQUEST', `objects: the job has only ${inputs} inputs`, { path: 'objects', fix });

@@ -133,6 +133,14 @@ function jobReads(connection: Connection, tables: Tables): JobReads {
 }
 
 function jobChanges(connection: Connection, tables: Tables): JobChanges {
+  const updateInEpoch = (name: keyof JobChanges, id: string, epoch: number, change: (row: JobRow) => Partial<JobRow>): Promise<void> =>
+    connection.transaction(name, async (tx) => {
+      await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
+      await tx.statement();
+      await tx.lock('job', [id], 'no key update');
+      const job = tables.jobs.get(id);
+      if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, ...change(job.row) } });
+    });
   return {
     createJob: (job, epoch) =>
       connection.transaction('createJob', async (tx) => {
@@ -231,30 +239,10 @@ function jobChanges(connection: Connection, tables: Tables): JobChanges {
         tx.append(tables.manifestLog, { job: manifest.job, leaf: logLeaf(manifest, sha256) });
         return true;
       }),
-    setPriority: (id, epoch, priority) =>
-      connection.transaction('setPriority', async (tx) => {
-        await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
-        await tx.statement();
-        await tx.lock('job', [id], 'no key update');
-        const job = tables.jobs.get(id);
-        if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, priority } });
-      }),
+    setPriority: (id, epoch, priority) => updateInEpoch('setPriority', id, epoch, () => ({ priority })),
     recordUpload: (id, epoch, upload) =>
-      connection.transaction('recordUpload', async (tx) => {
-        await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
-        await tx.statement();
-        await tx.lock('job', [id], 'no key update');
-        const job = tables.jobs.get(id);
-        if (job?.row.upload && job.row.upload.objects <= upload.objects) tx.set<MemoryJob>(job, { row: { ...job.row, upload } });
-      }),
-    recordTiming: (id, epoch, timing) =>
-      connection.transaction('recordTiming', async (tx) => {
-        await holdEpochs(tx, tables, [[partitionOf(id), epoch]]);
-        await tx.statement();
-        await tx.lock('job', [id], 'no key update');
-        const job = tables.jobs.get(id);
-        if (job !== undefined) tx.set<MemoryJob>(job, { row: { ...job.row, timing } });
-      }),
+      updateInEpoch('recordUpload', id, epoch, (row) => (row.upload && row.upload.objects <= upload.objects ? { upload } : {})),
+    recordTiming: (id, epoch, timing) => updateInEpoch('recordTiming', id, epoch, () => ({ timing })),
     markEntered: (id, mark) =>
       connection.transaction('markEntered', async (tx) => {
         await tx.statement();
