@@ -1,8 +1,8 @@
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { KeySummary, TokenSummary } from '#contract/api/access.ts';
-import type { JobTiming } from '#contract/jobs/job-timing.ts';
-import type { JobUpload } from '#contract/api/job-upload.ts';
+import type { JobTiming } from '#contract/api/job-timing.ts';
+import type { JobUpload } from '#contract/data/job-upload.ts';
 import type { JobInterruptions } from '#contract/api/live.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';

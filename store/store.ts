@@ -1,7 +1,7 @@
 import type { KeyLimits } from '#contract/api/usage.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
-import type { JobTiming } from '#contract/jobs/job-timing.ts';
-import type { JobUpload } from '#contract/api/job-upload.ts';
+import type { JobTiming } from '#contract/api/job-timing.ts';
+import type { JobUpload } from '#contract/data/job-upload.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';

@@ -20,7 +20,7 @@ import type { Ref } from '#runtime/actor/ref.ts';
 import type { AppendedShard, ShardOutcome } from '#store/appended-shards.ts';
 import type { Plan } from '#actors/services/scheduling/plan.ts';
 import type { Role } from '#contract/api/access.ts';
-import type { UploadReport } from '#contract/api/job-upload.ts';
+import type { UploadReport } from '#contract/data/job-upload.ts';
 
 import type { Delivered } from './open/cursor.ts';
 

@@ -10,7 +10,7 @@ import type { ExportedResults, ExportOrder } from '#contract/data/buckets.ts';
 import type { EnteredAttempt } from '#contract/exec/entered.ts';
 import type { JobSpec, Submission } from '#contract/jobs/job-spec.ts';
 import type { JobWatchRecord } from '#contract/agent/watch-record.ts';
-import type { UploadReport } from '#contract/api/job-upload.ts';
+import type { UploadReport } from '#contract/data/job-upload.ts';
 import type { WhyPending } from '#contract/jobs/why-pending.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { LogGrowth, SignedHead } from '#contract/receipts/manifest-log.ts';

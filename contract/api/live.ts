@@ -6,7 +6,7 @@ import { Pause } from '../agent/vitals.ts';
 import { JobBuckets } from '../data/buckets.ts';
 import { JobFailure, ShardFailure } from '../jobs/failure.ts';
 import { DeviceState, JobState, ShardState } from '../jobs/job-states.ts';
-import { JobTiming } from '../jobs/job-timing.ts';
+import { JobTiming } from './job-timing.ts';
 import { MachineClass } from '../jobs/machine-class.ts';
 import { When } from '../jobs/needs.ts';
 import { JobKind } from '../jobs/requirements.ts';
@@ -14,7 +14,7 @@ import { View } from '../jobs/view.ts';
 import { JobWait } from '../jobs/why-pending.ts';
 import { Bytes, DeviceId, Fence, JobId, ObjectRef, Sha256 } from '../primitives.ts';
 import { JobEnvironment } from './environments.ts';
-import { JobUpload } from './job-upload.ts';
+import { JobUpload } from '../data/job-upload.ts';
 
 /** The responses of the HTTP API and the payloads of the socket.io events (docs/reference/socketio.md). */
 

@@ -1,5 +1,5 @@
 import { sizeText } from '../data/size-text.ts';
-import type { JobUpload } from './job-upload.ts';
+import type { JobUpload } from '../data/job-upload.ts';
 
 /** The state of a job's upload, and its words in all clients. */
 

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { SubmittedUpload } from '../api/job-upload.ts';
+import { SubmittedUpload } from '../data/job-upload.ts';
 import { Notify } from '../api/notices.ts';
 import { JobBuckets } from '../data/buckets.ts';
 import { BuiltEnvironment } from '../environments/built-environment.ts';

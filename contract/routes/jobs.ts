@@ -16,7 +16,7 @@ import { PublishRequest } from '../exec/publish.ts';
 import { type JobSpec, Submission } from '../jobs/job-spec.ts';
 import { SHORT_ID } from '../jobs/short-id.ts';
 import type { JobWatchRecord } from '../agent/watch-record.ts';
-import { UploadReport } from '../api/job-upload.ts';
+import { UploadReport } from '../data/job-upload.ts';
 import { WhyPending } from '../jobs/why-pending.ts';
 import { DeviceId, JobId, MAX_SHARDS, type ObjectRef } from '../primitives.ts';
 import { ByJob, ByShard, PageSize } from './parameters.ts';

@@ -1,4 +1,4 @@
-import type { SubmittedUpload } from '#contract/api/job-upload.ts';
+import type { SubmittedUpload } from '#contract/data/job-upload.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { lacksInputs } from '#contract/api/upload-status.ts';
 import { takesFileTimes } from '#contract/jobs/file-times.ts';

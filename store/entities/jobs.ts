@@ -1,7 +1,7 @@
 import { defineEntity, p } from '@mikro-orm/core';
 
-import type { JobTiming } from '#contract/jobs/job-timing.ts';
-import type { JobUpload } from '#contract/api/job-upload.ts';
+import type { JobTiming } from '#contract/api/job-timing.ts';
+import type { JobUpload } from '#contract/data/job-upload.ts';
 import type { JobFailure, ShardFailure } from '#contract/jobs/failure.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { AttemptState, JobState, ShardState } from '#contract/jobs/job-states.ts';

@@ -1,4 +1,4 @@
-import type { JobTiming } from '#contract/jobs/job-timing.ts';
+import type { JobTiming } from '#contract/api/job-timing.ts';
 import { mapShardCount, needsOf } from '#contract/jobs/job-spec.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';

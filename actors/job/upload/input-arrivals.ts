@@ -1,5 +1,5 @@
 import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
-import type { JobUpload } from '#contract/api/job-upload.ts';
+import type { JobUpload } from '#contract/data/job-upload.ts';
 import {
   lacksInputs,
   REPEAT_SUBMISSION,

@@ -1,5 +1,5 @@
 import type { ClaimingTenant } from '#actors/services/ownership/claim-objects.ts';
-import type { JobUpload, SubmittedUpload } from '#contract/api/job-upload.ts';
+import type { JobUpload, SubmittedUpload } from '#contract/data/job-upload.ts';
 import { lacksInputs, REPEAT_SUBMISSION } from '#contract/api/upload-status.ts';
 import { hasEffects } from '#contract/jobs/job-access.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';

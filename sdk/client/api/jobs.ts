@@ -6,7 +6,7 @@ import type { ExecRequest, ExecStep } from '#contract/exec/exec.ts';
 import type { PublishRequest } from '#contract/exec/publish.ts';
 import type { Submission } from '#contract/jobs/job-spec.ts';
 import { specToSend } from '#contract/agent/auto-memory.ts';
-import type { UploadReport } from '#contract/api/job-upload.ts';
+import type { UploadReport } from '#contract/data/job-upload.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { ApiRequest, Query, RouteCalls } from './transport.ts';

@@ -1,7 +1,7 @@
 import { type RawBuilder, sql } from 'kysely';
 
-import type { JobTiming } from '#contract/jobs/job-timing.ts';
-import type { JobUpload } from '#contract/api/job-upload.ts';
+import type { JobTiming } from '#contract/api/job-timing.ts';
+import type { JobUpload } from '#contract/data/job-upload.ts';
 import type { JobFailure } from '#contract/jobs/failure.ts';
 import type { JobState } from '#contract/jobs/job-states.ts';
 
