@@ -74,6 +74,9 @@ export function createSandboxPool({
   const idle = new Map<OpenSandbox, Cancellable>();
   const closing = new Set<Promise<void>>();
   const room = new CopyRoom(trialFolder);
+  /** A machine may have more slots than cores. Its shards then end in waves, which must not close the sandboxes of the next wave. */
+  let maxIdle = MAX_IDLE_SANDBOXES;
+  const lent = new Set<OpenSandbox>();
   let isClosed = false;
   let lastProblem: string | null | undefined;
 
@@ -96,6 +99,7 @@ export function createSandboxPool({
 
   function lend(opened: OpenSandbox, own: WorkPlan, isWarm: boolean): BorrowedSandbox {
     const { tree, shared, key, oomKills, copied } = opened;
+    maxIdle = Math.max(maxIdle, lent.add(opened).size);
     return {
       tree,
       shared,
@@ -104,11 +108,12 @@ export function createSandboxPool({
       oomKills,
       copied,
       async release(how) {
+        lent.delete(opened);
         copied?.();
         if (how === 'close' || isClosed || key === null || !tree.isReusable) return close(opened);
         const timer = scheduler.after(IDLE_MS, () => void close(opened));
         idle.set(opened, timer);
-        evictOldest(idle, MAX_IDLE_SANDBOXES, close);
+        evictOldest(idle, maxIdle, close);
       },
     };
   }
