@@ -1,12 +1,13 @@
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { access, constants, statfs } from 'node:fs/promises';
+import { access, constants } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import path from 'node:path';
 import { connect } from 'node:tls';
 
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
 import { listenUrl } from '#runtime/listen-url.ts';
+import { diskOf } from '#runtime/os/disk-space.ts';
 
 import { fail, ok, type Verdict } from './finding.ts';
 import { rateDisk } from './thresholds.ts';
@@ -22,8 +23,7 @@ function nearest(folder: string): string {
 
 export async function checkDisk(folder: string): Promise<Verdict> {
   const place = nearest(folder);
-  const { bavail, bsize } = await statfs(place);
-  return rateDisk(place, bavail * bsize);
+  return rateDisk(place, (await diskOf(place)).free);
 }
 
 export async function checkFolder(folder: string): Promise<Verdict> {
