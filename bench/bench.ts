@@ -44,7 +44,7 @@ import { describeRun, saveRun } from './results/save.ts';
 import { sharing } from './sharing.ts';
 import { soak } from './soak.ts';
 import { soakWeek } from './soak/week.ts';
-import { speedUp } from './speed-up.ts';
+import { speedUp } from './speed-up/speed-up.ts';
 import { split } from './split.ts';
 import { start } from './start.ts';
 import { backup } from './storage/backup.ts';

@@ -1,5 +1,5 @@
 import { hashChunk } from '#runtime/chunks/hash-chunk.ts';
-import { fixedParts } from '#runtime/objects/fixed-parts.ts';
+import { fixedParts } from '#runtime/chunks/fixed-parts.ts';
 
 /** A model file is verified in chunks of this size, so that a corrupt byte costs one chunk and not the whole download. */
 export const CHUNK_BYTES = 8 * 1024 * 1024;

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { z } from 'zod';
 
 import { Sha256 } from '#contract/primitives.ts';
-import { hashStream } from '#runtime/chunks/stream-hash.ts';
+import { hashStream } from '#runtime/objects/stream-hash.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { download as downloadSpan, type RangeRequest, withRetries } from '#runtime/net/resumable.ts';
 

@@ -2,7 +2,7 @@ import { BadGguf } from '#contract/gguf/gguf-bytes.ts';
 import { architectureOf, type GgufFrame, readGgufFrame } from '#contract/gguf/gguf-frame.ts';
 import { type ByteFile, readRange } from '#contract/gguf/gguf-writer.ts';
 import { MAX_HYPERPARAMETER_BYTES, MAX_RANGE_TABLE_BYTES, RANGE_BYTES, type RangeTable, type Span } from '#contract/gguf/range-table.ts';
-import { StreamHash } from '#runtime/chunks/stream-hash.ts';
+import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectRef, Objects } from '#runtime/objects/objects.ts';
 

@@ -7,7 +7,7 @@ import { readComparable, type Comparable, type Comparator } from '#contract/jobs
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { totalSize } from '#runtime/objects/object-batch.ts';
+import { totalSize } from '#runtime/chunks/object-batch.ts';
 import type { VoteRow } from '#store/rows.ts';
 
 import { fileSetProblem } from './check-file-set.ts';

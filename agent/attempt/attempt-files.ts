@@ -18,7 +18,7 @@ import { INLINE_LIMIT, fenceText } from '#contract/primitives.ts';
 import { SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
-import { MAX_BATCH_BYTES, totalSize } from '#runtime/objects/object-batch.ts';
+import { MAX_BATCH_BYTES, totalSize } from '#runtime/chunks/object-batch.ts';
 import { diskOf } from '#runtime/os/disk-space.ts';
 
 /** `bytes`: the output itself, if it is small enough to travel in the vote. */
@@ -104,6 +104,7 @@ export class AttemptFiles {
   async remove(): Promise<void> {
     if (!this.#hasFilesOnDisk) return;
     const target = this.isPiped ? this.outputPath : this.folder;
-    await (this.#hasSmallInputs && this.#hasSmallOutput ? rmSync : rm)(target, { recursive: true, force: true });
+    if (this.#hasSmallInputs && this.#hasSmallOutput) rmSync(target, { recursive: true, force: true });
+    else await rm(target, { recursive: true, force: true });
   }
 }

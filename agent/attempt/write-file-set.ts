@@ -8,8 +8,8 @@ import { hashedContents } from '#runtime/files/file-set-disk.ts';
 import { encodeListing, type FileEntry } from '#runtime/files/file-set.ts';
 import { SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
 import { writeChunks } from '#runtime/files/write-chunks.ts';
-import { joinChunks } from '#runtime/objects/fixed-parts.ts';
-import { MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
+import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
+import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 export interface OutputFile extends FileEntry {

@@ -13,7 +13,7 @@ import { measuredUpload } from '#runtime/net/measured-transfer.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { Try, withRetries } from '#runtime/net/resumable.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
-import { batchHead } from '#runtime/objects/object-batch.ts';
+import { batchHead } from '#runtime/chunks/object-batch.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
 import { hashFile } from './fetch-object.ts';

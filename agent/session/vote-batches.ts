@@ -1,7 +1,7 @@
 import type { FromAgent, VoteMessage } from '#contract/agent/agent-link.ts';
 import { recordBytes } from '#contract/agent/watch-record.ts';
 import type { Fence } from '#contract/primitives.ts';
-import { cutIntoBatches, MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
+import { cutIntoBatches, MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 
 /** A message, and the fences of the votes in it. */
 export interface OutgoingVotes {

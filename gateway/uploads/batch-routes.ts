@@ -8,7 +8,7 @@ import { missingObjects } from '#actors/services/ownership/claim-objects.ts';
 import { admitBytes } from '#actors/services/storage/admit-bytes.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { MAX_BATCH_LENGTH, splitBatch } from '#runtime/objects/object-batch.ts';
+import { MAX_BATCH_LENGTH, splitBatch } from '#runtime/chunks/object-batch.ts';
 import type { HeldObject } from '#runtime/objects/objects.ts';
 
 import type { GatewayArgs } from '../context.ts';

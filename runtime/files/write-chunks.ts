@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 
-import { joinChunks } from '../objects/fixed-parts.ts';
+import { joinChunks } from '../chunks/fixed-parts.ts';
 import { shareEventLoop, SMALL_FILE_BYTES } from './small-files.ts';
 
 /** A chunk from a socket has at most 64 KiB, and one write for each takes longer than hashing it. */

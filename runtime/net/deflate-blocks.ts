@@ -1,5 +1,5 @@
 import { GridError } from '../errors.ts';
-import { fixedParts } from '../objects/fixed-parts.ts';
+import { fixedParts } from '../chunks/fixed-parts.ts';
 import { oneAtATime } from '../one-at-a-time.ts';
 import { LinkSpeed } from './link-speed.ts';
 

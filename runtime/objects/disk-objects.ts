@@ -1,25 +1,19 @@
-import { randomUUID } from 'node:crypto';
-import { writeFile } from 'node:fs';
-import { link, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, rm, stat } from 'node:fs/promises';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { dirname, join } from 'node:path';
-import { promisify } from 'node:util';
 
-import { GridError } from '#runtime/errors.ts';
-import { writeChunks } from '#runtime/files/write-chunks.ts';
-import { diskOf, FREE_SPACE_FIX, isShort, objectReserve } from '#runtime/os/disk-space.ts';
-import { mapBounded } from '#runtime/map-bounded.ts';
+import { diskOf, isShort, objectReserve } from '#runtime/os/disk-space.ts';
 import { isMissing, nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
 import { syncFolder } from '#runtime/os/sync-folder.ts';
 
-import { StreamHash, hashStream } from '../chunks/stream-hash.ts';
-import { diskReader, objectFile, openToRead, quarantineFile, readExactly } from './disk-reader.ts';
+import { diskWriter } from './disk-writer.ts';
+import { hashStream } from './stream-hash.ts';
+import { diskReader, hasHash, objectFile, quarantineFile, readExactly } from './disk-reader.ts';
 import { resumeOnDisk } from './disk-resume.ts';
-import { totalSize } from './object-batch.ts';
-import { checkedName, checkExpectation, checkHashes, checkReceived, tooLarge } from './validation.ts';
+import { checkedName } from './validation.ts';
 import { createObjectHandler, type MayRead } from './object-handler.ts';
-import { type HeldObject, isSha256, type ObjectRef, type Objects } from './objects.ts';
+import { isSha256, type Objects } from './objects.ts';
 import { createUrlSigner, type UrlSignerOptions } from './signed-url.ts';
 import { stagingArea } from './staging.ts';
 
@@ -58,15 +52,9 @@ export interface DiskObjects extends Objects {
 }
 
 const FOUR_GIB = 4 * 1024 ** 3;
-/** An upload checks the free space again after this many bytes, because other writers fill the disk too. */
-const SPACE_CHECK_BYTES = 64 * 1024 ** 2;
-
 /** A temporary file that is unchanged for this long is abandoned, because no request waits as long for its body. */
 const ABANDONED_MS = 3_600_000;
 const IDLE_UPLOAD_MS = 600_000;
-const MAX_PARALLEL_FILES = 8;
-/** A client could notice the time that reading or deleting a larger file takes. */
-const LARGE_BYTES = 1024 ** 2;
 
 /** Opens the folder, creates missing subfolders and removes the remains of interrupted uploads. */
 export async function openDiskObjects({
@@ -92,83 +80,7 @@ export async function openDiskObjects({
 
   const room = diskRoom(uploads, { clock, reserveBytes });
 
-  /** @throws GridError UNREACHABLE if writing this many bytes would use up the reserve */
-  async function checkFreeSpace(bytes: number): Promise<void> {
-    if (!(await room.hasRoom(bytes))) throw noSpace(folder);
-  }
-
-  /** Moves a file into the store. A large copy that it replaces is freed in the background. */
-  async function replace(from: string, sha256: string): Promise<void> {
-    const file = fileOf(sha256);
-    const old = ((await stat(file).catch(nullIfMissing))?.size ?? 0) > LARGE_BYTES ? join(uploads, randomUUID()) : null;
-    if (old !== null) await link(file, old).catch(nullIfMissing);
-    try {
-      await rename(from, file);
-    } finally {
-      if (old !== null) rm(old, { force: true }).catch(onDefect);
-    }
-  }
-
-  async function storeThrough(file: string, source: AsyncIterable<Uint8Array>, ref: ObjectRef): Promise<void> {
-    checkExpectation(ref, maxSize);
-    try {
-      await checkFreeSpace(ref.size);
-      await writeSynced(file, source, { expected: ref, limit: ref.size, checkFreeSpace });
-      await replace(file, ref.sha256);
-      await syncFolder(folderOf(ref.sha256));
-    } catch (error) {
-      throw asDiskFullError(error, folder);
-    }
-  }
-
-  async function store(
-    source: AsyncIterable<Uint8Array> | Uint8Array,
-    expected: Partial<ObjectRef> = {},
-    area?: string,
-  ): Promise<{ ref: ObjectRef; existed: boolean }> {
-    checkExpectation(expected, maxSize);
-    const temporary = join(uploads, randomUUID());
-    try {
-      const ref = await writeSynced(temporary, source, { expected, limit: Math.min(expected.size ?? maxSize, maxSize), checkFreeSpace });
-      if (area !== undefined) {
-        await rename(temporary, stagedFileOf(area, ref.sha256));
-        await syncFolder(staged);
-        return { ref, existed: false };
-      }
-      const file = fileOf(ref.sha256);
-      const existed = !(await linkOnce(temporary, file));
-      if (existed && (ref.size > LARGE_BYTES || !(await objects.verify(ref.sha256)))) await replace(temporary, ref.sha256);
-      // Sync even if the object existed, because the earlier upload may not have synced yet.
-      await syncFolder(folderOf(ref.sha256));
-      return { ref, existed };
-    } catch (error) {
-      throw asDiskFullError(error, folder);
-    } finally {
-      await rm(temporary, { force: true });
-    }
-  }
-
-  /** The files are flushed concurrently, and then their folders, so that they share the commits of the file system's journal. */
-  async function putAll(all: readonly HeldObject[]): Promise<void> {
-    const refs = all.map(({ ref }) => ref);
-    for (const ref of refs) checkExpectation(ref, maxSize);
-    await Promise.all([checkHashes(all), checkFreeSpace(totalSize(refs))]);
-    await mapBounded(all, MAX_PARALLEL_FILES, async ({ ref, bytes }) => {
-      const temporary = join(uploads, randomUUID());
-      try {
-        await promisify(writeFile)(temporary, bytes, { flag: 'wx', mode: 0o600, flush: true });
-        await (ref.size > LARGE_BYTES ? replace(temporary, ref.sha256) : rename(temporary, fileOf(ref.sha256)));
-      } catch (error) {
-        await rm(temporary, { force: true });
-        throw asDiskFullError(error, folder);
-      }
-    });
-    await syncFoldersOf(refs.map(({ sha256 }) => sha256));
-  }
-
-  async function syncFoldersOf(hashes: readonly string[]): Promise<void> {
-    await mapBounded([...new Set(hashes.map(folderOf))], MAX_PARALLEL_FILES, syncFolder);
-  }
+  const { store, storeThrough, putAll, promote } = diskWriter({ folder, uploads, stagedFileOf, maxSize, hasRoom: room.hasRoom, onDefect });
 
   const objects: Objects = {
     ...diskReader(folder),
@@ -226,11 +138,7 @@ export async function openDiskObjects({
       return found === null ? null : { sha256, size: found.size };
     },
 
-    async promoteStaged(tenant, hashes) {
-      const area = stagingArea(tenant);
-      await mapBounded(hashes, MAX_PARALLEL_FILES, (sha256) => replace(stagedFileOf(area, sha256), sha256).catch(nullIfMissing));
-      await syncFoldersOf(hashes);
-    },
+    promoteStaged: async (tenant, hashes) => promote(stagingArea(tenant), hashes),
 
     presignPut: async ({ sha256, size }, ttlSeconds, stageFor) =>
       signer.sign('PUT', { sha256, size, ...(stageFor !== undefined && { area: stagingArea(stageFor) }) }, ttlSeconds),
@@ -271,70 +179,6 @@ async function* copied(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8A
   for await (const chunk of source) yield Buffer.from(chunk);
 }
 
-interface WriteChecks {
-  readonly expected: Partial<ObjectRef>;
-  readonly limit: number;
-  readonly checkFreeSpace: (bytes: number) => Promise<void>;
-}
-
-/** Streams into a new file, which is synced to disk when this returns. */
-async function writeSynced(
-  path: string,
-  source: AsyncIterable<Uint8Array> | Uint8Array,
-  { expected, limit, checkFreeSpace }: WriteChecks,
-): Promise<ObjectRef> {
-  using hash = new StreamHash();
-  let size = 0;
-  async function* checked(): AsyncGenerator<Uint8Array> {
-    let nextCheckAt = 0;
-    for await (const chunk of source instanceof Uint8Array ? [source] : source) {
-      size += chunk.length;
-      if (size > limit) throw tooLarge(limit);
-      if (size > nextCheckAt) {
-        await checkFreeSpace(Math.max(expected.size ?? 0, size) - (size - chunk.length));
-        nextCheckAt = size + SPACE_CHECK_BYTES;
-      }
-      await hash.update(chunk);
-      yield chunk;
-    }
-  }
-  const file = await open(path, 'wx', 0o600);
-  try {
-    await writeChunks(file, checked(), { flushesEarly: true });
-    const ref = { sha256: await hash.digest(), size };
-    checkReceived(ref, expected);
-    await file.sync();
-    return ref;
-  } finally {
-    await file.close();
-  }
-}
-
-/** Returns false if the name already existed. */
-async function linkOnce(from: string, to: string): Promise<boolean> {
-  try {
-    await link(from, to);
-    return true;
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false;
-    throw error;
-  }
-}
-
-/** Reports a full disk as an expected failure instead of an internal error. */
-function asDiskFullError(error: unknown, folder: string): unknown {
-  const { code } = error as NodeJS.ErrnoException;
-  if (code !== 'ENOSPC' && code !== 'EDQUOT') return error;
-  return noSpace(folder, error);
-}
-
-function noSpace(folder: string, cause?: unknown): GridError {
-  return new GridError('UNREACHABLE', `disk full: the object store in ${folder} has no space left`, {
-    fix: FREE_SPACE_FIX,
-    cause,
-  });
-}
-
 /** For this long after an object was refused, the store counts as short of space unless that object would now fit. */
 const REFUSED_MS = 3_600_000;
 
@@ -358,9 +202,4 @@ function diskRoom(
       return isShort(disk) || (clock.wall() - refused.at < REFUSED_MS && disk.free - refused.bytes < objectReserve(disk.total));
     },
   };
-}
-
-async function hasHash(path: string, sha256: string): Promise<boolean> {
-  const file = await openToRead(path);
-  return file !== null && (await hashStream(file.createReadStream())).sha256 === sha256;
 }

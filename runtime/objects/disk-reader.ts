@@ -4,6 +4,7 @@ import { join } from 'node:path';
 
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
+import { hashStream } from './stream-hash.ts';
 import { boundsOf, checkedName } from './validation.ts';
 import type { ObjectReader } from './objects.ts';
 
@@ -54,6 +55,11 @@ export async function readExactly(path: string, size: number): Promise<Uint8Arra
 }
 
 /** Returns null if the file does not exist. */
-export async function openToRead(path: string): Promise<FileHandle | null> {
+async function openToRead(path: string): Promise<FileHandle | null> {
   return open(path, constants.O_RDONLY).catch(nullIfMissing);
+}
+
+export async function hasHash(path: string, sha256: string): Promise<boolean> {
+  const file = await openToRead(path);
+  return file !== null && (await hashStream(file.createReadStream())).sha256 === sha256;
 }

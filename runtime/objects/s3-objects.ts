@@ -6,8 +6,8 @@ import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import type { Clock } from '#runtime/actor/host.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
-import { StreamHash, hashStream } from '../chunks/stream-hash.ts';
-import { joinChunks } from './fixed-parts.ts';
+import { StreamHash, hashStream } from './stream-hash.ts';
+import { joinChunks } from '../chunks/fixed-parts.ts';
 import { boundsOf, checkedName, checkExpectation, checkHashes, checkReceived, checkRef, checkTtl, tooLarge } from './validation.ts';
 import { isSha256, objectKey, type ObjectRef, type Objects, type SignedRequest } from './objects.ts';
 import { type PartUpload, type S3Bucket, s3Bucket } from './s3-bucket.ts';

@@ -3,8 +3,8 @@ import { Readable } from 'node:stream';
 import { GridError } from '#runtime/errors.ts';
 import type { Log } from '#runtime/observe/log.ts';
 
-import { StreamHash } from '../chunks/stream-hash.ts';
-import { joinChunks } from './fixed-parts.ts';
+import { StreamHash } from './stream-hash.ts';
+import { joinChunks } from '../chunks/fixed-parts.ts';
 import { boundsOf } from './validation.ts';
 import type { ByteRange, ObjectReader, Objects } from './objects.ts';
 

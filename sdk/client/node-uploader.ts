@@ -7,8 +7,8 @@ import { diskFile } from '#runtime/files/disk-file.ts';
 import { LinkSpeed } from '#runtime/net/link-speed.ts';
 import { measuredUpload } from '#runtime/net/measured-transfer.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
-import { joinChunks } from '#runtime/objects/fixed-parts.ts';
-import { MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
+import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
+import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 
 import { BATCH_UPLOADS } from './api/data.ts';
 import { awaitRestart, type RestartOptions } from './follow.ts';

@@ -1,6 +1,6 @@
 import type { ObjectRef } from '#contract/primitives.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
-import { cutIntoBatches, MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
+import { cutIntoBatches, MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 
 import type { PackedObject } from './pack/packed-object.ts';
 import { type BatchTransport, findMissing, uploadBatch } from './upload-batch.ts';

@@ -2,7 +2,7 @@ import { MAX_ASKED_OBJECTS } from '#contract/data/uploads.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { ChunkedUpload } from '#runtime/chunks/upload-chunks.ts';
 import { GridError, nullIfNotFound } from '#runtime/errors.ts';
-import { batchHead, batchLength } from '#runtime/objects/object-batch.ts';
+import { batchHead, batchLength } from '#runtime/chunks/object-batch.ts';
 
 import type { PackedObject } from './pack/packed-object.ts';
 import { changedDuringUpload } from './upload-object.ts';

@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream';
 
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { joinChunks } from '#runtime/objects/fixed-parts.ts';
+import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import type { ObjectRef, Objects, SignedRequest } from '#runtime/objects/objects.ts';
 import { checkReceived } from '#runtime/objects/validation.ts';
 

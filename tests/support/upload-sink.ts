@@ -7,6 +7,9 @@ import { onTestFinished } from 'vitest';
 
 import { type JobSpec, mapShardCount, Submission } from '#contract/jobs/job-spec.ts';
 import { ObjectRef } from '#contract/primitives.ts';
+import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
+import { MAX_BATCH_LENGTH, splitBatch } from '#runtime/chunks/object-batch.ts';
+import { decodedBody, ENCODING_HEADER } from '#runtime/net/deflate-blocks.ts';
 
 export interface UploadSink {
   /** The environment that points the CLI at it. */
@@ -27,6 +30,13 @@ export async function uploadSink(): Promise<UploadSink> {
     if (request.url === '/api/objects') {
       const { sha256 } = ObjectRef.parse(await json(request));
       return sink.objects.has(sha256) ? { state: 'present' } : { state: 'missing', put: { method: 'PUT', url: '/put', headers: {} } };
+    }
+    if (request.url === '/api/objects/missing')
+      return { missing: (await json(request)).objects.map(({ sha256 }) => sha256).filter((sha256) => !sink.objects.has(sha256)) };
+    if (request.url === '/api/objects/batch') {
+      const batch = await joinChunks(decodedBody(request, request.headers[ENCODING_HEADER], MAX_BATCH_LENGTH));
+      for (const { bytes } of splitBatch(batch)) sink.objects.set(createHash('sha256').update(bytes).digest('hex'), bytes.length);
+      return {};
     }
     if (request.url === '/api/jobs') {
       const { id, spec } = Submission.parse(await json(request));

@@ -9,7 +9,7 @@ import { type ImportedObject, type JobBuckets, splitBucketUrl } from '#contract/
 import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_SOURCE_FILES } from '#contract/jobs/job-sources.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
-import { StreamHash } from '#runtime/chunks/stream-hash.ts';
+import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { jsonArray } from '#runtime/json-array.ts';

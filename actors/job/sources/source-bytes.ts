@@ -2,10 +2,10 @@ import { buffer } from 'node:stream/consumers';
 
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
 import { hashChunk } from '#runtime/chunks/hash-chunk.ts';
-import { StreamHash } from '#runtime/chunks/stream-hash.ts';
+import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { GridError } from '#runtime/errors.ts';
 import { encodeListing, type Entry } from '#runtime/files/file-set.ts';
-import { fixedParts } from '#runtime/objects/fixed-parts.ts';
+import { fixedParts } from '#runtime/chunks/fixed-parts.ts';
 import type { ByteRange, Objects } from '#runtime/objects/objects.ts';
 
 /** The job fails with this message. Any other error is a fault of the moment, and the start is tried again. */

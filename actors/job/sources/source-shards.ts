@@ -1,6 +1,6 @@
 import { MAX_PACKS, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
 import { MIB, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
-import { StreamHash } from '#runtime/chunks/stream-hash.ts';
+import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { encodeListing } from '#runtime/files/file-set.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';

@@ -5,9 +5,9 @@ import { setTimeout } from 'node:timers/promises';
 import type { CompletedPart, S3 } from '@aws-sdk/client-s3';
 
 import { MIB } from '#contract/primitives.ts';
-import { md5Of } from '#runtime/chunks/stream-hash.ts';
+import { md5Of } from '#runtime/objects/stream-hash.ts';
 import { machineNetwork, type Network } from '#runtime/net/route.ts';
-import { fixedParts, joinChunks } from '#runtime/objects/fixed-parts.ts';
+import { fixedParts, joinChunks } from '#runtime/chunks/fixed-parts.ts';
 
 import { BucketError, requestError } from './bucket-error.ts';
 import { contentTypeOf } from './content-type.ts';

@@ -3,7 +3,7 @@ import { buffer } from 'node:stream/consumers';
 
 import { RECORDS } from '#contract/jobs/results-layout.ts';
 import { MIB, type ObjectRef } from '#contract/primitives.ts';
-import { hashStream } from '#runtime/chunks/stream-hash.ts';
+import { hashStream } from '#runtime/objects/stream-hash.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { BucketMethods, BucketPlace, BucketWrite } from '#store/buckets.ts';

@@ -5,7 +5,7 @@ import { GridError } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
 import { verify } from '#runtime/identity/verify.ts';
-import { batchHead, batchLength } from '#runtime/objects/object-batch.ts';
+import { batchHead, batchLength } from '#runtime/chunks/object-batch.ts';
 
 /** The permission for a chunked upload or a batch, which travels in its URL with the grid's signature. */
 export interface UploadGrant {

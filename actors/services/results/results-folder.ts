@@ -2,7 +2,7 @@ import type { JobSummary } from '#contract/api/live.ts';
 import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
 import * as layout from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
-import { StreamHash } from '#runtime/chunks/stream-hash.ts';
+import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { GridError } from '#runtime/errors.ts';
 import { type FileEntry, FileSetError, type FileSetReader, mismatchError, outputsProblem, readFileSet } from '#runtime/files/file-set.ts';
 import { foldedName } from '#runtime/files/relative-path.ts';

@@ -2,7 +2,7 @@ import { sizeText } from '#contract/data/size-text.ts';
 import { deleteCommand, type TenantStorage } from '#contract/data/storage.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { totalSize } from '#runtime/objects/object-batch.ts';
+import { totalSize } from '#runtime/chunks/object-batch.ts';
 import { isFull, MEASURED_MS, type StorageLevel, type StorageMethods } from '#store/tenant-policy.ts';
 
 /** Storage quotas (decision 0082). New data is refused here, and the store's claim holds back the shards of a full tenant. */

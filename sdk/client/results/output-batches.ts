@@ -2,7 +2,7 @@ import { hash } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
 
 import { MeasuredDownload } from '#runtime/net/measured-transfer.ts';
-import { batchLength, cutIntoBatches, MAX_BATCH_BYTES, splitBatch } from '#runtime/objects/object-batch.ts';
+import { batchLength, cutIntoBatches, MAX_BATCH_BYTES, splitBatch } from '#runtime/chunks/object-batch.ts';
 
 import { bytesOf, type GridClient } from '../grid-client.ts';
 import { type AcceptedShard, type OpenOutput, outputBytes } from './shard-output.ts';

@@ -11,7 +11,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { FileEntry } from '#runtime/files/file-set.ts';
 import { writeNewFile } from '#runtime/files/write-chunks.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
-import { MAX_BATCH_BYTES } from '#runtime/objects/object-batch.ts';
+import { MAX_BATCH_BYTES } from '#runtime/chunks/object-batch.ts';
 import { isAlive } from '#runtime/os/processes.ts';
 
 import { interruptedIn, savedOutputsIn } from './earlier-bytes.ts';

@@ -4,8 +4,8 @@ import path from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { IS_IN_BLOCKS, toBlocks } from '#runtime/net/deflate-blocks.ts';
-import { joinChunks } from '#runtime/objects/fixed-parts.ts';
-import { batchHead, MAX_BATCH_BYTES, MAX_BATCH_OBJECTS } from '#runtime/objects/object-batch.ts';
+import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
+import { batchHead, MAX_BATCH_BYTES, MAX_BATCH_OBJECTS } from '#runtime/chunks/object-batch.ts';
 import { createGridClient } from '#sdk/client/grid-client.ts';
 import { bytesObject } from '#sdk/client/pack/packed-object.ts';
 import { uploadAll } from '#sdk/client/upload-all.ts';
@@ -24,7 +24,8 @@ const batchOf = (...all: Uint8Array[]) => Buffer.concat(all.flatMap((bytes) => [
 
 async function send(body: Uint8Array, { key = grid.adminKey, headers = {}, method = 'POST', at = '/api/objects/batch' } = {}) {
   const all = { authorization: `Bearer ${key}`, 'content-type': 'application/octet-stream', ...headers };
-  return (await fetch(grid.url + at, { method, headers: all, body })).json();
+  const init = { method, headers: all, body };
+  return (await fetch(grid.url + at, init)).json();
 }
 
 it('a client sends only what the grid lacks, on both sides of each limit of a batch', async () => {

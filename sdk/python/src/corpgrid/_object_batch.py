@@ -1,4 +1,4 @@
-"""Small objects in one request or response (runtime/objects/object-batch.ts)."""
+"""Small objects in one request or response (runtime/chunks/object-batch.ts)."""
 
 from __future__ import annotations
 

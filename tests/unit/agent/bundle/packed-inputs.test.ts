@@ -5,7 +5,7 @@ import { createServer } from 'node:http';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { objectBytes } from '#agent/bundle/fetch-object.ts';
-import { joinChunks } from '#runtime/objects/fixed-parts.ts';
+import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { TIMERS } from '#sdk/client/grid-client.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
 

@@ -39,7 +39,7 @@ describe('large input', { timeout: 300_000 }, () => {
     const sink = await submit(await folderWith({ 'a.csv': `id\n${NUMBERS.join('\n')}\n` }), '--no-workdir', '--csv', 'a.csv');
     const rows = NUMBERS.map((id, n) => `{"values":["${id}"],"line":${n + 2}}\n`).join('');
     expect(tableIn(sink)).toMatchObject({ count: ROWS, object: { sha256: sha256Of(rows) }, packs: [] });
-    expect(sink.requests).toEqual(['POST /api/objects', 'PUT /put', 'POST /api/jobs']);
+    expect(sink.requests).toEqual(['POST /api/objects/missing', 'POST /api/objects/batch', 'POST /api/jobs']);
   });
 
   it('100,000 small files are one pack, and too many for a default working directory', async () => {

@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { BLOCK_BYTES, decodedBody, toBlocks } from '#runtime/net/deflate-blocks.ts';
 import { LinkSpeed } from '#runtime/net/link-speed.ts';
 import { MeasuredDownload, measuredUpload } from '#runtime/net/measured-transfer.ts';
-import { fixedParts, joinChunks } from '#runtime/objects/fixed-parts.ts';
+import { fixedParts, joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
 
 const text = (size: number) => Buffer.from(seededBytes(size).join(' ')).subarray(0, size);

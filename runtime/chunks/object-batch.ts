@@ -1,5 +1,5 @@
 import { GridError } from '../errors.ts';
-import type { HeldObject, ObjectRef } from './objects.ts';
+import type { HeldObject, ObjectRef } from '../objects/objects.ts';
 
 /**
  * A batch carries small objects in one request or response. For each object it has the SHA-256 (32 bytes), the size (32 bits,

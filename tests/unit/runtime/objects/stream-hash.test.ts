@@ -2,7 +2,7 @@ import { hash } from 'node:crypto';
 
 import { expect, it } from 'vitest';
 
-import { HASH_BLOCK_BYTES, hashStream, md5Of, StreamHash } from '#runtime/chunks/stream-hash.ts';
+import { HASH_BLOCK_BYTES, hashStream, md5Of, StreamHash } from '#runtime/objects/stream-hash.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
 
 const SIZES = [3 * HASH_BLOCK_BYTES + 7, 0, 1, 100_000, HASH_BLOCK_BYTES, HASH_BLOCK_BYTES + 1, 2 * HASH_BLOCK_BYTES];

@@ -1,18 +1,18 @@
 import path from 'node:path';
 
-import { type Benchmark, type BenchmarkOptions, type Findings, median, merged, type Part } from './benchmark.ts';
-import { measureCorpgrid } from './commands/measure.ts';
-import { type Contender, CORES, startOnGrid, startPeer } from './functions/contender.ts';
-import { measureJob, onManySlots, onTwoSlots, withGarage, withTls } from './speed-up/costs.ts';
-import { DOCUMENTS, openGrid, PHOTOS, warmUp, type Workload, writeInputs } from './speed-up/file-job.ts';
-import { photosOnLink, textOnLink } from './speed-up/slow-link.ts';
+import { type Benchmark, type BenchmarkOptions, type Findings, median, merged, type Part } from '../benchmark.ts';
+import { measureCorpgrid } from '../commands/measure.ts';
+import { type Contender, CORES, startOnGrid, startPeer } from '../functions/contender.ts';
+import { measureJob, onManySlots, onTwoSlots, withGarage, withTls } from './costs.ts';
+import { DOCUMENTS, openGrid, PHOTOS, warmUp, type Workload, writeInputs } from './file-job.ts';
+import { photosOnLink, textOnLink } from './slow-link.ts';
 
 const FLEET = { agents: 4, slots: 64, shardSeconds: 2 };
 
 async function busySlots(workload: Workload): Promise<Part> {
   const { agents, slots, shardSeconds } = FLEET;
   await using grid = await openGrid();
-  const program = path.join(import.meta.dirname, 'speed-up', 'simulated-agent.main.ts');
+  const program = path.join(import.meta.dirname, 'simulated-agent.main.ts');
   for (let n = 0; n < agents; n++) await grid.startAgent(`simulated-${n}`, { slots, program });
   await warmUp(grid);
   const { figures } = await measureJob(grid, writeInputs(grid.folder, workload), shardSeconds);

@@ -1,7 +1,7 @@
 import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 
-import { hashChunk } from './hash-chunk.ts';
+import { hashChunk } from '../chunks/hash-chunk.ts';
 import type { HashRequest } from './stream-hash.main.ts';
 
 /** A shorter stream is hashed in one call on Node's thread pool, which cannot continue a hash. A longer one needs a worker thread. */

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { fixedParts } from '#runtime/objects/fixed-parts.ts';
+import { fixedParts } from '#runtime/chunks/fixed-parts.ts';
 
 it.each([
   [[], []],
