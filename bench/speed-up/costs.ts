@@ -107,5 +107,9 @@ export async function withGarage(workload: Workload): Promise<Part> {
   const { endpoint, bucket, region, accessKeyId, secretAccessKey } = garage.settings;
   const keys = { S3_ACCESS_KEY_ID: accessKeyId, S3_SECRET_ACCESS_KEY: secretAccessKey };
   const environment = { S3_ENDPOINT: endpoint, S3_BUCKET: bucket, S3_REGION: region, ...keys };
-  return compareOnManySlots(workload, { environment }).finally(() => garage.end());
+  try {
+    return await compareOnManySlots(workload, { environment });
+  } finally {
+    await garage.end();
+  }
 }
