@@ -1,4 +1,5 @@
 import { DEPLOYMENT } from './testing/deployment-tools.ts';
+import { PEERS } from './testing/peer-tools.ts';
 import { hasPackages, inSystem, IS_X64, onPath } from './testing/tool-checks.ts';
 import type { Tool } from './testing/tool.ts';
 
@@ -106,9 +107,10 @@ const WORKLOADS: readonly Tool[] = [
   {
     name: 'workloads',
     check: inSystem('make gcc python3 ffmpeg convert'),
-    files: ['unit/agent/drivers/process/real-programs.slow', 'integration/{commands,photos,platforms/seatbelt}.slow'],
+    files: ['unit/agent/drivers/process/real-programs.slow', 'integration/{commands,platforms/seatbelt}.slow'],
     recipe: { apt: 'make gcc libc6-dev python3 ffmpeg imagemagick' },
   },
+  { name: 'imagemagick', check: inSystem('convert'), files: ['integration/photos.slow'], recipe: { apt: 'imagemagick' } },
   {
     name: 'everyday-programs',
     check: `${inSystem('make ninja cmake g++ m4 git patch zip unzip xz cpio rsync sqlite3 pytest-3 Rscript ruby lua5.4 gawk jq bc file convert dot')}; test -e /usr/share/i18n/locales/en_US`,
@@ -478,23 +480,6 @@ const PLATFORMS: readonly Tool[] = [
   },
   { name: 'wixl', check: onPath('wixl'), files: ['integration/platforms/msi.slow'], recipe: { apt: 'wixl' } },
   { name: 'msibuild', check: onPath('msibuild'), files: ['integration/platforms/msi.slow'], recipe: { apt: 'msitools' } },
-];
-
-/** The baselines of benchmarks. */
-const PEERS: readonly Tool[] = [
-  { name: 'rsync', check: 'rsync --version', recipe: { apt: 'rsync' } },
-  { name: 'parallel', check: 'parallel --version', recipe: { apt: 'parallel' } },
-  {
-    name: 'sshd',
-    check: 'ssh -V && test -x "${CORPGRID_SSHD:-/usr/sbin/sshd}" && (test "$(id -u)" != 0 || id sshd)',
-    variable: ['CORPGRID_SSHD', 'usr/sbin/sshd'],
-    recipe: {
-      apt: 'openssh-client libwrap0',
-      unpack: 'openssh-server',
-      // As root, sshd needs the account for privilege separation that Debian's package would create.
-      script: 'test "$(id -u)" != 0 || id sshd || useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd',
-    },
-  },
 ];
 
 export const TOOLS: readonly Tool[] = [...SYSTEM, ...SERVERS, ...WORKLOADS, ...GPUS, ...MODELS, ...PLATFORMS, ...DEPLOYMENT, ...PEERS];
