@@ -13,7 +13,7 @@ import { measuredUpload } from '#runtime/net/measured-transfer.ts';
 import { pinnedFetch } from '#runtime/net/pinned.ts';
 import { Try, withRetries } from '#runtime/net/resumable.ts';
 import { STREAMED_BODY } from '#runtime/net/streamed-body.ts';
-import { batchHead } from '#runtime/chunks/object-batch.ts';
+import { batchHead, batchLength } from '#runtime/chunks/object-batch.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 
 import { hashFile } from './fetch-object.ts';
@@ -30,9 +30,12 @@ const SLOW_DISK_BYTES_PER_MS = 10_000;
 /** The size of each piece of a request's body. A slow link must be able to send one before the upload counts as stalled. */
 const SEND_BYTES = 64 * 1024;
 const MAX_CACHED_CHUNK_LISTS = 16;
+/** The limit for all batches in memory. A further batch fails, and its outputs are then streamed from the disk. */
+const MAX_HELD_BYTES = 128 * 1024 ** 2;
 
 type RequestBody = NonNullable<UploadRequest['body']>;
 
+let heldBytes = 0;
 /** The chunk lists of the outputs that wait for their upload, by hash. A missing one is made again. */
 const lists = new Map<string, ChunkList>();
 
@@ -73,15 +76,27 @@ export interface WaitingOutput {
 }
 
 /** Uploads small outputs in one request. If that fails, `uploadOutput` finds out whether one of the files is damaged. */
-export async function uploadBatch(outputs: readonly WaitingOutput[], put: SignedRequest, transfer: Transfer): Promise<void> {
-  // The files are read first, because the journal removes that of an attempt which is stopped during the upload.
+export function uploadBatch(outputs: readonly WaitingOutput[], put: SignedRequest, transfer: Transfer): Promise<void> {
+  const size = batchLength(outputs.map(({ output }) => output));
+  return whileAllowed(transfer, async (allowed) => {
+    try {
+      if ((heldBytes += size) > MAX_HELD_BYTES) throw new Error('too many outputs wait for their upload');
+      const batch = await readBatch(outputs);
+      await sendWhole(put, () => ({ size: batch.length, bytes: [batch] }), allowed);
+    } finally {
+      heldBytes -= size;
+    }
+  });
+}
+
+/** The files are read first, because the journal removes that of an attempt which is stopped during the upload. */
+async function readBatch(outputs: readonly WaitingOutput[]): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
   for (const { file, output } of outputs) {
     parts.push(batchHead(output));
     for await (const chunk of fileChunks(file, output.size)) parts.push(chunk);
   }
-  const batch = Buffer.concat(parts.splice(0));
-  await whileAllowed(transfer, (allowed) => sendWhole(put, () => ({ size: batch.length, bytes: [batch] }), allowed));
+  return Buffer.concat(parts);
 }
 
 async function whileAllowed(transfer: Transfer, run: (transfer: Transfer) => Promise<void>): Promise<void> {

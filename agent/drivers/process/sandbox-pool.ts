@@ -99,6 +99,7 @@ export function createSandboxPool({
 
   function lend(opened: OpenSandbox, own: WorkPlan, isWarm: boolean): BorrowedSandbox {
     const { tree, shared, key, oomKills, copied } = opened;
+    if (!isWarm && lent.size + idle.size === 0) maxIdle = MAX_IDLE_SANDBOXES;
     maxIdle = Math.max(maxIdle, lent.add(opened).size);
     return {
       tree,
