@@ -2,6 +2,19 @@
 export class EarlyDownloads {
   /** Resolves when all downloads so far have ended. */
   ended: Promise<unknown> = Promise.resolve();
+  /** The signal for the downloads. */
+  readonly signal: AbortSignal;
+  readonly #stopped = new AbortController();
+
+  constructor(signal: AbortSignal) {
+    this.signal = AbortSignal.any([signal, this.#stopped.signal]);
+  }
+
+  /** Ends the downloads, so that an error does not wait for them. */
+  async stop(): Promise<void> {
+    this.#stopped.abort();
+    await this.ended;
+  }
 
   /** Takes a download that never rejects, and waits for the earlier ones. */
   async add(download: Promise<void> | undefined): Promise<void> {

@@ -58,13 +58,13 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
   if (!options.wait) return commands.forEach((command) => print(`results: ${command}`));
   if (outlivesTerminal()) process.once('SIGHUP', () => note(`hangup ignored; if this process ends, ${wayBack}`));
   await interruptible(async (signal) => {
-    const early = new EarlyDownloads();
+    const early = new EarlyDownloads(signal);
     const stagings = new Map(Array.from(options.out === undefined ? [] : folders, ([id, out]) => [id, new Staging(path.resolve(out))]));
     try {
       const ended = await showPipelineProgress(client, submitted, signal, (id) => {
         const staging = stagings.get(id);
-        const open = outputOpener(client, id, signal);
-        return staging && (async (reports, job) => (isOver(job) ? undefined : early.add(staging.addEarly(reports, open, signal))));
+        const open = outputOpener(client, id, early.signal);
+        return staging && (async (reports, job) => (isOver(job) ? undefined : early.add(staging.addEarly(reports, open, early.signal))));
       });
       await options.upload?.finish(ended, signal);
       await early.ended;
@@ -93,7 +93,7 @@ export async function finishPipeline(client: GridClient, submitted: readonly Job
       if (!(cause instanceof GridError) || cause.status < 500) throw cause;
       throw new GridError(cause.code, cause.message, { fix: `the jobs stay on the grid; ${wayBack}`, cause });
     } finally {
-      await early.ended;
+      await early.stop();
       for (const staging of stagings.values()) await staging.remove();
     }
   });

@@ -59,13 +59,13 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
   const staging = prefix === undefined && (!isStdout || options.out !== undefined) ? new Staging(folder) : undefined;
   const whileAttached = submitted.session && options.cancels ? (await import('./run/run-session.ts')).whileInSession : whileFollowing;
   await whileAttached(client, submitted, options, async (signal) => {
-    const open = outputOpener(client, submitted.id, signal);
     const untilOver = (): Promise<JobSummary> => followJob(client, submitted.id, {}, signal);
     const printer = prints ? new OutputPrinter(outputOpener(client, submitted.id, signal, untilOver), signal) : undefined;
-    const early = new EarlyDownloads();
+    const early = new EarlyDownloads(signal);
+    const open = outputOpener(client, submitted.id, early.signal);
     async function onReports(reports: readonly ShardReport[], job: JobSummary): Promise<void> {
       await printer?.print(reports);
-      if (!isOver(job)) await early.add(staging?.addEarly(reports, open, signal));
+      if (!isOver(job)) await early.add(staging?.addEarly(reports, open, early.signal));
     }
     try {
       const followed = await followToEnd(client, submitted, { signal, onReports, isMidLine: () => printer?.isMidLine === true });
@@ -99,7 +99,7 @@ export async function deliver(client: GridClient, submitted: JobSummary, options
         process.exitCode = EXIT.failed;
       }
     } finally {
-      await early.ended;
+      await early.stop();
       await staging?.remove();
     }
   });
