@@ -390,8 +390,9 @@ def _read(response: HTTPResponse, received: _Download | None, link: LinkSpeed) -
         received.file.truncate()
     started = time.perf_counter()
     if response.getheader(ENCODING_HEADER) is None:
-        wire_bytes = response.length or 0
+        before = received.file.tell()
         shutil.copyfileobj(response, received.file)
+        wire_bytes = received.file.tell() - before
     else:
         wire_bytes = copy_blocks(response, *received)
     if response.length:
