@@ -122,7 +122,7 @@ describe.each(['disk', 'S3'])('large objects on %s', { timeout: 120_000 }, (kind
     const { stdout, stderr } = await corpgrid(cwd, 'run', '--no-workdir', '--each', 'large', '--', 'sha256sum', '{file}');
     expect([stdout, stderr]).toEqual([`${refOf(bytes).sha256}  large\n`, expect.stringContaining('already on the grid')]);
     const above = { sha256: 'a'.repeat(64), size: 5 * 1024 * MIB };
-    expect(Object.keys(await grid.client.offerObject(above))).toEqual(['state', 'chunked']);
+    expect(Object.keys(await grid.client.offerObject(above))).toEqual(['state', 'chunked', 'takesBlocks']);
   });
 });
 
