@@ -160,8 +160,16 @@ async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer, cache
   }
 }
 
-/** One shard for each item. With `placeFiles` it is in the shard's working directory; otherwise it is standard input. */
-export async function packFileTable(packing: Packing, items: readonly ShardItem[], placeFiles: boolean): Promise<ShardTable> {
+/**
+ * One shard for each item. With `placeFiles` it is in the shard's working directory; otherwise it is standard input.
+ * `smallFirst` gives the table of clients up to version 0.3.0, in which the packs of small files precede the others.
+ */
+export async function packFileTable(
+  packing: Packing,
+  items: readonly ShardItem[],
+  placeFiles: boolean,
+  { smallFirst = false } = {},
+): Promise<ShardTable> {
   if (items.length > MAX_SHARDS) {
     const message = `${counted(items.length, 'file')} match; the limit of one job is ${counted(MAX_SHARDS, 'shard')}`;
     throw new GridError('TOO_LARGE', message, { fix: 'split them into several jobs' });
@@ -189,6 +197,7 @@ export async function packFileTable(packing: Packing, items: readonly ShardItem[
   const packs = planPacks(files).map((members, index): Pack => ({ members, index, hash: createSha256(), size: 0 }));
   const packByFirstFile = new Map(packs.map((pack) => [pack.members[0], pack]));
   const table = new TableWriter(packing, LABEL);
+  if (smallFirst) for (const { index } of packs) table.numberOf(index);
 
   /** Adds the file to the hash and the chunk list of its pack, and returns its own hash. */
   async function hashInto(pack: Pack, file: FoundFile): Promise<string> {

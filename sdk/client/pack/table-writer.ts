@@ -39,7 +39,7 @@ export class TableWriter {
         throw refuse('has a value with U+0000 or an unpaired surrogate, which no argument can hold', 'remove that character');
       }
     }
-    const data = row.data && { ...row.data, pack: this.#numberOf(row.data.pack) };
+    const data = row.data && { ...row.data, pack: this.numberOf(row.data.pack) };
     const bytes = Buffer.from(`${JSON.stringify(data ? { ...row, data } : row)}\n`);
     if (bytes.length > MAX_ROW_BYTES) throw refuse(`has more than ${sizeText(MAX_ROW_BYTES)} of values`, PASS_AS_FILES);
     if (this.count === MAX_SHARDS) {
@@ -53,7 +53,8 @@ export class TableWriter {
     this.count += 1;
   }
 
-  #numberOf(pack: number): number {
+  /** A pack gets the next number at its first use. */
+  numberOf(pack: number): number {
     const number = this.#packNumbers.get(pack) ?? this.#packNumbers.size;
     this.#packNumbers.set(pack, number);
     return number;

@@ -6,6 +6,7 @@ import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
 import { JobFile } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { RECORDS } from '#contract/jobs/results-layout.ts';
+import type { ShardTable } from '#contract/jobs/shard-table.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { type Entry, readFileSet } from '#runtime/files/file-set.ts';
@@ -19,7 +20,7 @@ import { packBundles } from '../pack/pack-bundles.ts';
 import { packTimes } from '../pack/pack-times.ts';
 import type { PackedObject } from '../pack/packed-object.ts';
 import { Packing, type PackOptions } from '../pack/packing.ts';
-import { listShardFolders } from '../pack/shard-folders.ts';
+import { listShardFolders, type ShardItem } from '../pack/shard-folders.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { shardReportsOf } from '../results/fetch-results.ts';
 
@@ -88,7 +89,7 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     const packed = await packBundles(packing, { ...file, inputs: work.inputs }, items);
     for (const { location } of items) packing.locations.push(location);
     const hasAllShards = shardFiles.length > 0 && items.length === shardFiles.length;
-    const table = hasAllShards ? await packFileTable(packing, items, true) : undefined;
+    const table = hasAllShards ? await packComparableTable(packing, items, files.table) : undefined;
 
     const packedInputs = packed.filter(({ readOnly }) => readOnly === true);
     const replaced = new Map(presentInputs.map(([bundle], n) => [bundle, packedInputs[n]]));
@@ -124,6 +125,14 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     packing.close();
     throw error;
   }
+}
+
+/** Unchanged files must give the submitted table, also if a client up to version 0.3.0 has numbered its packs. */
+async function packComparableTable(packing: Packing, items: readonly ShardItem[], submitted: JobFiles['table']): Promise<ShardTable> {
+  const table = await packFileTable(packing, items, true);
+  const known = new Set(submitted?.packs.map(({ sha256 }) => sha256));
+  const mayBeReordered = table.object.sha256 !== submitted?.object.sha256 && table.packs.every(({ sha256 }) => known.has(sha256));
+  return mayBeReordered ? packFileTable(packing, items, true, { smallFirst: true }) : table;
 }
 
 function filesOf(bundle: ListedBundle | undefined): string[] {
