@@ -33,7 +33,8 @@ it('ImageMagick converts 500 JPEG files on two agents, with the bytes of the loc
   });
 
   const files = ['--no-workdir', '--each', 'photos/*.jpg', '--output', '{name}'];
-  const { code, stderr } = await corpgrid('run', ...files, '--', CONVERT, '{file}', ...RESIZE, '{name}');
+  const run = () => corpgrid('run', ...files, '--', CONVERT, '{file}', ...RESIZE, '{name}');
+  const { code, stderr } = await run();
 
   expect(code, stderr).toBe(0);
   const local = await hashesIn('local');
@@ -42,4 +43,15 @@ it('ImageMagick converts 500 JPEG files on two agents, with the bytes of the loc
   expect((await readdir(path.join(folder, 'results'))).filter((name) => name.endsWith('.jpg'))).toHaveLength(NAMES.length);
   const receipts = await readFile(path.join(folder, 'results', 'receipts.json'), 'utf8');
   expect(devices.filter((device) => receipts.includes(device))).toEqual(devices);
+
+  await convert('photos/photo 7.jpg', '-negate', 'photos/photo 7.jpg');
+  await convert('photos/photo 7.jpg', ...RESIZE, 'local/photo 7.jpg');
+  const second = await run();
+
+  expect(second.code, second.stderr).toBe(0);
+  expect(second.stderr).toContain('uploaded, the rest already on the grid');
+  expect(stderr + second.stderr).not.toContain('warning');
+  const edited = await hashesIn('local');
+  expect(edited[7]).not.toBe(local[7]);
+  expect(await hashesIn('results')).toEqual(edited);
 });
