@@ -1,6 +1,6 @@
 // Runs a client command from the CLI's bundle, in this process (docs/decisions/0036-the-npm-package.md). Plain JavaScript for Node 20.
 // scripts/package/bundle-cli.ts describes the bundle's format.
-import { CACHE_FOLDER, IS_CLONE, ROOT } from '../../runtime/programs/locations.js';
+import { CACHE_FOLDER, clientCache, IS_CLONE, ROOT } from '../../runtime/programs/locations.js';
 import { renameSync } from '../../runtime/programs/rename-sync.js';
 
 // An `import` would also load what these modules export lazily.
@@ -12,7 +12,11 @@ export const BUNDLED_COMMANDS =
   environments builders verify log deployments devices cluster pardon drain undrain revoke trust batches usage prices events secrets tenants
   actors objects`.split(/\s+/);
 
-export const BUNDLE_FILE = path.join(IS_CLONE ? CACHE_FOLDER : ROOT, 'cli', 'bundle.js');
+const INSTALLED_BUNDLE = path.join(IS_CLONE ? CACHE_FOLDER : ROOT, 'cli', 'bundle.js');
+const CACHE = clientCache('cli');
+// A user's cache may serve several clones.
+const OWN_FOLDER = IS_CLONE && CACHE !== path.dirname(INSTALLED_BUNDLE) ? `${CACHE}-${fs.statSync(ROOT).ino}` : CACHE;
+export const BUNDLE_FILE = IS_CLONE ? path.join(OWN_FOLDER, 'bundle.js') : INSTALLED_BUNDLE;
 
 /** The bundle and its cache only save time, so no error of theirs ends a command. */
 function ifPossible(work) {
@@ -30,8 +34,8 @@ export function stampOf(file) {
 }
 
 /** The file is read once, so a build that replaces it does not affect a running command. Undefined if it is cut off or stale. */
-function currentBundle() {
-  const bytes = fs.readFileSync(BUNDLE_FILE);
+function currentBundle(file = BUNDLE_FILE) {
+  const bytes = fs.readFileSync(file);
   const start = bytes.indexOf('\n');
   const { inputs, size, ...header } = JSON.parse(bytes.toString('utf8', '//'.length, start));
   const isUnchanged = ([name, stamp]) => stampOf(`${ROOT}/${name}`).every((value, n) => value === stamp[n]);
@@ -65,7 +69,7 @@ function saveCache(file, bytes) {
  * at the exit. It starts with the bundle's hash, because V8 compares only the source's length, and with the number of chunks that it covers.
  */
 function compile({ code, sha256 }, command, loaded) {
-  const file = path.join(CACHE_FOLDER, 'cli', `${process.version}-${process.arch}-${command}.cache`);
+  const file = path.join(OWN_FOLDER, `${process.version}-${process.arch}-${command}.cache`);
   const found = ifPossible(() => fs.readFileSync(file));
   const cachedData = found?.toString('latin1', 0, sha256.length) === sha256 ? found.subarray(sha256.length + 1) : undefined;
   const script = new vm.Script(code, { filename: BUNDLE_FILE, cachedData });
@@ -80,14 +84,15 @@ export async function runBundle({ mayBuild }) {
   const [command, ...args] = process.argv.slice(2);
   // A local run needs the agent's code.
   if (!BUNDLED_COMMANDS.includes(command) || args.includes('--local')) return false;
-  const bundle = ifPossible(currentBundle) ?? (mayBuild && IS_CLONE ? ifPossible(buildBundle) : undefined);
+  const found = ifPossible(currentBundle) ?? ifPossible(() => currentBundle(INSTALLED_BUNDLE));
+  const bundle = found ?? (mayBuild && IS_CLONE ? ifPossible(buildBundle) : undefined);
   // The launcher must first install the packages of a changed lockfile.
   if (bundle === undefined || (!mayBuild && !bundle.matchesLockfile)) return false;
   const loaded = new Map();
   const chunks = compile(bundle, command, loaded).runInThisContext();
   function load(name) {
     if (!loaded.has(name) && name in chunks) chunks[name](loaded.set(name, {}).get(name), load, new URL('../..', import.meta.url));
-    return loaded.get(name) ?? getBuiltinModule(name) ?? getBuiltinModule('node:module').createRequire(BUNDLE_FILE)(name);
+    return loaded.get(name) ?? getBuiltinModule(name) ?? getBuiltinModule('node:module').createRequire(INSTALLED_BUNDLE)(name);
   }
   const { needsNewerNode, runProgram } = load('./main.js');
   if (!mayBuild && needsNewerNode(args)) return false;

@@ -2,19 +2,27 @@ import { randomUUID } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { ifPossible } from '#runtime/errors.ts';
+import { ifPossible, messageOf } from '#runtime/errors.ts';
 import { renameSync } from '#runtime/programs/rename-sync.js';
 
-import { CACHE_FOLDER } from '../programs/locations.js';
+import { clientCache } from '../programs/locations.js';
 
 /**
  * Caches what the client has found when scanning a job's input files, as named texts on disk. The least recently used are evicted, and
  * every failure counts as a cache miss.
  */
 
-const FOLDER = path.join(CACHE_FOLDER, 'scans');
+const FOLDER = clientCache('scans');
 const MAX_ENTRIES = 1_000;
 const MAX_BYTES = 256 * 1024 ** 2;
+
+let writeProblem: string | undefined;
+
+/** A warning for the user, if this process could not write an entry. */
+export function scanCacheWarning(): string | undefined {
+  const fix = 'free some space, or set CORPGRID_CACHE_DIR to a writable folder';
+  return writeProblem && `the next run reads all files again, because their hashes cannot be cached: ${writeProblem}. Fix: ${fix}`;
+}
 
 export function readScan(name: string): string | null {
   const file = path.join(FOLDER, name);
@@ -23,11 +31,15 @@ export function readScan(name: string): string | null {
 }
 
 export function writeScan(name: string, text: string): void {
-  ifPossible(() => {
+  try {
     mkdirSync(FOLDER, { recursive: true, mode: 0o700 });
     const temporary = path.join(FOLDER, randomUUID());
     writeFileSync(temporary, text);
     renameSync(temporary, path.join(FOLDER, name));
+  } catch (error) {
+    writeProblem = messageOf(error);
+  }
+  ifPossible(() => {
     const entries = readdirSync(FOLDER).map((each) => ({ name: each, stats: statSync(path.join(FOLDER, each)) }));
     let bytes = 0;
     for (const [n, entry] of entries.sort((a, b) => b.stats.mtimeMs - a.stats.mtimeMs).entries())

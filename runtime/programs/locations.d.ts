@@ -22,6 +22,9 @@ export const STATE_FOLDER: string;
 /** For downloads that can be repeated: `.programs` in a clone; otherwise `CORPGRID_CACHE_DIR` or the user's cache. It may not exist yet. */
 export const CACHE_FOLDER: string;
 
+/** A folder for what a client caches: in `CACHE_FOLDER`, or in the user's cache if that is read-only or belongs to another user. */
+export function clientCache(name: string): string;
+
 /** Whether this process has the user of a system package's service. */
 export function ownsSystemFolder(): boolean;
 

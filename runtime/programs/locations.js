@@ -1,6 +1,6 @@
 // Where CorpGrid's code is, and where it writes. Plain JavaScript for Node 20: the launcher needs it before anything is installed.
 // locations.d.ts documents the exports.
-import { existsSync, readFileSync, statSync } from 'node:fs';
+import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -70,3 +70,18 @@ function defaultFolders() {
 }
 
 export const { data: DATA_FOLDER, state: STATE_FOLDER, cache: CACHE_FOLDER } = defaultFolders();
+
+/** Whether this user owns the folder and can write to it, or else to the nearest one above it that exists. */
+function isOwnFolder(folder) {
+  try {
+    accessSync(folder, constants.W_OK);
+    return isWindows || statSync(folder).uid === process.getuid();
+  } catch (error) {
+    return error.code === 'ENOENT' && folder !== path.dirname(folder) && isOwnFolder(path.dirname(folder));
+  }
+}
+
+export function clientCache(name) {
+  if (isOwnFolder(path.join(CACHE_FOLDER, name))) return path.join(CACHE_FOLDER, name);
+  return path.resolve(process.env.CORPGRID_CACHE_DIR || userFolders(process.platform, process.env, homeFolder()).cache, name);
+}

@@ -164,7 +164,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
   Launcher: {
     CORPGRID_CACHE_DIR: {
       meaning:
-        "Where the installed package keeps Node, PostgreSQL, engines and the hashes of uploaded folders. Unset: the user's [cache](../start/install.md#folders). A clone ignores it",
+        "Where the installed package keeps Node, PostgreSQL, engines and the hashes of uploaded folders. Unset: the user's [cache](../start/install.md#folders). A clone uses it only for a user who does not own `.programs` or cannot write to it",
     },
     NODE_COMPILE_CACHE: {
       meaning: 'Where Node keeps the compiled code of commands that are not bundled. Unset: in the cache, or in `node_modules` of a clone',

@@ -66,14 +66,23 @@ it('builds again after a killed build, and after the bundle was cut off', async 
   expect([(await start()).printed, (await start()).printed]).toEqual(['launcher c', 'c']);
 });
 
-it('runs the edited sources of a read-only clone', async () => {
+it('runs the edited sources of a read-only clone, and caches in the user’s own folder', async () => {
   await start();
   edit('d');
   const before = readFileSync(at(BUNDLE));
   execFileSync('chmod', ['-R', 'a+rX,a-w', at('')]);
   onTestFinished(() => void execFileSync('chmod', ['-R', 'u+w', at('')]));
   expect(await user.run([process.execPath, at('bin/corpgrid'), '--version'])).toBe('launcher\nd\n');
+  expect(await user.run([process.execPath, at('bin/corpgrid'), '--version'])).toBe('d\n');
   expect(readFileSync(at(BUNDLE)).equals(before)).toBe(true);
+
+  const script = `const cache = await import('${at('runtime/files/scan-cache.ts')}');
+    cache.writeScan('name', 'text');
+    console.log(cache.scanCacheWarning() ?? cache.readScan('name'));`;
+  const scan = [process.execPath, '--input-type=module', '-e', script];
+  expect(await user.run(scan)).toBe('text\n');
+  expect(readdirSync(path.join(user.home, '.cache/corpgrid/scans'))).toEqual(['name']);
+  expect(await user.run(['env', `CORPGRID_CACHE_DIR=${at('cache')}`, ...scan])).toMatch(/cannot be cached: EACCES.*set CORPGRID_CACHE_DIR/);
 });
 
 it('keeps asking the launcher while a bundled package differs from the lockfile', async () => {

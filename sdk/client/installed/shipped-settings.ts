@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 
 import { ifPossible } from '#runtime/errors.ts';
 import type { DebianPackage } from '#runtime/os/debian-packages.ts';
-import { CACHE_FOLDER } from '#runtime/programs/locations.js';
+import { clientCache } from '#runtime/programs/locations.js';
 
 import type { Packing } from '../pack/packing.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
@@ -40,7 +40,7 @@ async function fetchSettings({ name, architecture, version }: DebianPackage, fol
 export async function shippedSettings(packing: Packing, packages: Iterable<DebianPackage>, tree: SystemTree): Promise<FoundFile[]> {
   const files: FoundFile[] = [];
   for (const owner of packages) {
-    const folder = path.join(CACHE_FOLDER, 'shipped-settings', `${owner.name}_${owner.version}`);
+    const folder = path.join(clientCache('shipped-settings'), `${owner.name}_${owner.version}`);
     for (const { path: file } of owner.configurationFiles) {
       if (!tree.refused.has(file) || files.some((other) => `/${other.path}` === file)) continue;
       packing.options.onProgress?.(`getting the original of ${file}`);
