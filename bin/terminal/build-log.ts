@@ -1,8 +1,15 @@
+import { Writable } from 'node:stream';
+
 import type { JobSummary } from '#contract/api/live.ts';
+import { shortId } from '#contract/jobs/short-id.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
 import { followLogs } from '#sdk/client/read-logs.ts';
 
-import { LogPrinter } from './log-printer.ts';
+import { LogPrinter, safeForTerminal } from './log-printer.ts';
+import { note } from './print.ts';
+
+/** The builder's own lines, uv's warnings, and the start of a compilation, which may take minutes. */
+const MAIN_LINE = /^(corpgrid: (?!(resolving|compiling|storing|build steps:) )|warning: | +Building \S+(==| @ ))/;
 
 /** Shows on stderr what the build that a job waits for is doing. */
 export interface BuildLog {
@@ -17,10 +24,37 @@ export function awaitedBuild({ state, environment }: JobSummary): string | undef
   return state === 'queued' && environment?.hash === undefined ? environment?.build : undefined;
 }
 
+/** Prints the main lines of a build's log as they arrive. If the build fails, the rest follows. */
+async function showBuild(client: GridClient, build: string, signal: AbortSignal, beforePrint: () => void): Promise<void> {
+  const decoder = new TextDecoder();
+  const others: string[] = [];
+  let unfinished = '';
+  function print(text: string): void {
+    beforePrint();
+    process.stderr.write(`${safeForTerminal(text)}\n`);
+  }
+  const output = new Writable({
+    write(bytes: Buffer, _encoding, done) {
+      const lines = (unfinished + decoder.decode(bytes, { stream: true })).split('\n');
+      unfinished = lines.pop() ?? '';
+      for (const line of lines) {
+        if (MAIN_LINE.test(line)) print(line);
+        else if (!/^(corpgrid:|progress) /.test(line)) others.push(line);
+      }
+      done();
+    },
+  });
+  const printer = new LogPrinter({ labelled: false, inOrder: false, output });
+  const { state } = await followLogs(client, build, { stream: 'stderr', signal }, (entry) => printer.print(entry));
+  if (state === 'done') {
+    beforePrint();
+    note(`the environment is built; its log: corpgrid logs ${shortId(build)} --stderr`);
+  } else for (const line of [...others, unfinished].filter(Boolean)) print(line);
+}
+
 /** `beforePrint` clears the progress line. */
 export function createBuildLog(client: GridClient, beforePrint: () => void): BuildLog {
   const stopped = new AbortController();
-  const printer = new LogPrinter({ labelled: false, inOrder: false, output: process.stderr });
   /** By the id of the build. A job moves to a new build if the one that it joined cannot start. */
   const following = new Map<string, Promise<void>>();
   return {
@@ -28,11 +62,10 @@ export function createBuildLog(client: GridClient, beforePrint: () => void): Bui
       const build = awaitedBuild(job);
       if (build === undefined || following.has(build)) return;
       // The job itself reports a build that fails or a grid that is lost.
-      const followed = followLogs(client, build, { stream: 'stderr', signal: stopped.signal }, (entry) => {
-        beforePrint();
-        return printer.print(entry);
-      }).catch(() => undefined);
-      following.set(build, followed);
+      following.set(
+        build,
+        showBuild(client, build, stopped.signal, beforePrint).catch(() => undefined),
+      );
     },
     async end(how) {
       const timer = setTimeout(() => stopped.abort(), how === 'finish' ? LAST_LINES_MS : 0);

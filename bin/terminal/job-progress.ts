@@ -12,6 +12,9 @@ import { note, onOneLine } from './print.ts';
 import { withHeartbeat } from './progress.ts';
 import { warningLines } from './warning-lines.ts';
 
+/** A build prints its own steps, so the job's line is rarely repeated. */
+const BUILD_LINE_SECONDS = 30;
+
 export function progressLine(job: JobSummary, why: string | null): string {
   const { name, state, shards, counts } = job;
   if (job.shardsUnknown === true) return `${onOneLine(name)}: ${state}${why === null ? '' : `: ${why}`}`;
@@ -63,7 +66,7 @@ export function showJobProgress(
     let before: JobSummary | undefined;
     const shownLacks = new Set<string>();
     let reuseNote: Promise<void> | undefined;
-    const buildLog = createBuildLog(client, () => progress.end());
+    const buildLog = createBuildLog(client, () => progress.erase());
     const listener: JobListener = {
       logs,
       onReports:
@@ -92,7 +95,11 @@ export function showJobProgress(
           progress.end();
           progress.clear();
         } else if (isMidLine?.() !== true)
-          progress.update(progressLine(job, why && job.waiting?.queue ? `place ${job.waiting.queue.place}; ${why}` : why), isBuilding);
+          progress.update(
+            progressLine(job, why && job.waiting?.queue ? `place ${job.waiting.queue.place}; ${why}` : why),
+            isBuilding,
+            BUILD_LINE_SECONDS,
+          );
         // The progress line is cut at the terminal's width.
         for (const lack of lacks) {
           // The number of shards that other jobs run changes all the time.

@@ -70,8 +70,13 @@ const HEARTBEAT_SECONDS = 4;
 const LONG_WAIT_SECONDS = 300;
 
 export interface Heartbeat extends Progress {
-  /** @param isTimed false for a line that is not repeated */
-  update(text: string, isTimed?: boolean): void;
+  /**
+   * @param isTimed false for a line that is not repeated
+   * @param everySeconds the interval of the repetition without a terminal
+   */
+  update(text: string, isTimed?: boolean, everySeconds?: number): void;
+  /** As `clear`, but the line returns below the other output. */
+  erase(): void;
 }
 
 /**
@@ -86,18 +91,20 @@ export async function withHeartbeat<T>(
   const progress = createProgress(stream);
   let line: { text: string; since: number; isShown: boolean } | null =
     first === null ? null : { text: first, since: performance.now(), isShown: false };
+  let interval = HEARTBEAT_SECONDS;
   function show(): void {
     if (line === null) return;
     const seconds = Math.floor((performance.now() - line.since) / 1000);
-    if (seconds < HEARTBEAT_SECONDS) return line.isShown ? progress.update(line.text) : undefined;
-    const rounded = stream.isTTY ? seconds : seconds - (seconds % HEARTBEAT_SECONDS);
+    if (seconds < interval) return line.isShown ? progress.update(line.text) : undefined;
+    const rounded = stream.isTTY ? seconds : seconds - (seconds % interval);
     const duration = seconds < LONG_WAIT_SECONDS ? ` (${rounded} s)` : ` (${Math.floor(seconds / 60)} min)`;
     progress.update((stream.isTTY ? line.text.slice(0, (stream.columns || 80) - 1 - duration.length) : line.text) + duration);
   }
   const timer = setInterval(show, 250);
   try {
     return await work({
-      update(text, isTimed = true) {
+      update(text, isTimed = true, everySeconds = HEARTBEAT_SECONDS) {
+        if (!stream.isTTY) interval = everySeconds;
         if (!isTimed) {
           line = null;
           return progress.update(text);
@@ -106,6 +113,7 @@ export async function withHeartbeat<T>(
         show();
       },
       end: () => progress.end(),
+      erase: () => progress.clear(),
       clear() {
         line = null;
         progress.clear();

@@ -40,11 +40,11 @@ export function readLogs(client: GridClient, job: string, selection: LogSelectio
 }
 
 /** Reads a job's logs in the order of their arrival until the job is over. Errors are those of `follow`. */
-export async function followLogs(
+export function followLogs(
   client: GridClient,
   job: string,
   selection: LogSelection & { readonly signal?: AbortSignal | undefined },
   onEntry: OnEntry,
-): Promise<void> {
-  await followJob(client, job, { logs: logReader(client, job, selection, onEntry) }, selection.signal);
+): ReturnType<typeof followJob> {
+  return followJob(client, job, { logs: logReader(client, job, selection, onEntry) }, selection.signal);
 }

@@ -62,7 +62,7 @@ it('a source distribution that is compiled with conda’s compiler and library n
     'import psycopg2; print(open("/proc/self/maps").read())',
   );
   expect(stdout, stderr).toContain('/corpgrid/env/lib/libpq.so');
-  expect(stderr).toContain('Built psycopg2');
+  expect(await test.lastBuildLog()).toContain('Built psycopg2');
   expect(stderr).not.toContain('was compiled on this builder');
 });
 

@@ -86,6 +86,7 @@ export async function startBuildGrid({ tools = [], env = {}, own = false }: Buil
       },
       doctor: async (): Promise<string> => (await machine.run(onBuilder('doctor'))).output,
       buildJobs: async (): Promise<JobSummary[]> => (await grid.client.jobs(1_000)).filter(({ name }) => name.startsWith('build ')),
+      lastBuildLog: async (): Promise<string> => output('logs', (await grid.client.environments())[0]?.build ?? '', '--stderr'),
       /** Runs a job whose build must fail and leave nothing behind. Returns the job's reason, which the command has also printed. */
       async failedBuild(...flags: string[]): Promise<string> {
         const before = await grid.client.environments();

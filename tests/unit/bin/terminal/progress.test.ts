@@ -68,6 +68,14 @@ describe('progress with a heartbeat', () => {
     expect(lines).toEqual(['preparing (4 s)\n', 'looking up\n', 'looking up (4 s)\n', 'looking up (8 s)\n']);
   });
 
+  it('without a terminal repeats a line at the interval that its caller chose', async () => {
+    const lines = await written(false, (progress) => {
+      progress.update('building', true, 30);
+      vi.advanceTimersByTime(59_000);
+    });
+    expect(lines).toEqual(['building\n', 'building (30 s)\n']);
+  });
+
   it('repeats a line once a minute after five minutes, and never one that is not timed', async () => {
     const lines = await written(false, (progress) => {
       progress.update('building');
