@@ -90,6 +90,8 @@ interface Store {
   reservedBytes: number;
   /** False if `fileBytes` must be measured again. */
   isExact: boolean;
+  /** The last installation, if no links were made or removed since. They would hide a write from its snapshot. */
+  latest?: { readonly root: string; readonly snapshot: FileSnapshot } | undefined;
 }
 
 interface Tree {
@@ -275,7 +277,8 @@ export class EnvironmentCache implements SharedCache {
     let tree: Tree | undefined;
     try {
       const head = await readHead(archive);
-      const { description, ownBytes, fileBytes, streamBytes } = await thread.call('plan', head, id);
+      const [plan, intactRoot] = await Promise.all([thread.call('plan', head, id), this.#takeIntactRoot(store)]);
+      const { description, ownBytes, fileBytes, streamBytes } = plan;
       const { maxBytes } = this.#options;
       if (ownBytes + fileBytes > maxBytes) {
         throw new NoRoomError(
@@ -301,7 +304,8 @@ export class EnvironmentCache implements SharedCache {
         await this.#makeRoom(missingBytes, thread);
         store.reservedBytes = missingBytes;
       });
-      for (let step; (step = await thread.call('verifySome')); await evictPages(step)) await pace?.bulk.untilAllowed(pace, signal);
+      for (let step; (step = await thread.call('verifySome', intactRoot)); await evictPages(step))
+        await pace?.bulk.untilAllowed(pace, signal);
       const packs = await thread.call('neededPacks');
       try {
         await fetchPacks(archive, head, { packs, streamBytes }, (pack, bytes) => thread.call('unpack', pack, bytes).then(evictPages));
@@ -316,6 +320,8 @@ export class EnvironmentCache implements SharedCache {
       for (const { watch } of [tree, store]) watch.close();
       const watches = this.#watchesOf.bind(this, store);
       const snapshot = await FileSnapshot.take(place.root, entries, { watches, onlyContents: true, verifiedMtimeMs: FILE_TIME * 1_000 });
+      // On Windows a snapshot ignores change times.
+      if (process.platform !== 'win32') store.latest = { root: place.root, snapshot };
       return { tree, environment: { ...description, folder: root, store: store.folder, snapshot } };
     } catch (error) {
       if (tree?.progress) store.reservedBytes -= tree.progress.missingBytes;
@@ -329,6 +335,12 @@ export class EnvironmentCache implements SharedCache {
       store.reservedBytes = 0;
       await thread.close();
     }
+  }
+
+  async #takeIntactRoot(store: Store): Promise<string | undefined> {
+    const { latest } = store;
+    store.latest = undefined;
+    return (await latest?.snapshot.damage('thorough')) === null ? latest?.root : undefined;
   }
 
   /** The tree that a stopped attempt has left, unless the machine's owner has deleted it. */
@@ -389,6 +401,7 @@ export class EnvironmentCache implements SharedCache {
 
   async #evict(tree: Tree, thread: DiskThread): Promise<void> {
     tree.progress = null;
+    tree.store.latest = undefined;
     await tree.standIn?.remove().catch(() => undefined);
     await thread.call('remove', tree.folder);
     this.#trees.delete(tree);

@@ -5,6 +5,7 @@ import { FILE_TIME, GENERATED_ETC, LOADER_PRELOAD_FILE } from '#agent/sandbox/pr
 import { type ArchiveHead, openManifest, PACK_BYTES } from '#runtime/environments/archive.ts';
 import { contentsOf, type Description, entryError, type Manifest, totalSize } from '#runtime/environments/manifest.ts';
 import { sha256Of } from '#runtime/environments/read-file.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import type { Entry } from '#runtime/files/file-set.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { renameSync } from '#runtime/programs/rename-sync.js';
@@ -85,6 +86,11 @@ function finishFile(descriptor: number, executable: boolean): void {
   fs.fchmodSync(descriptor, modeOf(executable));
   fs.futimesSync(descriptor, FILE_TIME, FILE_TIME);
   fs.closeSync(descriptor);
+}
+
+function isSameFile(...files: [string, string]): boolean {
+  const [a, b] = files.map((file) => ifPossible(() => fs.lstatSync(file, { bigint: true, throwIfNoEntry: false })));
+  return a !== undefined && a.ino === b?.ino && a.dev === b.dev;
 }
 
 function checkHash({ path, sha256 }: Content, found: string): void {
@@ -174,12 +180,17 @@ export class TreeBuilder {
     return missingBytes;
   }
 
-  /** Hashes the linked files, because the store is written without fsync. Each call does a short part, and the last returns null. */
-  verifySome(): TouchedFiles | null {
+  /**
+   * Hashes the linked files, because the store is written without fsync. Each call does a short part, and the last returns null.
+   *
+   * @param intactRoot a verified tree, whose files need no second check
+   */
+  verifySome(intactRoot?: string): TouchedFiles | null {
     const touched: TouchedFiles = { bytes: 0, files: [] };
     for (let content; touched.bytes < VERIFY_BYTES && (content = this.#contents[this.#verifiedCount]); this.#verifiedCount++) {
       const { sha256, size, files } = content;
       for (const file of files.filter(({ isMissing }) => !isMissing)) {
+        if (intactRoot !== undefined && isSameFile(`${intactRoot}/${file.paths[0]}`, `${this.#paths.store}/${file.name}`)) continue;
         touched.bytes += diskBytesOf(size);
         touched.files.push(`${this.#paths.store}/${file.name}`);
         if (sha256Of(`${this.#paths.store}/${file.name}`) === sha256) continue;

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { globSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { globSync, readFileSync, rmSync, statSync, truncateSync, utimesSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -132,6 +132,16 @@ describe('the cache of environments', { timeout: 60_000 }, () => {
     const changed = await scene.pack({ ...files, 'lib/14/added': 'new', 'lib/21/data': 'shorter' });
     expect(await scene.treeOf(changed)).toEqual(describeTree(changed.folder));
     expect(changed.sent).toBeLessThan(2 * PACK_BYTES);
+  });
+
+  it('takes no file of the previous environment that was damaged without a new size or time', async () => {
+    const scene = await sceneOf();
+    const file = await scene.use(await scene.pack({ shared: 'right' }), (root) => path.join(root, 'shared'));
+    const { mtime } = statSync(file);
+    writeFileSync(file, 'wrong');
+    utimesSync(file, mtime, mtime);
+    const next = await scene.pack({ shared: 'right', added: 'new' });
+    expect(await scene.treeOf(next)).toEqual(describeTree(next.folder));
   });
 
   it('gives no tenant a file of another one for its hash, or an environment for its id', async () => {
