@@ -9,6 +9,7 @@ import { FULL_SPEED, UPDATE_RULE } from '#agent/bulk/speed-rules.ts';
 import { BundleCache } from '#agent/bundle/bundle-cache.ts';
 import { CACHE_FOLDERS, type Caches } from '#agent/bundle/caches.ts';
 import { watchRoom } from '#agent/bundle/disk-room.ts';
+import { LayerCache } from './bundle/layer-cache.ts';
 import { sharedObjects } from '#agent/bundle/object-cache.ts';
 import { uploadBatch, uploadOutput } from '#agent/bundle/upload-file.ts';
 import { changeLimits, readLimits } from '#agent/control/limits-file.ts';
@@ -116,9 +117,9 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     const { caches } = control;
     const cacheOptions = { now: () => host.clock.wall(), admit: caches.admit };
     const cacheUsers = { folder, journal, compute, closeIdle: () => runner.closeIdle() };
-    const { bundles, environments, jobData } = await openCaches(options, cacheUsers, cacheOptions);
+    const { bundles, environments, layers, jobData } = await openCaches(options, cacheUsers, cacheOptions);
     const modelFiles = { folder: modelFolder, quotaBytes: options.modelsDiskBytes, own: own.map(({ file }) => file), admit: caches.admit };
-    const readRoom = await watchRoom(() => diskOf(folder.work), [bundles, environments]);
+    const readRoom = await watchRoom(() => diskOf(folder.work), [bundles, environments, layers]);
     let engines: ModelEngines | undefined = undefined;
     const readVitals = async (): Promise<Vitals> => ({ ...(await sensors.read(environments)), ...(await readRoom()), ...engines?.vitals });
     const { limits, watch, isWatched } = await watchMachine(options, folder.root, host, control, readVitals);
@@ -151,6 +152,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
         cacheFolder: folder.cache,
         bundles: caches.add('bundles', bundles),
         environments: caches.add('environments', environments),
+        layers: caches.add('builds', layers),
         contribute: control.contribute,
         onPoolLimits: (sets) => limits.setPools(sets),
         sendWakePacket: (order) => sendWakePacket(order, options.systemRoot),
@@ -245,24 +247,32 @@ async function openCaches(
   { bundlesDiskBytes = DEFAULT_BUNDLES_DISK_BYTES, environmentsDiskBytes = DEFAULT_ENVIRONMENTS_DISK_BYTES }: AgentOptions,
   { folder, journal, compute, closeIdle }: { folder: StateFolder; journal: Journal; compute: Compute; closeIdle: () => Promise<void> },
   cacheOptions: { now: () => number; admit: Caches['admit'] },
-): Promise<{ readonly bundles: BundleCache; readonly environments: EnvironmentCache; readonly jobData: JobData }> {
+): Promise<{
+  readonly bundles: BundleCache;
+  readonly environments: EnvironmentCache;
+  readonly layers: LayerCache;
+  readonly jobData: JobData;
+}> {
   const { now } = cacheOptions;
   const at = (name: string): string => path.join(folder.root, name);
   const environments = await new EnvironmentCache({
     folder: at(CACHE_FOLDERS.environments),
     maxBytes: environmentsDiskBytes,
     relocates: compute.confinement?.sandbox.own !== undefined,
-    ...cacheOptions,
+    now,
+    admit: (bytes): Promise<void> => layers.makeRoom(bytes).then(() => cacheOptions.admit(bytes)),
   }).open();
+  const leftByEnvironments = async (): Promise<number> => environmentsDiskBytes - (await environments.bytes());
+  const layers = await new LayerCache({ folder: at(CACHE_FOLDERS.builds), now, maxBytes: leftByEnvironments }).open();
   const bundles = new BundleCache({ folder: at(CACHE_FOLDERS.bundles), maxBytes: bundlesDiskBytes, ...cacheOptions });
   const jobData = await JobData.open({
     folder: at('holdings'),
     now,
-    caches: { bundles, environments, modules: sharedObjects(folder.cache) },
+    caches: { builds: layers, bundles, environments, modules: sharedObjects(folder.cache) },
     journal,
     closeIdle,
   });
-  return { bundles, environments, jobData };
+  return { bundles, environments, layers, jobData };
 }
 
 /** Takes the first reading of the machine, with its user's pause and limits. `watch` reports the later ones. */

@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { type BuildCache, openBuildCache } from '#agent/bundle/build-cache.ts';
 import { type BundleCache, fetchTree } from '#agent/bundle/bundle-cache.ts';
+import type { LayerCache } from '#agent/bundle/layer-cache.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';
@@ -38,6 +39,7 @@ export interface ExecutionArgs {
   readonly cacheFolder: string;
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
+  readonly layers?: LayerCache | undefined;
   readonly jobData?: { readonly holdings: Pick<Holdings, 'use' | 'addObject'> } | undefined;
   readonly seats?: Pick<WorkerSeats, 'take'> | undefined;
   /** Present if the attempt is the lease of a worker. */
@@ -69,8 +71,8 @@ interface ExecutionContext extends Required<Pick<PreparedAttempt, 'buildCache' |
 export function buildCacheOf(args: ExecutionArgs, transfer: Transfer, now: () => number): BuildCache | undefined {
   const { job, terms, process } = args.command;
   if (terms === undefined || (process?.build ?? process?.environment) === undefined) return undefined;
-  return openBuildCache({ folder: args.cacheFolder, now }, terms.scope, transfer, (name) =>
-    args.jobData?.holdings.addObject(job, terms, name),
+  return openBuildCache({ folder: args.cacheFolder, now, layers: args.layers }, terms.scope, transfer, (name, cache) =>
+    args.jobData?.holdings.addObject(job, terms, name, cache),
   );
 }
 

@@ -21,23 +21,19 @@ import { removeLargeTree } from '#runtime/os/remove-tree.ts';
 
 import { BuildFailure } from './build-failure.ts';
 import { type BuildStep, progressAfter, stepTimesLine } from './build-progress.ts';
-import { BuildWorkspace, SCRATCH_PATH } from './build-workspace.ts';
-import { activate, installConda, solveConda } from './conda.ts';
+import { BuildWorkspace } from './build-workspace.ts';
+import { activate, condaInstallation, solveConda } from './conda.ts';
 import { finishCrossBuild, startCrossBuild } from './cross-build.ts';
+import { finishTree } from './finish-tree.ts';
 import { pullImage } from './image.ts';
-import { COMPILE, installInterpreter } from './interpreter.ts';
+import type { Install, PackageKind } from './installation.ts';
+import { BuildLayers, ReuseError } from './layers/build-layers.ts';
 import { installNpm } from './npm.ts';
 import { packBuild } from './pack-build.ts';
 import { installPip } from './pip.ts';
 import { builderMachine, type BuilderMachine, SettingsError } from './sources/settings.ts';
 
 export const BUILD_FEATURES: readonly string[] = [ENVIRONMENT_BUILDS, PIP_OVERRIDES, CROSS_BUILDS];
-
-/** conda's history file has the time of the build, which would change the environment's hash. */
-const FINISH = `${COMPILE}
-rm -rf ${SCRATCH_PATH} 2>/dev/null || { chmod -R u+rwX ${SCRATCH_PATH} && rm -rf ${SCRATCH_PATH}; } || exit
-: >conda-meta/history
-chmod -R a+rX .`;
 
 /** Adds builds to the process driver, which runs their commands. A build's output is the archive of its environment. */
 export function withBuilds(
@@ -48,9 +44,22 @@ export function withBuilds(
   /** The removals in progress, for which no vote waits. Anything that they fail to delete is deleted at the agent's next start. */
   let removals: Promise<unknown> = Promise.resolve();
 
-  async function build(request: PreparedAttempt, { request: wanted, platform }: BuildOrder): Promise<UncheckedResult> {
+  async function build(request: PreparedAttempt, order: BuildOrder, notReused: readonly PackageKind[] = []): Promise<UncheckedResult> {
+    try {
+      return await tryBuild(request, order, notReused);
+    } catch (error) {
+      if (!(error instanceof ReuseError)) throw error;
+      request.log?.('stderr', Buffer.from(`corpgrid: ${error.message}\n`));
+      await removals;
+      return build(request, order, [...notReused, error.kind]);
+    }
+  }
+
+  async function tryBuild(request: PreparedAttempt, order: BuildOrder, notReused: readonly PackageKind[]): Promise<UncheckedResult> {
+    const { request: wanted, platform } = order;
     const folder = await realpath(await mkdtemp(path.join(context.trialFolder, 'build-')));
     let standIn: StandIn | undefined;
+    let layers: BuildLayers | undefined;
     try {
       if (context.sandbox.bindsInPlace === true) standIn = await createStandIn();
       const workspace = await BuildWorkspace.create({
@@ -63,6 +72,8 @@ export function withBuilds(
       });
       const target = { platform, output: request.outputPath };
       const image = imageOf(wanted);
+      const { cache, hasMounts, isCross } = workspace;
+      if (cache?.layers && hasMounts && !isCross) layers = new BuildLayers(workspace, cache, cache.layers, notReused);
       const started = performance.now();
       const ends = new Map<BuildStep, number>();
       const done = (step: BuildStep): void => {
@@ -70,9 +81,13 @@ export function withBuilds(
         request.log?.('stderr', Buffer.from(progressAfter(wanted, step)));
       };
       const { lock, variables } =
-        image === undefined ? await installPackages(workspace, wanted, done) : { lock: { image: await pullImage(workspace, image) } };
+        image === undefined
+          ? await installPackages(workspace, layers, wanted, done)
+          : { lock: { image: await pullImage(workspace, image) } };
       const contents =
-        variables === undefined ? { ociLayout: workspace.tree } : { folder: workspace.tree, layout: 'prefix' as const, variables };
+        variables === undefined
+          ? { ociLayout: workspace.tree }
+          : { folder: workspace.tree, layout: 'prefix' as const, variables, hashes: await layers?.hashes() };
       if (image === undefined) await workspace.relocate();
       done(image === undefined ? 'finish' : 'pull');
       workspace.note('packing the environment');
@@ -85,10 +100,11 @@ export function withBuilds(
       if (error instanceof BuildFailure) return { ok: false, reason: oneLine(error.message), machineFailed: error.isMachineFault };
       if (error instanceof SettingsError)
         return { ok: false, reason: oneLine(`on the builder, ${error.message}. Fix: an admin must correct it`) };
-      if (error instanceof DamagedFileError || (error instanceof Error && 'syscall' in error)) throw error;
+      if (error instanceof ReuseError || error instanceof DamagedFileError || (error instanceof Error && 'syscall' in error)) throw error;
       return { ok: false, reason: oneLine(`a package manager printed what this agent cannot read: ${String(error)}`) };
     } finally {
-      removals = removals.then(() => removeLargeTree(folder)).catch(() => undefined);
+      const remove = (): Promise<void> => removeLargeTree(folder);
+      removals = removals.then(() => layers?.release(remove) ?? remove()).catch(() => undefined);
       await Promise.all([standIn?.remove(), request.buildCache?.trim()]);
     }
   }
@@ -117,25 +133,31 @@ export function withBuilds(
 /** Each package manager first resolves its part of the lock, unless the request has one, and then installs exactly that. */
 async function installPackages(
   workspace: BuildWorkspace,
+  layers: BuildLayers | undefined,
   request: EnvironmentRequest,
   done: (step: BuildStep) => void,
 ): Promise<{ lock: object; variables?: Record<string, string> }> {
+  const install: Install = (installation) => {
+    const run: typeof installation.run = async (missing, isAddition) => {
+      await installation.run(missing, isAddition);
+      if (!workspace.isCross) await finishTree(workspace, { compiles: true });
+    };
+    return layers?.install({ ...installation, run }) ?? run(installation.packages, false);
+  };
   const conda = request.lock?.conda ?? (await solveConda(workspace, request));
   done('solve');
-  // Conda installs only Python or Node here, so the installation of an earlier build can be copied.
-  const isInterpreter = request.lock === undefined && (request.conda ?? []).every((name) => /^(python|nodejs)(?![\w.-])/.test(name));
   const variables = workspace.isCross
     ? await startCrossBuild(workspace, conda)
-    : await (isInterpreter ? installInterpreter : installConda)(workspace, conda).then(() => activate(workspace));
+    : await install(condaInstallation(workspace, conda)).then(() => activate(workspace));
   done('conda');
   const active = { ...variables, PATH: `${variables['PATH']}:/usr/bin:/bin:/usr/local/bin` };
-  const pip = (request.lock?.pip ?? request.pip) && (await installPip(workspace, request, active));
+  const pip = (request.lock?.pip ?? request.pip) && (await installPip(workspace, request, active, install));
   done('pip');
-  const npm = (request.lock?.npm ?? request.npm) && (await installNpm(workspace, request, active));
+  const npm = (request.lock?.npm ?? request.npm) && (await installNpm(workspace, request, active, install));
   if (npm !== undefined) variables['PATH'] += `:${ENVIRONMENT_PATH}/node_modules/.bin`;
   done('npm');
   if (workspace.isCross) return { lock: { conda, pip, npm }, variables: await finishCrossBuild(workspace) };
-  await workspace.run({ tool: 'micromamba', goal: 'finish the environment', argv: ['/bin/sh', '-c', FINISH] });
+  await finishTree(workspace);
   return { lock: { conda, pip, npm }, variables };
 }
 

@@ -31,7 +31,7 @@ export const SCRATCH_PATH = `${ENVIRONMENT_PATH}/.corpgrid-cross`;
 /** The builder's own Python and Node in a cross build, in the versions of the environment. */
 export const HOST_PATH = `${SCRATCH_PATH}/host`;
 const MAX_STDERR_LENGTH = 64 * 1024;
-const MAX_STDOUT_MIB = { text: 64, kept: 1024 };
+const MAX_STDOUT_MIB = 64;
 
 /** For the log of a build, as in "1 conda package". */
 export function countOf(count: number, noun: string): string {
@@ -48,9 +48,6 @@ export interface Step {
   readonly network?: BuildNetwork;
   /** The step's standard output is data, and is not logged. */
   readonly isQuery?: boolean;
-  readonly inputPath?: string;
-  /** The step's standard output goes into the cache under this key. */
-  readonly keepAs?: string;
   /** The error messages that a failed command wrote to its standard output. */
   readonly errorsIn?: (stdout: string) => string;
 }
@@ -131,7 +128,7 @@ export class BuildWorkspace {
   }
 
   /** Resolves to what the command wrote. @throws BuildFailure */
-  async run({ tool, goal, argv, env, network, isQuery, inputPath, keepAs, errorsIn }: Step): Promise<{ stdout: string; stderr: string }> {
+  async run({ tool, goal, argv, env, network, isQuery, errorsIn }: Step): Promise<{ stdout: string; stderr: string }> {
     const { folder, request, run } = this.#options;
     const outputPath = path.join(folder, 'stdout');
     const printed = { stdout: [] as Uint8Array[], stderr: '' };
@@ -143,9 +140,9 @@ export class BuildWorkspace {
     const result = await run({
       modulePath: '',
       args: [],
-      inputPath: inputPath ?? request.inputPath,
+      inputPath: request.inputPath,
       outputPath,
-      limits: { ...request.limits, outputMiB: MAX_STDOUT_MIB[keepAs === undefined ? 'text' : 'kept'] },
+      limits: { ...request.limits, outputMiB: MAX_STDOUT_MIB },
       signal: request.signal,
       bulk: request.bulk,
       explain: ({ cause }) => (hasEndedItself = cause === 'exit' || cause === 'signal'),
@@ -172,8 +169,7 @@ export class BuildWorkspace {
     });
     this.#seconds += result.seconds ?? 0;
     if (result.ok) {
-      if (keepAs !== undefined) await this.cache?.keep(keepAs, outputPath);
-      const stdout = keepAs === undefined ? await readFile(outputPath, 'utf8') : '';
+      const stdout = await readFile(outputPath, 'utf8');
       await rm(outputPath);
       return { stdout: this.#asMounted(stdout), stderr: this.#asMounted(printed.stderr) };
     }

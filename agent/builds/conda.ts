@@ -9,6 +9,7 @@ import { packageName } from '#contract/environments/packages.ts';
 import { BuildFailure } from './build-failure.ts';
 import { BuildNetwork } from './build-network.ts';
 import { type BuildWorkspace, countOf } from './build-workspace.ts';
+import type { Installation } from './installation.ts';
 import { readCondaSources } from './sources/conda-sources.ts';
 
 /** The interpreters of requests that name packages for them, but no version of their own. */
@@ -27,7 +28,7 @@ const ARCHITECTURES: Partial<Record<EnvironmentPlatform, string>> = { 'linux-arm
 /** An environment must run on every agent, not only on its builder. The agent's own Node needs these versions. */
 const OLDEST_SYSTEM = { CONDA_OVERRIDE_GLIBC: '2.28', CONDA_OVERRIDE_LINUX: '4.18', CONDA_OVERRIDE_OSX: '13.5', CONDA_OVERRIDE_WIN: '10' };
 const mambaOf = ({ tmp }: BuildWorkspace) => ({ MAMBA_ROOT_PREFIX: `${tmp}/mamba` });
-const CREATE = ['create', '--no-rc', '--yes', '--prefix'];
+const IN_PREFIX = ['--no-rc', '--yes', '--prefix'];
 
 const Solution = z.object({ actions: z.object({ LINK: z.array(z.object({ url: z.string(), sha256: z.string().optional() })) }) });
 const Report = z.object({ log_history: z.array(z.object({ level: z.string(), message: z.string() })) });
@@ -62,13 +63,20 @@ export function mambaErrors(stdout: string): string {
   }
 }
 
-/** The network for these channels, and their addresses in the sandbox by name. */
-function openChannels({ machine }: BuildWorkspace, namesOf: (own: readonly string[]) => readonly string[], cache?: BuildCache) {
+type ChannelNames = (own: readonly string[]) => readonly string[];
+
+function allowedChannels({ machine }: BuildWorkspace, namesOf: ChannelNames) {
   const sources = readCondaSources(machine);
   const names = [...new Set(namesOf(sources.channels))];
   const refusal = names.map((name) => sources.refusalOf(name)).find(Boolean);
   if (refusal !== undefined) throw new BuildFailure(refusal);
-  const network = new BuildNetwork(machine, sources, cache);
+  return { sources, names };
+}
+
+/** The network for these channels, and their addresses in the sandbox by name. */
+function openChannels(workspace: BuildWorkspace, namesOf: ChannelNames, cache?: BuildCache) {
+  const { sources, names } = allowedChannels(workspace, namesOf);
+  const network = new BuildNetwork(workspace.machine, sources, cache);
   const addresses = new Map(names.map((name) => [name, network.add(sources.channel(name))]));
   return { network, addresses };
 }
@@ -89,7 +97,18 @@ export async function solveConda(
     tool: 'micromamba',
     goal: 'solve the packages',
     // micromamba would refuse a folder that has files.
-    argv: [micromamba, ...CREATE, `${workspace.tmp}/solved`, '--dry-run', '--json', '--platform', SUBDIRS[platform], ...channels, ...specs],
+    argv: [
+      micromamba,
+      'create',
+      ...IN_PREFIX,
+      `${workspace.tmp}/solved`,
+      '--dry-run',
+      '--json',
+      '--platform',
+      SUBDIRS[platform],
+      ...channels,
+      ...specs,
+    ],
     env: {
       ...mambaOf(workspace),
       ...OLDEST_SYSTEM,
@@ -109,25 +128,46 @@ export async function solveConda(
   });
 }
 
-/** With `cache`, it only downloads and extracts the packages into that folder. */
+interface CondaTarget {
+  readonly prefix?: string;
+  /** The packages are only downloaded and extracted into this folder. */
+  readonly cache?: string;
+  /** The prefix has all packages but these. */
+  readonly added?: readonly LockedCondaPackage[];
+}
+
+/** @throws BuildFailure if the builder does not allow a channel, even though it may still have its packages */
+export function condaInstallation(workspace: BuildWorkspace, packages: readonly LockedCondaPackage[]): Installation<LockedCondaPackage> {
+  allowedChannels(workspace, () => packages.map(({ channel }) => channel));
+  return {
+    kind: 'conda',
+    packages,
+    isPinned: packages.every(({ sha256 }) => sha256 !== undefined),
+    run: (added, isAddition) => installConda(workspace, packages, isAddition ? { added } : {}),
+  };
+}
+
 export async function installConda(
   workspace: BuildWorkspace,
   packages: readonly LockedCondaPackage[],
-  { prefix = ENVIRONMENT_PATH, cache }: { readonly prefix?: string; readonly cache?: string } = {},
+  { prefix = ENVIRONMENT_PATH, cache, added }: CondaTarget = {},
 ): Promise<void> {
   const { network, addresses } = openChannels(workspace, () => packages.map(({ channel }) => channel), workspace.cache);
   for (const { channel, file, sha256 } of packages)
     if (sha256 !== undefined) network.expectHash(`${addresses.get(channel)}/${file}`, sha256);
-  const lines = packages.map(({ channel, file, sha256 }) => `${addresses.get(channel)}/${file}${sha256 === undefined ? '' : `#${sha256}`}`);
+  const lines = (added ?? packages).map(
+    ({ channel, file, sha256 }) => `${addresses.get(channel)}/${file}${sha256 === undefined ? '' : `#${sha256}`}`,
+  );
   const explicit = await workspace.write('explicit.txt', ['@EXPLICIT', ...lines, ''].join('\n'));
   const micromamba = await workspace.tool('micromamba');
   const mode = cache === undefined ? '--always-copy' : '--download-only';
-  workspace.note(`installing ${countOf(packages.length, 'conda package')}`);
+  workspace.note(`installing ${countOf(lines.length, 'conda package')}`);
   await workspace.run({
     tool: 'micromamba',
     goal: 'install the packages',
-    argv: [micromamba, ...CREATE, prefix, mode, '--no-pyc', '--log-level', 'error', '--file', explicit],
-    env: { ...mambaOf(workspace), ...(cache !== undefined && { CONDA_PKGS_DIRS: cache }) },
+    argv: [micromamba, added ? 'install' : 'create', ...IN_PREFIX, prefix, mode, '--no-pyc', '--log-level', 'error', '--file', explicit],
+    // micromamba runs `pip inspect` in a prefix that exists, which would leave bytecode that a clean build lacks.
+    env: { ...mambaOf(workspace), PYTHONDONTWRITEBYTECODE: '1', ...(cache !== undefined && { CONDA_PKGS_DIRS: cache }) },
     network,
   });
 }

@@ -7,6 +7,7 @@ import { type NpmManifest, NpmPackages, withoutRegistry } from '#contract/enviro
 
 import { BuildNetwork } from './build-network.ts';
 import { type BuildWorkspace, countOf, SCRATCH_PATH } from './build-workspace.ts';
+import type { Install } from './installation.ts';
 import { readNpmSources } from './sources/npm-sources.ts';
 
 type NpmLock = NonNullable<EnvironmentLock['npm']>;
@@ -24,8 +25,10 @@ const SETTINGS = [
 const HEADERS = `export npm_package_config_node_gyp_nodedir=${ENVIRONMENT_PATH}
 case $(npm --version) in ?.* | 10.*) export npm_config_nodedir=${ENVIRONMENT_PATH} ;; esac`;
 const RESOLVE = 'cp "$1" . && npm install --package-lock-only --ignore-scripts >&2 && cat package-lock.json';
-const INSTALL = `${HEADERS}
-cd ${ENVIRONMENT_PATH} && cp "$1" "$2" . && npm ci && rm package.json package-lock.json && mkdir -p node_modules`;
+/** `npm ci` would delete the installed packages, so it only checks the lock. npm trusts its list of them only if that is the newest file. */
+const ADD = 'npm ci --dry-run --ignore-scripts >/dev/null && touch -c node_modules/.package-lock.json && npm install --no-save';
+const installScript = (command: string): string => `${HEADERS}
+cd ${ENVIRONMENT_PATH} && cp "$1" "$2" . && ${command} && rm package.json package-lock.json && mkdir -p node_modules`;
 
 /** Returns a function that runs shell text with the npm of the environment and the builder's registries. */
 async function openNpm(workspace: BuildWorkspace, variables: Readonly<Record<string, string>>) {
@@ -58,8 +61,26 @@ export function npmLockOf(manifest: NpmManifest, packages: NpmPackages): NpmLock
   return { manifest: { ...own, ...(overrides && { overrides }) }, packages: { ...withoutRegistry(packages), '': own } };
 }
 
+/** Each requirement and each package of a lock. An install script may look for optional peers, so their versions belong to its package. */
+function partsOf({ manifest, packages }: NpmLock): { readonly location?: string; readonly identity: unknown }[] {
+  const requirements = Object.entries(manifest).flatMap(([kind, ranges = {}]) => Object.entries(ranges).map((range) => [kind, range]));
+  const installed = Object.entries(packages).filter(([location]) => location !== '');
+  return [
+    ...requirements.map((identity) => ({ identity })),
+    ...installed.map(([location, entry]) => {
+      const peers = entry['hasInstallScript'] === true ? Object.keys(entry['peerDependencies'] ?? {}) : [];
+      return { location, identity: [entry, peers.map((name) => packages[`node_modules/${name}`])] };
+    }),
+  ];
+}
+
 /** Returns the lock of what it has installed. Resolving and installing share one cache. */
-export async function installNpm(workspace: BuildWorkspace, request: EnvironmentRequest, env: Record<string, string>): Promise<NpmLock> {
+export async function installNpm(
+  workspace: BuildWorkspace,
+  request: EnvironmentRequest,
+  env: Record<string, string>,
+  install: Install,
+): Promise<NpmLock> {
   const npm = await openNpm(workspace, env);
   async function resolve({ manifest, packages }: EnvironmentRequest['npm'] = { manifest: {} }): Promise<NpmLock> {
     if (packages !== undefined) return npmLockOf(manifest, packages);
@@ -72,7 +93,16 @@ export async function installNpm(workspace: BuildWorkspace, request: Environment
     await workspace.write('package.json', JSON.stringify(manifest)),
     await workspace.write('package-lock.json', JSON.stringify({ lockfileVersion: 3, requires: true, packages })),
   ];
-  workspace.note(`installing ${countOf(Object.keys(packages).length - 1, 'npm package')}`);
-  await npm('install the packages', INSTALL, files);
+  await install({
+    kind: 'npm',
+    packages: partsOf({ manifest, packages }),
+    isPinned: Object.entries(packages).every(
+      ([at, { integrity, inBundle, resolved }]) => at === '' || ((integrity ?? inBundle) && !resolved),
+    ),
+    async run(missing, isAddition) {
+      workspace.note(`installing ${countOf(missing.filter(({ location }) => location).length, 'npm package')}`);
+      await npm('install the packages', installScript(isAddition ? ADD : 'npm ci'), files);
+    },
+  });
   return { manifest, packages };
 }

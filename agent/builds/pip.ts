@@ -5,6 +5,8 @@ import type { EnvironmentRequest } from '#contract/environments/environment-requ
 import { BuildFailure } from './build-failure.ts';
 import { BuildNetwork } from './build-network.ts';
 import { type BuildWorkspace, countOf, HOST_PATH, SCRATCH_PATH } from './build-workspace.ts';
+import { finishTree } from './finish-tree.ts';
+import type { Install } from './installation.ts';
 import { readPythonSources } from './sources/python-sources.ts';
 import { warnOfSystemLibraries } from './system-libraries.ts';
 
@@ -17,7 +19,7 @@ const PLATFORMS = {
   'darwin-x64': 'x86_64-apple-darwin',
 };
 
-/** All steps of a build share this cache. It is inside the environment, because uv cannot link files from another mount. */
+/** The cache is inside the environment, because uv cannot link files from another mount. */
 const CACHE = { UV_CACHE_DIR: `${SCRATCH_PATH}/uv`, UV_LINK_MODE: 'hardlink', UV_CONCURRENT_DOWNLOADS: '16' };
 
 type Uv = (goal: string, args: readonly string[], isQuery?: boolean) => ReturnType<BuildWorkspace['run']>;
@@ -102,14 +104,26 @@ async function resolvePip(workspace: BuildWorkspace, request: EnvironmentRequest
 }
 
 /** Returns the lock of what it has installed. Only the first step resolves dependencies, and the others find its pages in the cache. */
-export async function installPip(workspace: BuildWorkspace, request: EnvironmentRequest, env: Record<string, string>): Promise<string[]> {
+export async function installPip(
+  workspace: BuildWorkspace,
+  request: EnvironmentRequest,
+  env: Record<string, string>,
+  install: Install,
+): Promise<string[]> {
   const uv = await openUv(workspace, env);
   const requirements = request.lock?.pip ?? (await resolvePip(workspace, request, uv));
+  // A source distribution that the resolver has tried and rejected may have written to uv's cache.
+  if (!workspace.isCross) await finishTree(workspace);
   if (requirements.length === 0) return [];
-  workspace.note(`installing ${countOf(requirements.length, 'Python package')}`);
-  const locked = await workspace.write('locked.txt', requirements.join('\n'));
-  // uv is not told to be quiet, because the log must say which source distribution is being compiled, which may take many minutes.
-  await uv('install the packages', ['install', '--no-deps', '-r', locked]);
+  async function run(missing: readonly string[], isAddition: boolean): Promise<void> {
+    workspace.note(`installing ${countOf(missing.length, 'Python package')}`);
+    const locked = await workspace.write('locked.txt', missing.join('\n'));
+    // In a clean build, a source distribution is compiled without the other packages' commands.
+    const onlyWheels = isAddition ? ['--no-build'] : [];
+    // uv is not told to be quiet, because the log must say which source distribution is being compiled, which may take many minutes.
+    await uv('install the packages', ['install', '--no-deps', ...onlyWheels, '-r', locked]);
+  }
+  await install({ kind: 'Python', packages: requirements, isPinned: requirements.every((line) => line.includes(' --hash')), run });
   if (!workspace.isCross) await warnOfSystemLibraries(workspace, env);
   return requirements;
 }

@@ -69,6 +69,9 @@ export function createRelay(options: RelayOptions): Handler {
   const { source, alias, hasLinks, isOptional = false, files, downloads } = options;
   const { url: base, token = '', tokenAt = 0 } = source;
   const linked = new Set<string>();
+  /** uv installs with an empty cache, and asks again for the pages that it has resolved with. */
+  const pages = new Map<string, { readonly type: string; readonly page: string }>();
+  let pageBytes = 0;
   const dispatchers = new Map<string | undefined, Dispatcher>();
   return async (request, response, { path, note, paced }) => {
     const [pathname = ''] = path.split('?');
@@ -76,6 +79,9 @@ export function createRelay(options: RelayOptions): Handler {
       note(`a request to ${base.host} was refused: a build may only download the packages of its source there`);
       return void response.writeHead(403).end();
     }
+    const pageKey = `${request.headers.accept} ${path}`;
+    const known = pages.get(pageKey);
+    if (known) return void response.writeHead(200, { ...CACHEABLE_HEADERS, 'content-type': known.type }).end(known.page);
     const clientClosed = new AbortController();
     response.once('close', () => clientClosed.abort());
     const redirect = (): void => void response.writeHead(307, { location: base.origin + path }).end();
@@ -102,6 +108,7 @@ export function createRelay(options: RelayOptions): Handler {
         const listed = /#sha256=([0-9a-f]{64})$/.exec(link)?.[1];
         if (target && listed) downloads?.hashes.set(decodedPath(target.origin + target.pathname), listed);
       }
+      if (downloads && (pageBytes += pageKey.length + page.length) <= MAX_PAGE_BYTES) pages.set(pageKey, { type, page });
       response.writeHead(200, { ...CACHEABLE_HEADERS, 'content-type': type }).end(page);
     } catch (error) {
       if (isOptional && !response.headersSent) return redirect();

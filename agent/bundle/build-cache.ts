@@ -5,7 +5,8 @@ import path from 'node:path';
 import { type DataScope, scopeText } from '#contract/agent/erasure-link.ts';
 import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
 
-import { hashFile } from './fetch-object.ts';
+import type { CacheName } from './caches.ts';
+import type { LayerCache } from './layer-cache.ts';
 import { loadObject, makeRoom, type ObjectCache, objectIndex } from './object-cache.ts';
 import type { Transfer } from './transfer.ts';
 
@@ -14,12 +15,17 @@ const BUILD_INFIX = '.build-';
 export type BuildCache = ReturnType<typeof openBuildCache>;
 
 /**
- * What a builder keeps for one tenant and its pools: downloads, interpreters and finished archives. They are files of the object cache,
- * which no sandbox can write. A file's name ends in its SHA-256.
+ * What a builder keeps for one tenant and its pools. Downloads and finished archives are files of the object cache, which no sandbox can
+ * write. A file's name ends in its SHA-256. Installed packages are in `layers`.
  *
  * @param recordHolding records an entry as data of the job, so that it is erased and expires with that
  */
-export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: Transfer, recordHolding: (entry: string) => void) {
+export function openBuildCache(
+  cache: ObjectCache & { readonly layers?: LayerCache | undefined },
+  scope: DataScope,
+  transfer: Transfer,
+  recordHolding: (entry: string, cache?: CacheName) => void,
+) {
   const entryOf = (key: string): string => cacheKeyOf(scopeText(scope), key);
 
   /** The path of the intact file with this key, if there is one. */
@@ -32,9 +38,9 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
     return (await loadObject({ file, sha256: name.slice(start.length) }, cache, transfer).catch(() => null)) ? file : undefined;
   }
 
-  async function keep(key: string, file: string, sha256?: string): Promise<void> {
+  async function keep(key: string, file: string, sha256: string): Promise<void> {
     recordHolding(entryOf(key));
-    const name = entryOf(key) + BUILD_INFIX + (sha256 ?? (await hashFile(file, transfer)));
+    const name = entryOf(key) + BUILD_INFIX + sha256;
     // Another build may have been first, and some file systems have no links.
     await link(file, path.join(cache.folder, name)).catch(() => undefined);
   }
@@ -62,5 +68,5 @@ export function openBuildCache(cache: ObjectCache, scope: DataScope, transfer: T
     yield last;
   }
 
-  return { find, keep, keeping, trim: () => makeRoom(0, cache) };
+  return { find, keep, keeping, trim: () => makeRoom(0, cache), layers: cache.layers, entryOf, recordHolding, paced: transfer };
 }

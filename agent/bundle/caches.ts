@@ -7,7 +7,13 @@ import { NoRoomError, reserveOf } from './disk-room.ts';
 import { evictUntilFits } from './evict.ts';
 
 /** The caches, by the folder that each has in the agent's state folder. */
-export const CACHE_FOLDERS = { bundles: 'bundles', environments: 'environments', models: 'models', modules: 'cache' } as const;
+export const CACHE_FOLDERS = {
+  builds: 'builds',
+  bundles: 'bundles',
+  environments: 'environments',
+  models: 'models',
+  modules: 'cache',
+} as const;
 export type CacheName = keyof typeof CACHE_FOLDERS;
 
 export interface CacheEntry {
@@ -68,7 +74,7 @@ export class Caches {
   }
 
   async usage(): Promise<Record<CacheName, number>> {
-    const usage = { bundles: 0, environments: 0, models: 0, modules: 0 };
+    const usage = { builds: 0, bundles: 0, environments: 0, models: 0, modules: 0 };
     for (const [name, cache] of this.#caches) usage[name] = await cache.bytes();
     return usage;
   }

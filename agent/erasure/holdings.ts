@@ -111,9 +111,9 @@ export class Holdings {
     return this.#beginUse(this.#recordEntries(job, terms, own), entries);
   }
 
-  /** Adds a file of the object cache while an attempt of the job runs. */
-  addObject(job: string, terms: DataTerms, name: string): void {
-    this.#recordEntries(job, terms, [`modules/${name}`]);
+  /** Adds an entry of a cache while an attempt of the job runs. */
+  addObject(job: string, terms: DataTerms, name: string, cache = 'modules'): void {
+    this.#recordEntries(job, terms, [`${cache}/${name}`]);
   }
 
   /** Call it before an object of the job is fetched for peers. */

@@ -11,7 +11,7 @@ export interface JobDataOptions {
   readonly folder: string;
   /** Wall clock, ms. */
   readonly now: () => number;
-  readonly caches: Readonly<Record<'bundles' | 'modules' | 'environments', Pick<SharedCache, 'entries'>>>;
+  readonly caches: Readonly<Record<'builds' | 'bundles' | 'modules' | 'environments', Pick<SharedCache, 'entries'>>>;
   readonly journal: Pick<Journal, 'jobs' | 'pending' | 'erase'>;
   /** Ends the idle sandboxes, which have files of their jobs. */
   readonly closeIdle: () => Promise<void>;

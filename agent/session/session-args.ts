@@ -2,6 +2,7 @@ import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import type { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
+import type { LayerCache } from '#agent/bundle/layer-cache.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
 import type { WaitingOutput } from '#agent/bundle/upload-file.ts';
 import type { Contribute } from '#agent/control/contribution.ts';
@@ -45,6 +46,7 @@ export interface SessionArgs {
   readonly cacheFolder: string;
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
+  readonly layers?: LayerCache | undefined;
   /** Absent if the capabilities lack the feature `erasure`. */
   readonly jobData?: JobData | undefined;
   readonly peerService?: PeerService | undefined;

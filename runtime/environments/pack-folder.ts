@@ -10,6 +10,8 @@ import { type ArchiveTarget, type PackedEnvironment, writeArchive } from './writ
 export interface FolderToPack extends Description, ArchiveTarget {
   /** No process may write to it meanwhile. */
   readonly folder: string;
+  /** The files whose SHA-256 the caller knows. */
+  readonly hashes?: readonly (readonly [path: string, sha256: string])[] | undefined;
 }
 
 /**
@@ -18,12 +20,16 @@ export interface FolderToPack extends Description, ArchiveTarget {
  *
  * @throws EnvironmentError, or an error of the file system
  */
-export async function packFolder({ folder, output, lock, ...description }: FolderToPack): Promise<PackedEnvironment> {
+export async function packFolder({ folder, hashes, output, lock, ...description }: FolderToPack): Promise<PackedEnvironment> {
   const buffer = Buffer.allocUnsafe(CHUNK_BYTES);
-  return writeArchive({ description, entries: listFolder(folder) }, (file) => chunksOf(path.join(folder, file.path), buffer), {
-    output,
-    lock,
-  });
+  return writeArchive(
+    { description, entries: listFolder(folder, new Map(hashes)) },
+    (file) => chunksOf(path.join(folder, file.path), buffer),
+    {
+      output,
+      lock,
+    },
+  );
 }
 
 export interface FilesToPack extends Description, ArchiveTarget {
@@ -43,7 +49,7 @@ export async function packFiles({ files, others, output, lock, ...description }:
   return writeArchive(manifest, (file) => chunksOf(locations.get(file.path) ?? '', buffer), { output, lock });
 }
 
-function listFolder(root: string): Entry[] {
+function listFolder(root: string, hashes: ReadonlyMap<string, string>): Entry[] {
   const entries: Entry[] = [];
   const folders = [''];
   let bytes = 0;
@@ -68,7 +74,7 @@ function listFolder(root: string): Entry[] {
           type: 'file',
           path: relative,
           size: stats.size,
-          sha256: sha256Of(location),
+          sha256: hashes.get(relative) ?? sha256Of(location),
           executable: (stats.mode & 0o111) !== 0,
         });
       }

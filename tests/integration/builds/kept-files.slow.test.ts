@@ -24,15 +24,19 @@ it('a builder does not download its own archive, and erases what it has kept wit
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'base 1.0\n' });
   expect(proxy.received).toBeLessThan(SMALL_PYTHON_BYTES / 2);
 
-  const kept = (): string[] => globSync('**/cache/*.build-*', { cwd: grid.folder });
-  expect(kept(), 'four packages, the interpreter and the archive').toHaveLength(6);
+  const kept = (): string[] => globSync(['**/cache/*.build-*', '**/builds/*'], { cwd: grid.folder });
+  expect(kept(), 'four packages, two layers and the archive').toHaveLength(7);
   const [built] = await grid.client.environments();
+  expect(run.stderr).toContain('corpgrid: installing 2 Python packages');
+  expect(run.stderr).not.toMatch(/\+ base==1.0|^progress /m);
+  const [, ...hint] = /its log: .* (logs) (\S+) (--stderr)/.exec(run.stderr) ?? [];
+  expect((await corpgrid(...hint)).stdout).toContain('+ base==1.0');
   const lock = path.join(grid.folder, 'environment.lock');
   writeFileSync(lock, (await corpgrid('environments', 'lock', built?.id ?? '')).stdout);
   source.served.length = 0;
   const locked = await corpgrid('run', '--lock', lock, '--no-workdir', '--', 'python', '-c', 'import first');
   expect(locked.code, locked.stderr).toBe(0);
-  expect(source.served.toSorted(), 'a build from the lock needs only pages').toEqual(['/simple/base/', '/simple/first/']);
+  expect(source.served, 'a build from the lock needs no source').toEqual([]);
 
   for (const { build } of await grid.client.environments()) await grid.client.deleteJob(build);
   await expect.poll(kept, { timeout: 60_000 }).toEqual([]);

@@ -40,8 +40,9 @@ describe('packages of uv and npm', () => {
     expect(stdout, stderr).toBe(printed);
     const seen = await test.output('run', ...flags, '--', 'cat', '/node_modules/@company/internal/seen.txt');
     expect(seen).toContain('@company:registry=http://source-1.invalid/private/npm/');
-    expect(seen + stderr).not.toContain(PASSWORD);
-    expect(stderr).not.toContain('npm warn');
+    const log = await test.lastBuildLog();
+    expect(seen + stderr + log).not.toContain(PASSWORD);
+    expect(log).not.toContain('npm warn');
     expect(await test.buildJobs()).toHaveLength(1);
   });
 
@@ -62,7 +63,7 @@ describe('packages of uv and npm', () => {
     test.write({ 'environment.lock': text });
     const { stdout, stderr } = await test.corpgrid('run', '--lock', 'environment.lock', ...command);
     expect(stdout, stderr).toBe(printed);
-    expect(stderr).toContain('corpgrid: installing 3 Python packages');
+    expect(stderr).toContain('corpgrid: reusing the Python packages');
     expect(stderr).not.toMatch(/corpgrid: (re)?solving/);
     const [newest] = await test.sdk.environments.list();
     expect(await test.sdk.environments.lock(newest?.id ?? '')).toEqual(lock);
@@ -103,6 +104,11 @@ describe('a build that fails has the reason of its tool and a fix', () => {
   ])('%s %s', async (flag, packages, reason) => {
     sources.publishWheel('public', 'strict', '1.0', ['base>=2']);
     expect(await test.failedBuild(flag, packages)).toMatch(reason);
+  });
+
+  it('and prints the tool’s own lines', async () => {
+    const { stderr } = await test.corpgrid('run', '--no-workdir', '--npm', 'no-such-package', '--', 'true');
+    expect(stderr).toMatch(/^npm error code E404$/m);
   });
 
   it.each([

@@ -141,6 +141,7 @@ export async function servePackages() {
 
   return {
     close: () => server[Symbol.asyncDispose](),
+    npmRegistry: `${origin}/public/npm/`,
     /** The configuration files of a user who has these sources and no others. */
     settings(password = PASSWORD): Files {
       const withLogin = `http://builder:${password}@${host}/private`;

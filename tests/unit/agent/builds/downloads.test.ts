@@ -1,41 +1,26 @@
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 
 import { expect, it } from 'vitest';
 
-import { withBuilds } from '#agent/builds/build-driver.ts';
-import { openBuildCache } from '#agent/bundle/build-cache.ts';
-import { createProcessDriver } from '#agent/drivers/process/process-driver.ts';
-import { realHost } from '#runtime/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { buildCacheIn, layerBuilder } from '#tests/support/builds/layer-builder.ts';
 import { smallSources } from '#tests/support/builds/package-sources.ts';
 import { anySandbox as sandbox, commandDriver } from '#tests/support/command-driver.ts';
-import { PLATFORM } from '#tests/support/environments.ts';
 import { serve } from '#tests/support/image-registry.ts';
-import { runCommand } from '#tests/support/run-command.ts';
 
 const { folder } = commandDriver({ sandbox });
 
-function cacheIn(name: string, tenant = 'a') {
-  mkdirSync(path.join(folder, name), { recursive: true });
-  const transfer = { gridUrl: '', signal: new AbortController().signal, after: () => expect.unreachable(), random: () => 0 };
-  return openBuildCache({ folder: path.join(folder, name), now: Date.now }, { tenant }, transfer, () => undefined);
-}
+const cacheIn = (name: string, tenant?: string) => buildCacheIn(path.join(folder, name), tenant);
 
 it('a build downloads each page and package once, and the next one only the new packages', async () => {
   await using source = await serve(smallSources());
   const env = { CONDA_CHANNELS: `${source.url.origin}/channel`, UV_DEFAULT_INDEX: `${source.url.origin}/simple` };
-  const context = { host: realHost(), sandbox, gpus: null, trialFolder: folder };
-  const driver = withBuilds(createProcessDriver(context), context, () => ({ env, home: folder, read: () => undefined }));
+  const builder = layerBuilder(folder, env);
   async function build(name: string) {
-    const { result, stderr } = await runCommand(driver, folder, {
-      buildCache: cacheIn('builds'),
-      limits: { memoryMiB: 2048, timeoutSeconds: 100, outputMiB: 64 },
-      process: { build: { platform: PLATFORM, request: { pip: [name] } } },
-    });
-    expect(result, stderr).toMatchObject({ ok: true });
+    const { stderr } = await builder({ pip: [name] });
     const names = source.served.splice(0).map((location) => path.basename(location).replace(/-.*\./, '.'));
     return { stderr, downloads: names.sort().join(' ') };
   }
@@ -43,8 +28,7 @@ it('a build downloads each page and package once, and the next one only the new 
   expect((await build('first')).downloads).toBe('base base.whl first first.whl pip.conda python.conda repodata.json repodata.json');
   const { downloads, stderr } = await build('second');
   expect(downloads).toBe('base repodata.json repodata.json second second.whl');
-  expect(stderr).toContain('copying the interpreter of an earlier build');
-  await driver.close();
+  expect(stderr).toContain('reusing the conda packages of an earlier build');
   expect(readdirSync(folder).filter((name) => name.startsWith('build-'))).toEqual([]);
 });
 

@@ -77,7 +77,7 @@ it('empties the caches of everything that is not in use', async () => {
   caches.add('modules', sharedObjects(folder));
   await use('a');
   await use('b', () => caches.empty());
-  expect([await held(), await caches.usage()]).toEqual(['b', { bundles: SIZE, modules: 4, models: 0, environments: 0 }]);
+  expect([await held(), await caches.usage()]).toEqual(['b', { builds: 0, bundles: SIZE, modules: 4, models: 0, environments: 0 }]);
   pin[Symbol.dispose]();
   await caches.empty();
   expect(await caches.bytes()).toBe(0);

@@ -32,7 +32,12 @@ async function machine() {
   });
   async function start() {
     const journal = await openJournal(folder, createLog('test', 'error'), { clock: { wall: () => state.now } });
-    const caches = { bundles: cacheOf(new Set()), modules: cacheOf(state.modules), environments: cacheOf(state.environments) };
+    const caches = {
+      builds: cacheOf(new Set()),
+      bundles: cacheOf(new Set()),
+      modules: cacheOf(state.modules),
+      environments: cacheOf(state.environments),
+    };
     const data = await JobData.open({ folder: path.join(folder, 'holdings'), now: () => state.now, caches, journal, closeIdle: done });
     onTestFinished(() => data.close());
     function use(job: string, module: string, more: Partial<AttemptSpec> = {}) {

@@ -1,0 +1,15 @@
+export type PackageKind = 'conda' | 'Python' | 'npm';
+
+/** What one package manager has to install. */
+export interface Installation<Package> {
+  readonly kind: PackageKind;
+  /** Values of JSON, which are equal only for packages that install alike. */
+  readonly packages: readonly Package[];
+  /** Whether a hash fixes the contents of every package. */
+  readonly isPinned: boolean;
+  /** Installs these packages. With `isAddition`, the tree has the others already. */
+  readonly run: (missing: readonly Package[], isAddition: boolean) => Promise<void>;
+}
+
+/** Performs an installation, or the part of it that no earlier build has done. */
+export type Install = <Package>(installation: Installation<Package>) => Promise<void>;

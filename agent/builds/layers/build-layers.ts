@@ -1,0 +1,150 @@
+import { lstatSync } from 'node:fs';
+import { mkdtemp, readFile, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { setImmediate as yieldToLoop } from 'node:timers/promises';
+
+import type { BuildCache } from '#agent/bundle/build-cache.ts';
+import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
+import type { Layer, LayerCache } from '#agent/bundle/layer-cache.ts';
+import { cacheKeyOf } from '#runtime/environments/cache-key.ts';
+import { ifPossible, messageOf } from '#runtime/errors.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import { version } from '#runtime/programs/locations.js';
+
+import { BuildFailure } from '../build-failure.ts';
+import { type BuildWorkspace, SCRATCH_PATH } from '../build-workspace.ts';
+import type { Installation, PackageKind } from '../installation.ts';
+import { BOOKKEEPING, type Change, TrackedTree } from './tracked-tree.ts';
+
+/** An estimate of a path's disk space besides its contents. */
+const PATH_BYTES = 4096;
+const FILES_PER_YIELD = 512;
+
+type Workspace = Pick<BuildWorkspace, 'tree' | 'platform' | 'note'>;
+
+/** The build must start again, without layers for this kind of package. The message says why. */
+export class ReuseError extends Error {
+  readonly kind: PackageKind;
+
+  constructor(kind: PackageKind, reason: string) {
+    super(`installing all ${kind} packages again, because ${reason}`);
+    this.kind = kind;
+  }
+}
+
+/**
+ * Reuses the installations of a tenant's earlier builds, and keeps those of this one. A build takes a layer only if it wants every package
+ * in it and below it, so no other package's code has had a part in its files.
+ */
+export class BuildLayers {
+  readonly #workspace: Workspace;
+  readonly #store: LayerCache;
+  readonly #cache: BuildCache;
+  readonly #notReused: readonly PackageKind[];
+  readonly #tree: TrackedTree;
+  readonly #linked: Layer[] = [];
+  /** The layer that the tree equals. Undefined once it has changes that no layer accounts for. */
+  #top: string | undefined;
+
+  constructor(workspace: Workspace, cache: BuildCache, store: LayerCache, notReused: readonly PackageKind[]) {
+    this.#workspace = workspace;
+    this.#store = store;
+    this.#cache = cache;
+    this.#notReused = notReused;
+    this.#tree = new TrackedTree(workspace.tree, path.basename(SCRATCH_PATH), cache.paced);
+    this.#top = cache.entryOf(`${version()} ${workspace.platform}`);
+  }
+
+  /** @throws ReuseError, or what `run` throws */
+  async install<Package>({ kind, packages, isPinned, run }: Installation<Package>): Promise<void> {
+    // Resolving may have run the code of a package that was not chosen.
+    if (!isPinned || (await this.#scan())?.length !== 0) this.#top = undefined;
+    if (this.#top === undefined) return run(packages, false);
+    const missing = new Map(packages.map((each) => [cacheKeyOf(kind, JSON.stringify(each)), each]));
+    const base = this.#top;
+    for (let layer; !this.#notReused.includes(kind) && (layer = this.#store.find(this.#top, missing)); this.#top = layer.name) {
+      await this.#restore(kind, layer);
+      for (const key of layer.packages) missing.delete(key);
+    }
+    const isAddition = this.#top !== base;
+    if (isAddition) this.#workspace.note(`reusing the ${kind} packages of an earlier build`);
+    if (isAddition && missing.size === 0) return;
+    await run([...missing.values()], isAddition).catch((error: unknown) => {
+      if (!isAddition || !(error instanceof BuildFailure) || error.isMachineFault) throw error;
+      throw new ReuseError(kind, 'the new ones could not be installed separately');
+    });
+    const changes = await this.#scan();
+    // If two packages write one path, the result depends on their order.
+    if (isAddition && changes?.every((change) => change.isNew || BOOKKEEPING.has(change.path)) !== true)
+      throw new ReuseError(kind, 'the new ones change files of the others');
+    this.#top = changes && (await this.#keep(this.#top, [...missing.keys()], changes).catch((error: unknown) => this.#giveUp(error)));
+  }
+
+  /** The SHA-256 of the tree's files by their paths, if they can be read. */
+  async hashes(): Promise<[string, string][] | undefined> {
+    return (await this.#scan()) && this.#tree.hashes();
+  }
+
+  /** Lets other builds link the layers. Removing the tree changes their files' times, so those that this build has changed are noted first. */
+  async release(removeTree: () => Promise<void>): Promise<void> {
+    await this.#updateCtimes((known, now) => known === now);
+    await removeTree();
+    await this.#updateCtimes((known) => known > 0);
+    for (const layer of this.#linked) layer.isLinked = false;
+  }
+
+  async #updateCtimes(isIntact: (known: number, now: number) => boolean): Promise<void> {
+    for (const { folder, ctimes } of this.#linked) {
+      for (const [n, known] of ctimes.entries()) {
+        const now = ifPossible(() => lstatSync(`${folder}/${n}`, { throwIfNoEntry: false })?.ctimeMs) ?? NaN;
+        ctimes[n] = isIntact(known, now) ? now : NaN;
+        if (n % FILES_PER_YIELD === 0) await yieldToLoop();
+      }
+    }
+  }
+
+  async #restore(kind: PackageKind, layer: Layer): Promise<void> {
+    // Two builds must never share a file, so the second one gets copies.
+    const links = !layer.isLinked;
+    if (links) this.#linked.push(layer);
+    layer.isLinked = true;
+    this.#cache.recordHolding(layer.name, 'builds');
+    try {
+      await this.#store.touch(layer);
+      const text = await readFile(path.join(layer.folder, 'changes'));
+      if (sha256Hex(text) !== layer.changesSha256) throw new DamagedFileError(layer.folder);
+      await this.#tree.restore(JSON.parse(text.toString()) as Change[], layer.folder, links ? layer.ctimes : undefined);
+      // Another build may have put an equal layer in the place of an evicted one.
+      if (!this.#store.has(layer)) throw new DamagedFileError(layer.folder);
+    } catch {
+      this.#cache.paced.signal.throwIfAborted();
+      await this.#store.remove(layer);
+      throw new ReuseError(kind, 'their files in the builder’s cache were changed or removed');
+    }
+  }
+
+  async #keep(parent: string, packages: string[], changes: readonly Change[]): Promise<string | undefined> {
+    if (packages.length === 0) return undefined;
+    const folder = await mkdtemp(`${this.#workspace.tree}-layer-`);
+    const text = Buffer.from(JSON.stringify(changes));
+    await writeFile(path.join(folder, 'changes'), text);
+    const bytes = changes.reduce((sum, { state }) => sum + PATH_BYTES + (state?.size ?? 0), 0);
+    const header = { parent, packages, changesSha256: sha256Hex(text), bytes };
+    const layer = await this.#store.add(folder, header, await this.#tree.save(changes, folder));
+    this.#cache.recordHolding(layer.name, 'builds');
+    this.#linked.push(layer);
+    return layer.name;
+  }
+
+  #scan(): Promise<Change[] | undefined> {
+    return this.#tree.scan().catch((error: unknown) => this.#giveUp(error));
+  }
+
+  /** Layers only save time, so the build continues without them. */
+  #giveUp(error: unknown): undefined {
+    this.#cache.paced.signal.throwIfAborted();
+    if (this.#top !== undefined) this.#workspace.note(`later builds cannot reuse these packages: ${messageOf(error)}`);
+    this.#top = undefined;
+    return undefined;
+  }
+}

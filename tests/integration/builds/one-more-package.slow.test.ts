@@ -1,0 +1,52 @@
+import { afterAll, expect, it } from 'vitest';
+
+import type { EnvironmentRequest } from '#contract/environments/environment-request.ts';
+import { layerBuilder } from '#tests/support/builds/layer-builder.ts';
+import { servePackages } from '#tests/support/builds/package-sources.ts';
+import { anySandbox as sandbox, commandDriver } from '#tests/support/command-driver.ts';
+
+const { folder } = commandDriver({ sandbox });
+const sources = await servePackages();
+afterAll(() => sources.close());
+
+/** Builds both requests, and compares the second environment with that of a builder without layers. Returns its log. */
+async function addTo(build: ReturnType<typeof layerBuilder>, first: EnvironmentRequest, second: EnvironmentRequest): Promise<string> {
+  await build(first);
+  const added = await build(second);
+  const clean = await build(second, { isClean: true });
+  const linesOf = ({ manifest }: typeof clean) => new Set([manifest.description, ...manifest.entries].map((each) => JSON.stringify(each)));
+  expect([...linesOf(added).symmetricDifference(linesOf(clean))], added.stderr).toEqual([]);
+  return added.stderr;
+}
+
+const build = layerBuilder(folder, process.env);
+
+it('one more package of PyPI gives the files of a clean build', async () => {
+  const log = await addTo(build, { pip: ['rich'] }, { pip: ['rich', 'tqdm'] });
+  expect(log.match(/corpgrid: installing.*/g)).toEqual(['corpgrid: installing 1 Python package']);
+});
+
+it('more packages of conda-forge give the files of a clean build', async () => {
+  const log = await addTo(build, { conda: ['python=3.12'] }, { conda: ['python=3.12', 'tabulate', 'ripgrep'] });
+  expect(log.match(/corpgrid: installing.*/g)).toEqual(['corpgrid: installing 2 conda packages']);
+});
+
+it('a new source distribution is compiled as in a clean build', async () => {
+  await build({ pip: ['rich'] });
+  const { stderr, manifest } = await build({ pip: ['rich', 'docopt==0.6.2'] });
+  expect(stderr).toContain('installing all Python packages again');
+  expect(manifest.entries.filter(({ path }) => /site-packages\/(docopt\.py|rich)$/.test(path))).toHaveLength(2);
+  expect((await build({ pip: ['rich', 'docopt==0.6.2', 'six'] })).stderr).not.toContain('Building docopt');
+});
+
+it('one more npm package gives the files of a clean build, and only its own install script runs', async () => {
+  sources.publishNpm('public', 'base', '1.0.0');
+  for (const name of ['first', 'second']) {
+    const scripts = { postinstall: 'echo ran >>log' };
+    sources.publishNpm('public', name, '1.0.0', { dependencies: { base: '^1' }, bin: { [name]: 'index.js' }, scripts });
+  }
+  const request = (dependencies: Record<string, string>) => ({ npm: { manifest: { dependencies } } });
+  const withRegistry = layerBuilder(folder, { ...process.env, npm_config_registry: sources.npmRegistry, NPM_CONFIG_REGISTRY: undefined });
+  const log = await addTo(withRegistry, request({ first: '^1' }), request({ first: '^1', second: '^1' }));
+  expect(log.match(/corpgrid: installing.*/g)).toEqual(['corpgrid: installing 1 npm package']);
+});
