@@ -6,14 +6,13 @@ import { promisify } from 'node:util';
 import { mirrorOfCondaForge, readCondaSources } from '#agent/builds/sources/conda-sources.ts';
 import { builderMachine } from '#agent/builds/sources/settings.ts';
 import { EnvironmentLock } from '#contract/environments/environment-lock.ts';
-import { installProgram } from '#runtime/programs/programs.js';
-import { readLogs } from '#sdk/client/read-logs.ts';
-import { type Grid, startGrid } from '#tests/support/grid.ts';
+import type { Grid } from '#tests/support/grid.ts';
 import { createVenv } from '#tests/support/python-venv.ts';
 
 import { PYTHON_CLIENT, pythonWith } from '../../scripts/python.ts';
 import { type Benchmark, type BenchmarkOptions, type Findings, rounded } from '../benchmark.ts';
-import { CORES, loginTo } from './contender.ts';
+import { onNewGrid, stepSeconds, toolPath } from '../support/builder-grid.ts';
+import { loginTo } from './contender.ts';
 
 /** scikit-learn also loads pandas and pyarrow. */
 const FULL = { first: ['sklearn.linear_model'], more: 'pandas' };
@@ -23,24 +22,6 @@ const QUICK = { first: ['numpy'], more: 'scipy.linalg' };
 const SQUARES = `import corpgrid
 with corpgrid.Executor(power="any") as grid:
     assert list(grid.map(lambda x: x * x, range(5))) == [0, 1, 4, 9, 16]`;
-
-function toolPath(name: 'uv' | 'micromamba'): string {
-  const folder = installProgram(name);
-  if (folder === undefined) throw new Error(`${name} could not be installed`);
-  return path.join(folder, 'bin', name);
-}
-
-/** A new grid of one machine, whose builder has its tools but no packages. */
-async function onNewGrid<T>(measure: (grid: Grid) => Promise<T>): Promise<T> {
-  const grid = await startGrid();
-  try {
-    const { device } = await grid.startAgent('machine-0', { slots: CORES, dedicated: true });
-    await grid.client.put(`/api/builders/${device}`, {});
-    return await measure(grid);
-  } finally {
-    await grid.end();
-  }
-}
 
 async function secondsOf(program: string, args: readonly string[], env: Readonly<Record<string, string>>): Promise<number> {
   const started = performance.now();
@@ -57,15 +38,6 @@ async function uvSeconds(uv: string, grid: Grid, environment: string): Promise<n
   const env = { UV_NATIVE_TLS: '1', UV_CACHE_DIR: path.join(grid.folder, 'uv'), VIRTUAL_ENV: path.join(grid.folder, 'venv') };
   const created = await secondsOf(uv, ['venv', '--python', pythonWith('dev'), env.VIRTUAL_ENV], env);
   return created + (await secondsOf(uv, ['pip', 'install', '--compile-bytecode', ...pip.map((line) => line.replace(/ .*/, ''))], env));
-}
-
-/** The times that the builder has logged, as in `solveSeconds`. */
-async function stepSeconds(grid: Grid, build: string): Promise<Record<string, number>> {
-  let log = '';
-  await readLogs(grid.client, build, { stream: 'stderr' }, ({ base64 }) => void (log += Buffer.from(base64, 'base64').toString()));
-  const line = /^corpgrid: build steps: .*/m.exec(log)?.[0];
-  if (line === undefined) throw new Error(`the log of the build has no times:\n${log}`);
-  return Object.fromEntries(Array.from(line.matchAll(/(\w+) ([\d.]+) s/g), ([, step, seconds]) => [`${step}Seconds`, Number(seconds)]));
 }
 
 /**
