@@ -263,7 +263,7 @@ async function openCaches(
     admit: (bytes): Promise<void> => layers.makeRoom(bytes).then(() => cacheOptions.admit(bytes)),
   }).open();
   const leftByEnvironments = async (): Promise<number> => environmentsDiskBytes - (await environments.bytes());
-  const layers = await new LayerCache({ folder: at(CACHE_FOLDERS.builds), now, maxBytes: leftByEnvironments }).open();
+  const layers = await new LayerCache({ folder: at(CACHE_FOLDERS.builds), maxBytes: leftByEnvironments, ...cacheOptions }).open();
   const bundles = new BundleCache({ folder: at(CACHE_FOLDERS.bundles), maxBytes: bundlesDiskBytes, ...cacheOptions });
   const jobData = await JobData.open({
     folder: at('holdings'),

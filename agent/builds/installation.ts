@@ -3,7 +3,7 @@ export type PackageKind = 'conda' | 'Python' | 'npm';
 /** What one package manager has to install. */
 export interface Installation<Package> {
   readonly kind: PackageKind;
-  /** Values of JSON, which are equal only for packages that install alike. */
+  /** The JSON text of a package is its cache key. */
   readonly packages: readonly Package[];
   /** Whether a hash fixes the contents of every package. */
   readonly isPinned: boolean;

@@ -112,8 +112,9 @@ export async function installPip(
 ): Promise<string[]> {
   const uv = await openUv(workspace, env);
   const requirements = request.lock?.pip ?? (await resolvePip(workspace, request, uv));
+  const isPinned = requirements.every((line) => line.includes(' --hash'));
   // A source distribution that the resolver has tried and rejected may have written to uv's cache.
-  if (!workspace.isCross) await finishTree(workspace);
+  if (isPinned && !workspace.isCross) await finishTree(workspace);
   if (requirements.length === 0) return [];
   async function run(missing: readonly string[], isAddition: boolean): Promise<void> {
     workspace.note(`installing ${countOf(missing.length, 'Python package')}`);
@@ -123,7 +124,7 @@ export async function installPip(
     // uv is not told to be quiet, because the log must say which source distribution is being compiled, which may take many minutes.
     await uv('install the packages', ['install', '--no-deps', ...onlyWheels, '-r', locked]);
   }
-  await install({ kind: 'Python', packages: requirements, isPinned: requirements.every((line) => line.includes(' --hash')), run });
+  await install({ kind: 'Python', packages: requirements, isPinned, run });
   if (!workspace.isCross) await warnOfSystemLibraries(workspace, env);
   return requirements;
 }

@@ -6,7 +6,8 @@ import { oneAtATime } from '#runtime/one-at-a-time.ts';
 import { removeLargeTree } from '#runtime/os/remove-tree.ts';
 import { renameSync } from '#runtime/programs/rename-sync.js';
 
-import type { CacheEntry, SharedCache } from './caches.ts';
+import type { Admit, CacheEntry, SharedCache } from './caches.ts';
+import { NoRoomError } from './disk-room.ts';
 import { evictUntilFits } from './evict.ts';
 
 /**
@@ -44,7 +45,10 @@ export interface LayerCacheOptions {
   readonly now: () => number;
   /** The disk space that all layers may take now. */
   readonly maxBytes: () => Promise<number>;
+  readonly admit?: Admit;
 }
+
+const bytesOf = (layers: readonly Layer[]): number => layers.reduce((sum, { bytes }) => sum + bytes, 0);
 
 export class LayerCache implements SharedCache {
   readonly #options: LayerCacheOptions;
@@ -76,11 +80,18 @@ export class LayerCache implements SharedCache {
     return usable.sort((a, b) => b.packages.length - a.packages.length || b.usedAt - a.usedAt)[0];
   }
 
-  /** Moves a folder with a layer's files into the cache, unless that has an equal layer. The caller has links to them. */
+  /**
+   * Moves a folder with a layer's files into the cache, unless that has an equal layer. The caller has links to them.
+   *
+   * @throws NoRoomError
+   */
   async add(source: string, header: LayerHeader, ctimes: number[]): Promise<Layer> {
     const bytes = Buffer.from(JSON.stringify(header));
     const name = sha256Hex(bytes);
     const layer = { ...header, name, folder: path.join(this.#options.folder, name), usedAt: 0, ctimes, isLinked: true };
+    if (bytesOf(this.#stackOf(layer)) > (await this.#options.maxBytes()))
+      throw new NoRoomError('they do not fit into the builder’s --environments-disk');
+    await this.#options.admit?.(layer.bytes);
     await writeFile(path.join(source, 'header'), bytes);
     await mkdir(this.#options.folder, { recursive: true, mode: 0o700 });
     await this.#serially(async () => {
@@ -93,6 +104,11 @@ export class LayerCache implements SharedCache {
     return layer;
   }
 
+  /** The layer and those below it. */
+  #stackOf(top: Layer | undefined): Layer[] {
+    return top === undefined ? [] : [top, ...this.#stackOf(this.#layers.get(top.parent))];
+  }
+
   has(layer: Layer): boolean {
     return this.#layers.get(layer.name) === layer;
   }
@@ -100,7 +116,7 @@ export class LayerCache implements SharedCache {
   /** A layer is useless without those below it, so they count as used later. The folders' times keep that order across restarts. */
   async touch(top: Layer): Promise<void> {
     let time = this.#options.now();
-    for (let layer: Layer | undefined = top; layer !== undefined; layer = this.#layers.get(layer.parent)) {
+    for (const layer of this.#stackOf(top)) {
       layer.usedAt = time++;
       await utimes(layer.folder, new Date(layer.usedAt), new Date(layer.usedAt)).catch(() => undefined);
     }
@@ -122,7 +138,7 @@ export class LayerCache implements SharedCache {
   }
 
   bytes(): Promise<number> {
-    return Promise.resolve([...this.#layers.values()].reduce((sum, { bytes }) => sum + bytes, 0));
+    return Promise.resolve(bytesOf([...this.#layers.values()]));
   }
 
   entries(): Promise<CacheEntry[]> {

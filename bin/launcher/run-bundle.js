@@ -15,7 +15,7 @@ export const BUNDLED_COMMANDS =
 const INSTALLED_BUNDLE = path.join(IS_CLONE ? CACHE_FOLDER : ROOT, 'cli', 'bundle.js');
 const CACHE = clientCache('cli');
 // A user's cache may serve several clones.
-const OWN_FOLDER = IS_CLONE && CACHE !== path.dirname(INSTALLED_BUNDLE) ? `${CACHE}-${fs.statSync(ROOT).ino}` : CACHE;
+const OWN_FOLDER = IS_CLONE && CACHE !== path.dirname(INSTALLED_BUNDLE) ? clientCache(`cli-${fs.statSync(ROOT).ino}`) : CACHE;
 export const BUNDLE_FILE = IS_CLONE ? path.join(OWN_FOLDER, 'bundle.js') : INSTALLED_BUNDLE;
 
 /** The bundle and its cache only save time, so no error of theirs ends a command. */

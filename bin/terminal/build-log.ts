@@ -8,8 +8,8 @@ import { followLogs } from '#sdk/client/read-logs.ts';
 import { LogPrinter, safeForTerminal } from './log-printer.ts';
 import { note } from './print.ts';
 
-/** The builder's own lines, uv's warnings, and the start of a compilation, which may take minutes. */
-const MAIN_LINE = /^(corpgrid: (?!(resolving|compiling|storing|build steps:) )|warning: | +Building \S+(==| @ ))/;
+/** The builder's own lines, warnings of uv and npm, and the start of a compilation, which may take minutes. */
+const MAIN_LINE = /^(corpgrid: (?!(resolving|compiling|storing|build steps:) )|warning: |npm warn (?!deprecated )| +Building \S+(==| @ ))/;
 
 /** Shows on stderr what the build that a job waits for is doing. */
 export interface BuildLog {
@@ -45,11 +45,11 @@ async function showBuild(client: GridClient, build: string, signal: AbortSignal,
     },
   });
   const printer = new LogPrinter({ labelled: false, inOrder: false, output });
-  const { state } = await followLogs(client, build, { stream: 'stderr', signal }, (entry) => printer.print(entry));
-  if (state === 'done') {
-    beforePrint();
-    note(`the environment is built; its log: corpgrid logs ${shortId(build)} --stderr`);
-  } else for (const line of [...others, unfinished].filter(Boolean)) print(line);
+  // The job itself reports a grid that is lost.
+  const ended = await followLogs(client, build, { stream: 'stderr', signal }, (entry) => printer.print(entry)).catch(() => undefined);
+  if (ended?.state === 'failed') for (const line of [...others, unfinished].filter(Boolean)) print(line);
+  beforePrint();
+  note(`the build’s full log: corpgrid logs ${shortId(build)} --stderr`);
 }
 
 /** `beforePrint` clears the progress line. */
@@ -61,11 +61,7 @@ export function createBuildLog(client: GridClient, beforePrint: () => void): Bui
     update(job) {
       const build = awaitedBuild(job);
       if (build === undefined || following.has(build)) return;
-      // The job itself reports a build that fails or a grid that is lost.
-      following.set(
-        build,
-        showBuild(client, build, stopped.signal, beforePrint).catch(() => undefined),
-      );
+      following.set(build, showBuild(client, build, stopped.signal, beforePrint));
     },
     async end(how) {
       const timer = setTimeout(() => stopped.abort(), how === 'finish' ? LAST_LINES_MS : 0);

@@ -72,16 +72,21 @@ function defaultFolders() {
 export const { data: DATA_FOLDER, state: STATE_FOLDER, cache: CACHE_FOLDER } = defaultFolders();
 
 /** Whether this user owns the folder and can write to it, or else to the nearest one above it that exists. */
-function isOwnFolder(folder) {
+function isOwnFolder(folder, isAbove = false) {
   try {
     accessSync(folder, constants.W_OK);
-    return isWindows || statSync(folder).uid === process.getuid();
+    const { uid } = statSync(folder);
+    // Anyone may create a folder in root's /tmp.
+    return isWindows || uid === process.getuid() || (isAbove && uid === 0);
   } catch (error) {
-    return error.code === 'ENOENT' && folder !== path.dirname(folder) && isOwnFolder(path.dirname(folder));
+    return error.code === 'ENOENT' && folder !== path.dirname(folder) && isOwnFolder(path.dirname(folder), true);
   }
 }
 
 export function clientCache(name) {
-  if (isOwnFolder(path.join(CACHE_FOLDER, name))) return path.join(CACHE_FOLDER, name);
-  return path.resolve(process.env.CORPGRID_CACHE_DIR || userFolders(process.platform, process.env, homeFolder()).cache, name);
+  const installed = path.join(CACHE_FOLDER, name);
+  if (isOwnFolder(installed)) return installed;
+  const own = path.resolve(process.env.CORPGRID_CACHE_DIR || userFolders(process.platform, process.env, homeFolder()).cache, name);
+  // Under `sudo -E` the variables name another user's cache, from which root must not load code.
+  return isOwnFolder(own) ? own : installed;
 }

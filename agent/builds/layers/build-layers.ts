@@ -94,12 +94,18 @@ export class BuildLayers {
   }
 
   async #updateCtimes(isIntact: (known: number, now: number) => boolean): Promise<void> {
-    for (const { folder, ctimes } of this.#linked) {
+    for (const layer of this.#linked) {
+      const { folder, ctimes } = layer;
+      let bytes = 0;
       for (const [n, known] of ctimes.entries()) {
-        const now = ifPossible(() => lstatSync(`${folder}/${n}`, { throwIfNoEntry: false })?.ctimeMs) ?? NaN;
+        const stats = ifPossible(() => lstatSync(`${folder}/${n}`, { throwIfNoEntry: false }));
+        const now = stats?.ctimeMs ?? NaN;
+        bytes += stats?.size ?? 0;
         ctimes[n] = isIntact(known, now) ? now : NaN;
         if (n % FILES_PER_YIELD === 0) await yieldToLoop();
       }
+      // A package has enlarged a linked file.
+      if (bytes > layer.bytes) await this.#store.remove(layer).catch(() => undefined);
     }
   }
 

@@ -15,6 +15,8 @@ interface PathState {
   readonly mode: number;
   readonly size: number;
   readonly contents: string;
+  /** Of a folder or a link. */
+  readonly owner?: readonly [uid: number, gid: number];
 }
 
 export interface Change {
@@ -104,7 +106,6 @@ export class TrackedTree {
    * @throws DamagedFileError, or an error of the file system
    */
   async restore(changes: readonly Change[], folder: string, ctimes?: number[]): Promise<void> {
-    const { uid, gid } = fs.statSync(this.#root);
     for (const [n, { path: name, state }] of changes.entries()) {
       const location = `${this.#root}/${name}`;
       const parent = path.dirname(name);
@@ -114,7 +115,8 @@ export class TrackedTree {
       if (state.type === 'file') {
         const saved = `${folder}/${n}`;
         const links = ctimes !== undefined && !BOOKKEEPING.has(name);
-        const isKnown = links && fs.lstatSync(saved).ctimeMs === ctimes[n];
+        const { ctimeMs, mode, size } = fs.lstatSync(saved);
+        const isKnown = links && ctimeMs === ctimes[n] && mode === state.mode && size === state.size;
         if (links) fs.linkSync(saved, location);
         else await this.#copy(saved, location);
         const found = isKnown ? state : await this.#read(name, fs.lstatSync(location));
@@ -125,7 +127,7 @@ export class TrackedTree {
         if (state.type === 'link') fs.symlinkSync(state.contents, location);
         else if (!this.#known.has(name)) fs.mkdirSync(location);
         if (state.type === 'folder') fs.chmodSync(location, state.mode);
-        fs.lchownSync(location, uid, gid);
+        if (state.owner) fs.lchownSync(location, ...state.owner);
         this.#known.set(name, { state });
       }
       await this.#pause();
@@ -147,12 +149,12 @@ export class TrackedTree {
   }
 
   async #read(name: string, stats: Stats): Promise<PathState> {
-    const { mode, size } = stats;
+    const { mode, size, uid, gid } = stats;
     const location = `${this.#root}/${name}`;
     const target = stats.isSymbolicLink() ? fs.readlinkSync(location) : '';
     checkDecoded(name, target);
-    if (stats.isDirectory()) return { type: 'folder', mode, size: 0, contents: '' };
-    if (stats.isSymbolicLink()) return { type: 'link', mode, size: 0, contents: target };
+    if (stats.isDirectory()) return { type: 'folder', mode, size: 0, contents: '', owner: [uid, gid] };
+    if (stats.isSymbolicLink()) return { type: 'link', mode, size: 0, contents: target, owner: [uid, gid] };
     if (!stats.isFile()) throw new Error(`${name} is not a regular file`);
     const hash = createHash('sha256');
     for (const chunk of chunksOf(location, this.#buffer)) {

@@ -41,7 +41,7 @@ export function agentCommand(program: Command): void {
     .option('--memory <size>', 'main memory that jobs and models may be given, such as 12G (default: all of it)')
     .option('--models-disk <gib>', 'disk space for model files downloaded from the grid; 0 disables downloads', '20')
     .option('--bundles-disk <gib>', 'disk space for cached working directories and shared inputs of jobs', '10')
-    .option('--environments-disk <gib>', 'disk space for cached environments and container images of jobs', '20')
+    .option('--environments-disk <gib>', 'disk space for cached environments, container images and a builder’s installed packages', '20')
     .option('--context-size <n>', 'context size of the --models files, in tokens (default: up to 65536, as fits this machine)')
     .option('--sequences <n>', 'concurrent generations per model (default: 4, or fewer if they do not fit)')
     .option(

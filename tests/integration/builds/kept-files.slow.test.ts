@@ -1,4 +1,4 @@
-import { globSync, writeFileSync } from 'node:fs';
+import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
@@ -29,7 +29,7 @@ it('a builder does not download its own archive, and erases what it has kept wit
   const [built] = await grid.client.environments();
   expect(run.stderr).toContain('corpgrid: installing 2 Python packages');
   expect(run.stderr).not.toMatch(/\+ base==1.0|^progress /m);
-  const [, ...hint] = /its log: .* (logs) (\S+) (--stderr)/.exec(run.stderr) ?? [];
+  const [, ...hint] = /full log: .* (logs) (\S+) (--stderr)/.exec(run.stderr) ?? [];
   expect((await corpgrid(...hint)).stdout).toContain('+ base==1.0');
   const lock = path.join(grid.folder, 'environment.lock');
   writeFileSync(lock, (await corpgrid('environments', 'lock', built?.id ?? '')).stdout);
@@ -37,6 +37,11 @@ it('a builder does not download its own archive, and erases what it has kept wit
   const locked = await corpgrid('run', '--lock', lock, '--no-workdir', '--', 'python', '-c', 'import first');
   expect(locked.code, locked.stderr).toBe(0);
   expect(source.served, 'a build from the lock needs no source').toEqual([]);
+
+  const { pip, ...rest } = JSON.parse(readFileSync(lock, 'utf8')) as { pip: string[] };
+  writeFileSync(lock, JSON.stringify({ ...rest, pip: pip.slice(0, 1) }));
+  const smaller = await corpgrid('run', '--lock', lock, '--no-workdir', '--', 'python', '-c', 'import base');
+  expect(smaller.code, `uv must be able to write to reused folders: ${smaller.stderr}`).toBe(0);
 
   for (const { build } of await grid.client.environments()) await grid.client.deleteJob(build);
   await expect.poll(kept, { timeout: 60_000 }).toEqual([]);

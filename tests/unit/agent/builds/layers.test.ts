@@ -86,6 +86,16 @@ it('what a package writes into a reused file reaches neither a concurrent build 
   expect(await build('ab')).toBe('ab');
 });
 
+it('a layer whose file a later package has enlarged is dropped', async () => {
+  const { start, store } = await openBuilder();
+  {
+    await using one = start();
+    await one.install('a');
+    fs.truncateSync(`${one.tree}/a/file`, 1e6);
+  }
+  expect(await store.entries()).toEqual([]);
+});
+
 it('nothing is kept after a change outside an installation, or of packages without a hash', async () => {
   const { start, store } = await openBuilder();
   await using changed = start();
@@ -136,12 +146,12 @@ it.each(['1', 'changes'])('layers survive a restart, and damage to the file %s i
   expect(await restarted.build('a')).toBe('a');
 });
 
-it('layers stay within their limit, and the lowest is evicted last', async () => {
+it('layers stay within their limit, and one that is too large evicts no other', async () => {
   const { folder, store, limit, build } = await openBuilder();
   await build('a');
   limit.bytes = await store.bytes();
-  expect([await build('ab'), await build('ab')]).toEqual(['b', 'b']);
-  limit.bytes -= 1;
-  expect([await build('ab'), await build('ab')]).toEqual(['b', 'ab']);
+  expect([await build('xy'), await build('ab'), await build('ab')]).toEqual(['xy', 'b', 'b']);
+  expect([await build('x'), await build('x'), await build('a')]).toEqual(['x', '', 'a']);
+  await store.makeRoom(1);
   expect(fs.readdirSync(`${folder}/builds`)).toEqual([]);
 });
