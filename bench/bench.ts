@@ -44,6 +44,7 @@ import { describeRun, saveRun } from './results/save.ts';
 import { sharing } from './sharing.ts';
 import { soak } from './soak.ts';
 import { soakWeek } from './soak/week.ts';
+import { secondRun } from './second-run/second-run.ts';
 import { speedUp } from './speed-up/speed-up.ts';
 import { split } from './split.ts';
 import { start } from './start.ts';
@@ -99,6 +100,7 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   soak,
   'soak-week': soakWeek,
   'speed-up': speedUp,
+  'second-run': secondRun,
   split,
   start,
   trust,

@@ -206,10 +206,11 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
     ...deploymentsOf(client),
     schedules: {
       async create(schedule, file, settings) {
-        const jobs = await (
+        const packed = await (
           await import('./client/pack-job.ts')
         ).packJobs(file, randomUUID, {}, { variables: process.env, isScheduled: true });
-        await (await import('./client/submit-job.ts')).uploadJobs(client, jobs).finally(() => jobs.forEach((job) => job.close()));
+        const { uploadJobs } = await import('./client/submit-job.ts');
+        const { jobs } = await uploadJobs(client, packed).finally(() => packed.forEach((job) => job.close()));
         const saved = await client.saveSchedule(schedule, jobs, settings);
         return { ...saved, warnings: [...jobs.flatMap(warningsOf), ...saved.warnings] };
       },

@@ -1,6 +1,7 @@
 import { checkAccess } from '#actors/job/grant-access.ts';
 import { checkPools } from '#actors/job/job-pools.ts';
 import type { Submitter } from '#actors/job/jobs.protocol.ts';
+import { checkParts } from '#actors/job/check-parts.ts';
 import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { Call, CallOutcomes, DeploymentSummary, NewVersion, Retried } from '#contract/api/deployments.ts';
@@ -107,6 +108,7 @@ export class DeploymentService {
     });
     await checkPools(services.store, tenant, spec.constraints?.pools);
     await checkAccess(services, tenant, spec);
+    checkParts(spec);
     await requireObjects(services, { tenant, uploader: by.tenant }, objectsOfSpec(spec), this.#clock.wall());
     if (spec.builtEnvironment !== undefined) {
       // Imported on demand: that module needs zstd, which Node 20 lacks, and `corpgrid/testing` loads this file under Node 20.

@@ -19,6 +19,7 @@ import { PROCESS_TREE } from '#contract/jobs/process-fields.ts';
 import { MIB, SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 import {
   ANY_USAGE,
+  BUNDLE_PARTS,
   CHAT_REVISION_2,
   CONVERTED_IMAGES,
   LONG_SUSPENSIONS,
@@ -154,6 +155,8 @@ const CHECKPOINTS = 'checkpoints';
 export function refusalOf(command: AttemptSpec, features: ReadonlySet<string>): string | null {
   if (command.inputList !== undefined && !features.has(INPUT_LISTS))
     return 'the agent of the device is too old for a shard of so many inputs';
+  if (!features.has(BUNDLE_PARTS) && command.process?.bundles.some(({ partList }) => partList !== undefined) === true)
+    return 'the agent of the device was replaced by an older one during the job';
   return isTooLarge(command) ? 'its arguments and inputs exceed the size limit of a message to a device' : null;
 }
 

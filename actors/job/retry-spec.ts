@@ -8,6 +8,7 @@ import { explainIssues } from '#contract/explain.ts';
 import type { EarlierRun, JobSpec } from '#contract/jobs/job-spec.ts';
 import { fitsKind } from '#contract/jobs/spec/kind-rules.ts';
 import { environmentsOf } from '#contract/jobs/job-systems.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { InheritedShard, JobRow } from '#store/rows.ts';
 
@@ -40,9 +41,16 @@ export function asSubmitted({ builtEnvironment, environmentBuild: _build, enviro
   };
 }
 
+/** A client up to version 0.3.0 sends only the `object` of a bundle that it keeps. */
+function withKnownParts(bundle: Bundle, { bundles = [] }: JobSpec): Bundle {
+  const parts = bundles.find(({ object }) => object.sha256 === bundle.object.sha256)?.parts;
+  return parts === undefined ? bundle : { parts, ...bundle };
+}
+
 /** @throws GridError BAD_SPEC */
 export function withChanges(spec: JobSpec, changes: RetryChanges): JobSpec {
-  const { limits = {}, resources, bundles = spec.bundles, table } = changes;
+  const { limits = {}, resources, table } = changes;
+  const bundles = changes.bundles?.map((bundle) => withKnownParts(bundle, spec)) ?? spec.bundles;
   const fileTimes = changes.fileTimes ?? ((changes.bundles ?? table) === undefined ? spec.fileTimes : undefined);
   // The receipts of the retry name the same sources, so its shards must be the files of those sources.
   if (table !== undefined && spec.received?.each !== undefined) {

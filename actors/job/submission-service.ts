@@ -24,6 +24,7 @@ import { NOTE } from '#contract/jobs/job-notes.ts';
 import { systemName } from '#contract/jobs/requirements.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { checkUses, loweredPriorityText } from './check-limits.ts';
+import { checkParts } from './check-parts.ts';
 import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
 import { hasLostOutputs } from './inheritance.ts';
@@ -138,6 +139,7 @@ export async function admitSpec(
     });
   await checkUses(services.store, spec);
   await checkBuckets(services, claiming.tenant, spec);
+  checkParts(spec);
   await requireObjects(services, claiming, needed, at);
   const checked = await checkModules(spec, services.objects);
   await checkShardValues(checked, services.objects);

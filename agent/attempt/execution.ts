@@ -3,8 +3,9 @@ import { mkdir, open } from 'node:fs/promises';
 import path from 'node:path';
 
 import { type BuildCache, openBuildCache } from '#agent/bundle/build-cache.ts';
-import { type BundleCache, fetchTree } from '#agent/bundle/bundle-cache.ts';
 import type { LayerCache } from '#agent/bundle/layer-cache.ts';
+import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
+import { fetchTree } from '#agent/bundle/extract-tree.ts';
 import { appendObject } from '#agent/bundle/fetch-object.ts';
 import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import { cachedObject } from '#agent/bundle/object-cache.ts';

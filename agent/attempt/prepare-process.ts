@@ -2,7 +2,8 @@ import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 
 import type { BuildCache } from '#agent/bundle/build-cache.ts';
-import { type BundleCache, fetchTree, type Tree } from '#agent/bundle/bundle-cache.ts';
+import type { BundleCache } from '#agent/bundle/bundle-cache.ts';
+import { fetchTree, type Tree } from '#agent/bundle/extract-tree.ts';
 import { isListed } from '#agent/bundle/fetch-listed.ts';
 import { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
 import type { Transfer } from '#agent/bundle/transfer.ts';
@@ -71,7 +72,7 @@ function withBundles<T>(
       isOwn: n >= (worker?.sharedBundles ?? Infinity),
       timeOf: n < (fileTimes?.bundles ?? 0) ? times?.submitted : times?.received,
     });
-    const bodies = bundles.map(({ body }) => body);
+    const bodies = bundles.map(({ body, partList }) => ({ ...body, partList }));
     // Only Linux has overlays.
     const stamp = (tree: Tree, n: number): string | undefined => (process.platform === 'linux' ? stampOf(layerOf(tree, n)) : undefined);
     return cache.with(bodies, transfer, (trees) => use(trees.map(layerOf), times), stamp);

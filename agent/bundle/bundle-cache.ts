@@ -1,35 +1,30 @@
-import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
-import { link, mkdir, open, readdir, rm, stat, utimes, writeFile } from 'node:fs/promises';
+import { link, mkdir, open, readdir, rm, stat, utimes } from 'node:fs/promises';
 import path from 'node:path';
 
-import { throttledDiskWork, withPageEviction } from '#agent/bulk/paced.ts';
 import type { LocalFile } from '#agent/peers/shared-object.ts';
-import type { Body } from '#contract/primitives.ts';
-import { copyOf } from '#runtime/chunks/fetch-chunks.ts';
-import { encodeListing, type Entry, FileSetError, readFileSet } from '#runtime/files/file-set.ts';
-import { extractFileSet } from '#runtime/files/extract-file-set.ts';
-import { fileSetBytes } from '#runtime/files/file-set-disk.ts';
-import { diskOf, isOutOfSpace } from '#runtime/os/disk-space.ts';
+import type { Body, ObjectRef } from '#contract/primitives.ts';
+import type { ChunkSource } from '#runtime/chunks/fetch-chunks.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
+import { diskOf } from '#runtime/os/disk-space.ts';
 import { rename } from '#runtime/os/rename.ts';
 
+import { basesOf, earlierVersionOf, type Source } from './bases.ts';
+import { type BundleEntry, ENTRY_NAME, hashOf, isStored, markAbsent, objectOf, removalOf, type Role, type State } from './bundle-entry.ts';
 import { CacheIndex } from './cache-index.ts';
 import type { Admit, CacheEntry, SharedCache } from './caches.ts';
 import { hasRoom, requireRoom } from './disk-room.ts';
 import { evictUntilFits } from './evict.ts';
-import { type Listed, listedOf, receive, peerUseOf, type WantedObject } from './fetch-listed.ts';
+import { type Extracted, extractIntoEntry, mayResume, type Tree, verifyEntry } from './extract-tree.ts';
+import { type Listed, listedOf, receive, peerUseOf, scopeOf } from './fetch-listed.ts';
 import { appendObject, downloadTo } from './fetch-object.ts';
 import { FileSnapshot } from './file-snapshot.ts';
 import { FolderWatch } from './folder-watch.ts';
-import { moveIntoEntry, KEPT, keptFile, overlapOf, readChunkList, writeChunkList } from './kept-object.ts';
-import { type Transfer, TransferError } from './transfer.ts';
+import { moveIntoEntry, KEPT, keptFile, readKeptObjects, writeChunkList } from './kept-object.ts';
+import type { Transfer } from './transfer.ts';
+import { fetchPartList, offerParts, TreeAssembly } from './tree-assembly.ts';
 
-/** An extracted file set. */
-export interface Tree {
-  readonly folder: string;
-  readonly entries: readonly Entry[];
-  readonly snapshot: FileSnapshot;
-}
+/** A file set, or the name of a tree whose parts `partList` lists. */
+export type BundleBody = Body & { readonly partList?: Body | undefined };
 
 export interface BundleCacheOptions {
   readonly folder: string;
@@ -40,83 +35,10 @@ export interface BundleCacheOptions {
   readonly admit?: Admit;
 }
 
-/**
- *   absent ──▶ downloading | linking ──▶ complete, or unchecked after an interruption
- *   unchecked ──its hash is right──▶ complete
- *   any state ──evicted or emptied──▶ absent, or unchecked if its folder cannot be moved
- *
- * The entries of an earlier run of the agent start as `unchecked`. While an entry is `linking`, an attempt downloads into its own file,
- * which counts among the files of running shards.
- */
-type State = 'absent' | 'downloading' | 'linking' | 'unchecked' | 'complete';
-
-/**
- * Attempts mount a `tree`. A `source` only gives chunks to peers and later downloads. A `spare` is a source that nobody has read yet, so
- * it is the first to go when the disk is short.
- */
-type Role = 'tree' | 'source' | 'spare';
-
-interface BundleEntry {
-  readonly name: string;
-  state: State;
-  role: Role;
-  readonly size: number;
-  usedAt: number;
-  /** One stamp for each current use that mounts the entry's files. A stamp identifies their modification times, and all are equal. */
-  readonly mtimeStamps: string[];
-  readonly watch: FolderWatch;
-  /** The object's chunk list, once it has been read. */
-  listed?: Promise<Listed | null> | undefined;
-  /** Aborted when the entry's files are removed, so that peers no longer get them. */
-  removal?: AbortController | undefined;
-}
-
-/**
- * A cached bundle is the folder `SHA256-SIZE`, with the files that kept-object.ts names. A further copy ends in `.N`. A folder that ends in
- * `.kept-N` is only a source of chunks: an interrupted download, a shard's own input, or an object that was fetched for peers.
- */
-const NAME = /^[0-9a-f]{64}-(\d+)(?:\.(kept-)?\d+)?$/;
 const TOUCH_EVERY_MS = 60_000;
-/** The most bases of one download. A base is a cached entry from which the download copies chunks. */
-const MAX_BASES = 4;
+const MAX_REMEMBERED_USES = 1_024;
 
-const objectOf = (name: string): string => name.replace(/\..*/, '');
-const isStored = ({ state }: BundleEntry): boolean => state !== 'absent' && state !== 'linking';
-
-/**
- * Extracts a file set into the new folder `target` while it downloads, and checks its SHA-256. After a failure the caller removes the
- * folder.
- */
-export async function fetchTree(
-  wanted: WantedObject,
-  target: string,
-  transfer: Transfer,
-  onListing?: (entries: readonly Entry[]) => Promise<void>,
-): Promise<readonly Entry[]> {
-  await requireRoom(wanted.body.size, () => diskOf(path.dirname(target)));
-  await mkdir(target, { mode: 0o755 });
-  return receive(wanted, transfer, async (received) => {
-    const files: string[] = [];
-    const bytes = withPageEviction(transfer, received, files);
-    // This view has no `return`, so a failed extraction leaves the download open.
-    const view = { [Symbol.asyncIterator]: () => ({ next: () => bytes.next() }) };
-    try {
-      return await extractFileSet(view, target, onListing, (file) => files.push(file));
-    } catch (error) {
-      // Reads on to the end, where the download checks the hash and throws if the store has damaged the file set.
-      if (error instanceof FileSetError) while ((await bytes.next()).done !== true);
-      throw error;
-    } finally {
-      await bytes.return(undefined);
-    }
-  });
-}
-
-/** Whether what a download has written is worth keeping after this error. */
-function mayResume(error: unknown): boolean {
-  const isDamaged = error instanceof FileSetError || (error instanceof TransferError && error.failure?.code === 'damaged-object');
-  return !isDamaged && !isOutOfSpace(error);
-}
+const sizeOf = (objects: readonly Pick<ObjectRef, 'size'>[]): number => objects.reduce((sum, { size }) => sum + size, 0);
 
 /** The bundles of jobs, downloaded once per machine. A bundle from an earlier run of the agent is hashed again before its first use. */
 export class BundleCache implements SharedCache {
@@ -127,6 +49,8 @@ export class BundleCache implements SharedCache {
   #discardCount = 0;
   /** Renamed folders that are not removed yet. */
   readonly #discardedFolders = new Set<string>();
+  /** Pairs of a job and the name of a tree with parts that it has used. */
+  readonly #uses = new Set<string>();
 
   constructor(options: BundleCacheOptions) {
     this.#options = options;
@@ -138,7 +62,7 @@ export class BundleCache implements SharedCache {
    * @param stampOf identifies the times that the caller gives to the files of a tree. While others need other times, it gets another copy
    */
   async with<T>(
-    bodies: readonly Body[],
+    bodies: readonly BundleBody[],
     transfer: Transfer,
     use: (trees: readonly Tree[]) => Promise<T>,
     stampOf: (tree: Tree, n: number) => string | undefined = () => undefined,
@@ -157,8 +81,7 @@ export class BundleCache implements SharedCache {
       const trees: Tree[] = [];
       for (const [n, { body, first }] of wanted.entries()) {
         const tree = await this.#treeOf(body, first, transfer);
-        const work = peerUseOf(body, transfer);
-        if (work !== undefined) transfer.peers?.offer({ ...body, use: work, file: this.#fileOf(first) });
+        await this.#offer(body, first, transfer);
         const stamp = stampOf(tree, n);
         let cached = first;
         if (stamp !== undefined) {
@@ -233,7 +156,7 @@ export class BundleCache implements SharedCache {
   }
 
   #fileOf(cached: BundleEntry): LocalFile {
-    return { ...keptFile(this.#folderOf(cached), cached.size), removed: (cached.removal ??= new AbortController()).signal };
+    return { ...keptFile(this.#folderOf(cached), cached.size), removed: removalOf(cached) };
   }
 
   /** The number of the bundle's first copy that is not in use with different modification times. */
@@ -244,7 +167,7 @@ export class BundleCache implements SharedCache {
 
   async bytes(): Promise<number> {
     await this.#openOnce();
-    return [...this.#cached.values()].filter(isStored).reduce((sum, { size }) => sum + size, 0);
+    return [...this.#cached.values()].filter(isStored).reduce((sum, { size, unwrittenBytes = 0 }) => sum + size - unwrittenBytes, 0);
   }
 
   async entries(): Promise<CacheEntry[]> {
@@ -270,7 +193,7 @@ export class BundleCache implements SharedCache {
     const { folder } = this.#options;
     await mkdir(folder, { recursive: true, mode: 0o700 });
     for (const name of await readdir(folder)) {
-      const [, size, kept] = NAME.exec(name) ?? [];
+      const [, size, kept] = ENTRY_NAME.exec(name) ?? [];
       if (size === undefined) await rm(path.join(folder, name), { recursive: true, force: true });
       else {
         const { mtimeMs } = await stat(path.join(folder, name));
@@ -279,16 +202,44 @@ export class BundleCache implements SharedCache {
     }
   }
 
-  async #treeOf(body: Body, cached: BundleEntry, transfer: Transfer): Promise<Tree> {
-    const tree = await this.#index.load(cached.name, transfer, async (isDamaged) => {
+  async #offer(body: BundleBody, cached: BundleEntry, transfer: Transfer): Promise<void> {
+    const { peers, work } = transfer;
+    const use = peerUseOf(body, transfer);
+    if (use !== undefined) peers?.offer({ ...body, use, file: this.#fileOf(cached) });
+    if (body.partList === undefined || peers?.mayServe !== true) return;
+    // The attempt does not need the list, so it runs even without.
+    if (cached.offered?.transfer.work?.job !== work?.job)
+      cached.offered = await fetchPartList(body, body.partList, transfer).catch(() => undefined);
+    if (cached.offered !== undefined) offerParts(cached.offered, this.#folderOf(cached), removalOf(cached));
+  }
+
+  /** The entry's intact tree. `fetch` is called if the disk does not have it. */
+  #load(cached: BundleEntry, transfer: Transfer, fetch: () => Promise<Extracted>): Promise<Tree> {
+    return this.#index.load(cached.name, transfer, async (isDamaged) => {
       const location = this.#folderOf(cached);
-      const verified = isDamaged ? null : await verifiedEntries(location, body.sha256, transfer).catch(() => null);
-      const entries = verified ?? (await this.#fetch(cached, body, transfer));
-      cached.state = 'complete';
+      const verified = isDamaged ? null : await verifyEntry(location, hashOf(cached), transfer).catch(() => null);
+      const { entries, listings, inherited } = verified ?? (await fetch());
+      Object.assign(cached, { state: 'complete', kept: undefined });
       cached.watch.close();
       const folder = path.join(location, KEPT.files);
-      return { folder, entries, snapshot: await FileSnapshot.take(folder, entries, { watches: () => [cached.watch] }) };
+      return {
+        folder,
+        entries,
+        listings,
+        snapshot: await FileSnapshot.take(folder, entries, { watches: () => [cached.watch], inherited }),
+      };
     });
+  }
+
+  async #treeOf(body: BundleBody, cached: BundleEntry, transfer: Transfer): Promise<Tree> {
+    const { partList } = body;
+    const use = `${transfer.work?.job} ${cached.name}`;
+    // Two jobs whose shards alternate would otherwise keep turning each other's tree into their own.
+    const mayReplace = !this.#uses.has(use);
+    const tree = await this.#load(cached, transfer, () =>
+      partList === undefined ? this.#fetch(cached, body, transfer) : this.#assemble(cached, { ...body, partList }, transfer, mayReplace),
+    );
+    if (partList !== undefined) evictOldest(this.#uses.add(use), MAX_REMEMBERED_USES);
     const now = this.#options.now();
     if (Math.abs(now - cached.usedAt) < TOUCH_EVERY_MS) return tree;
     cached.usedAt = now;
@@ -296,26 +247,67 @@ export class BundleCache implements SharedCache {
     return tree;
   }
 
-  async #fetch(wanted: BundleEntry, body: Body, transfer: Transfer): Promise<readonly Entry[]> {
+  async #fetch(wanted: BundleEntry, body: Body, transfer: Transfer): Promise<Extracted> {
     const location = this.#folderOf(wanted);
     transfer.signal.throwIfAborted();
     const listed = await listedOf(body, transfer);
     await this.#emptyEntry(wanted, body, listed !== null);
     const copies = await this.#prepare(wanted, listed, true);
-    const partialListing = path.join(location, KEPT.partialListing);
     try {
       wanted.state = 'downloading';
-      const source = { body, listed, copies, file: this.#fileOf(wanted) };
-      const entries = await fetchTree(source, path.join(location, KEPT.files), transfer, (all) =>
-        writeFile(partialListing, encodeListing(all)),
-      );
-      await rename(partialListing, path.join(location, KEPT.listing));
+      const entries = await extractIntoEntry({ body, listed, copies, file: this.#fileOf(wanted) }, location, transfer);
       if (listed !== null) await this.#evictSuperseded(wanted);
-      return entries;
+      return { entries };
     } catch (error) {
       await this.#emptyEntry(wanted, body, mayResume(error));
       throw error;
     }
+  }
+
+  /** With `mayReplace`, an idle earlier version gives up its unchanged files. Otherwise the files that the machine has are copied. */
+  async #assemble(wanted: BundleEntry, body: Body & { partList: Body }, transfer: Transfer, mayReplace: boolean): Promise<Extracted> {
+    transfer.signal.throwIfAborted();
+    await this.#emptyEntry(wanted, body, true);
+    const parts = await fetchPartList(body, body.partList, transfer);
+    const hashes = new Set(parts.bodies.map(({ sha256 }) => sha256));
+    const shared = (await this.#sourcesOf(scopeOf(transfer))).filter(({ part }) => part !== undefined && hashes.has(part.sha256));
+    const earlier = earlierVersionOf(shared.filter(({ cached }) => mayReplace && !this.#index.isPinned(cached.name)));
+    using assembly = new TreeAssembly(this.#folderOf(wanted), parts);
+    const extract = async (missing: readonly Body[]): Promise<void> => {
+      const sources = await this.#sourcesOf(scopeOf(transfer));
+      const base = earlier?.cached ?? shared.toSorted((a, b) => b.cached.usedAt - a.cached.usedAt)[0]?.cached;
+      await this.#makeRoom(wanted, sizeOf(missing), base === undefined ? [] : [base], true);
+      await requireRoom(sizeOf(missing), () => diskOf(this.#options.folder));
+      wanted.unwrittenBytes = sizeOf(assembly.missing) - sizeOf(missing);
+      wanted.state = 'downloading';
+      await assembly.extract(missing, ({ list }) => basesOf(list, sources).map(({ copy }) => copy));
+    };
+    try {
+      if (earlier !== undefined) {
+        await extract(assembly.missing.filter(({ sha256 }) => !earlier.parts.has(sha256)));
+        await this.#replace(earlier.cached, assembly, transfer);
+      }
+      if (assembly.missing.length > 0) await extract(assembly.missing);
+      const extracted = await assembly.finish();
+      await this.#evictSuperseded(wanted);
+      return extracted;
+    } catch (error) {
+      await this.#emptyEntry(wanted, body, mayResume(error));
+      throw error;
+    } finally {
+      wanted.unwrittenBytes = 0;
+    }
+  }
+
+  /** Does nothing if the earlier version was evicted or taken into use meanwhile. A damaged one becomes a source of chunks. */
+  async #replace(earlier: BundleEntry, assembly: TreeAssembly, transfer: Transfer): Promise<void> {
+    if (!isStored(earlier) || this.#index.isPinned(earlier.name)) return;
+    const giveUp = async (): Promise<never> => {
+      await this.#emptyEntry(earlier, { sha256: hashOf(earlier), size: earlier.size }, true);
+      throw new Error('the tree is damaged');
+    };
+    const tree = await this.#load(earlier, transfer, giveUp).catch(() => null);
+    if (tree !== null && earlier.state === 'complete') await this.#evict(earlier, () => assembly.takeFrom(tree));
   }
 
   /** Downloads an object as one file: into the cache, or into the file of an attempt, to which the cache links. */
@@ -358,35 +350,40 @@ export class BundleCache implements SharedCache {
     }
   }
 
-  /** Makes room for an entry, and its folder. Returns the entries that have chunks of it, which go only if the disk needs their room. */
-  async #prepare(wanted: BundleEntry, listed: Listed | null, shouldTrim: boolean): Promise<NonNullable<WantedObject['copies']>> {
-    const { folder, admit, now } = this.#options;
-    const bases = listed === null ? [] : await this.#basesOf(listed);
-    for (const { cached } of bases) Object.assign(cached, { usedAt: now(), role: cached.role === 'spare' ? 'source' : cached.role });
-    if (shouldTrim) await this.#trim(bases.map(({ cached }) => cached));
-    await admit?.(wanted.size);
-    await mkdir(folder, { recursive: true, mode: 0o700 });
-    await this.#evictUntil(async () => hasRoom(wanted.size, await diskOf(folder)));
-    await mkdir(this.#folderOf(wanted), { mode: 0o755 });
+  /** Makes room for an object, and its folder. Returns the copies of its chunks that the machine has. */
+  async #prepare(wanted: BundleEntry, listed: Listed | null, shouldTrim: boolean): Promise<ChunkSource[]> {
+    const bases = listed === null ? [] : basesOf(listed.list, await this.#sourcesOf(listed.scope));
+    const entries = bases.map(({ cached }) => cached);
+    await this.#makeRoom(wanted, wanted.size, entries, shouldTrim);
     if (listed !== null) await writeChunkList(this.#folderOf(wanted), listed);
-    return bases.map(({ cached, list }) => copyOf(list, keptFile(this.#folderOf(cached), cached.size)));
+    return bases.map(({ copy }) => copy);
   }
 
-  async #basesOf({ list: wanted, scope }: Listed): Promise<{ readonly cached: BundleEntry; readonly list: Listed['list'] }[]> {
-    const found = [];
+  /** The `bases` go only if the disk needs their room. */
+  async #makeRoom(wanted: BundleEntry, bytes: number, bases: readonly BundleEntry[], shouldTrim: boolean): Promise<void> {
+    const { folder, admit, now } = this.#options;
+    for (const cached of bases) Object.assign(cached, { usedAt: now(), role: cached.role === 'spare' ? 'source' : cached.role });
+    if (shouldTrim) await this.#trim(bases, wanted);
+    await admit?.(bytes);
+    await mkdir(folder, { recursive: true, mode: 0o700 });
+    await this.#evictUntil(async () => hasRoom(bytes, await diskOf(folder)));
+    await mkdir(this.#folderOf(wanted), { recursive: true, mode: 0o755 });
+  }
+
+  async #sourcesOf(scope: string): Promise<Source[]> {
+    const sources: Source[] = [];
     for (const cached of [...this.#cached.values()].filter(isStored)) {
-      const note = await (cached.listed ??= readChunkList(this.#folderOf(cached), cached.size));
-      if (note?.scope === scope) found.push({ cached, list: note.list, overlap: overlapOf(wanted, note.list) });
+      const kept = await (cached.kept ??= readKeptObjects(this.#folderOf(cached), cached.size));
+      for (const object of kept) if (object.scope === scope) sources.push({ ...object, cached });
     }
-    const best = found.sort((a, b) => b.overlap - a.overlap || b.cached.usedAt - a.cached.usedAt);
-    return best.slice(0, MAX_BASES).filter(({ overlap }) => overlap > 0);
+    return sources;
   }
 
   /** Empties an entry's folder. With `keeps`, the downloaded part of an object with a chunk list becomes a separate entry. */
   async #emptyEntry(cached: BundleEntry, body: Body, keeps: boolean): Promise<void> {
     const location = this.#folderOf(cached);
     markAbsent(cached);
-    if (!keeps || (await readChunkList(location, body.size)) === null) return rm(location, { recursive: true, force: true });
+    if (!keeps || (await readKeptObjects(location, body.size)).length === 0) return rm(location, { recursive: true, force: true });
     const rest = this.#newSource(body, 'spare', 'unchecked');
     using _pin = this.#index.pin(rest.name);
     await rename(location, this.#folderOf(rest));
@@ -401,10 +398,10 @@ export class BundleCache implements SharedCache {
     await this.#trim([]);
   }
 
-  /** Evicts until the entries other than `exempt` fit the size of the cache. */
-  #trim(exempt: readonly BundleEntry[]): Promise<boolean> {
-    const counted = (): BundleEntry[] => [...this.#cached.values()].filter((cached) => !exempt.includes(cached));
-    return this.#evictUntil(() => counted().reduce((sum, { size }) => sum + size, 0) <= this.#options.maxBytes, exempt);
+  /** Evicts until the entries other than `exempt` fit the size of the cache. Absent ones need no room yet, unless `wanted`. */
+  #trim(exempt: readonly BundleEntry[], wanted?: BundleEntry): Promise<boolean> {
+    const counts = (cached: BundleEntry): boolean => cached === wanted || (cached.state !== 'absent' && !exempt.includes(cached));
+    return this.#evictUntil(() => sizeOf([...this.#cached.values()].filter(counts)) <= this.#options.maxBytes, exempt);
   }
 
   #evictUntil(fits: () => boolean | Promise<boolean>, exempt: readonly BundleEntry[] = []): Promise<boolean> {
@@ -412,11 +409,12 @@ export class BundleCache implements SharedCache {
     return evictUntilFits({ idle, fits, evict: (cached) => this.#evict(cached) });
   }
 
-  /** Does nothing if the entry is in use. */
-  #evict(cached: BundleEntry): Promise<unknown> {
+  /** Does nothing if the entry is in use. `takeFiles` may move files out of it first. */
+  #evict(cached: BundleEntry, takeFiles?: () => Promise<void>): Promise<unknown> {
     return this.#index.remove(cached.name, async () => {
       const discarded = path.join(this.#options.folder, `discarded-${(this.#discardCount += 1)}`);
       markAbsent(cached);
+      await takeFiles?.();
       const isMoved = await rename(this.#folderOf(cached), discarded).then(
         () => true,
         (error: NodeJS.ErrnoException) => error.code === 'ENOENT',
@@ -430,28 +428,4 @@ export class BundleCache implements SharedCache {
       if (!this.#index.isPinned(cached.name)) this.#cached.delete(cached.name);
     });
   }
-}
-
-/** The entry's files are about to go. */
-function markAbsent(cached: BundleEntry): void {
-  cached.removal?.abort();
-  cached.watch.close();
-  Object.assign(cached, { state: 'absent', listed: undefined, removal: undefined });
-}
-
-/** The entries of the cached tree if it still gives the bundle's bytes, or null. */
-async function verifiedEntries(location: string, sha256: string, transfer: Transfer): Promise<readonly Entry[] | null> {
-  const folder = path.join(location, KEPT.files);
-  const entries = await readFileSet(createReadStream(path.join(location, KEPT.listing)), (listing) => listing.entries);
-  // An overlay would also show a file that was added.
-  const found = (await readdir(folder, { recursive: true, withFileTypes: true })).filter((each) => !each.isDirectory());
-  if (found.length !== entries.filter(({ type }) => type !== 'folder').length) return null;
-  const hash = createHash('sha256');
-  const files: string[] = [];
-  const bytes = fileSetBytes(entries, (entry) => {
-    files.push(path.join(folder, entry.path));
-    return path.join(folder, entry.path);
-  });
-  for await (const chunk of throttledDiskWork(transfer, bytes, files)) hash.update(chunk);
-  return hash.digest('hex') === sha256 ? entries : null;
 }

@@ -5,8 +5,9 @@ import type { LocalFile } from '#agent/peers/shared-object.ts';
 import { scopeText, UNKNOWN_SCOPE } from '#contract/agent/erasure-link.ts';
 import { hasOtherBytes } from '#contract/agent/legacy/failure-texts.ts';
 import type { ObjectUse } from '#contract/agent/peer-link.ts';
+import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import type { Body } from '#contract/primitives.ts';
-import { ChunkError, ChunkList, maxListBytes } from '#runtime/chunks/chunk-list.ts';
+import { ChunkError, ChunkList, listOfOneChunk, maxListBytes } from '#runtime/chunks/chunk-list.ts';
 import { type ChunkSource, fetchSpan } from '#runtime/chunks/fetch-chunks.ts';
 
 import { checkedBytes, objectBytes } from './fetch-object.ts';
@@ -52,13 +53,18 @@ export function peerUseOf({ sha256 }: Body, { work }: Transfer): ObjectUse | und
   return work && found?.grant !== undefined ? { job: work.job, list: found.list.sha256, grant: found.grant } : undefined;
 }
 
+export function scopeOf({ work }: Transfer): Listed['scope'] {
+  return scopeText(work?.terms?.scope ?? UNKNOWN_SCOPE);
+}
+
 /** Null if the command names no list for the object, or that list is lost or damaged. */
 export async function listedOf(body: Body, transfer: Transfer): Promise<Listed | null> {
   const found = transfer.work?.chunkLists?.find(({ object }) => object === body.sha256);
   if (found === undefined || !isListed(body, transfer) || found.list.size > maxListBytes(body.size)) return null;
   try {
-    const list = new ChunkList(await buffer(objectBytes(found.list, transfer)), body.size);
-    return { list, scope: scopeText(transfer.work?.terms?.scope ?? UNKNOWN_SCOPE), use: peerUseOf(body, transfer) };
+    const isImplied = body.size <= CHUNKED_ABOVE_BYTES && (found.list.get ?? found.list.bytes) === undefined;
+    const list = isImplied ? listOfOneChunk(body) : new ChunkList(await buffer(objectBytes(found.list, transfer)), body.size);
+    return { list, scope: scopeOf(transfer), use: peerUseOf(body, transfer) };
   } catch (error) {
     if (error instanceof ChunkError || error instanceof TransferError) return null;
     throw error;

@@ -32,7 +32,14 @@ interface ExpectedFile {
   readonly sha256?: string | undefined;
 }
 
+/** Files that were moved here with their root. They keep the records of their earlier snapshot, so that no damage to them is hidden. */
+export interface InheritedRecords {
+  readonly snapshot: FileSnapshot;
+  readonly files: ReadonlySet<ExpectedFile>;
+}
+
 interface SnapshotOptions {
+  readonly inherited?: InheritedRecords | undefined;
   /** All folders through which the files can be changed. */
   readonly watches?: () => readonly FolderWatch[];
   /** Added files and new times are no damage. Some sandboxes let Python write its bytecode into an environment. */
@@ -44,7 +51,10 @@ interface SnapshotOptions {
 /** `thorough` compares the paths even without an event. */
 export type ScanDepth = 'quick' | 'normal' | 'thorough';
 
-type RecordedStats = Pick<Stats, 'ino' | 'size' | 'mode' | 'nlink' | 'mtimeMs' | 'ctimeMs'> & Pick<ExpectedFile, 'sha256'>;
+interface RecordedStats extends Pick<Stats, 'ino' | 'size' | 'mode' | 'nlink' | 'mtimeMs' | 'ctimeMs'>, Pick<ExpectedFile, 'sha256'> {
+  /** Identifies the attributes that the last `change` has set. */
+  readonly label?: number | undefined;
+}
 
 let lastId = 0;
 
@@ -77,12 +87,16 @@ export class FileSnapshot {
    * @throws DamagedFileError if one is missing, or has another size
    */
   static async take(root: string, entries: readonly ExpectedFile[] = [], options: SnapshotOptions = {}): Promise<FileSnapshot> {
-    const { watches = () => [], onlyContents = false, verifiedMtimeMs } = options;
+    const { watches = () => [], onlyContents = false, verifiedMtimeMs, inherited } = options;
     const snapshot = new FileSnapshot(root, entries.length < MIN_WATCHED_PATHS ? () => [] : watches, onlyContents);
-    snapshot.#scannedVersion = await FolderWatch.versionOf(snapshot.#watches());
+    // Inherited files were not watched during their move, so the first check compares them.
+    if (inherited === undefined) snapshot.#scannedVersion = await FolderWatch.versionOf(snapshot.#watches());
     snapshot.#add({ path: '' });
     for (const [n, entry] of entries.entries()) {
-      const { mtimeMs } = snapshot.#add(entry);
+      const { mtimeMs } = snapshot.#add(
+        entry,
+        inherited?.files.has(entry) === true ? inherited.snapshot.#recorded.get(entry.path) : undefined,
+      );
       const wasWritten = (entry.size ?? 0) > 0 && mtimeMs !== (verifiedMtimeMs ?? mtimeMs);
       if (wasWritten && !(await snapshot.#hasItsHash(entry.path))) throw snapshot.#recordDamage(entry.path);
       if ((n + 1) % PATHS_PER_YIELD === 0) await yieldToLoop();
@@ -106,18 +120,18 @@ export class FileSnapshot {
     return (await this.damage()) === null;
   }
 
-  /** Lets the agent set the times, the mode or the owner of a path, without hiding earlier damage. */
-  change(name: string, apply: () => void): void {
+  /** Lets the agent set the times, the mode or the owner of a path, without hiding earlier damage. It skips a repeated `label`. */
+  change(name: string, apply: () => void, label?: number): void {
+    if (label !== undefined && this.#recorded.get(name)?.label === label) return;
     const state = this.#compare(name);
     if (state === 'damaged') throw this.#recordDamage(name);
     apply();
     const now = this.#read(name);
     // A ctime of 0 keeps the file `touched`, so that the next scan hashes it.
-    if (now !== undefined) this.#recorded.set(name, state === 'same' ? now : { ...now, ctimeMs: 0 });
+    if (now !== undefined) this.#recorded.set(name, { ...now, label, ctimeMs: state === 'same' ? now.ctimeMs : 0 });
   }
 
-  #add({ path: name, size, sha256 }: ExpectedFile): RecordedStats {
-    const now = this.#read(name, sha256);
+  #add({ path: name, size, sha256 }: ExpectedFile, now = this.#read(name, sha256)): RecordedStats {
     if (now === undefined || now.size !== (size ?? now.size)) throw this.#recordDamage(name);
     this.#recorded.set(name, now);
     const parent = name.slice(0, Math.max(0, name.lastIndexOf('/')));

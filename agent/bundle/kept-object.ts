@@ -1,11 +1,16 @@
 import { createReadStream } from 'node:fs';
-import { access, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import { access, mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
+import { z } from 'zod';
+
+import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import { type ByteFile, bytesFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
-import { ChunkList } from '#runtime/chunks/chunk-list.ts';
+import { ObjectRef } from '#contract/primitives.ts';
+import { ChunkList, listOfOneChunk } from '#runtime/chunks/chunk-list.ts';
 import { diskFile } from '#runtime/files/disk-file.ts';
 import { encodeListing, readFileSet } from '#runtime/files/file-set.ts';
+import { readSmallFile, SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import type { Listed } from './fetch-listed.ts';
@@ -25,14 +30,38 @@ export const KEPT = {
   files: 'files',
   listing: 'listing',
   partialListing: 'listing.part',
+  /** For a bundle with parts: their scope and hashes, and a folder for each with its listing. Their files end up together in `files`. */
+  partIndex: 'parts.json',
+  parts: 'parts',
 } as const;
+
+const PartIndex = z.object({ scope: z.string(), parts: z.array(ObjectRef) });
+
+export function partFolder(entryFolder: string, sha256: string): string {
+  return path.join(entryFolder, KEPT.parts, sha256);
+}
+
+export async function writePartIndex(entryFolder: string, scope: string, parts: readonly ObjectRef[]): Promise<void> {
+  const index = { scope, parts: parts.map(({ sha256, size }) => ({ sha256, size })) };
+  await mkdir(path.join(entryFolder, KEPT.parts), { recursive: true, mode: 0o755 });
+  await writeFile(path.join(entryFolder, KEPT.partIndex), JSON.stringify(index), { mode: 0o600 });
+}
+
+/** Null if the entry has no valid index. */
+export async function readPartIndex(entryFolder: string): Promise<z.infer<typeof PartIndex> | null> {
+  try {
+    return PartIndex.parse(JSON.parse(await readFile(path.join(entryFolder, KEPT.partIndex), 'utf8')));
+  } catch {
+    return null;
+  }
+}
 
 export function writeChunkList(entryFolder: string, { scope, list }: Listed): Promise<void> {
   return writeFile(path.join(entryFolder, KEPT.chunkList), [`${JSON.stringify(scope)}\n`, list.bytes], { mode: 0o600 });
 }
 
 /** Null if the entry has no valid chunk list. */
-export async function readChunkList(entryFolder: string, size: number): Promise<Listed | null> {
+async function readChunkList(entryFolder: string, size: number): Promise<Listed | null> {
   try {
     const bytes = await readFile(path.join(entryFolder, KEPT.chunkList));
     const end = bytes.indexOf('\n');
@@ -50,34 +79,64 @@ export async function moveIntoEntry(entryFolder: string, folder: string, name: s
   return path.join(entryFolder, KEPT.own);
 }
 
-async function openKept(entryFolder: string, size: number): Promise<ByteFile> {
+async function openKept(entryFolder: string, size: number, joinedRoot: string | undefined): Promise<ByteFile> {
   const at = (...names: string[]): string => path.join(entryFolder, ...names);
   const listingIn = (name: string) => readFileSet(createReadStream(at(name)), ({ entries }) => entries);
-  const isTree = await access(at(KEPT.files)).then(
-    () => true,
-    () => false,
+  const root = await access(at(KEPT.files)).then(
+    () => at(KEPT.files),
+    () => joinedRoot,
   );
-  if (!isTree) return diskFile(at(KEPT.object), size);
+  if (root === undefined) return diskFile(at(KEPT.object), size);
   const entries = await listingIn(KEPT.partialListing).catch(() => listingIn(KEPT.listing));
-  const files = entries.flatMap((entry) => (entry.type === 'file' ? [diskFile(at(KEPT.files, entry.path), entry.size)] : []));
+  const files = entries.flatMap((entry) => (entry.type === 'file' ? [treeFile(path.join(root, entry.path), entry.size)] : []));
   return concatFiles([bytesFile(encodeListing(entries)), ...files]);
 }
 
-/** The entry's files are opened at the first read. */
-export function keptFile(entryFolder: string, size: number): ByteFile {
-  let opened: Promise<ByteFile> | undefined;
+function treeFile(location: string, size: number): ByteFile {
+  if (size > SMALL_FILE_BYTES) return diskFile(location, size);
   return {
     size,
     async *read(start, end) {
-      yield* (await (opened ??= openKept(entryFolder, size))).read(start, end);
+      yield (await readSmallFile(location, end)).subarray(start);
     },
   };
 }
 
-const SAMPLED_CHUNKS = 32;
+/** The entry's files are opened at the first read. A part has them in `joinedRoot` once they have left its own folder. */
+export function keptFile(entryFolder: string, size: number, joinedRoot?: string): ByteFile {
+  let opened: Promise<ByteFile> | undefined;
+  return {
+    size,
+    async *read(start, end) {
+      yield* (await (opened ??= openKept(entryFolder, size, joinedRoot))).read(start, end);
+    },
+  };
+}
 
-/** How many of some evenly spread chunks of `wanted` the other object has. */
-export function overlapOf(wanted: ChunkList, other: ChunkList): number {
-  const samples = Array.from({ length: SAMPLED_CHUNKS }, (_, n) => wanted.at(Math.floor((n * wanted.length) / SAMPLED_CHUNKS)));
-  return samples.filter((chunk) => chunk !== undefined && other.offsetOf(chunk) !== null).length;
+export function keptPart(entryFolder: string, { sha256, size }: ObjectRef): ByteFile {
+  return keptFile(partFolder(entryFolder, sha256), size, path.join(entryFolder, KEPT.files));
+}
+
+/** An object of which an entry may have chunks. */
+export interface KeptObject {
+  readonly scope: string;
+  readonly list: ChunkList | undefined;
+  /** Set for a part of a bundle. */
+  readonly part?: ObjectRef;
+  readonly open: () => ByteFile;
+}
+
+export async function readKeptObjects(entryFolder: string, size: number): Promise<KeptObject[]> {
+  const index = await readPartIndex(entryFolder);
+  if (index === null) {
+    const listed = await readChunkList(entryFolder, size);
+    return listed === null ? [] : [{ ...listed, open: () => keptFile(entryFolder, size) }];
+  }
+  const objects: KeptObject[] = [];
+  for (const part of index.parts) {
+    const isLarge = part.size > CHUNKED_ABOVE_BYTES;
+    const list = isLarge ? (await readChunkList(partFolder(entryFolder, part.sha256), part.size))?.list : listOfOneChunk(part);
+    objects.push({ scope: index.scope, list, part, open: () => keptPart(entryFolder, part) });
+  }
+  return objects;
 }

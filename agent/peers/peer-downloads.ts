@@ -67,6 +67,10 @@ export class PeerDownloads {
     for (const entry of this.#entries.values()) this.#report(entry);
   }
 
+  get mayServe(): boolean {
+    return this.#options.mayServe;
+  }
+
   has(sha256: string): boolean {
     return this.#entries.get(sha256)?.object.file !== undefined;
   }

@@ -34,7 +34,10 @@ export const NewShard = z
     inputBase64: InlineInput.optional(),
     input: ObjectRef.optional(),
     /** File sets in the shard's working directory, on top of those of the job. */
-    bundles: z.array(Bundle).max(MAX_BUNDLES).optional(),
+    bundles: z
+      .array(Bundle.omit({ parts: true }))
+      .max(MAX_BUNDLES)
+      .optional(),
   })
   .refine(({ input, inputBase64 }) => input === undefined || inputBase64 === undefined, 'expected `input` or `inputBase64`, not both');
 export type NewShard = z.infer<typeof NewShard>;

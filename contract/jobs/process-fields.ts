@@ -18,6 +18,7 @@ export const MAX_RUN_ARGUMENTS = 100_000;
 /** Linux passes 128 KiB in one argument, including its final NUL. */
 const MAX_RUN_ARGUMENT_LENGTH = 131_071;
 export const MAX_BUNDLES = 64;
+export const MAX_BUNDLE_PARTS = 128;
 /** The coordinator holds the reusable results of a job with `cache` in memory while the job starts. */
 export const MAX_CACHED_SHARDS = 100_000;
 
@@ -70,10 +71,22 @@ export const OkExitCodes = z.array(z.number().int().min(0).max(255)).min(1).max(
 /** A file set (runtime/files/file-set.ts) that every shard finds in its working directory. Later bundles take precedence. */
 export const Bundle = z.strictObject({
   object: ObjectRef,
+  /** The file sets that a large tree is stored as. `object` is then only their name (runtime/files/file-set-parts.ts). */
+  parts: z
+    .array(ObjectRef)
+    .min(2)
+    .max(MAX_BUNDLE_PARTS)
+    .refine((parts) => new Set(parts.map(({ sha256 }) => sha256)).size === parts.length, 'expected no part twice')
+    .optional(),
   /** An agent without the feature `regular-inputs` mounts the files read-only instead of copying them. Other agents ignore this. */
   readOnly: z.boolean().optional(),
 });
 export type Bundle = z.infer<typeof Bundle>;
+
+/** The stored objects of a bundle. */
+export function fileSetsOf({ object, parts }: Bundle): readonly ObjectRef[] {
+  return parts ?? [object];
+}
 
 /** Signals that can ask a command for a checkpoint. */
 export const CheckpointSignal = z.enum(['SIGUSR1', 'SIGUSR2', 'SIGHUP']);

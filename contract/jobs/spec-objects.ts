@@ -26,7 +26,10 @@ export function sharedObjectsOf(spec: JobSpec): NamedObject[] {
   if (spec.stdin) named.push({ path: 'stdin', ref: spec.stdin });
   if (spec.fileTimes) named.push({ path: 'fileTimes', ref: spec.fileTimes });
   if ('table' in spec.shards) named.push({ path: 'shards.table.object', ref: spec.shards.table.object });
-  for (const [i, { object }] of (spec.bundles ?? []).entries()) named.push({ path: `bundles[${i}].object`, ref: object });
+  for (const [i, { object, parts }] of (spec.bundles ?? []).entries()) {
+    if (parts === undefined) named.push({ path: `bundles[${i}].object`, ref: object });
+    else named.push(...parts.map((ref, n) => ({ path: `bundles[${i}].parts[${n}]`, ref })));
+  }
   for (const [i, { object }] of (spec.received?.bundles ?? []).entries())
     named.push({ path: `received.bundles[${i}].object`, ref: object });
   if (spec.received?.imported) named.push({ path: 'received.imported', ref: spec.received.imported });

@@ -165,3 +165,8 @@ export function listOfFixedChunks(hashes: Uint8Array, size: number, chunkBytes: 
   }
   return writer.finish();
 }
+
+/** The list of a small object, which follows from its hash. */
+export function listOfOneChunk({ sha256, size }: Pick<Chunk, 'sha256' | 'size'>): ChunkList {
+  return listOfFixedChunks(Buffer.from(sha256, 'hex'), size, size);
+}

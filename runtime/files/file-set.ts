@@ -16,7 +16,7 @@ import { comparePaths, linkProblem, outputPathProblem, parentsOf, pathProblem } 
 
 const MAGIC = 'corpgrid.files.v1\n';
 export const MAX_FILE_SET_ENTRIES = 100_000;
-const MAX_LISTING_BYTES = 32 * 1024 * 1024;
+export const MAX_LISTING_BYTES = 32 * 1024 * 1024;
 
 const FileEntry = z.strictObject({
   type: z.literal('file'),
@@ -49,7 +49,7 @@ export function sortEntries<E extends Entry>(entries: readonly E[]): E[] {
 }
 
 /** @throws FileSetError unless the entries are sorted, unique, and safe to create below a folder */
-function checkEntries(entries: readonly Entry[]): void {
+export function checkEntries(entries: readonly Entry[]): void {
   const leaves = new Set<string>();
   const folders = new Set<string>();
   let previous: string | null = null;
@@ -69,6 +69,16 @@ function checkEntries(entries: readonly Entry[]): void {
     if (leaves.size + folders.size > MAX_FILE_SET_ENTRIES) refuse(`there are more than ${MAX_FILE_SET_ENTRIES} files and folders`);
     previous = path;
   }
+}
+
+/** The folders that these entries name or are in, each before those in it. */
+export function foldersOf(entries: readonly { readonly path: string; readonly type?: string }[]): Set<string> {
+  const folders = new Set<string>();
+  for (const { path, type } of entries) {
+    if (!folders.has(path.slice(0, Math.max(0, path.lastIndexOf('/'))))) for (const parent of parentsOf(path)) folders.add(parent);
+    if (type === 'folder') folders.add(path);
+  }
+  return folders;
 }
 
 /** The first two lines of the set with these entries. @throws FileSetError */

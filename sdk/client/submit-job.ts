@@ -8,6 +8,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import type { GridApi } from './grid-api.ts';
 import { abandonUpload, lateInputsOf, uploadLateInputs } from './late-inputs.ts';
+import { withAcceptedBundles } from './legacy/whole-bundles.ts';
 import { sendWithFileTimes } from './legacy/without-file-times.ts';
 import { sendWithUpload } from './legacy/without-upload.ts';
 import type { PackedJob } from './pack-job.ts';
@@ -45,13 +46,18 @@ export interface SubmitListener extends Pick<UploadOptions, 'onBytes' | 'onUnrea
  * Uploads what the grid does not have, submits the jobs in order, and closes them. The first job may run during its upload, and fails if
  * that does. A repeated submission after a failure uploads only the rest. Returns one summary for each job, when the grid has everything.
  */
-export async function submitPacked(client: SubmitClient, jobs: readonly PackedJob[], listener: SubmitListener = {}): Promise<JobSummary[]> {
+export async function submitPacked(
+  client: SubmitClient,
+  packed: readonly PackedJob[],
+  listener: SubmitListener = {},
+): Promise<JobSummary[]> {
   const { reportUpload } = client;
   const { signal } = listener;
   const startedAt = performance.now();
-  const late = reportUpload === undefined ? [] : lateInputsOf(jobs);
   const submitted: JobSummary[] = [];
   try {
+    const jobs = await Promise.all(packed.map((job) => withAcceptedBundles(client, job, listener)));
+    const late = reportUpload === undefined ? [] : lateInputsOf(jobs);
     const uploadRest = await uploadEarly(client, jobs, late, listener);
     const seconds = (performance.now() - startedAt) / 1_000;
     const upload = late.length > 0 || seconds >= NOTABLE_UPLOAD_SECONDS ? { seconds, continues: late.length > 0 } : undefined;
@@ -68,7 +74,7 @@ export async function submitPacked(client: SubmitClient, jobs: readonly PackedJo
     if (reportUpload && unfinished) await abandonUpload(reportUpload, unfinished.id, signal?.aborted === true ? null : error);
     throw error;
   } finally {
-    for (const job of jobs) job.close();
+    for (const job of packed) job.close();
   }
 }
 
@@ -143,9 +149,14 @@ function namingStep(error: unknown, step: string | undefined): unknown {
   return new GridError(code, text, { path: `jobs.${step}.${path}`, cause: error, ...(fix !== undefined && { fix }) });
 }
 
-/** Uploads without submitting. */
-export async function uploadJobs(client: SubmitClient, jobs: readonly PackedJob[], listener: SubmitListener = {}): Promise<Uploaded> {
-  return describeUpload(jobs, await uploadAll(client, objectsOf(jobs), listener));
+/** Uploads without submitting. `jobs` are the jobs in the form that the grid accepts. */
+export async function uploadJobs(
+  client: SubmitClient,
+  packed: readonly PackedJob[],
+  listener: SubmitListener = {},
+): Promise<Uploaded & { readonly jobs: readonly PackedJob[] }> {
+  const jobs = await Promise.all(packed.map((job) => withAcceptedBundles(client, job, listener)));
+  return { ...describeUpload(jobs, await uploadAll(client, objectsOf(jobs), listener)), jobs };
 }
 
 function describeUpload(jobs: readonly PackedJob[], sent: ReadonlyMap<string, number>): Uploaded {

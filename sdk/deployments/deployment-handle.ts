@@ -37,16 +37,16 @@ async function awaitVersion(
 }
 
 export async function deployModule(client: GridClient, options: DeployOptions): Promise<DeploymentDetail> {
-  const [{ packDeployment }, { uploadAll }, { DeploymentName }] = await Promise.all([
+  const [{ packDeployment }, { uploadJobs }, { DeploymentName }] = await Promise.all([
     import('./pack-deployment.ts'),
-    import('../client/upload-all.ts'),
+    import('../client/submit-job.ts'),
     import('#contract/api/deployments.ts'),
   ]);
   const { error } = DeploymentName.safeParse(options?.name);
   if (error)
     throw new GridError('BAD_SPEC', error.issues[0]?.message ?? 'is missing', { path: 'name', fix: 'choose a name such as support' });
-  const job = await packDeployment(options);
-  await uploadAll(client, job.objects, {}).finally(() => job.close());
+  const packed = await packDeployment(options);
+  const [job = packed] = (await uploadJobs(client, [packed]).finally(() => packed.close())).jobs;
   const at = { name: options.name, tenant: options.tenant };
   const { anyPool, retryForSeconds, skipTrial } = options;
   await retrying(() => client.deploy(at, { id: job.id, spec: job.spec, anyPool, retryForSeconds, skipTrial }));

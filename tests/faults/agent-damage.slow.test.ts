@@ -3,9 +3,10 @@ import { once } from 'node:events';
 import { globSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import { CHECK_PASSED } from '#bin/service/check-agent.ts';
+import { refOfParts } from '#runtime/files/file-set-parts.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { seededRandom } from '#runtime/simulation/random.ts';
 import { damage, DAMAGES } from '#tests/support/damage.ts';
@@ -145,6 +146,22 @@ it.each(['work', 'bundles', 'environments', 'cache', 'outputs', 'holdings', 'pub
     await run(job, remove);
   },
 );
+
+it.each(DAMAGES)('a file that two versions of a tree share is fetched again if it is %s, before and during a job', async (kind) => {
+  const whole = fields.command;
+  onTestFinished(() => void (fields.command = whole));
+  async function nextVersion(text: string): Promise<() => Promise<void>> {
+    const parts = [await upload(fileSetOf(INPUTS)), await upload(fileSetOf({ version: `${kind} ${text}` }))];
+    const object = refOfParts(parts);
+    fields.command = { ...whole, bundles: [{ object, parts }] };
+    return () => damage(pick(`bundles/${object.sha256}-${object.size}/files/data/*`), kind, random);
+  }
+  const harmFirst = await nextVersion('first');
+  await run();
+  await harmFirst();
+  await nextVersion('second');
+  expect([await run(), await run('command', await nextVersion('third'))]).toEqual([[], NAMED]);
+});
 
 it('a loaded model is fetched again after each kind of damage, and gives the same text', async () => {
   const source = path.join(grid.folder, 'tiny.gguf');

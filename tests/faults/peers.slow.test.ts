@@ -8,6 +8,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import { MIB } from '#contract/primitives.ts';
+import { refOfParts } from '#runtime/files/file-set-parts.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { submitCommand, untilDone, uploadEnvironment } from '#tests/support/environment-jobs.ts';
 import { packFiles } from '#tests/support/environments.ts';
@@ -186,6 +187,25 @@ it(
     expect(await addressesOf(desks[0])).toBeUndefined();
   },
 );
+
+it('a site’s cache fetches each small part of a tree once, and after an edit only the changed one', { timeout: 120_000 }, async () => {
+  async function partOf(n: number) {
+    const bytes = fileSetOf({ [`data/${10 + n}`]: randomBytes(SIZE / 20) });
+    const part = { sha256: sha256Hex(bytes), size: bytes.length };
+    await grid.client.upload(part, { bytes });
+    return part;
+  }
+  const first = await Array.fromAsync({ length: 20 }, (_, n) => partOf(n));
+  for (const parts of [first, first.with(7, await partOf(7))]) {
+    for (const { agent } of desks) {
+      const fields = { bundles: [{ object: refOfParts(parts), parts }], constraints: { excludeDevices: [agent.device] } };
+      await untilDone(grid.client, await submitCommand(grid.client, ['sh', '-c', `test $(cat data/* | wc -c) = ${SIZE}`], fields));
+    }
+    const share = parts === first ? 1 : 0.05;
+    const copies = [cache, peerLink, ...desks].map(({ down }) => down.take());
+    expect(copies).toEqual([share, 2 * share, 0, 0].map((n) => expect.closeTo(n, 1) as number));
+  }
+});
 
 it(
   'a site’s cache fetches an object once, a wrong chunk of it changes no result, and no canary leaves the pool or outlives its job',

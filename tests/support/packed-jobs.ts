@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { expect, onTestFinished } from 'vitest';
 
+import { fileSetsOf } from '#contract/jobs/process-fields.ts';
 import { rowProblem, type ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -98,5 +99,9 @@ export function bundlesOf(job: PackedJob): Promise<Record<string, string>[]> {
       await reader.finish();
       return tree;
     });
-  return Promise.all((job.spec.bundles ?? []).map(({ object }) => read(object)));
+  return Promise.all(
+    (job.spec.bundles ?? []).map(
+      async (bundle) => Object.assign({}, ...(await Promise.all(fileSetsOf(bundle).map(read)))) as Record<string, string>,
+    ),
+  );
 }

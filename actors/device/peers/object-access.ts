@@ -2,10 +2,12 @@ import type { Services } from '#actors/services.ts';
 import { readerOf } from '#actors/services/ownership/reader.ts';
 import { DEFAULT_CACHE_SECONDS } from '#contract/agent/erasure-link.ts';
 import { grantBytes, type ObjectUse, type SeedOrder } from '#contract/agent/peer-link.ts';
+import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
 import { permits } from '#contract/inference/model-settings.ts';
 import type { JobScope } from '#contract/pools/job-scope.ts';
 import { keyOfScope } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
+import { listOfOneChunk } from '#runtime/chunks/chunk-list.ts';
 import { verify } from '#runtime/identity/verify.ts';
 import { restrictTo } from '#runtime/objects/signed-url.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
@@ -38,12 +40,17 @@ export function objectAccess(
 
   async function orderOf(object: string, listHash: string, use: ObjectUse, reader?: string): Promise<SeedOrder | null> {
     const [whole, list] = await Promise.all([objects.head(object), objects.head(listHash)]);
-    if (whole === null || list === null) return null;
+    if (whole === null) return null;
     const sign = async (ref: typeof whole) => {
       if (reader === undefined) return objects.presignGet(ref, SEED_URL_SECONDS);
       return restrictTo(reader, await (objects.presignRevocable?.(ref, SEED_URL_SECONDS) ?? objects.presignGet(ref, SEED_URL_SECONDS)));
     };
-    return { type: 'seed', object, size: whole.size, get: await sign(whole), list: { ...list, get: await sign(list) }, use };
+    const order = { type: 'seed', object, size: whole.size, get: await sign(whole), use } as const;
+    if (list !== null) return { ...order, list: { ...list, get: await sign(list) } };
+    if ('model' in use || whole.size > CHUNKED_ABOVE_BYTES) return null;
+    // A small part of a bundle has no stored list.
+    const { bytes } = listOfOneChunk(whole);
+    return { ...order, list: { sha256: listHash, size: bytes.length, bytes } };
   }
 
   async function ofModel(object: string, model: string): Promise<ObjectAccess | null> {

@@ -1,10 +1,11 @@
 import { readerOf } from '#actors/services/ownership/reader.ts';
-import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import type { AttemptSpec, ProcessSpec } from '#contract/agent/agent-link.ts';
 import type { ListedObject } from '#contract/agent/peer-link.ts';
 import type { Disturbance } from '#contract/agent/vitals.ts';
 import type { KernelLaunch, KernelSettings } from '#contract/jobs/kernels/gpu-kernel.ts';
 import { inputLine } from '#contract/jobs/input-list.ts';
 import { argumentsOf, inputOf, isWatched, mapShardCount, type JobSpec } from '#contract/jobs/job-spec.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { reservationOf } from '#contract/jobs/requirements.ts';
 import { parametersOf, shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
@@ -123,14 +124,14 @@ export type ExpiringCache<T> = (name: string, make: () => Promise<T>) => Promise
  * Caches what attempts share and is slow to make, such as the signed URL of the module, which costs more than a shard, and the input list
  * of a merge shard. That list can take longer than a device waits for a command, so without the cache no attempt would ever start.
  */
-export function createExpiringCache<T>(now: () => number, keepMs = SIGN_AGAIN_MS): ExpiringCache<T> {
+export function createExpiringCache<T>(now: () => number, keepMs = SIGN_AGAIN_MS, maxEntries = MAX_CACHE_ENTRIES): ExpiringCache<T> {
   const signed = new Map<string, { readonly at: number; readonly made: Promise<T> }>();
   return (name, make) => {
     const known = signed.get(name);
     if (known !== undefined && now() - known.at < keepMs) return known.made;
     const made = make();
     signed.set(name, { at: now(), made });
-    evictOldest(signed, MAX_CACHE_ENTRIES);
+    evictOldest(signed, maxEntries);
     // A failure must not stay in the cache.
     made.catch(() => signed.delete(name));
     return made;
@@ -143,6 +144,7 @@ export interface CommandTools {
   readonly isRevocable: boolean;
   /** Objects that many shards use, by digest: the module, bundles and packs. */
   readonly shared: ExpiringCache<Body>;
+  readonly addressParts: (bundle: Bundle, device: string) => Promise<Omit<ProcessSpec['bundles'][number], 'readOnly'>>;
   /** By the digest of the listed object. */
   readonly lists: ExpiringCache<ListedObject | null>;
   /** The shard's row, if the job has a table. */
@@ -195,6 +197,10 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
   const module = moduleOf(spec, index);
   const row = 'table' in spec.shards ? await tools.rowOf(index) : null;
   const address: Address = (object) => tools.shared(object.sha256, () => addressedBody(object, tools.objects));
+  const addressBundle = async (bundle: Bundle): Promise<ProcessSpec['bundles'][number]> => ({
+    ...(bundle.parts === undefined ? { body: await address(bundle.object) } : await tools.addressParts(bundle, lease.device)),
+    readOnly: bundle.readOnly === true,
+  });
   const deviceSpec = spec.environmentForms === undefined ? spec : { ...spec, builtEnvironment: await tools.environmentFor?.(lease.device) };
   // A merge shard has no values of its own.
   const template = isMerge ? { ...deviceSpec, shards: { count: index } } : deviceSpec;
@@ -212,7 +218,7 @@ export async function attemptSpecOf(job: JobRow, lease: Lease, outputs: readonly
     inputDigest: digest,
     limits: spec.limits,
     ...(spec.kernel && { kernel: isMerge ? mergeLaunch(spec.kernel, spec.merge?.kernel) : spec.kernel }),
-    ...(spec.kind === 'process' && { process: await processSpecOf(template, index, row, address, job.tenant) }),
+    ...(spec.kind === 'process' && { process: await processSpecOf(template, index, row, { address, addressBundle }, job.tenant) }),
     ...(isWatched(job) && { watch: true }),
     ...(spec.exactCores && { exactCores: true }),
     through: toleratedDisturbances(spec),

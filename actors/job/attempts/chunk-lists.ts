@@ -16,8 +16,10 @@ export async function withChunkLists(
   tools: CommandTools,
 ): Promise<AttemptSpec> {
   const { shared, own } = objectsOfAttempt(command);
-  // A byte range of a larger object has no chunk list.
-  const large = [...shared, ...own].filter(({ size, get }) => size > CHUNKED_ABOVE_BYTES && get?.headers['range'] === undefined);
+  // A byte range of a larger object has no chunk list, and a bundle with parts has no URL.
+  const large = [...shared, ...own].filter(
+    ({ size, get }) => size > CHUNKED_ABOVE_BYTES && get !== undefined && get.headers['range'] === undefined,
+  );
   if (large.length === 0) return command;
 
   async function listedOf(body: Body): Promise<ListedObject | null> {
@@ -25,10 +27,14 @@ export async function withChunkLists(
     if (found === undefined) return null;
     const listed = { object: body.sha256, list: await addressedBody(found, tools.objects) };
     if (own.includes(body) && body.sha256 !== spec.stdin?.sha256) return listed;
-    return { ...listed, grant: Buffer.from(services.key.sign(grantBytes(id, listed.object, found.sha256))).toString('hex') };
+    return withGrant(services, id, listed);
   }
 
   const chosen = large.sort((a, b) => b.size - a.size).slice(0, MAX_LISTED_OBJECTS);
   const lists = (await Promise.all(chosen.map((body) => tools.lists(body.sha256, () => listedOf(body))))).filter((one) => one !== null);
   return lists.length === 0 ? command : { ...command, chunkLists: lists };
+}
+
+export function withGrant({ key }: Pick<Services, 'key'>, job: string, listed: ListedObject): ListedObject {
+  return { ...listed, grant: Buffer.from(key.sign(grantBytes(job, listed.object, listed.list.sha256))).toString('hex') };
 }

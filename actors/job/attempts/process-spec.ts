@@ -4,6 +4,7 @@ import { CMD_FIX } from '#contract/jobs/cmd-line.ts';
 import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { systemsOf } from '#contract/jobs/job-systems.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { parametersOf, shardCommandOf } from '#contract/jobs/shard-command.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import type { Body, ObjectRef } from '#contract/primitives.ts';
@@ -14,6 +15,11 @@ import { usesCountedResources } from '#contract/jobs/requirements.ts';
 
 /** Adds a signed URL to an object. */
 export type Address = (object: ObjectRef) => Promise<Body>;
+
+interface Addressing {
+  readonly address: Address;
+  readonly addressBundle: (bundle: Bundle) => Promise<ProcessSpec['bundles'][number]>;
+}
 
 export function inlineBody(bytes: Uint8Array): Body {
   return { sha256: sha256Hex(bytes), size: bytes.length, bytes };
@@ -37,7 +43,7 @@ export async function processSpecOf(
   spec: JobSpec,
   index: number,
   row: TableRow | null,
-  address: Address,
+  { address, addressBundle }: Addressing,
   tenant: string,
 ): Promise<ProcessSpec> {
   const { shards, builtEnvironment: built, okExitCodes = [0], resources = {} } = spec;
@@ -56,7 +62,7 @@ export async function processSpecOf(
   const order: ProcessSpec = {
     ...(spec.run !== undefined && { argv }),
     env,
-    bundles: await Promise.all(bundlesOf(spec).map(async ({ object, readOnly = false }) => ({ body: await address(object), readOnly }))),
+    bundles: await Promise.all(bundlesOf(spec).map(addressBundle)),
     ...(times && { fileTimes: { body: await address(times), ...listed } }),
     ...(built && { environment: { id: built.id, archive: await address(built.archive), tenant } }),
     ...(spec.build && { build: spec.build }),

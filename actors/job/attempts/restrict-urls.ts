@@ -1,15 +1,11 @@
-import { readerOf } from '#actors/services/ownership/reader.ts';
-import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { SignedRequest } from '#contract/primitives.ts';
 import { restrictTo } from '#runtime/objects/signed-url.ts';
 
 /** The attempts of a batch share most of their URLs and have one device, so each URL's last form is kept. */
 const last = new WeakMap<SignedRequest, { readonly reader: string; readonly request: SignedRequest }>();
 
-/** Ties every download URL in the command to this device and job. Commands share parts, so nothing is changed in place. */
-export function restrictUrls(command: AttemptSpec, device: string): AttemptSpec {
-  const reader = readerOf(device, command.job);
-
+/** Ties every download URL in the command to the device and job that `reader` names. Commands share fields, so nothing is changed in place. */
+export function restrictUrls<Command extends object>(command: Command, reader: string): Command {
   function restrict(request: SignedRequest): SignedRequest {
     const known = last.get(request);
     if (known?.reader === reader) return known.request;
@@ -31,5 +27,5 @@ export function restrictUrls(command: AttemptSpec, device: string): AttemptSpec 
     return copy ?? value;
   }
 
-  return visit(command) as AttemptSpec;
+  return visit(command) as Command;
 }

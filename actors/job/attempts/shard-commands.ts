@@ -1,3 +1,4 @@
+import { readerOf } from '#actors/services/ownership/reader.ts';
 import type { AttemptSpec, ProcessSpec } from '#contract/agent/agent-link.ts';
 import { type DataTerms, DEFAULT_CACHE_SECONDS } from '#contract/agent/erasure-link.ts';
 import type { ShardInput } from '#contract/api/shard-reports.ts';
@@ -13,6 +14,7 @@ import type { AppendedShard } from '#store/appended-shards.ts';
 import type { Lease } from '#store/claims.ts';
 import type { JobRow } from '#store/rows.ts';
 
+import { createPartsAddresser } from './bundle-parts.ts';
 import { withCheckpoint } from './checkpoints.ts';
 import { withChunkLists } from './chunk-lists.ts';
 import { deleteDamaged } from '../damaged-object.ts';
@@ -71,6 +73,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
     isRevocable,
     rowOf,
     environmentFor: (device) => cachedEnvironment(device, () => environmentFor(device)),
+    addressParts: createPartsAddresser({ ...services, objects: { ...objects, presignGet } }, clock, job),
     shared: createExpiringCache(() => clock.now()),
     lists: createExpiringCache(() => clock.now()),
     mergedInputs: createExpiringCache(() => clock.now()),
@@ -126,7 +129,7 @@ export function createShardCommands({ services, clock, job, mergeInput, isTruste
       if (command.process !== undefined && hasAccess(job().spec)) command.process.access = await grant(job(), lease);
       const source = { store, objects: tools.objects, log, job: job(), trusted: isTrusted };
       const listed = await withChunkLists(services, job(), command, tools);
-      return restrictUrls(await withCheckpoint(source, lease, listed), lease.device);
+      return restrictUrls(await withCheckpoint(source, lease, listed), readerOf(lease.device, command.job));
     },
     inputOf: async (index) => shardInputOf(job().spec, index, await rowOf(index).catch(() => null)),
     async removeDamagedInput(index, sha256) {

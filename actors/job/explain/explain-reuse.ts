@@ -4,11 +4,12 @@ import type { Services } from '#actors/services.ts';
 import { bundlesOf } from '#contract/jobs/job-sources.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { environmentsOf } from '#contract/jobs/job-systems.ts';
-import { FileSetError, readFileSet } from '#runtime/files/file-set.ts';
+import { GridError } from '#runtime/errors.ts';
 import { commandHashOf } from '#store/reused-shards.ts';
 import type { JobRow } from '#store/rows.ts';
 
 import { MAX_EARLIER_JOBS, unusableBecause } from '../reuse.ts';
+import { listBundle } from '../views/job-files.ts';
 
 type Source = Pick<Services<'findJob' | 'finishedJobsOf' | 'listJobs'>, 'store' | 'objects'>;
 
@@ -72,13 +73,11 @@ async function fileChanges(before: JobSpec, after: JobSpec, objects: Source['obj
 /** Each entry of the job's bundles as text, by its path. Null if a bundle cannot be read any more. */
 async function entriesOf(spec: JobSpec, objects: Source['objects']): Promise<Map<string, string> | null> {
   const found = new Map<string, string>();
-  for (const { object } of bundlesOf(spec)) {
-    const opened = await objects.open(object.sha256);
-    if (opened === null) return null;
+  for (const bundle of bundlesOf(spec)) {
     try {
-      for (const entry of await readFileSet(opened.stream, ({ entries }) => entries)) found.set(entry.path, JSON.stringify(entry));
+      for (const entry of await listBundle(objects, bundle)) found.set(entry.path, JSON.stringify(entry));
     } catch (error) {
-      if (error instanceof FileSetError) return null;
+      if (error instanceof GridError && ['OBJECT_MISSING', 'BAD_BUNDLE'].includes(error.code)) return null;
       throw error;
     }
   }

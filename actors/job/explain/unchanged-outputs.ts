@@ -12,6 +12,7 @@ import type { Store } from '#store/store.ts';
 import { TableRows } from '../attempts/table-rows.ts';
 import type { VoteSource } from '../evidence/proving-votes.ts';
 import { smallOutputs } from '../small-outputs.ts';
+import { listBundle } from '../views/job-files.ts';
 
 /** The job ends only after this check, which may read two listings for each shard. */
 const MAX_CHECKED_SHARDS = 1_000;
@@ -52,7 +53,8 @@ export async function unchangedOutputWarning({ store, objects }: Stores, job: Jo
 
   // With file times, only the outputs of other jobs have equal times.
   const shared: (readonly Entry[])[] = [];
-  for (const { object } of fileTimes === undefined ? bundlesOf(spec) : (received?.bundles ?? [])) shared.push(await listingOf(object));
+  const bundles = fileTimes === undefined ? bundlesOf(spec) : (received?.bundles ?? []);
+  for (const bundle of bundles) shared.push(await listBundle(objects, bundle));
   const checkOf = staleOutputCheck(spec, shared.flat());
   const rows = 'table' in shards ? new TableRows(objects, shards.table) : null;
   const range = { from: 0, to: Math.min(mapShardCount(spec), MAX_CHECKED_SHARDS) };

@@ -55,7 +55,7 @@ async function setAttributes(layer: Layer, owner: number | undefined): Promise<v
       lutimesSync(location, secondsOf(entry.time), secondsOf(entry.time));
     };
     if (layer.snapshot === undefined) apply();
-    else layer.snapshot.change(entry.path, apply);
+    else layer.snapshot.change(entry.path, apply, secondsOf(entry.time));
     if ((count += 1) % ENTRIES_PER_YIELD === 0) await yieldToLoop();
   }
   chmodSync(layer.folder, 0o755);

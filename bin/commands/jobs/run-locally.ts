@@ -35,6 +35,7 @@ import { realHost } from '#runtime/host.ts';
 import { removeTree } from '#runtime/os/remove-tree.ts';
 import { compareRecord } from '#sdk/client/missed/compare-record.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
+import { wholeFileSetOf } from '#sdk/client/pack/packed-object.ts';
 import { saveResults } from '#sdk/client/results/save-results.ts';
 import { protectInputs } from '#sdk/client/results/used-results.ts';
 
@@ -168,15 +169,20 @@ async function* rowData(job: PackedJob, row: TableRow | null): AsyncGenerator<Ui
 
 async function layersOf(job: PackedJob, row: TableRow | null, folder: string): Promise<Layer[]> {
   const { bundles = [], shards, fileTimes } = job.spec;
-  const extract = async (name: string, bytes: AsyncIterable<Uint8Array>): Promise<Pick<Layer, 'folder' | 'entries'>> => {
+  const extract = async (
+    name: string,
+    bytes: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  ): Promise<Pick<Layer, 'folder' | 'entries'>> => {
     const target = path.join(folder, name);
     await mkdir(target);
     return { folder: target, entries: await extractFileSet(bytes, target) };
   };
   const timeOf = fileTimes && (await readJobTimes(await extract('times', bytesOf(job, fileTimes)))).submitted;
   const layers: Layer[] = [];
-  for (const [n, { object, readOnly }] of bundles.entries())
-    layers.push({ ...(await extract(`bundle-${n}`, bytesOf(job, object))), isOwn: false, isInput: readOnly, timeOf });
+  for (const [n, bundle] of bundles.entries()) {
+    const whole = await wholeFileSetOf(bundle, job.objects);
+    layers.push({ ...(await extract(`bundle-${n}`, whole.read(0, whole.size))), isOwn: false, isInput: bundle.readOnly, timeOf });
+  }
   if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return layers;
   if (row.extract === true) return [...layers, { ...(await extract('files', rowData(job, row))), isOwn: true, timeOf }];
   const own = path.join(folder, 'files');

@@ -88,9 +88,10 @@ export async function showSubmission(
   return { submitted: await upload.done };
 }
 
-export async function showUpload(client: GridClient, jobs: readonly PackedJob[]): Promise<void> {
-  const { parts } = await step((update) =>
-    uploadJobs(client, jobs, { onBytes: (done, all) => update(`uploading ${sizeText(done)} of ${sizeText(all)}`) }),
+export async function showUpload(client: GridClient, packed: readonly PackedJob[]): Promise<readonly PackedJob[]> {
+  const { parts, jobs } = await step((update) =>
+    uploadJobs(client, packed, { onBytes: (done, all) => update(`uploading ${sizeText(done)} of ${sizeText(all)}`) }),
   );
   noteParts(parts);
+  return jobs;
 }

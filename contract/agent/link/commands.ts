@@ -46,8 +46,8 @@ const ProcessSpec = z.strictObject({
    */
   argv: z.array(z.string()).min(1).max(MAX_RUN_ARGUMENTS).optional(),
   env: z.record(z.string(), z.string()),
-  /** File sets that all shards of the job share. */
-  bundles: z.array(z.strictObject({ body: Body, readOnly: z.boolean() })).max(MAX_BUNDLES),
+  /** File sets that all shards of the job share. With a `PartList`, for agents with the feature `bundle-parts`, `body` has no URL. */
+  bundles: z.array(z.strictObject({ body: Body, partList: Body.optional(), readOnly: z.boolean() })).max(MAX_BUNDLES),
   /**
    * For agents with the feature `file-times`. The times are those of the first `bundles` bundles, and with `own` of the shard's own input.
    * The other files are outputs of earlier jobs, and count as newer.

@@ -15,14 +15,13 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
-import { counted } from '../pack/amounts.ts';
 import { startedPrograms } from '../pack/command-review.ts';
 import { commandFiles, generatedBundle, projectVariables } from '../pack/environment/link-projects.ts';
 import { parsed } from '../pack/environment/package-files.ts';
 import { DEFAULT_CUDA, type PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import { packTree } from '../pack/pack-tree.ts';
 import type { Packing } from '../pack/packing.ts';
-import { byPath, type FoundFile } from '../pack/walk-files.ts';
+import type { FoundFile } from '../pack/walk-files.ts';
 import { locateProgram, SHELL_WORD, type Variables } from './locate-program.ts';
 import { foundFile } from './system-tree.ts';
 
@@ -116,10 +115,8 @@ async function packCopies(packing: Packing, { files, scripts, importRoots }: Pac
     if (PYTHON_START.test(text)) generated.set(name, text.replace(PYTHON_START, `#!${ENVIRONMENT_PATH}/bin/python\n`));
     else copied.push(foundFile(`${PROJECT_FOLDER}/${name}`, location, statSync(location)));
   }
-  const label = 'copied Python packages';
-  const object = await packTree(packing, label, { files: copied.sort(byPath), others: [] });
-  packing.parts.push({ label, contents: counted(copied.length, 'file'), objects: [object] });
-  return [{ object: object.ref, readOnly: true }, generatedBundle(packing, generated)];
+  const bundle = await packTree(packing, 'copied Python packages', { files: copied, others: [] });
+  return [{ ...bundle, readOnly: true }, generatedBundle(packing, generated)];
 }
 
 /** @throws GridError if the environment cannot be reproduced */

@@ -12,6 +12,7 @@ import { counted, sizeText } from './amounts.ts';
 import { joinFiles, openPart, type Part } from './joined-files.ts';
 import { objectIn, type PackedObject } from './packed-object.ts';
 import type { Packing } from './packing.ts';
+import { ScanGroup } from './scan-group.ts';
 import { Scan } from './scan.ts';
 import type { ShardItem } from './shard-folders.ts';
 import { TableWriter } from './table-writer.ts';
@@ -36,6 +37,8 @@ interface Pack {
   readonly members: readonly Input[];
   readonly index: number;
   readonly hash: Hash;
+  /** Those of the members, and then the pack's own. */
+  readonly hashes: CachedHashes;
   /** The total size of the members that have a row so far. */
   size: number;
   /** Only for a large pack: the cutter while it is read, and then the list. */
@@ -43,8 +46,25 @@ interface Pack {
   list?: ChunkList | undefined;
 }
 
-/** Returns a hash from the last scan of the unchanged files, or else computes it. Hashes are cached by the order of the calls. */
-type CachedHash = (compute: () => Promise<string> | string) => Promise<string>;
+/** The hashes of some files, from their last scan if they are unchanged. They are cached by the order of the calls. */
+class CachedHashes {
+  readonly #scan: Scan;
+  readonly #hashes: string[] = [];
+
+  constructor(scan: Scan) {
+    this.#scan = scan;
+  }
+
+  async next(compute: () => Promise<string> | string): Promise<string> {
+    const hash = this.#scan.known?.[this.#hashes.length] ?? (await compute());
+    this.#hashes.push(hash);
+    return hash;
+  }
+
+  save(): void {
+    this.#scan.save(this.#hashes);
+  }
+}
 
 function partsOf(file: Input): Part[] {
   return file.set === undefined ? [file] : [file.set.listing, ...file.set.files];
@@ -135,13 +155,14 @@ export function planPacks(files: readonly FoundFile[], maxPacks = MAX_PACKS): Fo
 }
 
 /** A folder's files are read here once more than other inputs, because their hashes come first in its file set. */
-async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer, cachedHash: CachedHash): Promise<Input> {
+async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer, group: ScanGroup): Promise<Input> {
   if (item.tree === undefined) return item;
   packing.step = `reading ${item.path}`;
   const files = item.tree.files.toSorted(byPath);
   const entries: Entry[] = [...item.tree.others];
+  const hashes = new CachedHashes(new Scan(packing, files, ['folder', 1], group));
   for (const file of files) {
-    const sha256 = await cachedHash(async () => {
+    const sha256 = await hashes.next(async () => {
       const hash = createSha256();
       for (const chunk of chunksOf(file, scratch)) {
         hash.update(chunk);
@@ -151,6 +172,7 @@ async function inputOf(packing: Packing, item: ShardItem, scratch: Buffer, cache
     });
     entries.push({ type: 'file', path: file.path, size: file.size, sha256, executable: file.executable });
   }
+  hashes.save();
   try {
     const listing = encodeListing(sortEntries(entries));
     return { ...item, size: listing.length + item.size, set: { listing, files } };
@@ -175,26 +197,25 @@ export async function packFileTable(
     throw new GridError('TOO_LARGE', message, { fix: 'split them into several jobs' });
   }
   const scratch = Buffer.allocUnsafe(CHUNK_BYTES);
-  const folders = items.map(({ path, tree }) => tree && [path, tree.files.length, tree.others]);
-  const scan = new Scan(
-    packing,
-    items.flatMap((item) => item.tree?.files ?? item),
-    ['shard table', 1, folders],
-  );
-  const hashes: string[] = [];
-  const cachedHash: CachedHash = async (compute) => {
-    const hash = scan.known?.[hashes.length] ?? (await compute());
-    hashes.push(hash);
-    return hash;
-  };
+  const group = new ScanGroup(items.flatMap((item) => item.tree?.files ?? item));
   const files: Input[] = [];
-  for (const item of items) files.push(await inputOf(packing, item, scratch, cachedHash));
+  for (const item of items) files.push(await inputOf(packing, item, scratch, group));
   checkSizes(files, OBJECT_LIMIT);
   for (const { path } of files) {
     const problem = pathProblem(path);
     if (problem !== null) throw new GridError('BAD_SPEC', `${path}: ${problem}`, { fix: 'rename or move the file' });
   }
-  const packs = planPacks(files).map((members, index): Pack => ({ members, index, hash: createSha256(), size: 0 }));
+  const packs = planPacks(files).map((members: readonly Input[], index): Pack => {
+    const read = members.flatMap((member) => member.set?.files ?? member);
+    const listings = members.map(({ set }) => set && sha256Of(set.listing));
+    return {
+      members,
+      index,
+      hash: createSha256(),
+      size: 0,
+      hashes: new CachedHashes(new Scan(packing, read, ['pack', 1, listings], group)),
+    };
+  });
   const packByFirstFile = new Map(packs.map((pack) => [pack.members[0], pack]));
   const table = new TableWriter(packing, LABEL);
   if (smallFirst) for (const { index } of packs) table.numberOf(index);
@@ -235,18 +256,19 @@ export async function packFileTable(
         pack: pack.index,
         offset: pack.size,
         size: file.size,
-        sha256: await cachedHash(() => hashInto(pack, file)),
+        sha256: await pack.hashes.next(() => hashInto(pack, file)),
       };
       pack.size += file.size;
     }
     table.add(row);
   }
   const objects: PackedObject[] = [];
-  for (const { hash, size, members, list } of packs) {
-    const ref = { sha256: await cachedHash(() => hash.digest('hex')), size };
-    objects.push({ ...objectIn(ref, joinFiles(members.flatMap(partsOf))), list, onChanged: scan.forget });
+  for (const { hash, hashes, size, members, list } of packs) {
+    const ref = { sha256: await hashes.next(() => hash.digest('hex')), size };
+    hashes.save();
+    objects.push({ ...objectIn(ref, joinFiles(members.flatMap(partsOf))), list, onChanged: group.forget });
   }
-  if (scan.known === null) scan.save(hashes);
+  group.save();
   return {
     ...(await table.finish(files.every(({ set }) => set !== undefined) ? 'folder' : 'file', [], objects)),
     ...(placeFiles && { placeFiles }),

@@ -13,7 +13,6 @@ import { warnOfEarlierResults } from './earlier-results-warning.ts';
 import { placeOf, withRealParent } from './find-inputs.ts';
 import { addOutputFolders } from './output-folders.ts';
 import { packTree } from './pack-tree.ts';
-import type { PackedObject } from './packed-object.ts';
 import { atField, type Packing } from './packing.ts';
 import { fileAt, type FoundFile, isFolder } from './walk-files.ts';
 import { bundleLimit, type Tree, type TreeRules, walkTree } from './walk-tree.ts';
@@ -44,15 +43,15 @@ export async function packBundles(packing: Packing, job: FileWork, shardFiles: r
   const given = job.workdir ?? (job.run === undefined ? false : undefined);
   const sent = [...inputs, ...shardFiles, ...(given === undefined ? tableFileOf(packing, job) : [])];
   const workdir = given === false ? null : await atField('workdir', packWorkdir(packing, job, given, sent));
-  if (workdir !== null) bundles.push({ object: workdir.ref });
+  if (workdir !== null) bundles.push(workdir);
   const own = new Set(packing.locations);
   for (const [input, tree] of trees) reportReplaced(packing, input, tree, own);
   for (const [position, [{ field, given: name, place }, tree]] of trees.entries()) {
     const relative = outerPathOf(packing, job, name);
     if (relative !== null) packing.outerInputs.push([position, place, relative]);
     const arrival = name.startsWith('..') ? ` (${relative === null ? 'only' : 'also'} as ${place})` : '';
-    const { ref } = await atField(field, addTree(packing, `input ${name}${arrival}`, tree));
-    bundles.push({ object: ref, readOnly: true });
+    const bundle = await atField(field, addTree(packing, `input ${name}${arrival}`, tree));
+    bundles.push({ ...bundle, readOnly: true });
   }
   return bundles;
 }
@@ -151,7 +150,7 @@ async function packWorkdir(
   job: FileWork,
   given: string | undefined,
   sent: readonly (Placed | FoundFile)[],
-): Promise<PackedObject | null> {
+): Promise<Bundle | null> {
   packing.step = `listing the ${WORKDIR}`;
   const name = given ?? packing.folder;
   let tree: Tree;
@@ -202,20 +201,19 @@ function isLeftOutOfStep({ options: { pipeline }, leftOut }: Packing, location: 
   return true;
 }
 
-async function packWorkdirArchive(packing: Packing, location: string, name: string): Promise<PackedObject | null> {
+async function packWorkdirArchive(packing: Packing, location: string, name: string): Promise<Bundle | null> {
   packing.locations.push(location);
   const { packArchive } = await import('./tar-bundle.ts');
   const { object, files } = await packArchive(packing, location, name);
-  return object && addBundle(packing, WORKDIR, files, object);
+  if (object === null) return null;
+  bundleLimit(WORKDIR)(files, object.ref.size);
+  packing.parts.push({ label: WORKDIR, contents: counted(files, 'file'), objects: [object] });
+  return { object: object.ref };
 }
 
-async function addTree(packing: Packing, label: string, tree: Tree): Promise<PackedObject> {
-  return addBundle(packing, label, tree.files.length, await packTree(packing, label, tree));
-}
-
-function addBundle(packing: Packing, label: string, files: number, object: PackedObject): PackedObject {
+async function addTree(packing: Packing, label: string, tree: Tree): Promise<Bundle> {
+  const bundle = await packTree(packing, label, tree);
   // The listing counts towards the size too.
-  bundleLimit(label)(files, object.ref.size);
-  packing.parts.push({ label, contents: counted(files, 'file'), objects: [object] });
-  return object;
+  bundleLimit(label)(tree.files.length, bundle.object.size);
+  return bundle;
 }

@@ -1,12 +1,25 @@
 import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { describeFile, fileSetBytes } from '#runtime/files/file-set-disk.ts';
-import { encodeListing, type Entry, FileSetError, sortEntries } from '#runtime/files/file-set.ts';
+import { refOfParts } from '#runtime/files/file-set-parts.ts';
+import {
+  encodeListing,
+  type Entry,
+  FileSetError,
+  foldersOf,
+  MAX_FILE_SET_ENTRIES,
+  MAX_LISTING_BYTES,
+  sortEntries,
+} from '#runtime/files/file-set.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
+import { counted } from './amounts.ts';
+import { cutTree } from './cut-tree.ts';
 import { changedError, joinFiles } from './joined-files.ts';
-import type { PackedObject } from './packed-object.ts';
+import { type PackedObject, wholeFileSetOf } from './packed-object.ts';
 import type { Packing } from './packing.ts';
+import { ScanGroup } from './scan-group.ts';
 import { Scan } from './scan.ts';
 import type { Tree } from './walk-tree.ts';
 
@@ -18,19 +31,53 @@ interface FileSet extends ByteFile {
   readonly open: PackedObject['open'];
 }
 
-/** The file set of a tree. The files of a tree that an earlier call has packed unchanged are read only if the grid lacks the set. */
-export async function packTree(packing: Packing, label: string, tree: Tree): Promise<PackedObject> {
+/** Adds a tree to the job. The files of a part that an earlier call has packed unchanged are read only if the grid lacks that part. */
+export async function packTree(packing: Packing, label: string, tree: Tree): Promise<Bundle> {
   packing.step = `reading ${label}`;
   for (const { location } of tree.files) packing.locations.push(location);
   findHardLinks(packing, tree);
-  const scan = new Scan(packing, tree.files, ['file set', 1, tree.others]);
+  const group = new ScanGroup(tree.files);
+  const objects: PackedObject[] = [];
+  for (const part of cutTree(tree)) objects.push(await packFileSet(packing, label, part, group));
+  group.save();
+  const parts = objects.map(({ ref }) => ref);
+  const [first] = parts;
+  const bundle = first !== undefined && parts.length === 1 ? { object: first } : { object: refOfParts(parts), parts };
+  if (parts.length > 1) await checkListing(label, tree, bundle, objects);
+  const split = { ref: bundle.object, packWhole: () => packFileSet(packing, label, tree) };
+  packing.parts.push({ label, contents: counted(tree.files.length, 'file'), objects, ...(parts.length > 1 && { split }) });
+  return bundle;
+}
+
+/** The parts together have the limits of one file set. They are joined only if they may exceed one. */
+async function checkListing(label: string, { files, others }: Tree, bundle: Bundle, objects: readonly PackedObject[]): Promise<void> {
+  const listingBytes = files.reduce((rest, { size }) => rest - size, bundle.object.size);
+  const entries = [...files, ...others];
+  if (listingBytes <= MAX_LISTING_BYTES && entries.length + foldersOf(entries).size <= MAX_FILE_SET_ENTRIES) return;
+  await wholeFileSetOf(bundle, objects).catch((error: unknown) => refuse(label, error));
+}
+
+function refuse(label: string, error: unknown): never {
+  if (!(error instanceof FileSetError)) throw error;
+  throw new GridError('BAD_SPEC', `${label} cannot be sent: ${error.message}`, { fix: 'leave out what the job does not need' });
+}
+
+async function packFileSet(packing: Packing, label: string, tree: Tree, group?: ScanGroup): Promise<PackedObject> {
+  const scan = new Scan(packing, tree.files, ['file set', 1, tree.others], group);
   if (scan.known === null) {
     const set = await fileSetOf(packing, label, tree);
     // Checking the times is much cheaper than hashing each file once more.
     let object = scan.isSettled ? await packing.hash(set) : null;
     if (object === null || !scan.isUnchanged()) object = await packing.hash({ size: set.size, read: set.open });
     scan.save([object.ref.sha256, String(object.ref.size)]);
-    return { ...object, read: (start, end) => set.read(start, end), open: set.open };
+    return {
+      ...object,
+      onChanged: scan.forget,
+      read: (start, end) => set.read(start, end),
+      async *open() {
+        yield* scan.isSettled && scan.isUnchanged() ? set.read(0, set.size) : set.open();
+      },
+    };
   }
   const ref = { sha256: scan.known[0] ?? '', size: Number(scan.known[1]) };
   let described: Promise<FileSet> | undefined;
@@ -77,8 +124,7 @@ async function fileSetOf(packing: Packing, label: string, { files, others }: Tre
   try {
     listing = encodeListing(entries);
   } catch (error) {
-    if (!(error instanceof FileSetError)) throw error;
-    throw new GridError('BAD_SPEC', `${label} cannot be sent: ${error.message}`, { fix: 'leave out what the job does not need' });
+    refuse(label, error);
   }
   const locations = new Map(files.map((file) => [file.path, file.location]));
   const locate = ({ path }: Entry): string => locations.get(path) ?? '';

@@ -1,15 +1,12 @@
 import { MIB } from '#contract/primitives.ts';
-import { createSha256, sha256Of, statIfExists } from '#runtime/files/file-platform.ts';
-import { readScan, removeScan, writeScan } from '#runtime/files/scan-cache.ts';
+import { createSha256, statIfExists } from '#runtime/files/file-platform.ts';
 
 import type { Packing } from './packing.ts';
+import { ScanGroup } from './scan-group.ts';
 import type { FoundFile } from './walk-files.ts';
 
 /** Files younger than this are not cached: a second write within the timestamp resolution (2 s on FAT) would go unnoticed. */
 const SETTLED_MS = 2_000;
-/** Below both limits nothing is cached, because reading the files is about as fast as reading the cache. */
-const MIN_BYTES = 4 * MIB;
-const MIN_FILES = 200;
 
 /**
  * Remembers what was computed from the contents of some files, for as long as each has the same path, size, inode, mtime and ctime. A change of
@@ -19,30 +16,29 @@ export class Scan {
   /** What an earlier scan of the unchanged files has saved, or null. */
   readonly known: readonly string[] | null = null;
   readonly #files: readonly FoundFile[];
-  /** The key of the cache entry. Null if a change of the files might not show in their times, or if they are few and small. */
+  readonly #group: ScanGroup;
+  readonly #ownsGroup: boolean;
+  /** The key of the record. Null if a change of the files might not show in their times, or if they are few and small. */
   readonly #name: string | null = null;
 
-  /** `context` is everything else that the values depend on. */
-  constructor({ startedAt }: Pick<Packing, 'startedAt'>, files: readonly FoundFile[], context: unknown) {
+  /** `context` is everything else that the values depend on. The caller that gives a `group` saves it after its scans. */
+  constructor({ startedAt }: Pick<Packing, 'startedAt'>, files: readonly FoundFile[], context: unknown, group?: ScanGroup) {
     this.#files = files;
+    this.#group = group ?? new ScanGroup(files);
+    this.#ownsGroup = group === undefined;
+    if (!this.#group.isCached) return;
     const numbers = new Float64Array(5 * files.length);
     let names = JSON.stringify(context);
-    let bytes = 0;
     const hash = createSha256();
     for (const [n, { path, location, size, inode = 0, modifiedMs, changedMs = Infinity, executable }] of files.entries()) {
       if (Math.max(modifiedMs, changedMs) > startedAt - SETTLED_MS) return;
       numbers.set([size, inode, modifiedMs, changedMs, Number(executable)], 5 * n);
-      bytes += size;
       if ((names += `\0${path}\0${location}`).length < MIB) continue;
       hash.update(Buffer.from(names));
       names = '';
     }
-    if (bytes < MIN_BYTES && files.length < MIN_FILES) return;
     this.#name = hash.update(Buffer.from(names)).update(new Uint8Array(numbers.buffer)).digest('hex');
-    // The first line is the hash of the rest, because the file is not flushed.
-    const text = readScan(this.#name) ?? '';
-    const values = text.slice(text.indexOf('\n') + 1);
-    if (text.startsWith(sha256Of(Buffer.from(values)))) this.known = values.split('\n');
+    this.known = this.#group.get(this.#name)?.split('\n') ?? null;
   }
 
   /** Whether each change of the files since they were listed shows in their times. */
@@ -60,11 +56,10 @@ export class Scan {
 
   /** The values contain no line break. The files are checked again, because a folder that is renamed and renamed back keeps their times. */
   save(values: readonly string[]): void {
-    const text = values.join('\n');
-    if (this.#name !== null && this.isUnchanged()) writeScan(this.#name, `${sha256Of(Buffer.from(text))}\n${text}`);
+    if (this.#name === null || this.known !== null || !this.isUnchanged()) return;
+    this.#group.set(this.#name, values.join('\n'));
+    if (this.#ownsGroup) this.#group.save();
   }
 
-  readonly forget = (): void => {
-    if (this.#name !== null) removeScan(this.#name);
-  };
+  readonly forget = (): void => this.#group.forget();
 }

@@ -1,5 +1,6 @@
 import { existsSync, readdirSync, realpathSync } from 'node:fs';
 import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 
 import type { JobSummary } from '#contract/api/live.ts';
 import type { JobFiles, RetryChanges } from '#contract/api/retry.ts';
@@ -18,7 +19,7 @@ import { packFileTable } from '../pack/file-shards.ts';
 import { findEach, withRealParent } from '../pack/find-inputs.ts';
 import { packBundles } from '../pack/pack-bundles.ts';
 import { packTimes } from '../pack/pack-times.ts';
-import type { PackedObject } from '../pack/packed-object.ts';
+import { type PackedObject, wholeFileSetOf } from '../pack/packed-object.ts';
 import { Packing, type PackOptions } from '../pack/packing.ts';
 import { listShardFolders, type ShardItem } from '../pack/shard-folders.ts';
 import { isFolder } from '../pack/walk-files.ts';
@@ -86,7 +87,9 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     const work = { workdir: place.workdir ?? defaultWorkdir(workdir, place), inputs: presentInputs.map(([, name]) => name) };
     const file = JobFile.parse({ version: 1, name: 'retry', run: files.run ?? 'true', outputs: files.outputs, workdir: work.workdir });
     const items = await listShardFolders(packing, matches);
-    const packed = await packBundles(packing, { ...file, inputs: work.inputs }, items);
+    const packed: ListedBundle[] = [];
+    for (const bundle of await packBundles(packing, { ...file, inputs: work.inputs }, items))
+      packed.push(await withEntries(bundle, packing));
     for (const { location } of items) packing.locations.push(location);
     const hasAllShards = shardFiles.length > 0 && items.length === shardFiles.length;
     const table = hasAllShards ? await packComparableTable(packing, items, files.table) : undefined;
@@ -95,16 +98,16 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     const replaced = new Map(presentInputs.map(([bundle], n) => [bundle, packedInputs[n]]));
     const others = files.bundles.filter((bundle) => bundle !== workdir).map((bundle) => replaced.get(bundle) ?? bundle);
     const bundles = [...packed.filter(({ readOnly }) => readOnly !== true), ...others];
-    const entries = await Promise.all(bundles.map((bundle) => entriesOf(bundle, packing)));
+    const entries = bundles.map((bundle) => bundle.entries);
     const hasOtherTable = table !== undefined && table.object.sha256 !== files.table?.object.sha256;
-    const changed = presentInputs.filter(([bundle]) => replaced.get(bundle)?.object.sha256 !== bundle.object.sha256);
+    const changed = presentInputs.filter(([bundle]) => !isDeepStrictEqual(replaced.get(bundle)?.entries, bundle.entries));
     warnOfReplaced(packing, [...changed.map(([, name]) => `the input ${name}`), ...(hasOtherTable ? [SHARD_FILES] : [])]);
     warnOfUnsent(packing, work.inputs, pathsOf([...entries.flat().map((entry) => entry.path), ...shardFiles]));
     const why = (names: readonly string[]): string =>
       names.every(isHere) ? 'this folder has other files under that name' : 'not in this folder';
     return {
       changes: {
-        bundles: bundles.map(({ object, readOnly }) => ({ object, ...(readOnly && { readOnly }) })),
+        bundles: bundles.map(({ object, parts, readOnly }) => ({ object, ...(parts && { parts }), ...(readOnly && { readOnly }) })),
         ...(hasOtherTable && { table }),
       },
       differences: [
@@ -209,11 +212,10 @@ function resultsFoldersIn(folder: string): string[] {
     .map((name) => path.join(folder, name));
 }
 
-async function entriesOf(bundle: Bundle | ListedBundle, { parts }: Packing): Promise<readonly Entry[]> {
-  if ('entries' in bundle) return bundle.entries;
-  const object = parts.flatMap(({ objects }) => objects).find(({ ref }) => ref.sha256 === bundle.object.sha256);
-  if (object === undefined) throw new Error(`the bundle ${bundle.object.sha256} was not packed`);
-  return readFileSet(object.open(), ({ entries }) => entries);
+async function withEntries(bundle: Bundle, { parts }: Packing): Promise<ListedBundle> {
+  const objects = parts.flatMap((part) => part.objects);
+  const whole = await wholeFileSetOf(bundle, objects);
+  return readFileSet(whole.read(0, whole.size), ({ entries }) => ({ ...bundle, entries }));
 }
 
 function differencesOf(submitted: readonly Entry[], present: readonly Entry[]): string[] {

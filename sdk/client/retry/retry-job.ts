@@ -5,6 +5,7 @@ import { GridError } from '#runtime/errors.ts';
 
 import type { GridClient } from '../grid-client.ts';
 import { recallOrigin, rememberOrigin } from '../missed/job-misses.ts';
+import { withAcceptedBundles } from '../legacy/whole-bundles.ts';
 import { sendWithFileTimes } from '../legacy/without-file-times.ts';
 import { leftOutLines } from '../pack/packing.ts';
 import { protectInputs } from '../results/used-results.ts';
@@ -49,9 +50,10 @@ export async function retryJob(client: GridClient, id: string, order: RetryOrder
   }
   const { changes, differences, kept, times, packing } = await packPresentFiles(client, job, files, order);
   try {
-    const objects = [packing.parts.flatMap((part) => part.objects), times ?? []].flat();
+    const packed = [packing.parts.flatMap((part) => part.objects), times ?? []].flat();
+    const { spec, objects } = await withAcceptedBundles(client, { spec: changes, objects: packed, parts: packing.parts });
     await uploadAll(client, [...new Map(objects.map((each) => [each.ref.sha256, each])).values()], order);
-    const retried = await sendWithFileTimes({ ...changes, ...(times && { fileTimes: times.ref }) }, retry);
+    const retried = await sendWithFileTimes({ ...spec, ...(times && { fileTimes: times.ref }) }, retry);
     await protectInputs(packing.locations, [retried.id, retried.module]);
     const fixed = [...fixedParts(job, files), ...kept];
     const notes = [

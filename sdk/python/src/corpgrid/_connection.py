@@ -125,6 +125,13 @@ class Connection:
                 raise changed("the data") from error
             raise
 
+    def find_missing(self, references: Sequence[Mapping[str, Any]]) -> set[str] | None:
+        """The hashes of the objects that the grid lacks. None for a coordinator up to version 0.3.0."""
+        try:
+            return set(self._when_free(lambda: self.request("POST", "/api/objects/missing", {"objects": references}))["missing"])
+        except NotFoundError:
+            return None
+
     def _upload_batch(self, batch: Sequence[Content]) -> None:
         if missing := self.request("POST", "/api/objects/missing", {"objects": [each.reference for each in batch]})["missing"]:
             body = join_batch(each for each in batch if each.sha256 in missing)

@@ -15,8 +15,6 @@ from ._connection import Connection
 
 _HELD_BYTES = 32 * 2**20
 """So many bytes of files are read once, into memory. Further ones are read again for the upload."""
-_MAX_ENTRIES = 25_000
-"""A quarter of what a file set may have, because the folders and links of the files count too."""
 _MAX_TIMES_BYTES = 15 * 2**20
 
 
@@ -56,17 +54,7 @@ def upload_file_set(
     return {"sha256": connection.upload_parts(parts), "size": sum(map(size_of, parts))}
 
 
-def upload_bundles(connection: Connection, files: Mapping[str, Path], links: Mapping[str, str] | None = None) -> list[dict[str, Any]]:
-    """The `bundles` of a job spec for any number of the user's files."""
-    names, bundles = sorted(files), []
-    for start in range(0, len(names), _MAX_ENTRIES):
-        part = {name: files[name] for name in names[start : start + _MAX_ENTRIES]}
-        own_links = {path: target for path, target in (links or {}).items() if target in part}
-        bundles.append({"object": upload_file_set(connection, part, own_links)})
-    return bundles
-
-
-def upload_times(connection: Connection, versions: Mapping[str, tuple[int, int]]) -> dict[str, Any]:
+def upload_times(connection: Connection, versions: Mapping[str, tuple[int, ...]]) -> dict[str, Any]:
     """The `fileTimes` of a job spec, from sizes and nanoseconds. If not all fit, it has the largest files, and the worker sets the rest."""
     times = [(name, max(0, versions[name][1] // 1000)) for name in sorted(versions, key=lambda name: (-versions[name][0], name))]
     while len(listing := json.dumps(times).encode()) > _MAX_TIMES_BYTES:

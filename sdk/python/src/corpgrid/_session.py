@@ -11,13 +11,15 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
+from ._bundles import upload_bundles
 from ._connection import Connection
 from ._console import notice
 from ._environment import describe
 from ._errors import StartError
-from ._file_set import upload_bundles, upload_file_set, upload_times
+from ._file_set import upload_file_set, upload_times
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
+from ._files.project import Version, version_of
 from ._options import Options
 from ._pickling import Packed, Packer
 from ._program.changes import Changes
@@ -76,10 +78,10 @@ class Session:
             self._versions = _versions_of([*files.values(), *self._package_data])
             bundles = upload_bundles(self.connection, files, links)
             versions = {name: version for name, file in files.items() if (version := self._versions[file])}
-            if sum(size for size, _ in versions.values()) > _MOUNTED_BYTES:
+            if sum(size for size, _, _ in versions.values()) > _MOUNTED_BYTES:
                 bundles = [{**bundle, "readOnly": True} for bundle in bundles]
             if versions:
-                listed = pickle.dumps([(name, modified) for name, (_, modified) in versions.items()], 5)
+                listed = pickle.dumps([(name, modified) for name, (_, modified, _) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
             setup = {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
             if setup or layout != Layout():
@@ -133,12 +135,11 @@ class Session:
         return False
 
 
-def _versions_of(files: Iterable[Path]) -> dict[Path, tuple[int, int] | None]:
-    def version_of(file: Path) -> tuple[int, int] | None:
+def _versions_of(files: Iterable[Path]) -> dict[Path, Version | None]:
+    def current(file: Path) -> Version | None:
         try:
-            status = file.stat()
+            return version_of(file.stat())
         except OSError:
             return None
-        return status.st_size, status.st_mtime_ns
 
-    return {file: version_of(file) for file in files}
+    return {file: current(file) for file in files}

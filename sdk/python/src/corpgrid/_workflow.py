@@ -20,12 +20,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from ._bundles import upload_bundles
 from ._connection import Connection
 from ._console import printable
 from ._environment import describe
 from ._errors import GridError, NotFoundError, grid_error
-from ._file_set import upload_bundles, upload_file_set, upload_times
-from ._files.project import Listing, Versions, is_within, mentioned, smallest
+from ._file_set import upload_file_set, upload_times
+from ._files.project import Listing, Versions, is_within, mentioned, smallest, version_of
 from ._files.record import MissFinder, Origin, notes_on
 from ._open_job import OpenJob
 from ._options import merged
@@ -126,7 +127,7 @@ class Workflow:
 
         inputs = [path for path in map(os.path.abspath, command.inputs) if Path(path).is_relative_to(root) or is_outside(path)]
         paths = [each for path in inputs for each in _tree(Path(path))]
-        declared = {str(path): _version(path) for path in paths if path.is_file()}
+        declared = {str(path): version_of(path.stat()) for path in paths if path.is_file()}
         folders = {file: time for file, time in listing.folders.items() if not is_within(file, products)}
         folders |= {str(path): path.stat().st_mtime_ns for path in paths if path.is_dir()}
         present = {file: each for file, each in listing.files.items() if not is_within(file, products)} | declared
@@ -165,7 +166,7 @@ class Workflow:
             "outdated": [self._place(file) for file in self._shared.keys() - sent.keys()],
             "absent": list(map(self._place, absent)),
             "folders": {self._place(folder): time for folder, time in folders.items()},
-            "times": {self._place(file): time for file, (_, time) in sent.items()},
+            "times": {self._place(file): time for file, (_, time, _) in sent.items()},
         }
         return bundles, {self._place(file): each for file, each in (self._shared | sent).items()}, order
 
@@ -272,11 +273,6 @@ class Workflow:
 
 def _absolute(file: str | Path) -> Path:
     return Path(os.path.abspath(file))
-
-
-def _version(file: Path) -> tuple[int, int]:
-    status = file.stat()
-    return status.st_size, status.st_mtime_ns
 
 
 def _tree(path: Path) -> Iterator[Path]:

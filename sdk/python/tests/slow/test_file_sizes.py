@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import corpgrid
-from corpgrid import _file_set
+from corpgrid import _bundles, _file_set
 
 MIB = 2**20
 
@@ -44,7 +44,7 @@ SIZES = {
     "chunks": [MIB - 1, MIB, MIB + 1],
     "parts, and files that are not held": [16 * MIB + 1] * 2,
     "many and large": [5] * 400 + [257 * MIB],
-    "two bundles": [5] * (_file_set._MAX_ENTRIES + 1),
+    "two bundles": [5] * (_bundles._MAX_ENTRIES + 1),
 }
 
 

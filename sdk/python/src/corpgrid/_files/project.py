@@ -11,8 +11,10 @@ from collections.abc import Iterable, Mapping
 
 from .._program.secrets import is_secret_file
 
-Versions = dict[str, tuple[int, int]]
-"""The size and the modification time of files, by absolute path."""
+Version = tuple[int, int, int]
+"""A file's size, mtime and ctime. The ctime shows an edit that has kept the others."""
+Versions = dict[str, Version]
+"""By absolute path."""
 
 _TOOLS = re.compile(r"\.(git.*|hg|svn|snakemake.*|corpgrid-.*|DS_Store|pixi|idea|vscode|\w+_cache)|__pycache__")
 _MIN_FILE_BYTES = 2**10
@@ -42,12 +44,16 @@ class Listing:
                 if is_allowed and entry.is_dir(follow_symlinks=False):
                     self._add(entry.path)
                 elif is_allowed and entry.is_file():
-                    self.files[entry.path] = entry.stat().st_size, entry.stat().st_mtime_ns
+                    self.files[entry.path] = version_of(entry.stat())
                 else:
                     self.withheld.add(entry.path)
 
 
-def smallest(files: Mapping[str, tuple[int, int]], limit: int) -> Versions:
+def version_of(status: os.stat_result) -> Version:
+    return status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+def smallest(files: Mapping[str, Version], limit: int) -> Versions:
     ordered = sorted(files, key=lambda file: (files[file][0], file))
     totals = itertools.accumulate(max(files[file][0], _MIN_FILE_BYTES) for file in ordered)
     return {file: files[file] for file, total in zip(ordered, totals, strict=True) if total <= limit}

@@ -42,6 +42,22 @@ describe.each([
     }
   });
 
+  it('does not open a large file after an edit, an addition or a deletion elsewhere', async () => {
+    const folder = await folderWith(FILES);
+    const at = (name: string): string => path.join(folder, 'data/b', name);
+    await pack(folder, job, 5_000);
+    for (const change of [
+      () => fs.writeFileSync(at('other'), 'TWO!'),
+      () => fs.writeFileSync(at('new'), '3'),
+      () => fs.rmSync(at('other')),
+    ]) {
+      change();
+      const changed = await pack(folder, job, 5_000);
+      expect(changed.opened.filter((name) => name.endsWith('large'))).toEqual([]);
+      expect(changed.spec).toEqual((await pack(folder, job, -1_000_000)).spec);
+    }
+  });
+
   it('reads a file that was rewritten with its size and its mtime', async () => {
     const folder = await folderWith(FILES);
     const file = path.join(folder, 'data/a/small');

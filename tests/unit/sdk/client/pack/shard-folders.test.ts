@@ -31,7 +31,13 @@ describe('one shard for each folder', () => {
     expect(await bundlesOf(job)).toEqual([{ 'in/notes.md': 'n' }]);
     expect(job).toMatchObject({ leftOut: [], bytes: 4 });
     const [row] = await rowsOf(job);
-    const order = await processSpecOf(job.spec, 0, row, async (ref) => ref, 'tenant');
+    const order = await processSpecOf(
+      job.spec,
+      0,
+      row,
+      { address: async (ref) => ref, addressBundle: async ({ object }) => ({ body: object, readOnly: false }) },
+      'tenant',
+    );
     expect(order).toMatchObject({ fileSet: { sha256: row.data.sha256 }, env: { CORPGRID_FILE: 'in/a', CORPGRID_NAME: 'a' } });
     expect(order.file).toBeUndefined();
   });

@@ -1,0 +1,72 @@
+import { promisify } from 'node:util';
+import { gzip } from 'node:zlib';
+
+import { keepBytes } from '#actors/retention/want-object.ts';
+import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
+import { readerOf } from '#actors/services/ownership/reader.ts';
+import type { PartList } from '#contract/agent/part-list.ts';
+import { BUNDLE_PARTS, featuresOfLevel } from '#contract/agent/protocol-level.ts';
+import { CHUNKED_ABOVE_BYTES } from '#contract/data/uploads.ts';
+import type { Bundle } from '#contract/jobs/process-fields.ts';
+import type { Body, ObjectRef } from '#contract/primitives.ts';
+import type { Clock } from '#runtime/actor/host.ts';
+import { listOfOneChunk } from '#runtime/chunks/chunk-list.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+import type { JobRow } from '#store/rows.ts';
+
+import { checkParts } from '../check-parts.ts';
+import type { JobServices } from '../job.store.ts';
+import { wholeBundleOf } from '../legacy/whole-bundles.ts';
+import { addressedBody, type CommandTools, createExpiringCache } from './attempt-spec.ts';
+import { withGrant } from './chunk-lists.ts';
+import { restrictUrls } from './restrict-urls.ts';
+
+/** Less than an agent takes to restart as another version. */
+const LEVEL_CACHE_MS = 2_000;
+/** Each pair of a device and a bundle has its own list. */
+const MAX_CACHED_LISTS = 65_536;
+
+/** Returns the function that tells a device where to get a bundle that has parts. `services.objects` signs the URLs. */
+export function createPartsAddresser(services: JobServices, clock: Clock, job: () => JobRow): CommandTools['addressParts'] {
+  const { store, objects } = services;
+  const cachedLevel = createExpiringCache<number | undefined>(() => clock.now(), LEVEL_CACHE_MS);
+  const cachedList = createExpiringCache<PartList>(() => clock.now());
+  const cachedBody = createExpiringCache<Body>(() => clock.now(), undefined, MAX_CACHED_LISTS);
+
+  async function listOf(object: ObjectRef, parts: readonly ObjectRef[]): Promise<PartList> {
+    // An agent finds a cached tree by its name alone, so no command may have a name whose parts the tenant does not own.
+    checkParts(job().spec);
+    const large = parts.flatMap(({ sha256, size }) => (size > CHUNKED_ABOVE_BYTES ? sha256 : []));
+    const stored = await listsOf(services, job().tenant, large);
+    const list: PartList = { parts: [], chunkLists: [] };
+    for (const part of parts) {
+      list.parts.push(await addressedBody(part, objects));
+      const found = stored.get(part.sha256);
+      const chunks = part.size > CHUNKED_ABOVE_BYTES ? found && (await addressedBody(found, objects)) : refOfOneChunk(part);
+      if (chunks === undefined) continue;
+      const listed = { object: part.sha256, list: chunks };
+      list.chunkLists.push(object.size > CHUNKED_ABOVE_BYTES ? withGrant(services, job().id, listed) : listed);
+    }
+    return list;
+  }
+
+  async function storeList({ object, parts = [] }: Bundle, device: string): Promise<Body> {
+    const list = restrictUrls(await cachedList(object.sha256, () => listOf(object, parts)), readerOf(device, job().id));
+    return addressedBody(await keepBytes(services, await promisify(gzip)(JSON.stringify(list)), clock.wall()), objects);
+  }
+
+  return async (bundle, device) => {
+    const { object, parts = [] } = bundle;
+    const level = await cachedLevel(device, async () => (await store.findDevice(device))?.capabilities?.level);
+    if (featuresOfLevel(level).includes(BUNDLE_PARTS))
+      return { body: object, partList: await cachedBody(`${object.sha256} ${device}`, () => storeList(bundle, device)) };
+    const whole = async (): Promise<Body> => addressedBody(await wholeBundleOf(services, job().tenant, parts, clock.wall()), objects);
+    return { body: await cachedBody(object.sha256, whole) };
+  };
+}
+
+/** The agent derives this list from the part's hash, so it has no URL. */
+function refOfOneChunk(part: ObjectRef): ObjectRef {
+  const { bytes } = listOfOneChunk(part);
+  return { sha256: sha256Hex(bytes), size: bytes.length };
+}

@@ -1,0 +1,58 @@
+import { wantObject } from '#actors/retention/want-object.ts';
+import { keepListed } from '#actors/services/chunks/chunk-lists.ts';
+import type { ByteFile } from '#contract/gguf/gguf-writer.ts';
+import type { ObjectRef } from '#contract/primitives.ts';
+import { GridError } from '#runtime/errors.ts';
+import { evictOldest } from '#runtime/evict-oldest.ts';
+import { joinParts, refOfParts } from '#runtime/files/file-set-parts.ts';
+import { FileSetError } from '#runtime/files/file-set.ts';
+import type { Objects } from '#runtime/objects/objects.ts';
+
+import { deleteDamaged } from '../damaged-object.ts';
+
+/** An agent up to version 0.3.0 takes no parts, so the coordinator stores the tree once more as one file set. No job refers to that copy. */
+
+const MAX_REMEMBERED = 1_024;
+
+/** For each grid of this process, by the tenant and the name of the parts. */
+const joined = new WeakMap<object, Map<string, ObjectRef>>();
+
+/** The sweep spares the copy for two days from `at`. @throws GridError OBJECT_MISSING, BAD_SPEC */
+export async function wholeBundleOf(
+  services: Parameters<typeof keepListed>[0],
+  tenant: string,
+  parts: readonly ObjectRef[],
+  at: number,
+): Promise<ObjectRef> {
+  const { store, objects } = services;
+  const known = joined.get(store) ?? new Map<string, ObjectRef>();
+  joined.set(store, known);
+  const key = `${tenant} ${refOfParts(parts).sha256}`;
+  const earlier = known.get(key);
+  if (earlier !== undefined && (await wantObject(services, earlier, at)) !== null) return earlier;
+  // The copy gets a new hash, which would hide damage from the agent.
+  for (const { sha256 } of parts) await deleteDamaged(objects, sha256);
+  const whole = await joinParts(parts.map((part) => storedFile(objects, part))).catch((error: unknown) => {
+    if (!(error instanceof FileSetError)) throw error;
+    throw new GridError('BAD_SPEC', `the parts of a bundle do not form a tree: ${error.message}`, { fix: 'pack the files again' });
+  });
+  async function* bytes(): AsyncGenerator<Uint8Array> {
+    yield* whole.read(0, whole.size);
+  }
+  const object = await keepListed(services, tenant, bytes(), at, whole.size);
+  evictOldest(known.set(key, object), MAX_REMEMBERED);
+  return object;
+}
+
+function storedFile(objects: Pick<Objects, 'open'>, { sha256, size }: ObjectRef): ByteFile {
+  return {
+    size,
+    async *read(start, end) {
+      if (start === end) return;
+      const opened = await objects.open(sha256, { first: start, last: end - 1 });
+      if (opened === null)
+        throw new GridError('OBJECT_MISSING', `the part ${sha256} of a bundle is damaged or missing`, { fix: 'submit the job again' });
+      yield* opened.stream;
+    },
+  };
+}

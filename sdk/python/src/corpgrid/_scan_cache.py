@@ -1,0 +1,52 @@
+"""Remembers the file sets of unchanged files between runs, as sdk/client/pack/scan.ts does. Every failure counts as a cache miss."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import os
+import sys
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+_SETTLED_NS = 2 * 10**9
+"""A second write within the resolution of a file's times (2 s on FAT) would go unnoticed."""
+_MAX_RECORDS = 4_096
+
+
+def _location() -> Path:
+    if given := os.environ.get("CORPGRID_CACHE_DIR"):
+        return Path(given, "python-scans.json")
+    default = "~/Library/Caches" if sys.platform == "darwin" else "~/.cache"
+    base = os.environ.get("XDG_CACHE_HOME", "")
+    return Path(base if os.path.isabs(base) else default, "corpgrid", "python-scans.json").expanduser()
+
+
+def key_of(files: Mapping[str, os.stat_result], context: object) -> str | None:
+    """Differs after any change of the files. None if a change might not show: they are too new, or the system reports no ctime."""
+    newest = max((max(each.st_mtime_ns, each.st_ctime_ns) for each in files.values()), default=0)
+    if os.name == "nt" or newest > time.time_ns() - _SETTLED_NS:
+        return None
+    versions = [(name, s.st_dev, s.st_ino, s.st_mode, s.st_size, s.st_mtime_ns, s.st_ctime_ns) for name, s in files.items()]
+    return hashlib.sha256(json.dumps([context, versions]).encode()).hexdigest()
+
+
+def read_scans() -> dict[str, dict[str, Any]]:
+    """References to file sets by their keys, the most recently used last."""
+    try:
+        digest, _, records = _location().read_bytes().partition(b"\n")
+    except (OSError, RuntimeError):
+        return {}
+    # The file is neither flushed nor locked.
+    return dict(json.loads(records)) if digest == hashlib.sha256(records).hexdigest().encode() else {}
+
+
+def write_scans(used: Mapping[str, dict[str, Any]]) -> None:
+    others = [record for record in read_scans().items() if record[0] not in used]
+    records = json.dumps([*others, *used.items()][-_MAX_RECORDS:]).encode()
+    with contextlib.suppress(OSError, RuntimeError):
+        _location().parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        _location().write_bytes(hashlib.sha256(records).hexdigest().encode() + b"\n" + records)

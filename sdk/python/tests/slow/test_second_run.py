@@ -1,0 +1,44 @@
+"""The second run with `files=`, against the grid of CORPGRID_URL."""
+
+from __future__ import annotations
+
+import os
+import random
+from pathlib import Path
+
+import pytest
+
+from corpgrid import Executor, _bundles, _scan_cache
+
+
+def test_an_edit_that_keeps_size_and_mtime_arrives_and_only_its_part_is_read(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("CORPGRID_CACHE_DIR", str(tmp_path / "cache"))
+    monkeypatch.setattr(_scan_cache, "_SETTLED_NS", 0)
+    Path("data").mkdir()
+    for n in range(100):
+        Path(f"data/{n}").write_bytes(random.Random(n).randbytes(100_000))
+    read: list[str] = []
+    upload = _bundles.upload_file_set
+    monkeypatch.setattr(_bundles, "upload_file_set", lambda grid, files, links: read.extend(files) or upload(grid, files, links))
+
+    def describe() -> dict[str, tuple[bytes, int]]:
+        return {file.name: (file.read_bytes()[:8], file.stat().st_nlink) for file in Path("data").iterdir()}
+
+    def files_read(executor: Executor) -> int:
+        assert list(executor.map(lambda _: describe(), [0])) == [describe()]
+        count = len(read)
+        read.clear()
+        return count
+
+    with Executor(files=["data"]) as executor:
+        assert files_read(executor) == 100
+        before = os.stat("data/7")
+        Path("data/7").write_bytes(bytes(100_000))
+        os.utime("data/7", ns=(before.st_atime_ns, before.st_mtime_ns))
+        assert 0 < files_read(executor) <= 10
+    os.rename("data/50", "data/renamed")
+    with Executor(files=["data"]) as executor:
+        assert 0 < files_read(executor) <= 30
+    with Executor(files=["data"]) as executor:
+        assert files_read(executor) == 0

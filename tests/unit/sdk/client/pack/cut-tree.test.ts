@@ -1,0 +1,52 @@
+import { expect, it } from 'vitest';
+
+import { MAX_BUNDLE_PARTS } from '#contract/jobs/process-fields.ts';
+import { MIB } from '#contract/primitives.ts';
+import { refOfParts } from '#runtime/files/file-set-parts.ts';
+import { seededRandom } from '#runtime/simulation/random.ts';
+import { cutTree } from '#sdk/client/pack/cut-tree.ts';
+import { wholeFileSetOf } from '#sdk/client/pack/packed-object.ts';
+import { fileSetOf } from '#tests/support/file-sets.ts';
+import { folderWith, packIn, sha256Of } from '#tests/support/packed-jobs.ts';
+
+const fileOf = (path: string, size: number) => ({ path, size, location: path, modifiedMs: 0, executable: false });
+const cut = (files: ReturnType<typeof fileOf>[]) => cutTree({ files, others: [] }).map((part) => part.files);
+const sizeOf = (files: { size: number }[]) => files.reduce((sum, { size }) => sum + size, 0);
+
+it('an edit, an addition or a deletion changes a few percent of a tree, in whatever order it was listed', () => {
+  const random = seededRandom(1);
+  const files = Array.from({ length: 2_000 }, (_, n) => fileOf(`d${n % 30}/f${n}`, Math.floor(random() * 300_000)));
+  const before = cut(files);
+  expect(before).toHaveLength(MAX_BUNDLE_PARTS);
+  expect(cut(files.toReversed())).toEqual(before);
+  const known = new Set(before.map((part) => JSON.stringify(part)));
+  const shares = Array.from({ length: 30 }, (_, round) => {
+    const n = Math.floor(random() * files.length);
+    const path = files[n]?.path ?? '';
+    const changed = [files.with(n, fileOf(path, 7)), [...files, fileOf(`${path}.new`, 7)], files.toSpliced(n, 1)][round % 3] ?? [];
+    return sizeOf(cut(changed).flatMap((part) => (known.has(JSON.stringify(part)) ? [] : part))) / sizeOf(files);
+  });
+  expect(Math.max(...shares)).toBeLessThan(0.05);
+  expect(shares.reduce((sum, share) => sum + share) / shares.length).toBeLessThan(0.02);
+});
+
+it('separates a script from any number of large files, and keeps a small tree whole', () => {
+  const script = fileOf('f500.py', 100);
+  expect(cut([script, ...Array.from({ length: 1_000 }, (_, n) => fileOf(`f${n}`, 2e9))])).toContainEqual([script]);
+  expect([0, 1].map((more) => cut([fileOf('a', MIB - 2_048 + more), fileOf('b', 0)]).length)).toEqual([1, 2]);
+  expect(cut([])).toEqual([[]]);
+});
+
+it('equal trees in two folders give equal bundles, whose parts join to the file set of version 0.3.0', async () => {
+  const files = { 'a.txt': 'one', 'a/large': 'x'.repeat(2 * MIB), 'a/none': '', b: 'two' };
+  const [job, other] = [await packIn(await folderWith(files), { run: 'ls' }), await packIn(await folderWith(files), { run: 'ls' })];
+  const [bundle = expect.unreachable()] = job.spec.bundles ?? [];
+  expect([bundle.parts?.length, other.spec.bundles]).toEqual([3, [bundle]]);
+  const whole = await wholeFileSetOf(bundle, job.objects);
+  expect(Buffer.concat(await Array.fromAsync(whole.read(0, whole.size))).equals(fileSetOf(files))).toBe(true);
+});
+
+it('names parts as the reference says', () => {
+  const parts = [1, 20].map((size) => ({ sha256: 'ab', size }));
+  expect(refOfParts(parts)).toEqual({ sha256: sha256Of('corpgrid.parts.v1\nab 1\nab 20\n'), size: 21 });
+});
