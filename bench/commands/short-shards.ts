@@ -122,7 +122,7 @@ export async function shortCommands(scene: Scene): Promise<Part> {
       farBusy: ours.second.seconds / far.second.seconds,
     },
     // Few shards cannot hide the start of the CLI.
-    targets: quick ? {} : { ...targets, ...(parallel && { trivialOfParallel: { atLeast: 1 } }) },
+    targets: quick ? {} : { ...targets, ...(parallel && { trivialOfParallel: { atLeast: 1.1 } }) },
     absent: hasParallel ? {} : { 'GNU parallel': 'install the Debian package parallel' },
   };
 }
