@@ -7,7 +7,7 @@ import { openSync } from '#runtime/files/file-platform.ts';
 import { hasSecretWord, isCredentialFile, isSecretPath } from '#runtime/files/secret-path.ts';
 
 import type { Packing } from '../pack/packing.ts';
-import { Scan } from '../pack/scan.ts';
+import { Scan } from '../pack/scan/scan.ts';
 import type { FoundFile } from '../pack/walk-files.ts';
 import type { Variables } from './locate-program.ts';
 

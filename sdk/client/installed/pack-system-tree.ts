@@ -14,7 +14,7 @@ import { ROOT } from '#runtime/programs/locations.js';
 import { changedError } from '../pack/joined-files.ts';
 import { objectIn, type PackedObject } from '../pack/packed-object.ts';
 import type { Packing } from '../pack/packing.ts';
-import { Scan } from '../pack/scan.ts';
+import { Scan } from '../pack/scan/scan.ts';
 import { byPath, type FoundFile } from '../pack/walk-files.ts';
 import { placeOf, type SystemTree } from './system-tree.ts';
 

@@ -19,8 +19,8 @@ import { cutTree } from './cut-tree.ts';
 import { changedError, joinFiles } from './joined-files.ts';
 import { type PackedObject, wholeFileSetOf } from './packed-object.ts';
 import type { Packing } from './packing.ts';
-import { ScanGroup } from './scan-group.ts';
-import { Scan } from './scan.ts';
+import { ScanGroup } from './scan/scan-group.ts';
+import { Scan } from './scan/scan.ts';
 import type { Tree } from './walk-tree.ts';
 
 const CONCURRENT_READS = 8;

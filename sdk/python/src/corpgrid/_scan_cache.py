@@ -1,4 +1,4 @@
-"""Remembers the file sets of unchanged files between runs, as sdk/client/pack/scan.ts does. Every failure counts as a cache miss."""
+"""Remembers the file sets of unchanged files between runs, as sdk/client/pack/scan/scan.ts does. Every failure counts as a cache miss."""
 
 from __future__ import annotations
 

@@ -80,9 +80,10 @@ describe.each([
 it('a settled file that changes between the two reads of its tree is refused', async () => {
   const folder = await folderWith(FILES);
   const { openSync } = fs;
+  let reads = 0;
   vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 5_000 });
   const spy = vi.spyOn(fs, 'openSync').mockImplementation((name, ...rest) => {
-    if (String(name).endsWith('large')) fs.writeFileSync(path.join(folder, 'data/a/small'), 'ONE');
+    if (String(name).endsWith('small') && (reads += 1) === 2) fs.writeFileSync(path.join(folder, 'data/a/small'), 'ONE');
     return openSync(name, ...rest);
   });
   onTestFinished(() => {

@@ -1,9 +1,9 @@
 import { MIB } from '#contract/primitives.ts';
 import { createSha256, statIfExists } from '#runtime/files/file-platform.ts';
 
-import type { Packing } from './packing.ts';
+import type { Packing } from '../packing.ts';
 import { ScanGroup } from './scan-group.ts';
-import type { FoundFile } from './walk-files.ts';
+import type { FoundFile } from '../walk-files.ts';
 
 /** Files younger than this are not cached: a second write within the timestamp resolution (2 s on FAT) would go unnoticed. */
 const SETTLED_MS = 2_000;

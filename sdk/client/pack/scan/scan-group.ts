@@ -2,7 +2,7 @@ import { MIB } from '#contract/primitives.ts';
 import { path, sha256Of } from '#runtime/files/file-platform.ts';
 import { readScan, removeScan, writeScan } from '#runtime/files/scan-cache.ts';
 
-import type { FoundFile } from './walk-files.ts';
+import type { FoundFile } from '../walk-files.ts';
 
 /** Below both limits nothing is cached, because reading the files is about as fast as reading the cache. */
 const MIN_BYTES = 4 * MIB;
