@@ -86,7 +86,7 @@ it('an edit adds little to a backup, and deleting its job erases what only it us
   async function backedUpBytes(): Promise<number> {
     const { stdout, stderr } = await cli('db', 'backup', backups, '--data', path.join(grid.folder, 'data'));
     expect(stdout + stderr).not.toMatch(/missing|warning/);
-    return globSync(`${backups}/objects/**`).reduce((sum, file) => sum + statSync(file).size, 0);
+    return globSync(`${backups}/backup-objects/**`).reduce((sum, file) => sum + statSync(file).size, 0);
   }
   await compare('the first version');
   const kept = await newest();
@@ -129,7 +129,7 @@ it.for(['this release', '0.3.0'])('a retry by the CLI of %s replaces one tree an
   expect((await corpgrid('run', '--input', input, '--output', 'seen', '--', 'sh', '-c', script)).code).not.toBe(0);
   for (let step = 0; step < 8; step++) change();
   writeFileSync(path.join(root, 'fixed'), '');
-  const args = ['retry', (await newest()).id, '--update', '--wait'];
+  const args = ['retry', (await newest()).id, '--update', '--out', 'results'];
   const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
   const { code, stderr } = await (release === '0.3.0' ? runCorpgrid(args, env, folder, installRelease('87641a5f')) : corpgrid(...args));
   expect(code, stderr).toBe(0);

@@ -5,6 +5,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
+import { fileSetsOf } from '#contract/jobs/process-fields.ts';
 import type { ShardTable } from '#contract/jobs/shard-table.ts';
 import { folderWith, sha256Of } from '#tests/support/packed-jobs.ts';
 import { CORPGRID, LAUNCHER, runCorpgrid } from '#tests/support/run-corpgrid.ts';
@@ -26,7 +27,7 @@ async function submit(folder: string, ...flags: string[]): Promise<UploadSink> {
   expect(1024 * Number(/^peak=(\d+)$/m.exec(ended.stderr)?.[1])).toBeLessThan(GIB / 2);
   const { shards, bundles = [] } = sink.specs[0] ?? {};
   const table = shards !== undefined && 'table' in shards ? [shards.table.object, ...shards.table.packs] : [];
-  for (const { sha256, size } of [...table, ...bundles.map(({ object }) => object)]) expect(sink.objects.get(sha256)).toBe(size);
+  for (const { sha256, size } of [...table, ...bundles.flatMap(fileSetsOf)]) expect(sink.objects.get(sha256)).toBe(size);
   return sink;
 }
 
