@@ -8,6 +8,7 @@ import { seededBytes } from '#tests/support/seeded-bytes.ts';
 import { type Benchmark, type BenchmarkOptions, type Findings, merged, type Part } from '../benchmark.ts';
 import { absentTools } from '../support/tools.ts';
 import { measureEdits, type Project } from './edited-tree.ts';
+import { measureOneMorePackage } from './one-more-package.ts';
 
 const FEW_EDITS = 6;
 
@@ -45,11 +46,12 @@ function scriptBeside(megabytes: number): Project {
 }
 
 /** The parts in the order of `--part`, by the prefix of their figures. */
-function partsOf({ quick }: BenchmarkOptions): Record<string, () => Promise<Part>> {
+function partsOf({ quick, note }: BenchmarkOptions): Record<string, () => Promise<Part>> {
   return {
     tree: () => measureEdits(quick ? manyFiles(2_000, FEW_EDITS) : manyFiles(20_000, 30)),
     project: () => measureEdits(REAL_PROJECT),
     largeFile: () => measureEdits(scriptBeside(quick ? 200 : 2_000)),
+    packages: () => measureOneMorePackage({ quick, note }),
   };
 }
 
