@@ -1,7 +1,7 @@
 import { checkAccess } from '#actors/job/grant-access.ts';
 import { checkPools } from '#actors/job/job-pools.ts';
 import type { Submitter } from '#actors/job/jobs.protocol.ts';
-import { checkParts } from '#actors/job/check-parts.ts';
+import { checkParts } from '#actors/services/ownership/check-parts.ts';
 import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { Call, CallOutcomes, DeploymentSummary, NewVersion, Retried } from '#contract/api/deployments.ts';

@@ -1,6 +1,7 @@
 import type { GridPlacement } from '#actors/placement/placement.protocol.ts';
 import { checkBuckets } from '#actors/services/buckets/bucket-access.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
+import { checkParts } from '#actors/services/ownership/check-parts.ts';
 import { type ClaimingTenant, requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -24,7 +25,6 @@ import { NOTE } from '#contract/jobs/job-notes.ts';
 import { systemName } from '#contract/jobs/requirements.ts';
 import type { TableRow } from '#contract/jobs/shard-table.ts';
 import { checkUses, loweredPriorityText } from './check-limits.ts';
-import { checkParts } from './check-parts.ts';
 import { checkModules } from './check-module.ts';
 import { checkAccess } from './grant-access.ts';
 import { hasLostOutputs } from './inheritance.ts';

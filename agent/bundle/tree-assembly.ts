@@ -81,7 +81,11 @@ export class TreeAssembly implements Disposable {
       started.push(extracting);
       return extracting;
     };
-    await mapBounded(parts, CONCURRENT_PARTS, start).finally(() => Promise.allSettled(started));
+    try {
+      await mapBounded(parts, CONCURRENT_PARTS, start);
+    } finally {
+      await Promise.allSettled(started);
+    }
   }
 
   async #extractOne(body: Body, copiesOf: (listed: Listed) => readonly ChunkSource[]): Promise<void> {

@@ -13,7 +13,7 @@ import { writeNewFile } from './write-chunks.ts';
  * @throws FileSetError, or an error of the file system
  */
 export function extractFileSet(
-  source: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  source: AsyncIterable<Uint8Array>,
   folder: string,
   onListing?: (entries: readonly Entry[]) => Promise<void>,
   onFile?: (location: string) => void,

@@ -1,6 +1,4 @@
-import { type ByteFile, bytesFile, concatFiles } from '#contract/gguf/gguf-writer.ts';
-import type { ObjectRef } from '#contract/primitives.ts';
-
+import type { ObjectRef } from '../objects/objects.ts';
 import { sha256Of } from './file-platform.ts';
 import { encodeListing, type Entry, FileSetError, MAX_FILE_SET_ENTRIES, MAX_LISTING_BYTES, readFileSet } from './file-set.ts';
 
@@ -32,15 +30,33 @@ export function listingLimit(): (entries: readonly Entry[]) => readonly Entry[] 
   };
 }
 
+interface ReadablePart {
+  readonly size: number;
+  read(start: number, end: number): AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+}
+
+export interface JoinedParts {
+  readonly entries: readonly Entry[];
+  readonly size: number;
+  open(): AsyncIterable<Uint8Array>;
+}
+
 /** The one file set of the whole tree. Only the parts' listings are read here. @throws FileSetError */
-export async function joinParts(parts: readonly ByteFile[]): Promise<ByteFile> {
+export async function joinParts(parts: readonly ReadablePart[]): Promise<JoinedParts> {
   const counted = listingLimit();
-  const entries: (readonly Entry[])[] = [];
-  const contents: ByteFile[] = [];
+  const listed: { readonly part: ReadablePart; readonly entries: readonly Entry[]; readonly listingBytes: number }[] = [];
   for (const part of parts) {
-    const { entries: own, listingBytes } = await readFileSet(part.read(0, part.size), (reader) => reader);
-    entries.push(counted(own));
-    contents.push({ size: part.size - listingBytes, read: (start, end) => part.read(listingBytes + start, listingBytes + end) });
+    const { entries, listingBytes } = await readFileSet(part.read(0, part.size), (reader) => reader);
+    listed.push({ part, entries: counted(entries), listingBytes });
   }
-  return concatFiles([bytesFile(encodeListing(entries.flat())), ...contents]);
+  const entries = listed.flatMap((each) => each.entries);
+  const listing = encodeListing(entries);
+  return {
+    entries,
+    size: listed.reduce((sum, { part, listingBytes }) => sum + part.size - listingBytes, listing.length),
+    async *open() {
+      yield listing;
+      for (const { part, listingBytes } of listed) if (listingBytes < part.size) yield* part.read(listingBytes, part.size);
+    },
+  };
 }

@@ -100,7 +100,8 @@ it('an edit adds little to a backup, and deleting its job erases what only it us
   await cli('delete', id);
   await cli('erasures', id, '--wait');
   const database = await connectSql(await databaseOf(grid));
-  await database.query('update objects set recorded_at = recorded_at - 3 * 86400000').finally(() => database.close());
+  await database.query('update objects set recorded_at = recorded_at - 3 * 86400000');
+  await database.close();
   await cli('objects', 'sweep');
   expect([filesWith('the canary', 'desk'), filesWith('the canary', 'data/objects')]).toEqual(['', '']);
   expect((await grid.client.jobFiles(kept.id)).bundles[0]?.entries).toHaveLength(500);

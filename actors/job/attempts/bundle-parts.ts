@@ -3,6 +3,7 @@ import { gzip } from 'node:zlib';
 
 import { keepBytes } from '#actors/retention/want-object.ts';
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
+import { checkParts } from '#actors/services/ownership/check-parts.ts';
 import { readerOf } from '#actors/services/ownership/reader.ts';
 import type { PartList } from '#contract/agent/part-list.ts';
 import { BUNDLE_PARTS, featuresOfLevel } from '#contract/agent/protocol-level.ts';
@@ -14,7 +15,6 @@ import { listOfOneChunk } from '#runtime/chunks/chunk-list.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { JobRow } from '#store/rows.ts';
 
-import { checkParts } from '../check-parts.ts';
 import type { JobServices } from '../job.store.ts';
 import { wholeBundleOf } from '../legacy/whole-bundles.ts';
 import { addressedBody, type CommandTools, createExpiringCache } from './attempt-spec.ts';

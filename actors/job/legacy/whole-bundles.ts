@@ -36,10 +36,7 @@ export async function wholeBundleOf(
     if (!(error instanceof FileSetError)) throw error;
     throw new GridError('BAD_SPEC', `the parts of a bundle do not form a tree: ${error.message}`, { fix: 'pack the files again' });
   });
-  async function* bytes(): AsyncGenerator<Uint8Array> {
-    yield* whole.read(0, whole.size);
-  }
-  const object = await keepListed(services, tenant, bytes(), at, whole.size);
+  const object = await keepListed(services, tenant, whole.open(), at, whole.size);
   evictOldest(known.set(key, object), MAX_REMEMBERED);
   return object;
 }

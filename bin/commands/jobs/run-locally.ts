@@ -169,10 +169,7 @@ async function* rowData(job: PackedJob, row: TableRow | null): AsyncGenerator<Ui
 
 async function layersOf(job: PackedJob, row: TableRow | null, folder: string): Promise<Layer[]> {
   const { bundles = [], shards, fileTimes } = job.spec;
-  const extract = async (
-    name: string,
-    bytes: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-  ): Promise<Pick<Layer, 'folder' | 'entries'>> => {
+  const extract = async (name: string, bytes: AsyncIterable<Uint8Array>): Promise<Pick<Layer, 'folder' | 'entries'>> => {
     const target = path.join(folder, name);
     await mkdir(target);
     return { folder: target, entries: await extractFileSet(bytes, target) };
@@ -181,7 +178,7 @@ async function layersOf(job: PackedJob, row: TableRow | null, folder: string): P
   const layers: Layer[] = [];
   for (const [n, bundle] of bundles.entries()) {
     const whole = await wholeFileSetOf(bundle, job.objects);
-    layers.push({ ...(await extract(`bundle-${n}`, whole.read(0, whole.size))), isOwn: false, isInput: bundle.readOnly, timeOf });
+    layers.push({ ...(await extract(`bundle-${n}`, whole.open())), isOwn: false, isInput: bundle.readOnly, timeOf });
   }
   if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return layers;
   if (row.extract === true) return [...layers, { ...(await extract('files', rowData(job, row))), isOwn: true, timeOf }];

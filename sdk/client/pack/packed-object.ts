@@ -4,7 +4,7 @@ import { type Bundle, fileSetsOf } from '#contract/jobs/process-fields.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import type { ChunkList } from '#runtime/chunks/chunk-list.ts';
 import { createSha256, sha256Of } from '#runtime/files/file-platform.ts';
-import { joinParts } from '#runtime/files/file-set-parts.ts';
+import { type JoinedParts, joinParts } from '#runtime/files/file-set-parts.ts';
 
 /** An object to upload. Its bytes are read again for each use, and may have changed since they were hashed: the grid checks them. */
 export interface PackedObject {
@@ -50,7 +50,7 @@ export async function hashedObject(file: ByteFile, onRead?: (bytes: number) => P
 }
 
 /** A bundle as one file set, from the packed objects of its job. */
-export function wholeFileSetOf(bundle: Bundle, objects: readonly PackedObject[]): Promise<ByteFile> {
+export function wholeFileSetOf(bundle: Bundle, objects: readonly PackedObject[]): Promise<JoinedParts> {
   const files = fileSetsOf(bundle).map(({ sha256, size }) => {
     const object = objects.find(({ ref }) => ref.sha256 === sha256);
     if (object === undefined) throw new Error(`the packed job lacks its object ${sha256}`);

@@ -10,7 +10,7 @@ import { RECORDS } from '#contract/jobs/results-layout.ts';
 import type { ShardTable } from '#contract/jobs/shard-table.ts';
 import { MIB } from '#contract/primitives.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
-import { type Entry, readFileSet } from '#runtime/files/file-set.ts';
+import type { Entry } from '#runtime/files/file-set.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { GridClient } from '../grid-client.ts';
@@ -214,8 +214,7 @@ function resultsFoldersIn(folder: string): string[] {
 
 async function withEntries(bundle: Bundle, { parts }: Packing): Promise<ListedBundle> {
   const objects = parts.flatMap((part) => part.objects);
-  const whole = await wholeFileSetOf(bundle, objects);
-  return readFileSet(whole.read(0, whole.size), ({ entries }) => ({ ...bundle, entries }));
+  return { ...bundle, entries: (await wholeFileSetOf(bundle, objects)).entries };
 }
 
 function differencesOf(submitted: readonly Entry[], present: readonly Entry[]): string[] {

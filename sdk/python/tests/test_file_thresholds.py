@@ -76,4 +76,4 @@ def test_the_files_of_an_own_package(
 
 @pytest.mark.parametrize("limit", [_CHANGED_BYTES, _SHARED_BYTES, _MENTIONED_BYTES])
 def test_the_undeclared_files_of_a_workflow(excess: int, limit: int) -> None:
-    assert list(smallest({"large": (limit - 1024 + excess, 0), "empty": (0, 0)}, limit)) == ["empty", "large"][: 2 - excess]
+    assert list(smallest({"large": (limit - 1024 + excess, 0, 0), "empty": (0, 0, 0)}, limit)) == ["empty", "large"][: 2 - excess]

@@ -34,7 +34,8 @@ export function layerBuilder(parent: string, env: Readonly<Record<string, string
       buildCache: buildCacheIn(path.join(folder, 'cache'), 'a', isClean ? undefined : layers),
       limits: { memoryMiB: 4096, timeoutSeconds: 200, outputMiB: 512 },
       process: { build: { platform: PLATFORM, request } },
-    }).finally(() => driver.close());
+    });
+    await driver.close();
     expect(result, stderr).toMatchObject({ ok: true });
     const bytes = readFileSync(outputPath);
     rmSync(outputPath);

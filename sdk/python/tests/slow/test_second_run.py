@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 from corpgrid import Executor, _bundles, _scan_cache
+from corpgrid._connection import Connection
+from corpgrid._file_set import upload_file_set
 
 
 def test_an_edit_that_keeps_size_and_mtime_arrives_and_only_its_part_is_read(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -19,8 +21,12 @@ def test_an_edit_that_keeps_size_and_mtime_arrives_and_only_its_part_is_read(mon
     for n in range(100):
         Path(f"data/{n}").write_bytes(random.Random(n).randbytes(100_000))
     read: list[str] = []
-    upload = _bundles.upload_file_set
-    monkeypatch.setattr(_bundles, "upload_file_set", lambda grid, files, links: read.extend(files) or upload(grid, files, links))
+
+    def upload(grid: Connection, files: dict[str, Path], links: dict[str, str]) -> object:
+        read.extend(files)
+        return upload_file_set(grid, files, links)
+
+    monkeypatch.setattr(_bundles, "upload_file_set", upload)
 
     def describe() -> dict[str, tuple[bytes, int]]:
         return {file.name: (file.read_bytes()[:8], file.stat().st_nlink) for file in Path("data").iterdir()}

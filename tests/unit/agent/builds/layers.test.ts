@@ -34,7 +34,14 @@ async function openBuilder(given?: string) {
     const tree = fs.mkdtempSync(path.join(folder, 'tree-'));
     const layers = new BuildLayers({ tree, platform: 'linux-x64', note() {} }, buildCacheIn(folder, tenant), store, []);
     /** Each letter is a package. Returns those that had to be installed. */
-    async function install(letters: string, { kind = 'conda' as 'conda' | 'npm', isPinned = true, script = (): void => {} } = {}) {
+    async function install(
+      letters: string,
+      {
+        kind = 'conda',
+        isPinned = true,
+        script = (): void => {},
+      }: { kind?: 'conda' | 'npm'; isPinned?: boolean; script?: () => void } = {},
+    ) {
       let installed = '';
       async function run(missing: readonly string[]): Promise<void> {
         for (const name of missing) {

@@ -43,7 +43,7 @@ it('equal trees in two folders give equal bundles, whose parts join to the file 
   const [bundle = expect.unreachable()] = job.spec.bundles ?? [];
   expect([bundle.parts?.length, other.spec.bundles]).toEqual([3, [bundle]]);
   const whole = await wholeFileSetOf(bundle, job.objects);
-  expect(Buffer.concat(await Array.fromAsync(whole.read(0, whole.size))).equals(fileSetOf(files))).toBe(true);
+  expect(Buffer.concat(await Array.fromAsync(whole.open())).equals(fileSetOf(files))).toBe(true);
 });
 
 it('names parts as the reference says', () => {
