@@ -31,8 +31,15 @@ function hashOf(path: string): number {
 
 /** The parts in the order of their paths. A small tree is one part. */
 export function cutTree({ files, others }: Tree): Tree[] {
-  const entries = [...files, ...others].sort(byPath);
-  const weights = entries.map((entry) => ENTRY_WEIGHT + ('size' in entry ? entry.size : 0));
+  return cutEntries([...files, ...others].sort(byPath)).map((own) => ({
+    files: own.filter((entry) => 'size' in entry),
+    others: own.filter((entry) => 'type' in entry),
+  }));
+}
+
+/** As `cutTree`, for entries that are sorted by path. */
+export function cutEntries<Entry extends { readonly path: string; readonly size?: number }>(entries: readonly Entry[]): Entry[][] {
+  const weights = entries.map(({ size = 0 }) => ENTRY_WEIGHT + size);
   const isLarge = (n: number): boolean => (weights[n] ?? 0) > PART_WEIGHT;
   const ranks = entries.map(({ path }, n) => hashOf(path) + (isLarge(n) === isLarge(n - 1) ? 2 ** 32 : 0));
   const rangeOf = (start: number, end: number): Range => ({
@@ -49,8 +56,5 @@ export function cutTree({ files, others }: Tree): Tree[] {
     for (let n = cut; n < heaviest.end; n++) if ((ranks[n] ?? 0) < (ranks[cut] ?? 0)) cut = n;
     ranges.splice(ranges.indexOf(heaviest), 1, rangeOf(heaviest.start, cut), rangeOf(cut, heaviest.end));
   }
-  return ranges.map(({ start, end }) => {
-    const own = entries.slice(start, end);
-    return { files: own.filter((entry) => 'size' in entry), others: own.filter((entry) => 'type' in entry) };
-  });
+  return ranges.map(({ start, end }) => entries.slice(start, end));
 }

@@ -12,7 +12,7 @@ import { counted, sizeText } from './amounts.ts';
 import { warnOfEarlierResults } from './earlier-results-warning.ts';
 import { placeOf, withRealParent } from './find-inputs.ts';
 import { addOutputFolders } from './output-folders.ts';
-import { packTree } from './pack-tree.ts';
+import { addBundle, packTree } from './pack-tree.ts';
 import { atField, type Packing } from './packing.ts';
 import { fileAt, type FoundFile, isFolder } from './walk-files.ts';
 import { bundleLimit, type Tree, type TreeRules, walkTree } from './walk-tree.ts';
@@ -204,11 +204,11 @@ function isLeftOutOfStep({ options: { pipeline }, leftOut }: Packing, location: 
 async function packWorkdirArchive(packing: Packing, location: string, name: string): Promise<Bundle | null> {
   packing.locations.push(location);
   const { packArchive } = await import('./tar-bundle.ts');
-  const { object, files } = await packArchive(packing, location, name);
-  if (object === null) return null;
-  bundleLimit(WORKDIR)(files, object.ref.size);
-  packing.parts.push({ label: WORKDIR, contents: counted(files, 'file'), objects: [object] });
-  return { object: object.ref };
+  const { objects, packWhole, files } = await packArchive(packing, location, name);
+  if (objects.length === 0) return null;
+  const bundle = addBundle(packing, { label: WORKDIR, contents: counted(files, 'file'), objects }, packWhole);
+  bundleLimit(WORKDIR)(files, bundle.object.size);
+  return bundle;
 }
 
 async function addTree(packing: Packing, label: string, tree: Tree): Promise<Bundle> {

@@ -18,7 +18,7 @@ import { counted } from './amounts.ts';
 import { cutTree } from './cut-tree.ts';
 import { changedError, joinFiles } from './joined-files.ts';
 import { type PackedObject, wholeFileSetOf } from './packed-object.ts';
-import type { Packing } from './packing.ts';
+import type { PackedPart, Packing } from './packing.ts';
 import { ScanGroup } from './scan/scan-group.ts';
 import { Scan } from './scan/scan.ts';
 import type { Tree } from './walk-tree.ts';
@@ -40,12 +40,19 @@ export async function packTree(packing: Packing, label: string, tree: Tree): Pro
   const objects: PackedObject[] = [];
   for (const part of cutTree(tree)) objects.push(await packFileSet(packing, label, part, group));
   group.save();
-  const parts = objects.map(({ ref }) => ref);
+  const bundle = addBundle(packing, { label, contents: counted(tree.files.length, 'file'), objects }, () =>
+    packFileSet(packing, label, tree),
+  );
+  if (bundle.parts !== undefined) await checkListing(label, tree, bundle, objects);
+  return bundle;
+}
+
+/** Adds the file sets of one tree to the job. `packWhole` packs that tree as a single file set. */
+export function addBundle(packing: Packing, packed: PackedPart, packWhole: () => Promise<PackedObject>): Bundle {
+  const parts = packed.objects.map(({ ref }) => ref);
   const [first] = parts;
   const bundle = first !== undefined && parts.length === 1 ? { object: first } : { object: refOfParts(parts), parts };
-  if (parts.length > 1) await checkListing(label, tree, bundle, objects);
-  const split = { ref: bundle.object, packWhole: () => packFileSet(packing, label, tree) };
-  packing.parts.push({ label, contents: counted(tree.files.length, 'file'), objects, ...(parts.length > 1 && { split }) });
+  packing.parts.push(parts.length === 1 ? packed : { ...packed, split: { ref: bundle.object, packWhole } });
   return bundle;
 }
 

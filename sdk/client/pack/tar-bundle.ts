@@ -14,11 +14,12 @@ import { linkProblem, outputPathProblem, parentsOf } from '#runtime/files/relati
 import type { Spool } from '#runtime/files/spool.ts';
 
 import { counted, sizeText } from './amounts.ts';
+import { cutEntries } from './cut-tree.ts';
 import type { PackedObject } from './packed-object.ts';
 import type { Packing } from './packing.ts';
 
 /**
- * Converts a tar archive to a file set. The contents go to one temporary file, so no name from the archive is ever created on this machine.
+ * Converts a tar archive to file sets. The contents go to one temporary file, so no name from the archive is ever created on this machine.
  * The library only parses: every rule is checked here.
  */
 
@@ -30,8 +31,9 @@ const FILE_TYPES: ReadonlySet<string> = new Set(['File', 'OldFile', 'ContiguousF
 const REPACK = 'create the archive with `tar -czf FILE -C FOLDER .` from regular files, or name the folder itself';
 
 export interface PackedArchive {
-  /** Null if the archive is empty. */
-  readonly object: PackedObject | null;
+  /** The parts of its tree. None if the archive is empty. */
+  readonly objects: readonly PackedObject[];
+  readonly packWhole: () => Promise<PackedObject>;
   readonly files: number;
 }
 
@@ -52,10 +54,15 @@ export async function packArchive(packing: Packing, location: string, name: stri
     const entries = archive.finish();
     // A shared input replaces an entry with the same path, and its time is already recorded.
     for (const [path, time] of archive.times) if (!packing.times.has(path)) packing.times.set(path, time);
+    // This also checks the rules that span several parts.
     const listing = encodeListing(entries);
-    const files = entries.filter((entry) => entry.type === 'file');
-    const set = concatFiles([bytesFile(listing), ...files.map((file) => archive.contentsOf(file.path, file.size))]);
-    return { object: entries.length === 0 ? null : await packing.hash(set), files: files.length };
+    function pack(own: readonly Entry[], ownListing = encodeListing(own)): Promise<PackedObject> {
+      const contents = own.flatMap((entry) => (entry.type === 'file' ? archive.contentsOf(entry.path, entry.size) : []));
+      return packing.hash(concatFiles([bytesFile(ownListing), ...contents]));
+    }
+    const objects: PackedObject[] = [];
+    for (const part of entries.length === 0 ? [] : cutEntries(entries)) objects.push(await pack(part));
+    return { objects, packWhole: () => pack(entries, listing), files: entries.filter(({ type }) => type === 'file').length };
   } catch (error) {
     if (error instanceof FileSetError) throw archive.refusal(`has the entry ${error.message}`);
     if ((error as NodeJS.ErrnoException).code?.startsWith('Z_') === true) throw archive.refusal('is damaged or cut off');

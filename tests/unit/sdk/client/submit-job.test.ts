@@ -95,6 +95,7 @@ function submitTwoJobs() {
 
 it('uploads each object once, four at a time, and then submits the jobs one after the other', async () => {
   const { calls, uploads, submitted } = submitTwoJobs();
+  await vi.waitFor(() => expect(uploads.has('d')).toBe(true));
   expect(calls.splice(0)).toEqual(['upload a', 'upload b', 'upload c', 'upload d']);
   for (const upload of uploads.values()) upload.resolve(1);
   await vi.waitFor(() => expect(uploads.has('e')).toBe(true));
@@ -106,6 +107,7 @@ it('uploads each object once, four at a time, and then submits the jobs one afte
 
 it('submits no job of a pipeline if an upload of a later job fails', async () => {
   const { calls, uploads, submitted } = submitTwoJobs();
+  await vi.waitFor(() => expect(uploads.has('d')).toBe(true));
   for (const hash of ['a', 'b', 'c']) uploads.get(hash)?.resolve(1);
   uploads.get('d')?.reject(new Error('the disk is full'));
   await expect(submitted).rejects.toThrow('the disk is full');
