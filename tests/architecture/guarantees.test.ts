@@ -16,16 +16,17 @@ const MARKS = Object.entries({
   'Its test needs a virtual machine.': ['qemu', 'debian-guest'],
 });
 
-const [promises = '', citations = ''] = readFileSync(path.join(ROOT, 'GUARANTEES.md'), 'utf8').split('\n## Tests\n');
+const promises = readFileSync(path.join(ROOT, 'GUARANTEES.md'), 'utf8');
+const citations = readFileSync(path.join(ROOT, 'tests/guarantees.md'), 'utf8');
 
-/** Under "Tests", a list item has the name of a guarantee; the items nested in it name its tests. */
+/** In the index, a list item has the name of a guarantee; the items nested in it name its tests. */
 const guarantees = [...citations.matchAll(/^- (.+)((?:\n +.+)*)/gm)].map(([, text, nested = '']) => ({
   text,
   tests: nested.split('\n').slice(1),
 }));
 
 describe('GUARANTEES.md', () => {
-  it('starts each promise with a unique name in bold, and lists the same names under "Tests"', () => {
+  it('starts each promise with a unique name in bold, and tests/guarantees.md lists the same names', () => {
     const names = Array.from(promises.matchAll(/^- (?:\*\*(.+?)\.\*\* )?.+/gm), ([line, name]) => name ?? line);
     expect(guarantees.map(({ text }) => text)).toEqual(names);
     expect(names).toEqual([...new Set(names)]);
