@@ -8,11 +8,12 @@ import { databasePage } from './docs/database.ts';
 import { errorsPage } from './docs/errors.ts';
 import { metricsPage } from './docs/metrics.ts';
 import { routesPage } from './docs/routes.ts';
+import { speedUpChart } from './docs/speed-up-chart.ts';
 import { versionCopies } from './package/version-copies.ts';
 
 /**
- * `npm run docs` writes the reference pages that are generated from the code, and the copies of the version number. With `--check` it writes
- * nothing, and exits 1 if one is out of date.
+ * `npm run docs` writes the reference pages that are generated from the code, the README's chart, and the copies of the version number.
+ * With `--check` it writes nothing, and exits 1 if one is out of date.
  */
 
 const ROOT = path.dirname(import.meta.dirname);
@@ -32,6 +33,7 @@ const PAGES: Readonly<Record<string, () => readonly string[] | Promise<readonly 
 const isCheck = process.argv.includes('--check');
 const files = new Map(versionCopies());
 for (const [name, generate] of Object.entries(PAGES)) files.set(name, `${[BANNER, ...(await generate())].join('\n\n')}\n`);
+files.set('docs/images/speed-up.svg', `${[BANNER, ...speedUpChart()].join('\n')}\n`);
 for (const [name, text] of files) {
   const file = path.join(ROOT, name);
   if ((await readFile(file, 'utf8').catch(() => null)) === text) continue;

@@ -9,9 +9,10 @@ import { pythonWith } from '../../scripts/python.ts';
 import type { Findings } from '../benchmark.ts';
 import { startIsolated } from '../functions/contender.ts';
 import { startDelayProxy } from '../split/delay-proxy.ts';
+import { BUSY_JOB } from '../support/charted-jobs.ts';
 import { measure, measureCorpgrid, type Measured } from './measure.ts';
 
-export const SLOTS = 2;
+export const SLOTS = BUSY_JOB.slots;
 const WORD_COUNT = path.join(import.meta.dirname, '..', '..', 'examples', 'word-count', 'word-count.wasm');
 const ROUND_TRIP_MS = 20;
 
@@ -63,8 +64,8 @@ async function through<T>({ grid }: Scene, url: string, work: () => Promise<T>):
 /** Commands of no time, 100 ms and 1 s, on a direct link and on a slow one. */
 export async function shortCommands(scene: Scene): Promise<Part> {
   const { grid, cwd, quick } = scene;
-  const counts = quick ? { trivial: 400, tenth: 20, second: 6 } : { trivial: 5_000, tenth: 400, second: 120 };
-  const commands = { trivial: ['/bin/echo', '{index}'], tenth: busyFor(0.1), second: busyFor(1) };
+  const counts = quick ? { trivial: 400, tenth: 20, second: 6 } : { trivial: 5_000, tenth: 400, second: BUSY_JOB.shards };
+  const commands = { trivial: ['/bin/echo', '{index}'], tenth: busyFor(0.1), second: busyFor(BUSY_JOB.shardSeconds) };
   const all = async (one: typeof xargs): Promise<Each<Measured>> => ({
     trivial: await one(scene, counts.trivial, commands.trivial),
     tenth: await one(scene, counts.tenth, commands.tenth),

@@ -3,20 +3,21 @@ import path from 'node:path';
 import { type Benchmark, type BenchmarkOptions, type Findings, median, merged, type Part } from '../benchmark.ts';
 import { measureCorpgrid } from '../commands/measure.ts';
 import { type Contender, CORES, startOnGrid, startPeer } from '../functions/contender.ts';
+import { FLEET_JOB, LINK_JOB } from '../support/charted-jobs.ts';
 import { measureJob, onManySlots, onTwoSlots, withGarage, withTls } from './costs.ts';
 import { DOCUMENTS, openGrid, PHOTOS, warmUp, type Workload, writeInputs } from './file-job.ts';
 import { photosOnLink, textOnLink } from './slow-link.ts';
 
-const FLEET = { agents: 4, slots: 64, shardSeconds: 2 };
+const FLEET_AGENTS = 4;
 
 async function busySlots(workload: Workload): Promise<Part> {
-  const { agents, slots, shardSeconds } = FLEET;
+  const { slots, shardSeconds } = FLEET_JOB;
   await using grid = await openGrid();
   const program = path.join(import.meta.dirname, 'simulated-agent.main.ts');
-  for (let n = 0; n < agents; n++) await grid.startAgent(`simulated-${n}`, { slots, program });
+  for (let n = 0; n < FLEET_AGENTS; n++) await grid.startAgent(`simulated-${n}`, { slots: slots / FLEET_AGENTS, program });
   await warmUp(grid);
   const { figures } = await measureJob(grid, writeInputs(grid.folder, workload), shardSeconds);
-  const busyShare = (workload.count * shardSeconds) / (agents * slots * figures.seconds);
+  const busyShare = (workload.count * shardSeconds) / (slots * figures.seconds);
   return { figures, ratios: { busyShare }, targets: { busyShare: { atLeast: 0.85 } } };
 }
 
@@ -76,9 +77,9 @@ function partsOf(divisor: number): Record<string, () => Promise<Part>> {
     documentsTls: () => withTls(sized(DOCUMENTS, 1_000)),
     photosS3: () => withGarage(sized(PHOTOS, 200)),
     documentsS3: () => withGarage(sized(DOCUMENTS, 1_000)),
-    fleet: () => busySlots(sized(DOCUMENTS, 10_000)),
-    link: () => photosOnLink(sized(PHOTOS, 100)),
-    text: () => textOnLink(sized({ count: 100, bytes: 330e3 })),
+    fleet: () => busySlots(sized(DOCUMENTS, FLEET_JOB.shards)),
+    link: () => photosOnLink(sized(PHOTOS, LINK_JOB.shards)),
+    text: () => textOnLink(sized({ count: LINK_JOB.shards, bytes: 330e3 })),
     outputs: () => outputSizes(800 / divisor),
     python: () => pythonArrays(divisor),
   };

@@ -1,0 +1,11 @@
+/** The size of a benchmark's job that the README's chart shows. After changing one, save a new run of its benchmark. */
+export interface ChartedJob {
+  readonly shards: number;
+  readonly shardSeconds: number;
+  /** Of all agents together. */
+  readonly slots: number;
+}
+
+export const BUSY_JOB: ChartedJob = { shards: 120, shardSeconds: 1, slots: 2 };
+export const LINK_JOB: ChartedJob = { shards: 100, shardSeconds: 1, slots: 64 };
+export const FLEET_JOB: ChartedJob = { shards: 10_000, shardSeconds: 2, slots: 256 };
