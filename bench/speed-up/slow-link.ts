@@ -4,17 +4,16 @@ import { seededBytes } from '#tests/support/seeded-bytes.ts';
 import type { Part } from '../benchmark.ts';
 import { measure } from '../commands/measure.ts';
 import { SharedLink } from '../desk/shared-link.ts';
-import { LINK_JOB } from '../support/charted-jobs.ts';
+import { LINK_BYTES_PER_SECOND, LINK_JOB } from '../support/charted-jobs.ts';
 import { type Inputs, openGrid, runFileJob, warmUp, type Workload, writeInputs } from './file-job.ts';
 
-const BYTES_PER_SECOND = 5e6;
 const ROUND_TRIP_MS = 30;
 
 /** Only the client is behind the link. */
 async function runBehindLink(grid: Grid, inputs: Inputs) {
   await grid.startAgent('bench', { slots: LINK_JOB.slots });
   await warmUp(grid);
-  using link = new SharedLink(BYTES_PER_SECOND, ROUND_TRIP_MS / 2);
+  using link = new SharedLink(LINK_BYTES_PER_SECOND, ROUND_TRIP_MS / 2);
   const url = `http://127.0.0.1:${await link.reach(Number(new URL(grid.url).port))}`;
   const { seconds, firstShardSeconds } = await runFileJob({ ...grid, url }, inputs, LINK_JOB.shardSeconds);
   return { seconds, firstShardSeconds, upMB: link.up.bytes / 1e6, downMB: link.down.bytes / 1e6 };
@@ -27,7 +26,7 @@ export async function photosOnLink(workload: Workload): Promise<Part> {
   if (1e6 * Math.min(figures.upMB, figures.downMB) < bytes) throw new Error('some files bypassed the limited link');
   return {
     figures,
-    ratios: { toOneDirection: figures.seconds / (bytes / BYTES_PER_SECOND) },
+    ratios: { toOneDirection: figures.seconds / (bytes / LINK_BYTES_PER_SECOND) },
     targets: { toOneDirection: { atMost: 1.3 } },
   };
 }

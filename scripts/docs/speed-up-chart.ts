@@ -1,11 +1,12 @@
 import { readRuns, type StoredRun } from '#bench/results/runs.ts';
-import { BUSY_JOB, FLEET_JOB, LINK_JOB } from '#bench/support/charted-jobs.ts';
+import { BUSY_JOB, FLEET_JOB, LINK_BYTES_PER_SECOND, LINK_JOB } from '#bench/support/charted-jobs.ts';
 
+const LINK = `${(8 * LINK_BYTES_PER_SECOND) / 1e6} Mbit/s`;
 /** The jobs differ, so no line joins them. `figure` is the label of the job's time in a stored run. */
 const POINTS = [
   { ...BUSY_JOB, bench: 'commands', figure: 'busySeconds', what: 'commands without files', isSimulated: false },
-  { ...LINK_JOB, bench: 'speed-up', figure: 'link.seconds', what: 'photos over a slow link', isSimulated: true },
-  { ...LINK_JOB, bench: 'speed-up', figure: 'text.seconds', what: 'logs over a slow link', isSimulated: true },
+  { ...LINK_JOB, bench: 'speed-up', figure: 'link.seconds', what: `photos over ${LINK}`, isSimulated: true },
+  { ...LINK_JOB, bench: 'speed-up', figure: 'text.seconds', what: `logs over ${LINK}`, isSimulated: true },
   { ...FLEET_JOB, bench: 'speed-up', figure: 'fleet.seconds', what: 'documents', isSimulated: true },
 ];
 const PLOT = { left: 60, right: 500, top: 50, bottom: 330 };
@@ -26,7 +27,7 @@ function marker(x: number, y: number, label: string, isSimulated: boolean): stri
 
 function axes(): string[] {
   const { left, right, top, bottom } = PLOT;
-  const parts = [text((left + right) / 2, bottom + 34, 'slots', 'middle')];
+  const parts = [text((left + right) / 2, bottom + 34, 'slots (both axes are logarithmic)', 'middle')];
   for (let tick = 1; tick <= MAX_SLOTS; tick *= 4) {
     parts.push(
       `<path d="M${left} ${yOf(tick)}H${right}M${xOf(tick)} ${top}V${bottom}" stroke="#e6e9ec"/>`,
