@@ -73,6 +73,7 @@ import { TimeLimitsAndStops } from './migrations/2027-01-02-time-limits-and-stop
 import { TimingsOfJobs } from './migrations/2027-01-02-timings-of-jobs.ts';
 import { UpOptions } from './migrations/2027-01-02-up-options.ts';
 import { Workspaces } from './migrations/2027-01-02-workspaces.ts';
+import { CopyUses } from './migrations/2027-01-03-copy-uses.ts';
 
 /** The migrations from an empty database to `entities`, oldest first. Never change a name: databases store it. */
 export const migrations = [
@@ -151,4 +152,5 @@ export const migrations = [
   { name: '2027-01-02-time-limits-and-stops', class: TimeLimitsAndStops },
   { name: '2027-01-02-up-options', class: UpOptions },
   { name: '2027-01-02-workspaces', class: Workspaces },
+  { name: '2027-01-03-copy-uses', class: CopyUses },
 ];

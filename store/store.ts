@@ -27,6 +27,7 @@ import type { ObjectMethods } from './objects.ts';
 import type { DeviceKeyMethods } from './device-keys.ts';
 import type { ObjectInventoryMethods } from './object-inventory.ts';
 import type { ChunkListMethods } from './chunk-lists.ts';
+import type { CopyUseMethods } from './legacy/copy-uses.ts';
 import type { ObjectOwnerMethods } from './object-owners.ts';
 import type { OpenWorkMethods } from './open-work.ts';
 import type { PoolMethods } from './pools.ts';
@@ -84,6 +85,7 @@ export interface Store
     AppendMethods,
     AttemptReportMethods,
     ChunkListMethods,
+    CopyUseMethods,
     DeploymentMethods,
     EnvironmentMethods,
     ErasureMethods,

@@ -40,6 +40,8 @@ export type JobStoreMethods =
   | EnvironmentStoreMethods
   | keyof StorageMethods
   | 'chunkListsOf'
+  | 'copyUses'
+  | 'recordCopyUse'
   | 'readLogs'
   | 'shardTimes'
   | 'recordObjects'

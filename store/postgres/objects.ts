@@ -170,7 +170,8 @@ export function objectMethods(db: Database): Omit<ObjectMethods, keyof Checkpoin
         await remove(gone);
         await sql`
           with deleted as (delete from objects where sha256 = any(${gone.map((o) => o.sha256)}::text[]) returning sha256),
-          unlisted as (delete from chunk_lists l using deleted where l.sha256 = deleted.sha256)
+          unlisted as (delete from chunk_lists l using deleted where l.sha256 = deleted.sha256),
+          unused as (delete from copy_uses c using deleted where c.sha256 = deleted.sha256)
           delete from object_owners w using deleted where w.sha256 = deleted.sha256
         `.execute(tx);
         await sql`delete from bucket_reads where object = any(${gone.map((o) => o.sha256)}::text[])`.execute(tx);

@@ -69,6 +69,22 @@ export function storeObjectsContract(open: OpenStore): void {
       expect(await swept(scene)).toEqual([c.list.sha256]);
     });
 
+    it('that are copies have the latest use of each holder, until it is old or the copy is swept', async () => {
+      const scene = await Scene.open(open);
+      const { store } = scene;
+      const use = (original, holder, usedAt, tenant = 'ours') => ({ tenant, original, holder, usedAt, copy: object(original, 2 ** 33) });
+      await store.recordObjects([object('a')], NOW);
+      await store.recordObjects([object('b')], 1);
+      const uses = [use('b', 'x', 4), use('a', '', 3), use('a', 'x', 2)];
+      for (const row of [use('a', 'x', 1), ...uses, use('a', '', 1), use('a', 'y', 5, 'theirs'), use('unrecorded', 'x', 6)])
+        await store.recordCopyUse(row, 0);
+      expect(await store.copyUses('ours')).toEqual(uses);
+      expect(await store.copyUses('ours', 'a')).toEqual(uses.slice(1));
+      await store.recordCopyUse(use('a', 'z', 7), 3);
+      expect(await swept(scene)).toEqual([hash('b')]);
+      expect(await store.copyUses('ours')).toEqual([use('a', 'z', 7), use('a', '', 3)]);
+    });
+
     it('are swept after they were unused for long', async () => {
       const scene = await Scene.open(open);
       const { store } = scene;

@@ -16,6 +16,7 @@ function scene(hasRoom = true) {
   const [large, small] = [services.objects.keep(fileSetOf({ large: TEXT })), services.objects.keep(fileSetOf({ z: '' }))];
   return {
     ...services,
+    restart: () => void (services.store = { ...services.store }),
     copy: (folder: string) => wholeBundleOf(services, { tenant: 'default', job: folder, at: 1 }, [{ ...large, folder }, small]),
   };
 }
@@ -48,4 +49,18 @@ it('the copies together stay within the quota, and only those of finished jobs a
   expect(await Promise.all(copies.map(({ sha256 }) => objects.head(sha256)))).toEqual([copies[0], null, copies[2]]);
   await expect(copy('d')).rejects.toMatchObject({ code: 'STORAGE_QUOTA' });
   expect(await copy('a')).toEqual(copies[0]);
+});
+
+it('a restarted coordinator counts and reuses the earlier copies, and replaces a lost one', async () => {
+  const { copy, restart, store, objects } = scene();
+  await store.setTenantPolicy('default', { ...DEFAULT_POLICY, storageBytes: 15_000 }, 1);
+  vi.spyOn(store, 'findJob').mockResolvedValue({ state: 'running' });
+  const first = await copy('a');
+  restart();
+  const put = vi.spyOn(objects, 'put');
+  await expect(copy('b')).rejects.toMatchObject({ code: 'STORAGE_QUOTA' });
+  expect(await copy('a')).toEqual(first);
+  expect(put).not.toHaveBeenCalled();
+  await objects.delete(first.sha256);
+  expect(await objects.head((await copy('a')).sha256)).toEqual(first);
 });
