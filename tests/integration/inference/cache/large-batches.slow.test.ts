@@ -1,4 +1,3 @@
-import { writeFileSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -10,9 +9,7 @@ import { largeBatchesOf } from '#contract/gguf/memory-estimate.ts';
 import { MIB } from '#contract/primitives.ts';
 import { startTestGrid, untilPresent } from '#tests/faults/grid-under-test.ts';
 import { writeChatModel } from '#tests/support/gguf/chat-models.ts';
-import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
 import { randomFrom } from '#tests/support/gguf/random-weights.ts';
-import { HEAD, SPLIT_MODELS, splitModel, WIDTH } from '#tests/support/gguf/split-models.ts';
 import { spell } from '#tests/support/gguf/tiny-vocabulary.ts';
 import { smallVocabulary, writeWithVocabulary } from '#tests/support/gguf/vocabularies.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
@@ -21,31 +18,9 @@ import { draftingEngine } from '../drafts/drafting-engine.ts';
 
 /** Mesa's software driver stands in for a GPU; see docs/internals/testing.md. */
 const VULKAN = process.env['CORPGRID_VULKAN'] ?? '';
-const environment = { VK_DRIVER_FILES: VULKAN, VK_ICD_FILENAMES: VULKAN, GGML_VK_VISIBLE_DEVICES: '0' };
+/** With this driver's emulated matrix cores, llama.cpp gets a wrong product for a matrix of two rows, which the tiny hybrid has. */
+const environment = { VK_DRIVER_FILES: VULKAN, VK_ICD_FILENAMES: VULKAN, GGML_VK_VISIBLE_DEVICES: '0', GGML_VK_DISABLE_COOPMAT: '1' };
 const LETTERS = spell('abcdefghijklmnopqrstuvwxyz');
-
-/** The usual tiny hybrid has two recurrent heads, with which this driver gives wrong logits even in batches of eight rows. */
-function writeHybrid(file: string): void {
-  const { keys, layer } = SPLIT_MODELS.qwen35;
-  const heads = 8;
-  const inner = heads * HEAD;
-  const recurrent = {
-    attn_qkv: [WIDTH, 2 * inner],
-    attn_gate: [WIDTH, inner],
-    ssm_conv1d: [4, 2 * inner],
-    'ssm_dt.bias': [heads],
-    ssm_a: [heads],
-    ssm_out: [inner, WIDTH],
-    ssm_beta: [WIDTH, heads],
-    ssm_alpha: [WIDTH, heads],
-  };
-  const model = splitModel('qwen35', {
-    layers: 4,
-    keys: { ...keys, 'ssm.inner_size': inner, 'ssm.time_step_rank': heads, 'ssm.group_count': heads / 2 },
-    layer: (index) => ({ ...layer(index), ...(index < 3 && recurrent) }),
-  });
-  writeFileSync(file, encodeGguf(model));
-}
 
 describe.skipIf(VULKAN === '')('large batches on a GPU', () => {
   beforeAll(() => Object.entries(environment).forEach(([name, value]) => vi.stubEnv(name, value)));
@@ -54,7 +29,7 @@ describe.skipIf(VULKAN === '')('large batches on a GPU', () => {
   it.each(['dense', 'hybrid'] as const)('an audit in small batches confirms the reply, and exposes another prompt (%s)', async (kind) => {
     const rows: number[] = [];
     const { complete, audit, loaded } = await draftingEngine({
-      write: (file) => (kind === 'hybrid' ? writeHybrid(file) : writeChatModel(file, kind)),
+      write: (file) => writeChatModel(file, kind),
       contextSize: 2_560,
       sequences: 1,
       device: { gpu: 'vulkan', batchSize: 1_024 },
