@@ -11,13 +11,17 @@ const POLL_MS = 25;
 const SENDING_MS = 2_000;
 /** The wait for the delivery of results that no later run would send. The machine's host may kill the agent sooner. */
 const DELIVERY_MS = 300_000;
+/** The longest wait of a machine's user, who may be shutting the machine down. */
+const IN_USE_MS = 55_000;
 
 /** Before the agent stops: waits until its attempts have saved their checkpoints and the grid has them back. Never rejects. */
-export async function handBack(session: SessionRef, host: Host, mayDeliver = true): Promise<void> {
+export async function handBack(session: SessionRef, host: Host, mayDeliver = true, isInUse = false): Promise<void> {
+  const savingEndsAt = isInUse ? host.clock.now() + IN_USE_MS : Infinity;
   for (let sendingMs = 0, deliveryMs = 0; sendingMs < SENDING_MS && deliveryMs < DELIVERY_MS; await pause(host, POLL_MS)) {
     // The agent also stops when its session has crashed.
     const step = await session.handBack(undefined, { timeoutMs: 5_000 }).catch(() => 'done');
     if (step === 'done' || (step === 'delivering' && !mayDeliver)) return;
+    if (step === 'saving' && host.clock.now() >= savingEndsAt) return;
     if (step === 'delivering') deliveryMs += POLL_MS;
     if (step === 'sending') sendingMs += POLL_MS;
   }

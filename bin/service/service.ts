@@ -55,12 +55,15 @@ export interface ServiceContext {
   readonly run: (program: string, args: readonly string[]) => Promise<CommandResult>;
 }
 
-/** Longer than a service may take to stop. */
+/** A stopping agent saves its sessions' files. systemd cuts a machine's shutdown after the same time. */
+export const AGENT_STOP_SECONDS = 1_800;
 const COMMAND_TIMEOUT_MS = 120_000;
 
 export function runCommand(program: string, args: readonly string[]): Promise<CommandResult> {
+  // Longer than a service may take to stop.
+  const timeout = COMMAND_TIMEOUT_MS + (program === 'systemctl' ? AGENT_STOP_SECONDS * 1_000 : 0);
   return new Promise((resolve) => {
-    execFile(program, args, { timeout: COMMAND_TIMEOUT_MS, windowsHide: true }, (error, stdout, stderr) => {
+    execFile(program, args, { timeout, windowsHide: true }, (error, stdout, stderr) => {
       const output = `${stdout}${stderr}`.trim();
       resolve({ ok: error === null, output: output === '' && error?.code === 'ENOENT' ? `${program} is not installed` : output });
     });

@@ -5,7 +5,15 @@ import path from 'node:path';
 import { GridError } from '#runtime/errors.ts';
 import { removeEmptyFolders } from '#runtime/os/remove-empty-folders.ts';
 
-import { mustRun, type Service, type ServiceContext, type ServiceManager, type ServiceRole, SERVICE_ROLES } from './service.ts';
+import {
+  AGENT_STOP_SECONDS,
+  mustRun,
+  type Service,
+  type ServiceContext,
+  type ServiceManager,
+  type ServiceRole,
+  SERVICE_ROLES,
+} from './service.ts';
 
 /** A unit competes for CPU time as a group, whatever its nice value, so the agent gets a slice with a low weight. */
 const SLICE = 'corpgrid.slice';
@@ -44,6 +52,7 @@ export function systemd(context: ServiceContext): ServiceManager {
   }
 
   function render({ role, command, folder: workingFolder, environment: variables }: Service): string {
+    const hasAgent = role === 'agent' || command.includes('--with-agent');
     return [
       '[Unit]',
       `Description=CorpGrid ${role}`,
@@ -59,10 +68,10 @@ export function systemd(context: ServiceContext): ServiceManager {
       'RestartSec=10',
       // The main process stops its children in order.
       'KillMode=mixed',
-      'TimeoutStopSec=60',
+      `TimeoutStopSec=${hasAgent ? AGENT_STOP_SECONDS : 60}`,
       'KeyringMode=private',
       // Without delegation the agent has no cgroups, and systemd stops the whole service when the kernel kills one job for its memory.
-      ...(role === 'agent' || command.includes('--with-agent') ? ['Delegate=yes'] : []),
+      ...(hasAgent ? ['Delegate=yes'] : []),
       ...(role === 'agent' ? [`Slice=${SLICE}`] : []),
       '',
       '[Install]',

@@ -54,7 +54,7 @@ spec:
       {{- end }}
       restartPolicy: Never
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 120
+      terminationGracePeriodSeconds: 1800
       {{- /* A user namespace cannot map the host's /proc. */}}
       {{- if and $isFull (not $hasHostProc) }}
       hostUsers: false
