@@ -192,7 +192,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       device: membership.device,
       name: membership.name,
       async stop(mayDeliver) {
-        await handBack(session, host, mayDeliver, bulk.isInUse);
+        await handBack(session, host, mayDeliver);
         await control.stop();
         await system.shutdown();
         await control.save();

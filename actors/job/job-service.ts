@@ -153,7 +153,7 @@ export function createJobService({ services, jobs, placement, feed, clock }: Job
       return snapshot ?? storedSnapshot(await requireJob(store, id, tenant));
     },
     shard: async (id, index, tenant) => readShard(services, await requireJob(store, id, tenant), index),
-    shardReports: async (id, range, tenant) => shardReports.of(await requireJob(store, id, tenant), range),
+    shardReports: async (id, range, tenant, withSaved) => shardReports.of(await requireJob(store, id, tenant), range, withSaved),
     storeReports: async (id) => void (await askIfActive(id, (job) => job.storeReports(undefined, ASK))),
     async markEntered(id, mark) {
       await store.markEntered(id, mark);

@@ -123,7 +123,12 @@ export interface JobService extends OpenJobService {
   snapshot(job: string, tenant: string | null): Promise<JobSnapshot>;
   shard(job: string, index: number, tenant: string | null): Promise<ShardDetail>;
   /** The input, outcome and usage of the shards from `from` to before `to`. */
-  shardReports(job: string, range: { readonly from: number; readonly to: number }, tenant: string | null): Promise<ShardReport[]>;
+  shardReports(
+    job: string,
+    range: { readonly from: number; readonly to: number },
+    tenant: string | null,
+    withSaved?: boolean,
+  ): Promise<ShardReport[]>;
   /** Resolves when the logs and usage that a running job has received are in the store. Never rejects for a job that has ended. */
   storeReports(id: string): Promise<void>;
   /** Stores that someone has entered the attempt with `corpgrid exec`. The caller has checked the tenant. */

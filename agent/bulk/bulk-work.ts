@@ -72,11 +72,6 @@ export class BulkWork {
     return bandwidthOf(this.#vitals.limits);
   }
 
-  /** Whether the machine's user is present, or has paused the agent. */
-  get isInUse(): boolean {
-    return this.isWatched && this.#vitals.owner === 'present';
-  }
-
   pace(what: string, rule: SpeedRule, fence?: Pace['fence']): Pace {
     return { bulk: this, what, rule, ...(fence && { fence }) };
   }

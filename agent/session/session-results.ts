@@ -31,6 +31,8 @@ export class SessionResults {
   readonly #unwritten = new Map<string, Fence>();
   /** The upload speed of each result. One from an earlier run of the agent has no entry, and yields to the machine's user. */
   readonly #speedRules = new WeakMap<VoteMessage, SpeedRule>();
+  /** The fences of the results of interactive sessions. Some may be settled. */
+  #interactive: string[] = [];
   readonly #writes = new Set<Promise<unknown>>();
   /** The reports that travel with their votes. Each is sent alone if its vote does not reach the grid in this session, or is refused. */
   readonly #reports = new Map<string, AttemptReportMessage>();
@@ -73,10 +75,20 @@ export class SessionResults {
     return [...this.#unwritten.values(), ...this.#args.journal.pending().map(({ fence }) => fence)];
   }
 
+  /** Whether the result of an interactive session is not settled. */
+  hasInteractive(): boolean {
+    return this.#unsettledInteractive().length > 0;
+  }
+
+  #unsettledInteractive(): string[] {
+    return this.#interactive.filter((key) => this.fences().some((fence) => fenceText(fence) === key));
+  }
+
   /** @param onMoved called when the attempt's files are no longer needed */
   add({ vote: bare, output, report }: FinishedAttempt, command: AttemptSpec | undefined, onMoved: () => void): void {
     const key = fenceText(bare.fence);
     this.#unwritten.set(key, bare.fence);
+    if (command?.process?.session !== undefined) this.#interactive = [...this.#unsettledInteractive(), key];
     if (report !== undefined) this.#reports.set(key, report.message);
     if (this.#uplink.accepts.voteReports !== true) this.#reportAlone(key);
     const vote = report !== undefined && this.#reports.has(key) ? withReport(bare, report) : bare;

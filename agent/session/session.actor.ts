@@ -97,6 +97,7 @@ export const sessionActor = defineActor({
     const parts = createParts(context, args);
     const { uplink, heartbeat, drain, attempts, results, models, logs } = parts;
     const commands = new SessionCommands(args, parts);
+    let sensed = args.vitals;
     context.onStop(() => {
       attempts.seats.end();
       return attempts.seats.endIdle();
@@ -158,7 +159,7 @@ export const sessionActor = defineActor({
       },
       checkpoint: (message) => attempts.checkpoint(message),
       saved: ({ fence, problem }) => attempts.attemptOf(fence)?.preemption?.saved(problem),
-      handBack: () => handBackStep(parts, args),
+      handBack: () => handBackStep(parts, args, sensed),
       vacated: (fence) => attempts.vacate(fence),
       finished(result) {
         const { fence, seconds } = result.vote;
@@ -173,6 +174,7 @@ export const sessionActor = defineActor({
         drain.check();
       },
       vitals(reading) {
+        sensed = reading;
         if (attempts.isStopping) return;
         const before = heartbeat.vitals;
         const ownerChanged = reading.owner !== before.owner;

@@ -433,7 +433,9 @@ export const JOB_ROUTES = {
     summary: 'List the input, state and outcome of shards',
     roles: VIEWERS,
     params: ByJob,
-    query: ShardPage,
+    query: ShardPage.extend({
+      saved: z.enum(['true', 'false']).optional().describe('`false` omits the last saved files of a session, which take time to join'),
+    }),
     response: json<ShardReport[]>(),
   },
   'GET /api/jobs/:id/shards/:index': {

@@ -89,8 +89,8 @@ export function jobRoutes(serve: Serve, args: GatewayArgs, updates: JobUpdates):
     return { ...description, env: Object.fromEntries(Object.keys(description.env).map((name) => [name, null])) };
   });
 
-  serve('GET /api/jobs/:id/shards', ({ params, query: { from, limit }, scope }) => {
-    return jobs.shardReports(params.id, { from, to: from + limit }, scope);
+  serve('GET /api/jobs/:id/shards', ({ params, query: { from, limit, saved }, scope }) => {
+    return jobs.shardReports(params.id, { from, to: from + limit }, scope, saved !== 'false');
   });
 
   serve('GET /api/jobs/:id/logs', async ({ params, query: { shard = null, stream, ...page }, scope, by }) => {

@@ -37,7 +37,7 @@ export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void 
     const closed = new Promise<void>((resolve) => whenClosed(reply.raw, resolve)).then(() => running.delete(table));
     try {
       for (let from = 0; from < shards && table.complete && running.has(table); from += MAX_SHARD_REPORTS)
-        await table.add(await jobs.shardReports(id, { from, to: from + MAX_SHARD_REPORTS }, scope));
+        await table.add(await jobs.shardReports(id, { from, to: from + MAX_SHARD_REPORTS }, scope, false));
     } finally {
       void closed.then(() => table.close());
     }

@@ -78,6 +78,40 @@ it('prefers a server, outlasts a silence and a restart of the coordinator, and m
   expect([session.result('notes/a'), session.result('late')]).toEqual(['draft\ndraft\n', 'late\n']);
 });
 
+it('saves when its agent is stopped during a restart of the coordinator', async () => {
+  const server = await grid.startAgent('server');
+  const session = await run(WAITS);
+  await session.says(/on server is at/);
+  await session.says(/^started/m);
+  await grid.coordinator.kill();
+  await session.says(/waiting to connect/);
+  await Promise.all([server.stop(), grid.restartCoordinator()]);
+  await session.says(/starts again with its last saved files.*^started/ms);
+  session.interrupt();
+  await session.exits(0);
+  expect(session.result('notes/a')).toBe('draft\ndraft\n');
+});
+
+it('delivers a large file when its agent is stopped just after its end', async () => {
+  const server = await grid.startAgent('server');
+  const session = await run('head -c 200M /dev/zero > model; echo draft > notes');
+  await session.untilSaved('draft');
+  await server.stop();
+  await session.exits(0);
+  expect(session.output()).not.toContain('starts again');
+  expect(session.result('model')).toHaveLength(200 * 1024 ** 2);
+});
+
+it('reports the loss of its machine before the first save', async () => {
+  const server = await grid.startAgent('server');
+  const session = await run(WAITS);
+  await session.says(/on server is at/);
+  await server.kill();
+  await session.says(/later changes and its memory are lost.*^started/ms);
+  session.interrupt();
+  await session.exits(0);
+});
+
 it.each([
   ['still runs', WAITS],
   ['has ended', 'test -e mark || { echo draft > mark; sleep 15; exit; }; exec sleep 9999'],

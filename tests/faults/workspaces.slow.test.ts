@@ -229,6 +229,7 @@ it('offers the large saved files of a running session, and stores only their lat
     await expect.poll(async () => (await offered())?.size ?? 0, { timeout: 60_000 }).toBeGreaterThan(size);
     copies.push((await offered())?.sha256);
   }
+  expect((await grid.client.shardReports(session.id, 0, 1, { saved: false }))[0]).not.toHaveProperty('failedOutput');
   const stored = execFileSync('find', [grid.folder, '-path', '*objects*', '-size', '+19M'], { encoding: 'utf8' });
   expect(copies.map((sha256) => stored.includes(sha256.slice(4)))).toEqual([false, true]);
   session.interrupt();

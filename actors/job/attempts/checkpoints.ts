@@ -7,12 +7,13 @@ import type { Log } from '#runtime/observe/log.ts';
 import type { CheckpointRow } from '#store/objects.ts';
 import type { JobRow } from '#store/rows.ts';
 import type { Lease } from '#store/claims.ts';
+import type { Store } from '#store/store.ts';
 
 import { lastSaveOf, workspaceOf, type WorkspaceStores } from '../workspace/saved-workspace.ts';
 import { addressedBody } from './attempt-spec.ts';
 
 export interface CheckpointSource {
-  readonly store: WorkspaceStores['store'];
+  readonly store: WorkspaceStores['store'] & Pick<Store, 'attemptsOf'>;
   /** Wall clock, ms. */
   readonly at: number;
   readonly objects: Objects;
@@ -38,9 +39,10 @@ export async function withCheckpoint(source: CheckpointSource, lease: Lease, com
   const { process } = command;
   if (job.spec.workspace !== undefined && process?.session !== undefined) {
     const saved = (await workspaceOf(source, job, source.at))?.objects ?? [];
+    const wasLost = (await store.attemptsOf(job.id, { from: 0, to: 1 })).some(({ state }) => state === 'suspect' || state === 'expired');
     const workspace = {
       start: await Promise.all(saved.map((object) => addressedBody(object, objects))),
-      isRestart: (await lastSaveOf(store, job.id)).save !== undefined,
+      isRestart: wasLost || (await lastSaveOf(store, job.id)).save !== undefined,
       keepsHome: job.spec.continue === true,
       maxBytes: maxSavedBytes(job.spec),
     };

@@ -44,7 +44,8 @@ export class ShardReports {
     this.#services = services;
   }
 
-  async of(job: JobRow, range: Range): Promise<ShardReport[]> {
+  /** @param withSaved whether to join the last saved files of a session, which copies all of them after each save */
+  async of(job: JobRow, range: Range, withSaved = true): Promise<ShardReport[]> {
     const { store } = this.#services;
     const shards = await store.shardsOf(job.id, range);
     const [votes, attempts] = await Promise.all([provingVotes(store, job, range), store.attemptsOf(job.id, range)]);
@@ -56,7 +57,7 @@ export class ShardReports {
       attempts: Map.groupBy(attempts, ({ index }) => index),
       usage: new Map(usage.map((row) => [row.attempt, row])),
       names: new Map(devices.map(({ id, name }) => [id, name])),
-      saved: isSession(job.spec) && shards[0]?.output === null ? await this.#saved.of(job) : undefined,
+      saved: withSaved && isSession(job.spec) && shards[0]?.output === null ? await this.#saved.of(job) : undefined,
     };
     const rows = this.#rowsOf(job);
     const reports: ShardReport[] = [];

@@ -76,8 +76,11 @@ export class ChangeScanner {
     const earlier = new Map(saved.map(({ path: name, after }) => [name, after]));
     const savedSizes = new Set([...filesOf(saved).map(({ size }) => size), ...(this.#rules.inputSizes ?? [])]);
     const allBytes = [...found.values()].reduce((sum, { size }) => sum + size, 0);
+    // This save would delete the earlier file before the result has its successor.
+    const replacesLargeFile = filesOf(saved).some(({ path: name, size }) => size >= MIN_RESULT_BYTES && !found.has(name));
     // Links arrive in a result as copies, but only after the files have had their share of its limits.
-    const isAllInResult = later === 'result' && found.size < MAX_FILE_SET_ENTRIES / 2 && allBytes < maxBytes - MAX_LISTING_BYTES;
+    const isAllInResult =
+      later === 'result' && !replacesLargeFile && found.size < MAX_FILE_SET_ENTRIES / 2 && allBytes < maxBytes - MAX_LISTING_BYTES;
     const mapped = await mappedInodes();
     const changes: Change[] = [];
     const locations = new Map<string, string>();
@@ -100,9 +103,9 @@ export class ChangeScanner {
       const isUntouched = wasThere && files.changes !== undefined && !lstatSync(path.join(files.changes, name), { throwIfNoEntry: false });
       if (isUntouched && !this.#start.has(name)) continue;
       // A file with the size of an input or a saved file may be that file under a new name.
-      const isLargeAndNew = stats.size >= MIN_RESULT_BYTES && !savedSizes.has(stats.size) && outputPathProblem(name) === null;
-      const isLargeAndEdited = stats.size >= MIN_RESULT_BYTES && earlier.has(name) && this.#hashes.get(location)?.stamp !== stampOf(stats);
-      const isPostponed = later === 'save' ? isLargeAndNew || isLargeAndEdited : isAllInResult && isLargeAndNew && !inputs.has(name);
+      const isForResult = isAllInResult && !savedSizes.has(stats.size) && outputPathProblem(name) === null && !inputs.has(name);
+      const stored = earlier.has(name) ? versionOf(earlier.get(name)) : inputs.get(name);
+      const isPostponed = stats.size >= MIN_RESULT_BYTES && (later === 'save' ? !this.#isKnownAs(stored, location, stats) : isForResult);
       if (earlier.has(name)) reserved -= 1;
       if (!earlier.has(name) && changes.length + reserved >= MAX_CHANGES)
         leaveOut(name, `would exceed the limit of ${MAX_CHANGES} changed files and folders`);
@@ -129,10 +132,20 @@ export class ChangeScanner {
     for (const name of locked) if (this.#isSaved(name)) leaveOut(name, 'is not readable');
     for (const name of new Set([...inputs.keys(), ...this.#start.keys(), ...earlier.keys()])) {
       if (found.has(name) || !this.#isSaved(name)) continue;
-      if (parentsOf(name).some((parent) => locked.has(parent))) keepEarlier(name);
+      const parents = parentsOf(name);
+      // A postponed file may be this one under a new name, or its successor.
+      const awaitsSecondSave =
+        later === 'save' && postponed.length > 0 && parents.every((parent) => found.get(parent)?.isDirectory() ?? true);
+      if (awaitsSecondSave || parents.some((parent) => locked.has(parent))) keepEarlier(name);
       else record(name, undefined);
     }
     return { changes: sortChanges(changes), locations, postponed };
+  }
+
+  /** Whether an earlier scan has read the file as it is now, and found this version. */
+  #isKnownAs(version: string | undefined, location: string, stats: Stats): boolean {
+    const known = this.#hashes.get(location);
+    return known?.stamp === stampOf(stats) && version?.endsWith(known.sha256) === true;
   }
 
   #isSaved(name: string): boolean {

@@ -87,7 +87,8 @@ export async function restoreWorkspace(
   const layer = { folder: root, entries, snapshot: await FileSnapshot.take(root, entries), isOwn: true, timeOf };
   const planned = planLayers([...visible, layer]).entries;
   const deleted = changes.flatMap(({ path: name, after }) => (after === undefined && planned.has(name) ? name : [])).reverse();
-  return { inputs, work, conflicts, unsaved: saved.postponed ?? [], layer, deleted, home };
+  const unsaved = [...(saved.postponed ?? []), ...(home?.list.postponed ?? []).map((name) => `~/${name}`)];
+  return { inputs, work, conflicts, unsaved, layer, deleted, home };
 }
 
 function versionsOf(layers: readonly Layer[]): Map<string, string> {

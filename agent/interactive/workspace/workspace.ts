@@ -118,7 +118,7 @@ export function createWorkspace({
           signal,
         );
         hasPostponed ||= inHome.postponed.length > 0;
-        next.home = await packChanges(inHome, saved.home, target);
+        next.home = { ...(await packChanges(inHome, saved.home, target)), postponed: inHome.postponed };
       }
     } catch (error) {
       signal.throwIfAborted();
@@ -169,9 +169,8 @@ export function createWorkspace({
     async saveLast(files, hasResult, signal) {
       for (let tries = 1; !signal.aborted; tries++) {
         try {
-          const later = hasResult && outputs.areAll ? 'result' : 'save';
-          await pack(files, signal, { later }).then((store) => store());
-          if (later === 'save' && hasPostponed) await pack(files, signal, {}).then((store) => store());
+          await pack(files, signal, { later: 'save' }).then((store) => store());
+          if (hasPostponed) await pack(files, signal, hasResult && outputs.areAll ? { later: 'result' } : {}).then((store) => store());
           return;
         } catch (error) {
           if (tries === LAST_SAVE_TRIES) return note(`warning: the session’s last changes were not saved: ${messageOf(error)}`);

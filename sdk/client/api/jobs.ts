@@ -80,8 +80,8 @@ export function jobRoutes({ call, open }: RouteCalls) {
     outputs: (id: string) => call('GET /api/jobs/:id/outputs', { params: { id } }),
     lostOutputs: (id: string) => call('GET /api/jobs/:id/lost-outputs', { params: { id } }),
     /** One page of reports, starting at the shard `from`. */
-    shardReports: (id: string, from: number, limit?: number) =>
-      call('GET /api/jobs/:id/shards', { params: { id }, query: { from, limit } }),
+    shardReports: (id: string, from: number, limit?: number, more?: { saved: boolean }) =>
+      call('GET /api/jobs/:id/shards', { params: { id }, query: { from, limit, ...more } }),
     /** A coordinator up to data format 2 ignores `range`, and sends the whole output. */
     output: (
       id: string,

@@ -126,7 +126,7 @@ export async function servePorts(client: GridClient, job: string, local: LocalPo
 }
 
 async function hasEnded(client: GridClient, job: string, shard: number): Promise<boolean> {
-  const [report] = await client.shardReports(job, shard);
+  const [report] = await client.shardReports(job, shard, 1, { saved: false });
   return report !== undefined && (report.output !== null || report.state === 'failed');
 }
 

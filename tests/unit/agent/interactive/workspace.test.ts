@@ -77,7 +77,7 @@ async function projectOf(files: TreeFiles, maxUploadBytes = Infinity) {
     const sessionPart = async (_: string, n: number) => new Response(objects.get(list.parts[n]?.sha256 ?? ''));
     return applyChanges({ sessionChanges: async () => ({ ...list, id }), sessionPart }, 'job', folder, options);
   }
-  return { folder, objects, start, apply };
+  return { folder, objects, start, apply, limitUploads: (bytes) => void (maxUploadBytes = bytes) };
 }
 
 const FILES = { a: 'a', 'b/a': 'ba', 'b/b/a': 'bba', c: '' };
@@ -156,6 +156,17 @@ it('a last save that is cut off has the small files, and the next session and --
   await (await project.start(128 * MIB)).run('truncate -s 64M model; echo new > notes');
   expect((await project.start()).warnings).toEqual([expect.stringContaining('"model" are lost')]);
   expect(await project.apply()).toMatchObject({ changes: [{ path: 'notes' }], failed: [{ path: 'model' }] });
+});
+
+it('a last save that is cut off keeps the large file that a new one replaces, and names those of the home folder', async () => {
+  const project = await projectOf({});
+  const session = await project.start(256 * MIB);
+  await session.run('mkdir old; truncate -s 64M old/model');
+  project.limitUploads(MIB);
+  await session.run('rm -r old; echo new | tee notes > model; truncate -s 64M model ~/library');
+  const next = await project.start();
+  expect(sh(next.workdir, 'ls old; cat notes')).toBe('model\nnew\n');
+  expect(next.warnings).toEqual([expect.stringContaining('"model" are lost'), expect.stringContaining('"~/library" are lost')]);
 });
 
 it('--apply writes neither outside the project nor into .git, and hidden files only when allowed', async () => {

@@ -90,7 +90,7 @@
   });
 
   const page = $derived(shardPageAt(view.current.states, selected ?? 0, query.current.failed));
-  const reports = shardReports(id, () => view.current, () => (selected === null ? [] : [...new Set([...page.shards, selected])].sort((a, b) => a - b)));
+  const reports = shardReports(id, () => view.current, () => (selected === null ? [] : [...new Set([...page.shards, selected])].sort((a, b) => a - b)), () => query.current.tab === 'output' || summary?.finishedAt !== null);
   const report = $derived(selected === null ? undefined : reports.value?.get(selected));
 
   function choose(next: number): void {

@@ -20,6 +20,7 @@ export function shardReports(
   job: string,
   viewOf: () => JobView,
   shardsOf: () => readonly number[],
+  showsFiles: () => boolean,
 ): Loaded<ReadonlyMap<number, ShardReport>> {
   const { http } = useSession();
   const now = useNow();
@@ -29,10 +30,18 @@ export function shardReports(
     if (summary === null || shards.length === 0) return null;
     const isRunning = summary.finishedAt === null && shards.some((shard) => stateOfByte(states[shard]) === 'leased');
     const tick = isRunning ? Math.floor(now.current / PROGRESS_POLL_MS) : 0;
-    return [summary.state, tick, summary.interruptions?.suspended, ...shards.map((shard) => `${shard}:${states[shard]}`)].join(' ');
+    return [
+      summary.state,
+      tick,
+      summary.session && showsFiles(),
+      summary.interruptions?.suspended,
+      ...shards.map((shard) => `${shard}:${states[shard]}`),
+    ].join(' ');
   }
   return loaded(keyOf, async () => {
-    const reports = await Promise.all(runsOf(shardsOf()).map(({ from, limit }) => http.shardReports(job, from, limit)));
+    const reports = await Promise.all(
+      runsOf(shardsOf()).map(({ from, limit }) => http.shardReports(job, from, limit, { saved: showsFiles() })),
+    );
     return new Map(reports.flat().map((report) => [report.shard, report]));
   });
 }
