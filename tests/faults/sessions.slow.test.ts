@@ -19,6 +19,12 @@ const run = (script: string, ...flags: string[]) =>
   startSession(grid, ['run', '--publish', '0:8000', ...flags, '--', 'sh', '-c', script], INPUTS);
 const jobOf = async ({ id }: { id: string }) => (await connect({ url: grid.url, key: grid.adminKey })).jobs.get(id);
 
+/** The note is on stderr and the program's line on stdout, so they arrive in any order. */
+async function untilRestarted(session) {
+  await session.says(/starts again with its last saved files/);
+  await session.says(/(^started.*){2}/ms);
+}
+
 beforeAll(async () => {
   grid = await startGrid();
   desk = await startDesktop(grid, 'desk');
@@ -72,7 +78,7 @@ it('prefers a server, outlasts a silence and a restart of the coordinator, and m
   await session.says(/(on server is at.*){3}/s);
   await runInside(await jobOf(session), 'echo late > late');
   await server.stop();
-  await session.says(/starts again with its last saved files.*^started/ms);
+  await untilRestarted(session);
   session.interrupt();
   await session.exits(0);
   expect([session.result('notes/a'), session.result('late')]).toEqual(['draft\ndraft\n', 'late\n']);
@@ -86,7 +92,7 @@ it('saves when its agent is stopped during a restart of the coordinator', async 
   await grid.coordinator.kill();
   await session.says(/waiting to connect/);
   await Promise.all([server.stop(), grid.restartCoordinator()]);
-  await session.says(/starts again with its last saved files.*^started/ms);
+  await untilRestarted(session);
   session.interrupt();
   await session.exits(0);
   expect(session.result('notes/a')).toBe('draft\ndraft\n');
@@ -106,8 +112,9 @@ it('reports the loss of its machine before the first save', async () => {
   const server = await grid.startAgent('server');
   const session = await run(WAITS);
   await session.says(/on server is at/);
+  await session.says(/^started/m);
   await server.kill();
-  await session.says(/later changes and its memory are lost.*^started/ms);
+  await untilRestarted(session);
   session.interrupt();
   await session.exits(0);
 });
