@@ -201,6 +201,7 @@ describe('a host process', () => {
         'LANG',
         'TZ',
         'TMPDIR',
+        'GGML_NO_BACKTRACE',
         'NODE_COMPILE_CACHE',
         'HOME',
         'XDG_CACHE_HOME',
