@@ -84,8 +84,12 @@ export async function* toBlocks(source: Bytes): AsyncGenerator<Uint8Array> {
   }
   // Each block is compressed while the previous one is sent.
   let previous: Bytes = [];
+  let last: { readonly block: Uint8Array; readonly result: Promise<Uint8Array | null> } | undefined;
   for await (const block of fixedParts(source, BLOCK_BYTES)) {
-    const next = send(block, link.isSlow ? deflated(block) : null);
+    // The holes of a sparse file are long runs of equal blocks.
+    const isRepeated = last !== undefined && Buffer.compare(last.block, block) === 0 && (await last.result) !== null;
+    if (!isRepeated) last = link.isSlow ? { block, result: deflated(block) } : undefined;
+    const next = send(block, last?.result ?? null);
     yield* previous;
     previous = next;
   }
@@ -112,6 +116,7 @@ async function* fromBlocks(source: AsyncIterable<Uint8Array>, maxBytes: number):
   let missing = HEAD_BYTES;
   let left = maxBytes;
   let leftBeforeBlock = Infinity;
+  let last: { readonly whole: Buffer; readonly block: Uint8Array } | undefined;
   for await (const chunk of source) {
     for (let at = 0; at < chunk.length;) {
       const piece = chunk.subarray(at, at + missing);
@@ -130,8 +135,10 @@ async function* fromBlocks(source: AsyncIterable<Uint8Array>, maxBytes: number):
         continue;
       }
       if (part === 'deflated') {
-        const block = await zlib('inflateRaw', whole, limit).catch((cause: unknown) => Promise.reject(malformed(cause)));
-        if (block.length <= whole.length) throw malformed();
+        if (last?.whole.equals(whole) !== true)
+          last = { whole, block: await zlib('inflateRaw', whole, limit).catch((cause: unknown) => Promise.reject(malformed(cause))) };
+        const { block } = last;
+        if (block.length <= whole.length || block.length > limit) throw malformed();
         left -= block.length;
         // A short block must not keep zlib's whole buffer alive.
         yield block.length < limit / 2 ? Buffer.from(block) : block;

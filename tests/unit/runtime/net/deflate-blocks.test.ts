@@ -31,6 +31,11 @@ describe('a compressed body', () => {
     expect(await joinChunks(decoded(await joinChunks(toBlocks([text(5_000)])), 5_000, 1))).toEqual(text(5_000));
   });
 
+  it('keeps a single other byte in a run of equal blocks', async () => {
+    const whole = Buffer.alloc(6 * BLOCK_BYTES - 1).fill(1, 3 * BLOCK_BYTES - 1, 3 * BLOCK_BYTES);
+    expect((await joinChunks(decoded(await joinChunks(toBlocks([whole])), whole.length))).equals(whole)).toBe(true);
+  });
+
   it('is about as small as with gzip -1, and adds only its heads to random bytes', async () => {
     const words = text(4 * BLOCK_BYTES);
     expect((await joinChunks(toBlocks([words]))).length).toBeLessThan(1.05 * gzipSync(words, { level: 1 }).length);
