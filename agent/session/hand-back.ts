@@ -14,16 +14,20 @@ const SENDING_MS = 2_000;
 const DELIVERY_MS = 300_000;
 /** The wait for a save that cannot proceed, or that delays the machine's user, who may be shutting the machine down. */
 const BRIEF_SAVING_MS = 55_000;
+/** The wait for the result of an interactive session, which alone has its large files. */
+const SESSION_DELIVERY_MS = 1_800_000;
 
 /** Before the agent stops: waits until its attempts have saved their checkpoints and the grid has them back. Never rejects. */
 export async function handBack(session: SessionRef, host: Host, mayDeliver = true): Promise<void> {
-  let unhinderedAt = host.clock.now();
+  const startedAt = host.clock.now();
+  let unhinderedAt = startedAt;
   for (let sendingMs = 0, deliveryMs = 0; sendingMs < SENDING_MS && deliveryMs < DELIVERY_MS; await pause(host, POLL_MS)) {
     // The agent also stops when its session has crashed.
     const step = await session.handBack(undefined, { timeoutMs: 5_000 }).catch(() => 'done');
     if (step === 'done' || (step === 'delivering' && !mayDeliver)) return;
     if (step !== 'saving-briefly') unhinderedAt = host.clock.now();
     else if (!mayDeliver || host.clock.now() - unhinderedAt >= BRIEF_SAVING_MS) return;
+    if (step === 'delivering-session' && host.clock.now() - startedAt >= SESSION_DELIVERY_MS) return;
     if (step === 'delivering') deliveryMs += POLL_MS;
     if (step === 'sending') sendingMs += POLL_MS;
   }
@@ -54,7 +58,8 @@ export function handBackStep(
     const isInUse = bulk?.isWatched === true && sensed.owner === 'present';
     // A paused machine uploads no result.
     const isBlocked = !uplink.isConnected || (!isSaving && sensed.paused !== undefined);
-    return isInUse || isBlocked ? 'saving-briefly' : 'saving';
+    if (isInUse || isBlocked) return 'saving-briefly';
+    return isSaving ? 'saving' : 'delivering-session';
   }
   if (isLastRun && results.fences().length > 0) return 'delivering';
   if (isLastRun) heartbeat.updateVitals({ ...heartbeat.vitals, isDone: true });

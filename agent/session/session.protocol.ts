@@ -69,5 +69,5 @@ export const SessionProtocol = protocol('session', {
   diskExceeded: tell(),
 });
 export type SessionContext = Context<typeof SessionProtocol>;
-export type HandBackStep = 'saving' | 'saving-briefly' | 'delivering' | 'sending' | 'done';
+export type HandBackStep = 'saving' | 'saving-briefly' | 'delivering-session' | 'delivering' | 'sending' | 'done';
 export type SessionRef = Ref<typeof SessionProtocol>;

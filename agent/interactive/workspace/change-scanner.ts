@@ -24,7 +24,7 @@ export interface ScanRules {
   /** The version of each path in the inputs, and the changes with which the attempt has started. */
   readonly inputs: ReadonlyMap<string, string>;
   readonly start: readonly Change[];
-  readonly inputSizes?: readonly number[];
+  readonly inputFiles?: readonly { readonly path: string; readonly size: number }[];
   readonly isDeclared: (name: string) => boolean;
   readonly maxBytes: number;
   readonly now: () => number;
@@ -74,7 +74,8 @@ export class ChangeScanner {
     const { inputs, maxBytes, leaveOut } = this.#rules;
     const { found, locked } = await this.#list(files.workdir);
     const earlier = new Map(saved.map(({ path: name, after }) => [name, after]));
-    const savedSizes = new Set([...filesOf(saved).map(({ size }) => size), ...(this.#rules.inputSizes ?? [])]);
+    const large = [...filesOf(saved), ...(this.#rules.inputFiles ?? [])].filter(({ size }) => size >= MIN_RESULT_BYTES);
+    const savedSizes = new Set(large.map(({ size }) => size));
     const allBytes = [...found.values()].reduce((sum, { size }) => sum + size, 0);
     // This save would delete the earlier file before the result has its successor.
     const replacesLargeFile = filesOf(saved).some(({ path: name, size }) => size >= MIN_RESULT_BYTES && !found.has(name));
@@ -104,8 +105,9 @@ export class ChangeScanner {
       if (isUntouched && !this.#start.has(name)) continue;
       // A file with the size of an input or a saved file may be that file under a new name.
       const isForResult = isAllInResult && !savedSizes.has(stats.size) && outputPathProblem(name) === null && !inputs.has(name);
-      const stored = earlier.has(name) ? versionOf(earlier.get(name)) : inputs.get(name);
-      const isPostponed = stats.size >= MIN_RESULT_BYTES && (later === 'save' ? !this.#isKnownAs(stored, location, stats) : isForResult);
+
+      const isPostponed =
+        stats.size >= MIN_RESULT_BYTES && (later === 'save' ? !this.#seemsStored(name, earlier, location, stats) : isForResult);
       if (earlier.has(name)) reserved -= 1;
       if (!earlier.has(name) && changes.length + reserved >= MAX_CHANGES)
         leaveOut(name, `would exceed the limit of ${MAX_CHANGES} changed files and folders`);
@@ -130,22 +132,26 @@ export class ChangeScanner {
       }
     }
     for (const name of locked) if (this.#isSaved(name)) leaveOut(name, 'is not readable');
+    // A postponed file may be a deleted one under a new name, or its successor, so the second save deletes that.
+    const deletedLater = new Set(
+      (later === 'save' && postponed.length > 0 ? large : [])
+        .filter(({ path: name }) => parentsOf(name).every((parent) => found.get(parent)?.isDirectory() ?? true))
+        .flatMap(({ path: name }) => parentsOf(`${name}/`)),
+    );
     for (const name of new Set([...inputs.keys(), ...this.#start.keys(), ...earlier.keys()])) {
       if (found.has(name) || !this.#isSaved(name)) continue;
-      const parents = parentsOf(name);
-      // A postponed file may be this one under a new name, or its successor.
-      const awaitsSecondSave =
-        later === 'save' && postponed.length > 0 && parents.every((parent) => found.get(parent)?.isDirectory() ?? true);
-      if (awaitsSecondSave || parents.some((parent) => locked.has(parent))) keepEarlier(name);
+      if (deletedLater.has(name) || parentsOf(name).some((parent) => locked.has(parent))) keepEarlier(name);
       else record(name, undefined);
     }
     return { changes: sortChanges(changes), locations, postponed };
   }
 
-  /** Whether an earlier scan has read the file as it is now, and found this version. */
-  #isKnownAs(version: string | undefined, location: string, stats: Stats): boolean {
+  /** Whether the file has the size and time of its last save, or an earlier scan has found it equal to its input. */
+  #seemsStored(name: string, earlier: ReadonlyMap<string, Item | undefined>, location: string, stats: Stats): boolean {
+    const item = earlier.get(name);
+    if (item?.type === 'file') return item.size === stats.size && item.time === Math.round(stats.mtimeMs * 1_000);
     const known = this.#hashes.get(location);
-    return known?.stamp === stampOf(stats) && version?.endsWith(known.sha256) === true;
+    return known?.stamp === stampOf(stats) && this.#rules.inputs.get(name)?.endsWith(known.sha256) === true;
   }
 
   #isSaved(name: string): boolean {

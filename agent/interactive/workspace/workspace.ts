@@ -79,7 +79,7 @@ export function createWorkspace({
   const workScanner = new ChangeScanner({
     inputs,
     start: saved.work.changes,
-    inputSizes: layers.flatMap(({ entries }) => entries.flatMap((entry) => (entry.type === 'file' ? entry.size : []))),
+    inputFiles: layers.flatMap(({ entries }) => entries.filter((entry) => entry.type === 'file')),
     isDeclared: declaredBy(outputs.patterns),
     maxBytes,
     now,

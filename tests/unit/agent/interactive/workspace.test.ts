@@ -161,7 +161,7 @@ it('a last save that is cut off has the small files, and the next session and --
 it('a last save that is cut off keeps the large file that a new one replaces, and names those of the home folder', async () => {
   const project = await projectOf({});
   const session = await project.start(256 * MIB);
-  await session.run('mkdir old; truncate -s 64M old/model');
+  await session.run('mkdir old; touch old/small; truncate -s 64M old/model');
   project.limitUploads(MIB);
   await session.run('rm -r old; echo new | tee notes > model; truncate -s 64M model ~/library');
   const next = await project.start();
