@@ -23,6 +23,7 @@ import { ModelFiles } from '#agent/models/model-files.ts';
 import { modelsActor } from '#agent/models/models.actor.ts';
 import { listSlices } from '#agent/models/slice-files.ts';
 import { StageStore } from '#agent/models/stage-store.ts';
+import { UpstreamOffers } from '#agent/models/upstream-offers.ts';
 import { sendWakePacket, wakeReporter } from '#agent/network/wake-on-lan.ts';
 import { PeerService } from '#agent/peers/peer-service.ts';
 import { obstacleOf } from '#agent/sandbox/sandbox-problem.ts';
@@ -41,7 +42,7 @@ import { pausedBy, watchPause } from '#agent/telemetry/watch-pause.ts';
 import { watchVitals } from '#agent/telemetry/watch-vitals.ts';
 import type { Pause, Vitals } from '#contract/agent/vitals.ts';
 import { DEFAULT_SEQUENCES } from '#contract/gguf/default-context.ts';
-import type { Host } from '#runtime/actor/host.ts';
+import type { Host, Cancellable } from '#runtime/actor/host.ts';
 import { createSystem, type System } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
 import { loadOrCreateKey } from '#runtime/identity/keys.ts';
@@ -51,6 +52,7 @@ import { useIdleIoClass } from '#runtime/os/io-class.ts';
 
 import type { AgentOptions } from './agent-options.ts';
 import { type Compute, openEngines, openRunner, planCompute, printGpus, searchSandbox, stageStarter } from './compute.ts';
+import { followUpstream } from './follow-upstream.ts';
 import { gridConnection } from './grid-connection.ts';
 import { join, saveAddress } from './grid-membership.ts';
 import { engineOf, listModels, loadsProjectors, withContextSize } from './own-models.ts';
@@ -74,12 +76,15 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
   let gpus: GpuWatch | undefined;
   let openedSensors: Sensors | undefined;
   let tracing: OtelTracing | undefined;
+  const upstreams = new UpstreamOffers();
+  const followers: Cancellable[] = [];
   let hasJoined = false;
   try {
     let key = loadOrCreateKey(folder.keys, 'device');
     // Check the models before enrolling, so that a bad option does not use up the token.
     const modelFolder = path.join(folder.root, CACHE_FOLDERS.models);
-    const { own, others } = await listModels(options, modelFolder, host);
+    const { own, others } = await listModels(options, modelFolder);
+    for (const url of options.upstreams ?? []) followers.push(await followUpstream(url, options, host, upstreams));
     const accessContext = { stateFolder: folder.root, scheduler: host.scheduler, log };
     const access = await openJobAccess(options.access, accessContext);
     const listSoftware = await openSoftware(options.software ?? [], accessContext);
@@ -141,6 +146,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       restart: 'permanent',
       args: {
         capabilities,
+        upstreams,
         vitals: limits.vitals,
         watchVitals: limits.watch(watch),
         readLoad: sensors.readLoad,
@@ -192,6 +198,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       device: membership.device,
       name: membership.name,
       async stop(mayDeliver) {
+        for (const follower of followers) follower.cancel();
         await handBack(session, host, mayDeliver);
         await control.stop();
         await system.shutdown();
@@ -207,6 +214,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       },
     };
   } catch (error) {
+    for (const follower of followers) follower.cancel();
     gpus?.stop();
     openedSensors?.stop();
     tracing?.close();
@@ -224,6 +232,7 @@ function offerOf(options: AgentOptions, compute: Compute): Offer {
     version: options.version,
     slots: options.slots,
     takesModels: options.modelsDiskBytes > 0,
+    hasUpstreams: (options.upstreams ?? []).length > 0,
     loadsProjectors: loadsProjectors(options),
     maxMemoryBytes: options.maxMemoryBytes,
     gpus: compute.usableGpus,

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { access, constants, readdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -6,17 +5,14 @@ import { buildOf } from '#agent/engines/engines.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { llamaServer } from '#agent/inference/llama-server/llama-server.ts';
 import { inspectModelFile, type ModelFile } from '#agent/inference/model-file.ts';
-import { upstreamModels } from '#agent/inference/upstream/upstream-models.ts';
-import { upstream } from '#agent/inference/upstream/upstream.ts';
 import { ModelFiles } from '#agent/models/model-files.ts';
-import type { OfferedModel, OfferedUpstream } from '#agent/models/offered-model.ts';
+import type { OfferedModel } from '#agent/models/offered-model.ts';
 import { isProjectorName, withProjectors } from '#agent/models/own-projectors.ts';
 import { usableMemoryBytes } from '#agent/telemetry/group-kill.ts';
 import type { Capabilities } from '#contract/agent/agent-link.ts';
 import { defaultUseOf } from '#contract/gguf/default-context.ts';
-import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { GridError, messageOf } from '#runtime/errors.ts';
+import { GridError } from '#runtime/errors.ts';
 
 import type { AgentOptions } from './agent-options.ts';
 
@@ -36,16 +32,15 @@ export function withContextSize(
   };
 }
 
-/** `own`: the files that the options name. `others`: the files that came from the grid, and the models of upstream servers. */
+/** `own`: the files that the options name. `others`: the files that came from the grid. */
 export async function listModels(
   options: AgentOptions,
   folder: string,
-  host: Host,
-): Promise<{ readonly own: UnsizedModel[]; readonly others: (OfferedModel | OfferedUpstream)[] }> {
+): Promise<{ readonly own: UnsizedModel[]; readonly others: OfferedModel[] }> {
   const own = await readModels(options);
   const fetched = await new ModelFiles({ folder, quotaBytes: 0, inUse: () => new Set() }).list();
   const kept = fetched.map((model) => (loadsProjectors(options) ? model : { ...model, projector: undefined }));
-  return { own, others: [...kept, ...(await readUpstreams(options, host))] };
+  return { own, others: kept };
 }
 
 /** Whether the agent has a llama-server, or can install one. */
@@ -72,39 +67,6 @@ async function readModels(options: AgentOptions): Promise<UnsizedModel[]> {
   if (loadsProjectors(options)) return withProjectors(offered, projectors, log);
   if (projectors.length > 0)
     log.warn({ projectors }, 'projectors not used: on this platform, only an agent with --llama-server reads images');
-  return offered;
-}
-
-/** Listed for an upstream that does not report its context. The upstream enforces its own limit. */
-const UPSTREAM_CONTEXT = 32_768;
-
-async function readUpstreams(
-  { upstreams = [], upstreamKey, contextSize = UPSTREAM_CONTEXT, log }: AgentOptions,
-  host: Host,
-): Promise<OfferedUpstream[]> {
-  const offered: OfferedUpstream[] = [];
-  for (const url of upstreams) {
-    const listed = await upstreamModels(url, upstreamKey).catch((cause: unknown) => {
-      throw new GridError('BAD_CONFIGURATION', `the upstream ${url} does not list its models: ${messageOf(cause)}`, {
-        path: '--upstream',
-        fix: 'give the base URL (ending in /v1) of a running server, and its API key in CORPGRID_UPSTREAM_KEY',
-        cause,
-      });
-    });
-    for (const { id, ...traits } of listed) {
-      log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'offering a model of an upstream server');
-      const sha256 = createHash('sha256').update(`upstream:${id}`).digest('hex');
-      const engine = upstream({ host, url, key: upstreamKey, model: id, traits });
-      // Drop the publisher's prefix before a slash.
-      offered.push({
-        name: (id.split('/').at(-1) ?? id).slice(0, 120),
-        file: { sha256, size: UPSTREAM_SIZE },
-        contextSize: traits.contextSize ?? contextSize,
-        takesImages: traits.takesImages,
-        engine,
-      });
-    }
-  }
   return offered;
 }
 

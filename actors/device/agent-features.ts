@@ -23,6 +23,7 @@ import {
   CHAT_REVISION_2,
   CONFIRMED_STOPS,
   CONVERTED_IMAGES,
+  GIVEN_FIELDS,
   LONG_SUSPENSIONS,
   OUTPUT_BATCHES,
   PLAIN_RESULTS,
@@ -128,6 +129,7 @@ export function requestFor(request: GenerationRequest, features: ReadonlySet<str
   if (!features.has(CONVERTED_IMAGES) && hasConvertedImages(request)) return null;
   if (request.chatRevision !== undefined && !features.has(CHAT_REVISION_2)) return null;
   if (request.replyRevision !== undefined && !features.has(REPLY_REVISION_2)) return null;
+  if (request.givenFields !== undefined && !features.has(GIVEN_FIELDS)) return null;
   if (request.plainResults === true && !features.has(PLAIN_RESULTS)) return null;
   if (request.nativeTemplate === true && !features.has(NATIVE_TEMPLATES)) return null;
   if (request.continuesPrompt === true && !features.has(CONTINUED_PROMPTS)) return null;

@@ -73,6 +73,7 @@ export class Availability {
     const { gpuBytes } = inference.models;
     inference.models.limit(vitals);
     if (status.condition.received(vitals) || gpuBytes !== inference.models.gpuBytes) inference.availabilityChanged();
+    inference.offerUpstreams(vitals);
     if (wasTooHot !== status.condition.tooHot) status.changed();
   }
 

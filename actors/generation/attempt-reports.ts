@@ -35,9 +35,10 @@ export class AttemptReports {
     const attempt = this.#attemptOf(id, sequence);
     if (attempt === undefined) return;
     if (promptTokens !== undefined) args.sink.prompt?.(promptTokens);
-    if (tokens.length === 0 && text === '') return this.#onProgress();
+    if (tokens.length + logprobs.length === 0 && text === '') return this.#onProgress();
+    const isOfUpstream = tokens.length === 0 && 'request' in work && work.request.givenFields !== undefined;
     // The link neither loses nor repeats messages, so a gap is a defect of the agent.
-    if (from !== log.tokens.length || (logprobs.length > 0 && logprobs.length !== tokens.length))
+    if (from !== log.tokens.length || (logprobs.length > 0 && logprobs.length !== tokens.length && !isOfUpstream))
       return this.#reject(`token ${log.tokens.length} expected, got ${from}`);
     if (log.wouldOverflow(work, tokens, text)) return this.#reject();
     this.#attempts.expectOutput(limits.silenceMs);

@@ -1,3 +1,5 @@
+import { isDeepStrictEqual } from 'node:util';
+
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { modelIdentityOf } from '#contract/inference/adapted-model.ts';
@@ -112,6 +114,8 @@ export class ModelCatalog {
 
   offered(offer: Offer): void {
     const { device, ref } = offer;
+    const before = this.#offers.get(device);
+    if (before?.ref === ref) return this.#changeOffer(before, offer);
     this.#offers.set(device, offer);
     this.#context.watch(ref, () => {
       // A newer session of the device may have replaced the offer already.
@@ -172,6 +176,20 @@ export class ModelCatalog {
   /** Removes the models that no device has, if that was also the case at the previous check. */
   review(): void {
     for (const entry of this.#pools.values()) this.#removeIfGone(entry);
+  }
+
+  /** A model whose traits have changed is withdrawn and offered anew. */
+  #changeOffer(before: Offer, offer: Offer): void {
+    const isIn = ({ models }: Offer, model: OfferedModel): boolean => models.some((other) => isDeepStrictEqual(other, model));
+    const gone = before.models.filter((model) => !isIn(offer, model));
+    this.#offers.set(offer.device, { ...offer, models: offer.models.filter((model) => isIn(before, model)) });
+    for (const entry of this.#pools.values()) {
+      if (!gone.some((model) => isServedBy(model, entry.model))) continue;
+      entry.ref.withdrawn(offer.device);
+      if (!this.#isStoredOrOffered(entry)) this.#close(entry.model.name);
+    }
+    this.#offers.set(offer.device, offer);
+    this.#forwardOffer({ ...offer, models: offer.models.filter((model) => !isIn(before, model)) });
   }
 
   #storedRows(): StoredModelRow[] {

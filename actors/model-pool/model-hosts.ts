@@ -1,3 +1,4 @@
+import { MODEL_BARS } from '#contract/agent/model-bars.ts';
 import { ONNX } from '#contract/gguf/gguf-onnx.ts';
 import { type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import { deviceMayHave, NO_RULES, type WorkScope } from '#contract/pools/pool-rules.ts';
@@ -53,6 +54,15 @@ export class ModelHosts {
 
   lacksEngine(device: string): boolean {
     return this.#isOnnx && this.serving.get(device)?.runsOnnx === false;
+  }
+
+  /** Why no whole replica may be loaded on the device. @param isHead it has the last stage of a split one */
+  whyNoLoad(device: string, isHead: boolean): string {
+    const bar = this.serving.get(device)?.bar;
+    if (bar !== undefined) return MODEL_BARS[bar];
+    if (this.lacksEngine(device)) return 'its agent is too old for ONNX Runtime, or its platform lacks it';
+    const isSplit = this.settings.split !== undefined || isHead;
+    return isSplit ? 'it is split over several machines; unload it first' : 'its settings limit it to other devices';
   }
 
   mayHave(device: string, scope: RequestScope): boolean {

@@ -106,6 +106,10 @@ export const modelPoolActor = defineActor({
         replicas.offered(offer);
         serve();
       },
+      withdrawn(device) {
+        replicas.withdraw(device);
+        serve();
+      },
       back: (session) => void replicas.resume(session),
       state({ device, memoryBytes, engine = null, hold, placement, ...report }) {
         const entry = replicas.wholeAt(device);

@@ -210,6 +210,8 @@ export interface PoolRoom {
 export const ModelPoolProtocol = protocol('model-pool', {
   /** `capacity`: concurrent completions. `need`: the device's memory estimate for its own file, if it reports one. */
   offered: tell<{ device: string; ref: DeviceRef; capacity: number; need?: ModelNeed; images?: boolean }>(),
+  /** The device no longer offers the model, because its upstream has dropped it. */
+  withdrawn: tell<string>(),
   /** A device session starts. Its offers do not include the models that it has downloaded since its agent started. */
   back: tell<{ device: string; ref: DeviceRef; capacity: number }>(),
   /** The device has other limits, so a load that has failed there may be tried again at once. */
@@ -341,6 +343,7 @@ export interface FoundModel {
 
 /** All models that some device offers. */
 export const ModelsProtocol = protocol('models', {
+  /** All models of the device. A later offer replaces this one. */
   offered: tell<{ device: string; ref: DeviceRef; models: OfferedModel[] }>(),
   /** The device can serve stored models that it does not offer. Sent again when `draining` or `avoided` changes. */
   serving: tell<ServingDevice>(),

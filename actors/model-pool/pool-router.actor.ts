@@ -118,6 +118,7 @@ export const poolRouterActor = defineActor({
       close: () => context.stop(),
       // Devices send to the pool of their own coordinator, and generations to the pool that assigned their replica.
       offered: misrouted,
+      withdrawn: misrouted,
       back: misrouted,
       limitsChanged: misrouted,
       draining: misrouted,

@@ -1,3 +1,4 @@
+import { UPSTREAM_SEQUENCES } from '#contract/inference/models.ts';
 import { keyOfScope } from '#contract/pools/pool-rules.ts';
 import type { Reply } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -25,7 +26,10 @@ export class PoolSize {
   /** Adds replicas while the queue is long, and removes one after a long time of low use. The devices' ledgers decide whether the memory is free. */
   scale(): void {
     const { hosts, replicas, splits, queues } = this.#parts;
-    const scaling = this.#autoscale.decide(this.#measureLoad());
+    const load = this.#measureLoad();
+    // An upstream queues requests where the grid cannot see them, and using another one takes no memory.
+    if (load.slotsOfOne === UPSTREAM_SEQUENCES && load.active > load.ready && load.waiting === 0) return void replicas.grow(1);
+    const scaling = this.#autoscale.decide(load);
     if (scaling === null) return;
     if ('shrink' in scaling) return replicas.shrink();
     const forImages = queues.items.every(({ images }) => images === true);

@@ -1,4 +1,4 @@
-import { MODEL_BARS, type ModelBar } from '#contract/agent/model-bars.ts';
+import type { ModelBar } from '#contract/agent/model-bars.ts';
 import { minReplicasOf, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import type { Services } from '#actors/services.ts';
 import { haveSamePools, type WorkScope } from '#contract/pools/pool-rules.ts';
@@ -148,6 +148,11 @@ export class Replicas {
     if (entry !== undefined) entry.hasFile = true;
   }
 
+  withdraw(device: string): void {
+    this.unloadOn(device);
+    this.#whole.delete(device);
+  }
+
   /** At the start of a session, reloads the model if the device had it ready before. Returns whether it did. */
   resume(session: Session): boolean {
     const { device, ref } = session;
@@ -194,7 +199,8 @@ export class Replicas {
 
   /** An administrator's request for one more replica, on this device or on the best one. @throws GridError CONFLICT */
   loadOn(device: string | undefined, eligible: (device: string) => boolean = () => true): void {
-    if (device !== undefined && !this.#mayLoadOn(device)) throw cannotLoadError(this.#hosts.model.name, device, this.#whyNoLoad(device));
+    if (device !== undefined && !this.#mayLoadOn(device))
+      throw cannotLoadError(this.#hosts.model.name, device, this.#hosts.whyNoLoad(device, this.#heads.has(device)));
     const given = device === undefined || this.#hosts.stored === null ? undefined : this.#hosts.serving.get(device);
     const entry = device === undefined ? this.#nextToLoad(eligible) : (this.#whole.get(device) ?? (given && this.enter(given)));
     if (entry === undefined) throw cannotLoadError(this.#hosts.model.name, device, whyNotOn(this.#situation, device));
@@ -431,14 +437,6 @@ export class Replicas {
 
   #loadBanOf(device: string): ModelBar | undefined {
     return this.#hosts.serving.get(device)?.bar;
-  }
-
-  #whyNoLoad(device: string): string {
-    const bar = this.#loadBanOf(device);
-    if (bar !== undefined) return MODEL_BARS[bar];
-    if (this.#hosts.lacksEngine(device)) return 'its agent is too old for ONNX Runtime, or its platform lacks it';
-    const isSplit = this.#hosts.settings.split !== undefined || this.#heads.has(device);
-    return isSplit ? 'it is split over several machines; unload it first' : 'its settings limit it to other devices';
   }
 
   /** Serving devices that could download the file and have no replica entry yet. */

@@ -17,7 +17,7 @@ export const BATCH_MS = 50;
 export interface TokenBatcher {
   add(id: number, text: string, logprob?: TokenLogprob): void;
   /** Adds text without a token, such as text that was held back until the end. */
-  addText(text: string): void;
+  addText(text: string, logprobs?: readonly TokenLogprob[]): void;
   flush(): void;
 }
 
@@ -38,7 +38,7 @@ export function createTokenBatcher(host: Pick<Host, 'scheduler'>, send: (batch: 
 
   /** Returns whether there was anything to send. */
   function sendBatch(): boolean {
-    if (ids.length === 0 && text === '') return false;
+    if (ids.length + logprobs.length === 0 && text === '') return false;
     send(logprobs.length === 0 ? { from, ids, text } : { from, ids, text, logprobs });
     from += ids.length;
     ids = [];
@@ -63,7 +63,8 @@ export function createTokenBatcher(host: Pick<Host, 'scheduler'>, send: (batch: 
       else if (ids.length >= BATCH_TOKENS) sendBatch();
       else timer ??= host.scheduler.after(BATCH_MS, sendAndGather);
     },
-    addText(more) {
+    addText(more, likelihoods = []) {
+      logprobs.push(...likelihoods);
       text += more;
     },
     flush() {

@@ -83,7 +83,8 @@ export class GenerationLogs {
     const log = this.#logs.get(message.generation);
     if (log === undefined) return this.#options.send(message, taken);
     // A keep-alive is not logged.
-    if (message.tokens.length === 0 && message.text === '') return log.attached ? this.#options.send(message, taken) : taken();
+    if (message.tokens.length === 0 && message.text === '' && message.logprobs === undefined)
+      return log.attached ? this.#options.send(message, taken) : taken();
     const bytes = sizeOf(message);
     log.messages.push(message);
     log.bytes += bytes;

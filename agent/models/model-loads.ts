@@ -9,11 +9,13 @@ import type { Engine } from './model-usage.ts';
 import type { LoadOrder, ModelsProtocol } from './models.protocol.ts';
 import { filesOf, hashesOf, identityOf, hasUsableFiles, type ModelOffer } from './offered-model.ts';
 import type { Served, ServedModels, ServingArgs } from './served-models.ts';
+import type { UpstreamOffers } from './upstream-offers.ts';
 
 interface LoadParts extends Pick<ServingArgs, 'host' | 'log' | 'send'> {
   readonly context: Context<typeof ModelsProtocol>;
   readonly served: ServedModels;
   readonly files: ModelFiles;
+  readonly upstreams?: UpstreamOffers | undefined;
   readonly peers?: Transfer['peers'];
   readonly transfer: (signal: AbortSignal) => Transfer;
 }
@@ -60,8 +62,10 @@ export class ModelLoads {
     if (pending !== undefined) return void (pending.wanted = order);
     const known = served.all.get(model);
     const hasProjector = ({ projector }: ModelOffer): boolean => file === undefined || projector?.sha256 === file.projector?.sha256;
-    if (known !== undefined && !(served.isAsOrdered(known, order) && hasProjector(known.offer))) {
-      // The grid has given the name to another model, or the model other settings or another projector.
+    const same = [...this.#offered, ...(this.#parts.upstreams?.all ?? [])].filter((o) => identityOf(o) === sha256);
+    const isCurrent = (offer: ModelOffer): boolean => ('engine' in offer ? same.includes(offer) : hasProjector(offer));
+    if (known !== undefined && !(served.isAsOrdered(known, order) && isCurrent(known.offer))) {
+      // The grid has given the name to another model, or the model has other settings, another projector or another server.
       served.remove(model);
       const next: PendingLoad = { hashes: hashesOf(known.offer), wanted: order };
       this.#pending.set(model, next);
@@ -70,7 +74,6 @@ export class ModelLoads {
         if (next.wanted !== null) this.load(next.wanted);
       });
     }
-    const same = this.#offered.filter((o) => identityOf(o) === sha256);
     // The grid's copy of a model may lack the projector that this machine has.
     const offer = same
       .map((o) => (file !== undefined && file.projector === undefined ? { ...o, projector: undefined } : o))

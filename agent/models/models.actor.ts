@@ -21,9 +21,11 @@ import { type MachineBytes, savedBudget } from './saved-budget.ts';
 import { ServedModels, type ServingArgs } from './served-models.ts';
 import type { StageStore } from './stage-store.ts';
 import { threadShare } from './thread-share.ts';
+import type { UpstreamOffers } from './upstream-offers.ts';
 
 export interface ModelsArgs extends ServingArgs, GenerationArgs {
   readonly offered: readonly ModelOffer[];
+  readonly upstreams?: UpstreamOffers | undefined;
   /** Opens the cache of model files from the grid. */
   readonly files: (inUse: () => ReadonlySet<string>) => ModelFiles;
   readonly gridUrl: () => string;
@@ -59,7 +61,7 @@ export const modelsActor = defineActor({
       Math.min(args.memory?.read().free || Infinity, room().memoryMiB * MIB - mainMemoryOf(engines(), gpus.gpus));
     const served = new ServedModels(args, (isServer) => (isServer ? Math.min(threads, maxCores) : threads), freeBytes);
     const shared = { context, host, log, send, files, transfer };
-    const loads: ModelLoads = new ModelLoads(args.offered, { ...shared, served, peers: args.peers });
+    const loads: ModelLoads = new ModelLoads(args.offered, { ...shared, served, peers: args.peers, upstreams: args.upstreams });
     const generations = new ModelGenerations(args, shareThreads);
     const cancelAll = (engine: InferenceHost): void => generations.cancelWhere((inference) => inference === engine);
     const stages: ModelStages | undefined =

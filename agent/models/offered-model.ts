@@ -24,9 +24,9 @@ export interface OfferedUpstream {
   readonly name: string;
   readonly file: Pick<ModelFile, 'sha256' | 'size'>;
   readonly adapter?: undefined;
-  readonly sequences?: undefined;
+  readonly sequences: number;
   readonly projector?: undefined;
-  readonly takesImages?: boolean;
+  readonly takesImages: boolean;
   readonly contextSize: number;
   readonly engine: StartEngine;
 }
@@ -66,7 +66,7 @@ export function filesOf({ file, adapter, projector }: OfferedModel): readonly Ch
 }
 
 export function takesImages(offer: ModelOffer): boolean {
-  return 'engine' in offer ? offer.takesImages === true : offer.projector !== undefined;
+  return 'engine' in offer ? offer.takesImages : offer.projector !== undefined;
 }
 
 export function hashesOf(offer: ModelOffer): string[] {

@@ -54,7 +54,7 @@ export class TokenOutlet {
     if (logprobs !== undefined) for (const logprob of logprobs) this.#logprobs.push(logprob);
     this.#text += text;
     this.#credit += Math.max(1, tokens.length);
-    if (this.#tokens.length >= MAX_TOKENS) return this.flush();
+    if (Math.max(this.#tokens.length, this.#logprobs.length) >= MAX_TOKENS) return this.flush();
     if (this.#scheduled || this.#isWaitingForLink) return;
     this.#scheduled = true;
     this.#options.host.scheduler.yieldThen(() => {
@@ -83,7 +83,7 @@ export class TokenOutlet {
     const logprobs = this.#logprobs;
     const text = this.#text;
     const used = this.#credit;
-    if (tokens.length === 0 && text === '') return;
+    if (tokens.length + logprobs.length === 0 && text === '') return;
     this.#tokens = [];
     this.#logprobs = [];
     this.#text = '';

@@ -39,13 +39,14 @@ export class Heartbeat {
   readonly #uplink: Uplink;
   readonly #work: CurrentWork;
   readonly #isWatched: boolean;
+  readonly #upstreams: SessionArgs['upstreams'];
   #isIdle = false;
   #saved: NonNullable<Vitals['savedStates']> = [];
   #timer: Timer;
   /** The vitals that were last sent on this connection. */
   #lastReported: Vitals | null = null;
 
-  constructor(context: SessionContext, { vitals, readLoad, bulk }: SessionArgs, uplink: Uplink, work: CurrentWork) {
+  constructor(context: SessionContext, { vitals, readLoad, bulk, upstreams }: SessionArgs, uplink: Uplink, work: CurrentWork) {
     this.vitals = validVitals(vitals);
     this.isTooHot = isTooHot(this.vitals, false);
     this.#context = context;
@@ -53,6 +54,8 @@ export class Heartbeat {
     this.#uplink = uplink;
     this.#work = work;
     this.#isWatched = bulk?.isWatched === true;
+    this.#upstreams = upstreams;
+    if (upstreams !== undefined) upstreams.onChange = () => void (uplink.isConnected && this.#send());
     this.#timer = context.every(BUSY_MS, () => this.#beat());
   }
 
@@ -110,6 +113,7 @@ export class Heartbeat {
       ...(displaced.length > 0 && { displaced }),
       ...(lending.length > 0 && { lending }),
       ...(this.#saved.length > 0 && { savedStates: this.#saved }),
+      ...(this.#upstreams?.reports && { upstreams: this.#upstreams.reports }),
       ...(updateWaits && { updateWaits }),
     };
   }

@@ -11,6 +11,7 @@ import type { EnvironmentCache } from '#agent/environments/environment-cache.ts'
 import type { JobData } from '#agent/erasure/job-data.ts';
 import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import type { ModelsProtocol } from '#agent/models/models.protocol.ts';
+import type { UpstreamOffers } from '#agent/models/upstream-offers.ts';
 import type { PeerService } from '#agent/peers/peer-service.ts';
 import type { AgentHello, Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
@@ -33,6 +34,7 @@ export type LinkEvents = Required<
 
 export interface SessionArgs {
   readonly capabilities: Capabilities;
+  readonly upstreams?: UpstreamOffers | undefined;
   /** The vitals at the agent's start. */
   readonly vitals: Vitals;
   /** Reports later vitals, until the returned function is called. */

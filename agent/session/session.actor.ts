@@ -68,7 +68,16 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
       attempts.memory.modelsMeasured(modelBytes);
     },
   };
-  const modelArgs = { ...args.modelArgs, send: uplink.report, logs, isInUse, room, memory, contribute: args.contribute };
+  const modelArgs = {
+    ...args.modelArgs,
+    upstreams: args.upstreams,
+    send: uplink.report,
+    logs,
+    isInUse,
+    room,
+    memory,
+    contribute: args.contribute,
+  };
   const models = context.spawn({ id: 'models', actor: args.models, restart: 'permanent', args: modelArgs });
   const erasures = new SessionErasures(context, args, { uplink, attempts, results, models, logs });
   const execs = createExecs(attempts, heartbeat, (ms, run) => context.after(ms, run), uplink.report);
@@ -83,7 +92,8 @@ function createParts(context: SessionContext, args: SessionArgs): SessionParts {
       epochs: args.epochs.all(),
       generations: logs.ids(),
     };
-    return { capabilities: args.capabilities, ...state, ...attemptDetails, ...erasures.inventory(), ...(stages && { stages }) };
+    const capabilities = args.upstreams?.addTo(args.capabilities) ?? args.capabilities;
+    return { capabilities, ...state, ...attemptDetails, ...erasures.inventory(), ...(stages && { stages }) };
   }
 
   return { uplink, heartbeat, drain, attempts, results, erasures, execs, models, logs };

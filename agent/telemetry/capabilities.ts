@@ -1,6 +1,6 @@
 import { hostname } from 'node:os';
 
-import { identityOf, needOf, type OfferedModel, type OfferedUpstream, takesImages } from '#agent/models/offered-model.ts';
+import { identityOf, needOf, type OfferedModel, takesImages } from '#agent/models/offered-model.ts';
 import { CHUNKS } from '#contract/agent/peer-link.ts';
 import { STAGES } from '#contract/agent/stage-link.ts';
 import { DRAFTS } from '#contract/inference/drafts.ts';
@@ -104,7 +104,8 @@ const FROZEN_FEATURES: readonly string[] = [
 interface Options extends Pick<Capabilities, 'gpus' | 'site' | 'sandbox' | 'ownSandbox' | 'withoutCommands' | 'access' | 'installation'> {
   version: string;
   slots: number | undefined;
-  models: readonly (OfferedModel | OfferedUpstream)[];
+  models: readonly OfferedModel[];
+  hasUpstreams?: boolean;
   /** Whether the agent downloads model files from the grid. */
   takesModels: boolean;
   /** Whether the agent's engine is a llama-server, which can load image projectors. */
@@ -128,6 +129,7 @@ export function readCapabilities(options: Options): Capabilities {
   const ownSandbox = options.kinds.includes('process') ? options.ownSandbox : undefined;
   // With the weaker sandbox `own`, `process` is not listed. Only a coordinator that knows who may use that sandbox adds it again.
   const kinds = options.kinds.filter((kind) => kind !== 'process' || ownSandbox === undefined);
+  const hasOwnModels = options.models.length > 0 || options.hasUpstreams === true;
   const parsed = Capabilities.safeParse({
     agentVersion: options.version,
     hostname: hostname().slice(0, 120) || 'unnamed',
@@ -137,7 +139,7 @@ export function readCapabilities(options: Options): Capabilities {
     cores,
     memoryBytes: validBytes(Math.min(usableMemoryBytes(), allocatedBytes(), options.maxMemoryBytes ?? Infinity)),
     slots,
-    kinds: [...(slots > 0 ? kinds : []), ...(options.takesModels || options.models.length > 0 ? ['inference'] : [])],
+    kinds: [...(slots > 0 ? kinds : []), ...(options.takesModels || hasOwnModels ? ['inference'] : [])],
     gpus: options.gpus.map(validGpu),
     models: options.models.map((model) => ({
       name: model.name,
@@ -147,7 +149,8 @@ export function readCapabilities(options: Options): Capabilities {
       sequences: model.sequences ?? options.sequences,
       ...needOf(model, model.sequences ?? options.sequences),
       ...(takesImages(model) && { images: true }),
-      ...('engine' in model ? {} : { kind: kindOf(model.file.header), keepsSpaces: model.file.header.keepsSpaces }),
+      kind: kindOf(model.file.header),
+      keepsSpaces: model.file.header.keepsSpaces,
     })),
     sequences: options.sequences,
     level: PROTOCOL_LEVEL,
@@ -163,7 +166,7 @@ export function readCapabilities(options: Options): Capabilities {
     ...(ownSandbox && { ownSandbox }),
     ...(options.withoutCommands && { withoutCommands: options.withoutCommands }),
     ...(options.access && { access: options.access }),
-    ...(!options.takesModels && options.models.length > 0 && { downloadsModels: false }),
+    ...(!options.takesModels && hasOwnModels && { downloadsModels: false }),
     ...(options.installation && { installation: options.installation }),
     ...(options.checkOnly === true && { checkOnly: true }),
   });

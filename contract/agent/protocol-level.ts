@@ -85,6 +85,9 @@ export const CONFIRMED_STOPS = 'confirmed-stops';
 /** The agent understands `session.workspace` in a command, `missing` in `uploadCheckpoint`, and `restarts` in `endSession`. */
 export const WORKSPACES = 'workspaces';
 
+/** The agent understands `GenerationRequest.givenFields`. */
+export const GIVEN_FIELDS = 'given-fields';
+
 /** The features that each level adds, starting with level 1. Never change a released level: version 0.2.0 has 1, and 0.3.0 has 2. */
 const LEVELS: readonly (readonly string[])[] = [
   [
@@ -110,6 +113,7 @@ const LEVELS: readonly (readonly string[])[] = [
     SESSION_POLICY,
     CONFIRMED_STOPS,
     WORKSPACES,
+    GIVEN_FIELDS,
   ],
 ];
 

@@ -4,6 +4,7 @@ import { SavedUse } from '../inference/saved-states.ts';
 import { Label } from '../primitives.ts';
 import { forbidsOwnerAny } from './machine-limits.ts';
 import { ShownVitals } from './shown-facts.ts';
+import { MAX_OFFERED_MODELS, UpstreamReport } from './upstream-report.ts';
 import { WakeInfo } from './wake.ts';
 
 /** The machine's owner has paused it: until this time (ms since 1970), or until the owner resumes it (null). */
@@ -60,6 +61,8 @@ export const Vitals = ShownVitals.extend({
     .array(SavedUse.extend({ model: Label }))
     .max(MAX_REPORTED_SAVED)
     .optional(),
+  /** Replaces the upstreams' models in `capabilities.models`. Absent if there have been none, and for agents up to version 0.3.0. */
+  upstreams: z.array(UpstreamReport).max(MAX_OFFERED_MODELS).optional(),
   /** The cache keys of the environments that the machine used last; absent if it has none. */
   environments: z.array(z.string().max(32)).max(MAX_REPORTED_ENVIRONMENTS).optional(),
 });

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { Bytes } from '../primitives.ts';
 import { ChatImage, MAX_IMAGES } from './chat-image.ts';
 import { EFFORT_LEVELS } from './reasoning-effort.ts';
+import { SamplingDefaults } from './sampling-defaults.ts';
 import { SamplingOptions } from './sampling.ts';
 import { Count, Prompt, Text, Token, TokenList } from './token-fields.ts';
 
@@ -108,6 +109,10 @@ export const CONTINUED_PROMPTS = 'continued-prompts';
 /** In characters of JSON. */
 export const MAX_TEMPLATE_ARGUMENTS = 100_000;
 
+/** The fields for which an upstream has defaults of its own. */
+export const GivenField = z.enum([...SamplingDefaults.keyof().options, 'seed', 'repetitionWindow', 'parallelCalls']);
+export type GivenField = z.infer<typeof GivenField>;
+
 /** A request for one completion. It has exactly one of `messages` and `prompt`. */
 const requestFields = {
   messages: z.array(ChatMessage).min(1).max(10_000).optional(),
@@ -160,6 +165,11 @@ const requestFields = {
    * tokens are drawn. Only for agents with the feature `reply-revision-2`.
    */
   replyRevision: z.literal(2).optional(),
+  /**
+   * For an upstream: the fields that the client or an admin has set, even to a neutral value. The server does not get the others. A
+   * coordinator that sends this accepts log-probabilities without tokens. Only for agents with the feature `given-fields`.
+   */
+  givenFields: z.array(GivenField).optional(),
   /** Replaces the chat template in the model's file. */
   template: Text.optional(),
   /** Runs alone in its batch: the same request gives the same bytes on the same build. */
@@ -234,7 +244,7 @@ export type TokenLogprob = z.infer<typeof TokenLogprob>;
 
 /**
  * `from` is the position of the first of `tokens`. The text lags behind within a character or a possible stop string. A message with
- * neither tokens nor text is a keep-alive.
+ * no tokens, text or log-probabilities is a keep-alive.
  */
 export const TokensMessage = z.strictObject({
   type: z.literal('tokens'),
@@ -242,7 +252,7 @@ export const TokensMessage = z.strictObject({
   from: Count,
   tokens: TokenList,
   text: Text,
-  /** One for each of `tokens`, when they were asked for. */
+  /** One for each of `tokens`, when they were asked for. An upstream reports them without `tokens`. */
   logprobs: z.array(TokenLogprob).max(10_000).optional(),
   /** The length of the prompt, in a keep-alive before the first tokens. Not every engine knows it by then. */
   promptTokens: Count.optional(),

@@ -18,6 +18,10 @@ import { MAX_STAGES, type SplitPreview, type StageReport } from './split-plan.ts
 
 /** The size that an agent reports for the model of an upstream, which has no file. */
 export const UPSTREAM_SIZE = 1;
+/** Listed for an upstream that has not reported its context. The upstream enforces its own limit. */
+export const UPSTREAM_CONTEXT = 32_768;
+/** The requests that a server gets at once unless it states a number. It queues those that it cannot run yet. */
+export const UPSTREAM_SEQUENCES = 256;
 
 /** A model's name in URLs and requests. Upstream names usually contain a slash, as in `Qwen/Qwen3-8B`. */
 export const ModelName = z

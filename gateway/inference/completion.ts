@@ -3,6 +3,7 @@ import type { FastifyReply } from 'fastify';
 import type { ModelWork } from '#actors/generation/generation-work.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { hasImages, imagesOf } from '#contract/inference/chat-image.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { GridError } from '#runtime/errors.ts';
 import { FALLBACK_HEADER } from '#contract/inference/model-settings.ts';
 
@@ -28,7 +29,7 @@ import { type KeptStreams, MAX_CHOICES } from './kept-streams.ts';
 import { EXACT_TEXT } from './older-agents.ts';
 import { type Reply, type ReplySink, startReply } from './reply.ts';
 import { mayCallTools } from './request/chat-request.ts';
-import { defaultsFor, withDefaults } from './sampling-defaults.ts';
+import { defaultsFor, withDefaults, givenFieldsOf } from './sampling-defaults.ts';
 import { startScoredReply } from './scored-reply.ts';
 import { coalescing } from './slow-reader.ts';
 
@@ -80,10 +81,9 @@ async function parseForModel<Parsed extends WholeCompletion>(context: InferenceC
   const newSeed = (): number => Math.floor(context.args.host.random() * 0x1_0000_0000);
   const named = NamedBody.safeParse(asked.body).data;
   function parse(call: EndpointCall, found: FoundModel | null, isFallback = false) {
-    const sampling = defaultsFor(
-      dialect.samplingField === undefined ? named : named?.[dialect.samplingField],
-      found?.settings?.sampling ?? {},
-    );
+    const fields = dialect.samplingField === undefined ? named : named?.[dialect.samplingField];
+    const sampling = defaultsFor(fields, found?.settings?.sampling ?? {});
+    const givenFields = found?.model.size === UPSTREAM_SIZE && givenFieldsOf(fields, sampling);
     // The response names the model and not its alias, as a stream does that another coordinator resumes.
     const resolved = found === null || found.model.name === named?.model ? call : { ...call, body: { ...named, model: found.model.name } };
     const given = {
@@ -95,7 +95,7 @@ async function parseForModel<Parsed extends WholeCompletion>(context: InferenceC
       kind: found?.kind,
       images: found?.images,
     };
-    return { completion: dialect.parse(resolved, given), known: found, defaults: sampling, call, isFallback };
+    return { completion: dialect.parse(resolved, given), known: found, defaults: sampling, givenFields, call, isFallback };
   }
   const own = parse(asked, named === undefined ? null : await findModel(context, asked.by, named.model));
   const fallback = own.known && (await fallbackFor(context, asked, own.known, own.completion));
@@ -108,7 +108,7 @@ async function accept<Parsed extends WholeCompletion>(
   asked: EndpointCall,
 ): Promise<Accepted<Parsed>> {
   const { args } = context;
-  const { completion, known, defaults, call, isFallback } = await admitAndParse(context, asked, () =>
+  const { completion, known, defaults, givenFields, call, isFallback } = await admitAndParse(context, asked, () =>
     parseForModel(context, dialect, asked),
   );
   const withSettings = completion.requests.map((request) => withChatSettings(request, known));
@@ -124,6 +124,7 @@ async function accept<Parsed extends WholeCompletion>(
   const requests = plain.map((request) => ({
     ...request,
     sampling: withDefaults(request.sampling, defaults),
+    ...(givenFields && { givenFields }),
     ...(request.toolUse && mayCallTools(request) && { toolUse: { ...request.toolUse, freeArguments: true as const } }),
   }));
   const { model, n, quorum, tier, scoring, schemaNotes = [], prompt = call.body } = completion;

@@ -1,6 +1,7 @@
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { imagesOf, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 
 import type { EndpointCall, InferenceContext } from './intake.ts';
 import { promptTask, startTask } from './task.ts';
@@ -13,7 +14,7 @@ const USUAL_TOKEN_BYTES = 4;
 
 /**
  * Drops the oldest messages of a conversation until it leaves room for a reply. System messages and the last message of the user always stay. A
- * conversation whose tokens cannot be counted, as for the model of an upstream, is returned as it is.
+ * conversation whose tokens cannot be counted is returned as it is. So is one for an upstream, whose listed context may be a guess.
  *
  * @throws RateLimited
  */
@@ -23,6 +24,7 @@ export async function fitConversation(
   { model }: FoundModel,
   request: GenerationRequest,
 ): Promise<GenerationRequest> {
+  if (model.size === UPSTREAM_SIZE) return request;
   const limit = model.contextSize - Math.min(request.sampling.maxTokens, Math.floor(model.contextSize * REPLY_SHARE));
   const all = request.messages ?? [];
   let fitted = request;

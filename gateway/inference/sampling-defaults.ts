@@ -1,8 +1,9 @@
+import { GivenField } from '#contract/inference/generation.ts';
 import { REPETITION_WINDOW, type SamplingOptions } from '#contract/inference/sampling.ts';
-import type { SamplingDefaults } from '#contract/inference/model-settings.ts';
+import { SamplingDefaults } from '#contract/inference/model-settings.ts';
 
 /** The names of each value in a request. They are the same in all dialects that have the value. */
-const FIELDS: Readonly<Record<keyof SamplingDefaults, readonly string[]>> = {
+const FIELDS: Readonly<Record<GivenField, readonly string[]>> = {
   temperature: ['temperature'],
   topP: ['top_p'],
   topK: ['top_k'],
@@ -10,13 +11,24 @@ const FIELDS: Readonly<Record<keyof SamplingDefaults, readonly string[]>> = {
   frequencyPenalty: ['frequency_penalty'],
   presencePenalty: ['presence_penalty'],
   repetitionPenalty: ['repetition_penalty', 'repeat_penalty'],
+  seed: ['seed'],
+  repetitionWindow: ['repeat_last_n'],
+  parallelCalls: ['parallel_tool_calls'],
 };
-const KEYS = Object.keys(FIELDS) as (keyof SamplingDefaults)[];
+const KEYS = SamplingDefaults.keyof().options;
+
+function has(body: unknown, field: string): boolean {
+  return Reflect.get(Object(body) as object, field) != null;
+}
+
+/** The fields that the request body or the model's defaults set. */
+export function givenFieldsOf(body: unknown, defaults: SamplingDefaults): GivenField[] {
+  return GivenField.options.filter((key) => has(defaults, key) || FIELDS[key].some((field) => has(body, field)));
+}
 
 /** The model's defaults whose fields the request body leaves out or sets to null. */
 export function defaultsFor(body: unknown, defaults: SamplingDefaults): SamplingDefaults {
-  const isLeftOut = (key: keyof SamplingDefaults): boolean =>
-    FIELDS[key].every((field) => (Reflect.get(Object(body) as object, field) ?? null) === null);
+  const isLeftOut = (key: keyof SamplingDefaults): boolean => !FIELDS[key].some((field) => has(body, field));
   return Object.fromEntries(KEYS.flatMap((key) => (defaults[key] !== undefined && isLeftOut(key) ? [[key, defaults[key]]] : [])));
 }
 

@@ -1,8 +1,12 @@
+import { isDeepStrictEqual } from 'node:util';
+
 import { engineSupportOf } from '#actors/services/models/engine-support.ts';
 import { singleTimer } from '#actors/single-timer.ts';
 import type { FromAgent } from '#contract/agent/agent-link.ts';
 import { CHAT_REVISION_2, MODEL_TRIALS, REPLY_REVISION_2 } from '#contract/agent/protocol-level.ts';
+import type { Vitals } from '#contract/agent/vitals.ts';
 import { PROJECTORS } from '#contract/inference/chat-image.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { Context } from '#runtime/actor/actor.ts';
 
 import type { DeviceArgs } from '../device-args.ts';
@@ -31,6 +35,7 @@ export class DeviceInference {
   readonly models: DeviceModels;
   readonly stages: DeviceStages;
   readonly #parts: InferenceParts;
+  #upstreams: Vitals['upstreams'];
 
   constructor(parts: InferenceParts) {
     const { context, args, status, downlink, erasures } = parts;
@@ -93,8 +98,19 @@ export class DeviceInference {
     const sender = { device: status.row.id, ref: context.self };
     this.announce();
     this.generations.setMoveAdvice(status.condition.moveAdvice);
-    if (models.length > 0) args.models().offered({ ...sender, models });
+    if (args.hello.vitals.upstreams !== undefined) this.offerUpstreams(args.hello.vitals);
+    else if (models.length > 0) args.models().offered({ ...sender, models });
     for (const { model, isHead } of this.stages.held) if (isHead) args.models().foundHead({ ...sender, model });
+  }
+
+  /** Offers the agent's models again if those of its upstreams have changed. */
+  offerUpstreams({ upstreams }: Vitals): void {
+    const { context, args, status } = this.#parts;
+    if (upstreams === undefined || isDeepStrictEqual(upstreams, this.#upstreams)) return;
+    this.#upstreams = upstreams;
+    const files = args.hello.capabilities.models.filter(({ size }) => size !== UPSTREAM_SIZE);
+    const models = [...files, ...upstreams.map((model) => ({ ...model, size: UPSTREAM_SIZE }))];
+    args.models().offered({ device: status.row.id, ref: context.self, models });
   }
 
   announce(): void {

@@ -12,8 +12,8 @@ import type { ModelWork } from '../generation-work.ts';
  */
 export function asOlderAgentsDo(work: ModelWork): ModelWork | null {
   if (!('request' in work)) return olderTask(work.task);
-  const { replyRevision, ...atLevelTwo } = work.request;
-  if (replyRevision !== undefined) return { request: atLevelTwo };
+  const { replyRevision, givenFields, ...atLevelTwo } = work.request;
+  if ((replyRevision ?? givenFields) !== undefined) return { request: atLevelTwo };
   if (work.request.template !== undefined) return null;
   const lowered = atLevelOne(work.request) ?? atLevelZero(work.request);
   if (lowered !== null) return { request: lowered };

@@ -22,8 +22,9 @@ export class ServedError extends Error {
   }
 }
 
-/** Servers report errors in one of these two forms. */
-const ErrorBody = z.object({ error: z.union([z.string(), z.object({ message: z.string() })]) });
+const Message = z.union([z.string(), z.object({ message: z.string() }).transform(({ message }) => message)]);
+/** Most servers report an error in `error`. SGLang uses `message`, and FastAPI `detail`. */
+const ErrorBody = z.object({ error: Message, message: Message, detail: Message }).partial();
 
 export interface HttpClient {
   /** @throws ServedError if the status is not 200, or the body does not match `schema` */
@@ -132,9 +133,9 @@ export function parse<T>(schema: z.ZodType<T>, text: string): T {
 }
 
 function errorOf(response: Response, text: string): ServedError {
-  const error = ErrorBody.safeParse(parseJson(text)).data?.error;
+  const { error, message, detail } = ErrorBody.safeParse(parseJson(text)).data ?? {};
   // Any other text may be a proxy's error page.
-  const reason = typeof error === 'string' ? error : (error?.message ?? text.slice(0, 500));
+  const reason = error ?? message ?? detail ?? text.slice(0, 500);
   const seconds = Number(response.headers.get('retry-after'));
   const wait = Number.isFinite(seconds) && seconds > 0 ? { retryAfterMs: Math.min(seconds, 3600) * 1000 } : {};
   return new ServedError(codeOf(response.status, reason), `${response.status}: ${reason}`, { ...wait, status: response.status });

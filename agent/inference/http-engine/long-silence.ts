@@ -9,14 +9,16 @@ export interface PingedServer {
   readonly host: Pick<Host, 'clock' | 'scheduler'>;
   /** Resolves if the server responds to a cheap request. */
   readonly ping: (signal: AbortSignal) => Promise<unknown>;
+  /** Default: always. */
+  readonly mayBeSilent?: () => boolean;
 }
 
 /**
- * Runs a request on a server that sends nothing while it loads a model, encodes an image or collects a tool call. For five minutes after the
+ * Runs a request on a server that sends nothing while it loads a model, reads a prompt or collects a tool call. For five minutes after the
  * last event of the request, a successful ping counts as a sign of life. A frozen server still trips the watchdog in the usual time.
  */
 export async function tolerateSilence<Work extends { readonly onProgress: () => void }, Result>(
-  { host: { clock, scheduler }, ping }: PingedServer,
+  { host: { clock, scheduler }, ping, mayBeSilent }: PingedServer,
   work: Work,
   run: (work: Work) => Promise<Result>,
 ): Promise<Result> {
@@ -27,7 +29,7 @@ export async function tolerateSilence<Work extends { readonly onProgress: () => 
   function check(): void {
     timer = scheduler.after(PING_MS, check);
     const silence = clock.now() - lastProgressAt;
-    if (silence < PING_MS / 2 || silence >= MAX_SILENCE_MS) return;
+    if (silence < PING_MS / 2 || silence >= MAX_SILENCE_MS || mayBeSilent?.() === false) return;
     finished ??= new AbortController();
     ping(finished.signal).then(work.onProgress, () => {});
   }

@@ -38,7 +38,7 @@ export interface TaskCall {
 }
 
 /**
- * Computes embeddings through OpenAI's route and reranking scores through Jina's. These servers cannot run the other tasks.
+ * Computes embeddings through OpenAI's route and reranking scores through Jina's.
  *
  * @returns the number of input tokens
  * @throws ServedError
@@ -106,7 +106,8 @@ function inOrder<T extends { readonly index: number }>(answers: readonly T[], co
   throw new ServedError('UPSTREAM', `the server answered ${answers.length} of ${count} inputs`);
 }
 
-function unsupported(error: unknown): never {
+/** Rethrows the error of a request, as UNSUPPORTED if the server lacks its route. */
+export function unsupported(error: unknown): never {
   if (!(error instanceof ServedError) || !UNSUPPORTED_STATUSES.has(error.status)) throw error;
   throw new ServedError('UNSUPPORTED', `the server does not support this task for the model: ${error.message}`, { cause: error });
 }

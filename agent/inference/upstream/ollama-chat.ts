@@ -72,7 +72,7 @@ function messagesOf(messages: readonly ChatMessage[]): object[] {
 function callOf({ model, canReason }: OllamaModel, request: GenerationRequest): UpstreamCall {
   const { messages = [], prompt, suffix, sampling, toolUse, jsonSchema, thinking = 'auto' } = request;
   const limit = sampling.maxTokens === NO_TOKEN_LIMIT ? undefined : sampling.maxTokens;
-  const common = { model, stream: true, truncate: false, shift: false, options: { ...samplingOf(sampling, 'ollama'), num_predict: limit } };
+  const common = { model, stream: true, truncate: false, shift: false, options: { ...samplingOf(request, 'ollama'), num_predict: limit } };
   // The model's template places a suffix.
   if (prompt !== undefined) return { path: '/api/generate', body: { ...common, prompt, suffix, raw: suffix === undefined } };
   const think = thinking === 'on' || (thinking !== 'none' && thinking);

@@ -2,13 +2,13 @@ import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { EFFORT_LEVELS } from '#contract/inference/reasoning-effort.ts';
 import type { SamplingOptions } from '#contract/inference/sampling.ts';
 import { REASONING_CLOSE, REASONING_OPEN } from '#contract/inference/reasoning-text.ts';
-import { callsAsText } from '#contract/inference/tool-text.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import type { Completion, CompletionEnd } from '../http-engine/served-engine.ts';
 import { UpstreamCalls } from './upstream-calls.ts';
 import { type Choice, type Chunk, type ChunkStream, openAiChunks } from './upstream-chunks.ts';
+import { logprobsOf } from './upstream-logprobs.ts';
 import { controlledChunks } from './upstream-reasoning.ts';
 import { refuseUnsupported, type ServerKind, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
@@ -26,8 +26,8 @@ function isCallForced({ toolUse }: GenerationRequest): boolean {
 }
 
 /** The stop string that ended the completion, if the request wants it in the text and the server names it. */
-function includedStop({ stop, includeStop }: SamplingOptions, { stop_reason: reason }: Choice): string {
-  return includeStop === true ? (stop.find((text) => text === reason) ?? '') : '';
+function includedStop({ stop, includeStop }: SamplingOptions, choice: Choice): string {
+  return includeStop === true ? (stop.find((text) => text === (choice.stop_reason ?? choice.matched_stop)) ?? '') : '';
 }
 
 /** Turns each event into text, with reasoning between `<think>` tags. Reasoning after the first content is dropped. */
@@ -65,7 +65,8 @@ function missingCall(hasOutput: boolean): ServedError {
 /** `cachedTokens` of the result is the server's own count. @throws ServedError */
 export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: ChunkStream, completion: Completion): Promise<CompletionEnd> {
   const { request, batcher, take, onProgress, signal } = completion;
-  const calls = new UpstreamCalls();
+  const calls = new UpstreamCalls(request.toolUse);
+  const { logprobs: alternatives } = request.sampling;
   const written = textWriter(request);
   let pieces = 0;
   let finish: string | undefined;
@@ -76,12 +77,12 @@ export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: Chu
     for await (const chunk of chunks(AbortSignal.any([signal, enough.signal]), onProgress)) {
       usage = chunk.usage ?? usage;
       for (const choice of chunk.choices) {
-        const text = written(choice);
-        calls.add(choice.delta?.tool_calls ?? []);
-        if (text !== '') {
+        const text = calls.add(written(choice), choice.delta?.tool_calls ?? []);
+        const logprobs = choice.logprobs && alternatives !== undefined ? logprobsOf(choice.logprobs, alternatives) : [];
+        if (text !== '' || logprobs.length > 0) {
           await take();
           pieces += 1;
-          batcher.addText(text);
+          batcher.addText(text, logprobs);
           batcher.flush();
         }
         // Some servers send an empty finish reason with each event.
@@ -100,9 +101,8 @@ export async function relayCompletion(host: Pick<Host, 'scheduler'>, chunks: Chu
     timeout?.cancel();
   }
   const outcome = outcomeOf(finish);
-  const made = calls.allowedBy(request.toolUse ?? { choice: 'auto', parallel: true });
-  if (made.length === 0 && outcome === 'stop' && isCallForced(request)) throw missingCall(pieces > 0);
-  batcher.addText(callsAsText(made));
+  batcher.addText(calls.end(outcome));
+  if (calls.count === 0 && outcome === 'stop' && isCallForced(request)) throw missingCall(pieces > 0);
   return { outcome, ...countsOf(usage, pieces) };
 }
 
@@ -130,8 +130,8 @@ export async function completeByUpstream(
 ): Promise<CompletionEnd> {
   const asked = withDocumentsAsText(completion.request);
   refuseUnsupported(asked, kind);
-  // vLLM validates the effort, where other servers may print any word into the prompt.
-  const levels = kind === 'vllm' ? EFFORT_LEVELS : efforts;
+  // vLLM and SGLang validate the effort, where other servers may print any word into the prompt.
+  const levels = kind === 'vllm' || kind === 'sglang' ? EFFORT_LEVELS : efforts;
   const chunks = controlledChunks(asked, (request) => openAiChunks(http, upstreamCall(model, request, kind)), levels);
   const end = await relayCompletion(host, chunks, completion);
   // The upstream has one cache for all tenants, so its count would reveal their prompts.

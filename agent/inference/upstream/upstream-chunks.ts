@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
+import { Logprobs } from './upstream-logprobs.ts';
 import type { UpstreamCall } from './upstream-request.ts';
 
 /** The events of a streamed completion in OpenAI's format, with the variations of the servers that imitate it. */
@@ -25,8 +26,10 @@ const Choice = z.object({
     })
     .nullish(),
   finish_reason: z.string().nullish(),
-  /** vLLM's: the stop string or token that ended the completion. */
+  logprobs: Logprobs.nullish(),
+  /** The stop string or token that ended the completion, in vLLM and in SGLang. */
   stop_reason: z.unknown().optional(),
+  matched_stop: z.unknown().optional(),
 });
 export type Choice = z.infer<typeof Choice>;
 

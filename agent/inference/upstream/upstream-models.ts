@@ -9,11 +9,11 @@ import { rootOf, UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.t
 
 const QUERY_TIMEOUT_MS = 10_000;
 
-const Tokens = z.number().int().positive().optional().catch(undefined);
+const Tokens = z.int().positive().optional().catch(undefined);
 const Card = z.object({
   id: z.string().min(1).max(200),
   owned_by: z.string().optional().catch(undefined),
-  /** The context size in vLLM. A LoRA adapter has none, and names its base model as `parent`. */
+  /** The context size in vLLM and SGLang. A LoRA adapter has none, and names its base model as `parent`. */
   max_model_len: Tokens,
   parent: z.string().optional().catch(undefined),
   /** The context size in OpenRouter and in Groq. */
@@ -27,6 +27,7 @@ export const ModelList = z.object({ data: z.array(Card).max(10_000) });
 
 const Props = z.object({
   default_generation_settings: z.object({ n_ctx: Tokens }).optional(),
+  total_slots: z.int().min(1).max(4096).optional().catch(undefined),
   chat_template: z.string().optional().catch(undefined),
   modalities: z.object({ vision: z.boolean() }).optional(),
 });
@@ -45,14 +46,23 @@ async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Prom
     kind: 'llama-server',
     ...(efforts.length > 0 && { efforts }),
     contextSize: meta?.n_ctx ?? props?.default_generation_settings?.n_ctx,
+    sequences: props?.total_slots,
     takesImages: props?.modalities?.vision ?? true,
   }));
 }
 
-/** @param url up to and including `/v1` @throws ServedError if the server does not list its models */
+/** @param http for the server's `/v1` @throws ServedError if the server does not list its models */
+export async function modelCards(http: HttpClient): Promise<Card[]> {
+  return (await http.get('/models', ModelList, AbortSignal.timeout(QUERY_TIMEOUT_MS))).data;
+}
+
+/** @param url up to and including `/v1` @throws as `modelCards` */
 export async function upstreamModels(url: string, key: string | undefined): Promise<ListedModel[]> {
-  const { data: cards } = await createHttpClient(url, key).get('/models', ModelList, AbortSignal.timeout(QUERY_TIMEOUT_MS));
-  const root = createHttpClient(rootOf(url), key);
+  return describeCards(createHttpClient(rootOf(url), key), await modelCards(createHttpClient(url, key)));
+}
+
+/** Asks the server about its listed models. Ollama may load some of them for that. */
+export async function describeCards(root: HttpClient, cards: readonly Card[]): Promise<ListedModel[]> {
   const owner = cards[0]?.owned_by;
   if (owner === 'llamacpp') return llamaServerModels(root, cards);
   const contexts = new Map(cards.map((card) => [card.id, card.max_model_len ?? card.context_length ?? card.context_window]));
@@ -61,7 +71,7 @@ export async function upstreamModels(url: string, key: string | undefined): Prom
   return cards.map(({ id, parent = id }) => ({
     ...UNKNOWN_TRAITS,
     id,
-    kind: owner === 'vllm' ? 'vllm' : 'other',
+    kind: owner === 'vllm' || owner === 'sglang' ? owner : 'other',
     contextSize: contexts.get(id) ?? contexts.get(parent),
     ...ollama?.get(id),
   }));

@@ -2,15 +2,15 @@ import { withDocuments } from '#agent/inference/chat/template-fallbacks.ts';
 import { thinkingParameters } from '#agent/inference/reasoning.ts';
 import { type ChatImage, type ImageType, imagesOf } from '#contract/inference/chat-image.ts';
 import { parseExactJson } from '#contract/inference/exact-json.ts';
-import type { ChatMessage, GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import type { ChatMessage, GenerationRequest, ToolUse, GivenField } from '#contract/inference/generation.ts';
 import { EFFORT_VARIABLES } from '#contract/inference/reasoning-effort.ts';
-import { NO_TOKEN_LIMIT, type SamplingOptions } from '#contract/inference/sampling.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
 
 /** Translates a request for an OpenAI-compatible server. Servers ignore fields that they do not know, so such requests are refused here. */
 
-export type ServerKind = 'vllm' | 'llama-server' | 'ollama' | 'other';
+export type ServerKind = 'vllm' | 'sglang' | 'llama-server' | 'ollama' | 'other';
 
 const UNREADABLE_IMAGE: Partial<Record<ServerKind, ImageType>> = { 'llama-server': 'image/webp', ollama: 'image/gif' };
 
@@ -31,17 +31,17 @@ export function refuseUnsupported(request: GenerationRequest, kind: ServerKind):
   const unreadable = imagesOf(request).find(({ mediaType }) => mediaType === UNREADABLE_IMAGE[kind]);
   const hasVariables = Object.keys(templateArgumentsOf(request)).some((name) => !EFFORT_VARIABLES.has(name));
   const features: [isRefused: boolean, name: string][] = [
-    [kind === 'other' && sampling.topK !== undefined, 'top_k'],
+    [kind === 'other' && sampling.topK !== undefined && isGiven(request, 'topK'), 'top_k'],
     [kind === 'other' && sampling.minP !== undefined, 'min_p'],
     [kind === 'other' && sampling.repetition !== undefined, 'a repetition penalty'],
     [kind === 'ollama' && sampling.logitBias !== undefined, 'logit_bias'],
     [kind === 'ollama' && hasVariables, 'chat_template_kwargs'],
     [unreadable !== undefined, `${unreadable?.mediaType}; send PNG or JPEG`],
     [request.template !== undefined, 'another chat template'],
-    [sampling.logprobs !== undefined, 'log-probabilities'],
+    [sampling.logprobs !== undefined && (kind === 'ollama' || request.givenFields === undefined), 'log-probabilities'],
     [request.deterministic === true, 'a deterministic run'],
     [request.resume !== undefined, 'a completion that began elsewhere'],
-    [Array.isArray(prompt), 'a prompt of tokens'],
+    [Array.isArray(prompt) && (kind === 'ollama' || kind === 'other'), 'a prompt of tokens'],
     [prompt !== undefined && jsonSchema !== undefined, 'a schema outside of a chat'],
     [grammar !== undefined && jsonSchema === undefined && toolUse === undefined, 'a grammar without a schema'],
   ];
@@ -49,23 +49,35 @@ export function refuseUnsupported(request: GenerationRequest, kind: ServerKind):
   if (name !== undefined) throw new ServedError('UNSUPPORTED', `the server that runs this model does not support ${name} here`);
 }
 
-/** The sampling fields, under the names that this kind of server uses. */
-export function samplingOf(sampling: SamplingOptions, kind: ServerKind): object {
-  const { temperature, topP, topK, minP, seed, stop, frequencyPenalty, presencePenalty, repetition, logitBias } = sampling;
-  // JSON leaves out what is undefined.
+/** Whether the client or an admin has set the field. A coordinator up to version 0.3.0 does not say, so all of its values count. */
+function isGiven({ givenFields }: GenerationRequest, field: GivenField): boolean {
+  return givenFields?.includes(field) ?? true;
+}
+
+/** The sampling fields that were set, under the names that this kind of server uses. */
+export function samplingOf(request: GenerationRequest, kind: ServerKind): object {
+  const { sampling, givenFields } = request;
+  const { stop, repetition, logitBias } = sampling;
+  // The request omits a neutral value, which must still replace the server's default. JSON leaves out what is undefined.
+  const given = (field: GivenField, value: number | undefined, neutral?: number): number | undefined =>
+    isGiven(request, field) ? (value ?? (givenFields && neutral)) : undefined;
+  const penalty = given('repetitionPenalty', repetition?.penalty, 1);
+  const beyondOpenAi = {
+    top_k: given('topK', sampling.topK, kind === 'vllm' || kind === 'sglang' ? -1 : 0),
+    min_p: given('minP', sampling.minP, 0),
+    ...(kind === 'vllm' || kind === 'sglang'
+      ? { repetition_penalty: penalty }
+      : { repeat_penalty: penalty, repeat_last_n: given('repetitionWindow', repetition?.window) }),
+  };
   return {
-    temperature,
-    top_p: topP,
-    top_k: topK,
-    min_p: minP,
-    seed,
+    temperature: given('temperature', sampling.temperature),
+    top_p: given('topP', sampling.topP),
+    seed: given('seed', sampling.seed),
     stop: stop.length === 0 ? undefined : stop,
-    frequency_penalty: frequencyPenalty,
-    presence_penalty: presencePenalty,
-    ...(kind === 'vllm'
-      ? { repetition_penalty: repetition?.penalty }
-      : { repeat_penalty: repetition?.penalty, repeat_last_n: repetition?.window }),
+    frequency_penalty: given('frequencyPenalty', sampling.frequencyPenalty, 0),
+    presence_penalty: given('presencePenalty', sampling.presencePenalty, 0),
     logit_bias: logitBias && Object.fromEntries(logitBias.map(({ token, bias }) => [token, bias])),
+    ...(kind !== 'other' && beyondOpenAi),
   };
 }
 
@@ -74,13 +86,14 @@ export function callableTools({ tools, choice }: ToolUse): object[] {
   if (choice === 'none') return [];
   return tools
     .filter(({ name }) => typeof choice === 'string' || name === choice.name)
-    .map(({ name, description, parameters }) => ({
+    .map(({ name, description, parameters, strict }) => ({
       type: 'function',
-      function: { name, description, parameters: parseExactJson(parameters) },
+      function: { name, description, parameters: parseExactJson(parameters), strict },
     }));
 }
 
-function toolsOf(toolUse: ToolUse | undefined, kind: ServerKind): object {
+function toolsOf(request: GenerationRequest, kind: ServerKind): object {
+  const { toolUse } = request;
   if (toolUse === undefined || toolUse.choice === 'none') return {};
   const { choice, parallel } = toolUse;
   // llama-server treats the choice of a named tool as `auto`. It gets only that tool, and `required`.
@@ -88,7 +101,7 @@ function toolsOf(toolUse: ToolUse | undefined, kind: ServerKind): object {
   return {
     tools: callableTools(toolUse),
     tool_choice: typeof choice === 'string' ? choice : named(choice.name),
-    parallel_tool_calls: parallel,
+    parallel_tool_calls: !parallel || isGiven(request, 'parallelCalls') ? parallel : undefined,
   };
 }
 
@@ -122,8 +135,7 @@ function contentOf({ content, images }: ChatMessage): string | object[] {
 }
 
 function messagesOf(messages: readonly ChatMessage[], kind: ServerKind): object[] {
-  const isLlamaServer = kind === 'llama-server';
-  return (isLlamaServer ? messages : withImagesInUserMessages(messages)).map((message) => {
+  return (kind === 'llama-server' ? messages : withImagesInUserMessages(messages)).map((message) => {
     const { role, content, toolCalls = [], toolCallId, thoughts } = message;
     const calls = toolCalls.map(({ id, name, arguments: json }) => ({ id, type: 'function', function: { name, arguments: json } }));
     return {
@@ -131,7 +143,9 @@ function messagesOf(messages: readonly ChatMessage[], kind: ServerKind): object[
       content: content === '' && calls.length > 0 ? null : contentOf(message),
       tool_calls: calls.length === 0 ? undefined : calls,
       tool_call_id: toolCallId,
-      reasoning_content: isLlamaServer ? thoughts : undefined,
+      // vLLM has renamed the field, and unknown servers may refuse both names.
+      reasoning: kind === 'vllm' ? thoughts : undefined,
+      reasoning_content: kind === 'other' ? undefined : thoughts,
     };
   });
 }
@@ -149,16 +163,23 @@ function templateFieldsOf(request: GenerationRequest, kind: ServerKind): object 
   };
 }
 
+/** The fields from which the server makes the prompt of a chat. */
+export function conversationOf(request: GenerationRequest, kind: ServerKind): object {
+  return { messages: messagesOf(request.messages ?? [], kind), ...templateFieldsOf(request, kind), ...toolsOf(request, kind) };
+}
+
 export interface UpstreamCall {
   readonly path: string;
   readonly body: Readonly<Record<string, unknown>>;
 }
 
 /** The path below `/v1`, and the body, of a streamed completion. */
-export function upstreamCall(model: string, request: GenerationRequest, kind: ServerKind = 'other'): UpstreamCall {
-  const { messages = [], prompt, suffix, sampling, toolUse, jsonSchema } = request;
-  const common = { model, stream: true, stream_options: { include_usage: true }, ...samplingOf(sampling, kind) };
-  if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: sampling.maxTokens, prompt, suffix } };
+export function upstreamCall(model: string | undefined, request: GenerationRequest, kind: ServerKind = 'other'): UpstreamCall {
+  const { prompt, suffix, sampling, jsonSchema } = request;
+  // llama-server reports no log-probabilities without an alternative.
+  const logprobs = sampling.logprobs === 0 && kind === 'llama-server' ? 1 : sampling.logprobs;
+  const common = { model, stream: true, stream_options: { include_usage: true }, ...samplingOf(request, kind) };
+  if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: sampling.maxTokens, prompt, suffix, logprobs } };
   const schema = jsonSchema === undefined ? undefined : parseExactJson(jsonSchema);
   return {
     path: '/chat/completions',
@@ -166,9 +187,8 @@ export function upstreamCall(model: string, request: GenerationRequest, kind: Se
       ...common,
       // vLLM refuses a limit beyond the context. A chat without a limit may fill the context; a text completion would get 16 tokens.
       ...(sampling.maxTokens !== NO_TOKEN_LIMIT && { max_tokens: sampling.maxTokens }),
-      messages: messagesOf(messages, kind),
-      ...templateFieldsOf(request, kind),
-      ...toolsOf(toolUse, kind),
+      ...conversationOf(request, kind),
+      ...(logprobs !== undefined && { logprobs: true, top_logprobs: logprobs }),
       ...(schema !== undefined && { response_format: { type: 'json_schema', json_schema: { name: 'answer', strict: true, schema } } }),
     },
   };

@@ -1,5 +1,6 @@
 import type { EngineEvents, StartEngine } from '#agent/inference/engine.ts';
 import { hasImages } from '#contract/inference/chat-image.ts';
+import { isVocabularyTask } from '#contract/inference/model-task.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
 import { createHttpClient } from '../http-engine/http-client.ts';
@@ -9,6 +10,7 @@ import { computeByHttp, type ServedTask } from '../http-engine/served-tasks.ts';
 import { completeByOllama } from './ollama-chat.ts';
 import { completeByUpstream } from './upstream-chat.ts';
 import { ModelList } from './upstream-models.ts';
+import { tokenizeByUpstream } from './upstream-tokens.ts';
 import { rootOf, UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
 
 export interface UpstreamOptions {
@@ -34,10 +36,14 @@ function createBackend(
   const { kind, canReason, efforts } = traits;
   const http = createHttpClient(url, key);
   const server = { host, ping: (signal: AbortSignal) => http.get('/models', ModelList, signal) };
-  const compute = (task: ServedTask): ReturnType<typeof computeByHttp> => computeByHttp(http, { model, prefix: '' }, task);
+  const root = createHttpClient(rootOf(url), key);
+  const compute = (work: ServedTask): Promise<number> =>
+    isVocabularyTask(work.task) && kind !== 'ollama' && kind !== 'other'
+      ? tokenizeByUpstream({ host, http: root, model, kind }, work)
+      : computeByHttp(http, { model, prefix: '' }, work);
   const complete = (completion: Completion): Promise<CompletionEnd> =>
     kind === 'ollama'
-      ? completeByOllama({ host, http: createHttpClient(rootOf(url), key), model, canReason }, completion)
+      ? completeByOllama({ host, http: root, model, canReason }, completion)
       : completeByUpstream({ host, http, model, kind, efforts }, completion);
   return {
     pid: undefined,
@@ -47,12 +53,16 @@ function createBackend(
       return { memoryBytes: 0, contextSize };
     },
     async complete(completion) {
-      // Other servers have their model loaded and stream their calls, so their silence is a fault.
-      const mayBeSilent = kind === 'ollama' || hasImages(completion.request);
-      const end = await (mayBeSilent ? tolerateSilence(server, completion, complete) : complete(completion));
+      // Once a reply has begun, a server has reason to be silent only while it collects a tool call.
+      let mayBeSilent = true;
+      const take = (): Promise<void> => {
+        mayBeSilent = kind === 'ollama' || completion.request.toolUse !== undefined;
+        return completion.take();
+      };
+      const end = await tolerateSilence({ ...server, mayBeSilent: () => mayBeSilent }, { ...completion, take }, complete);
       return hasImages(completion.request) ? { ...end, proof: { engine: `upstream ${kind}` } } : end;
     },
-    compute: (task) => (kind === 'ollama' ? tolerateSilence(server, task, compute) : compute(task)),
+    compute: (task) => tolerateSilence(server, task, compute),
     close: () => host.scheduler.microtask(() => onExit('the upstream is not used any more')),
   };
 }

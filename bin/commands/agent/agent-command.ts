@@ -43,7 +43,7 @@ export function agentCommand(program: Command): void {
     .option('--bundles-disk <gib>', 'disk space for cached working directories and shared inputs of jobs', '10')
     .option('--environments-disk <gib>', 'disk space for cached environments, container images and a builder’s installed packages', '20')
     .option('--context-size <n>', 'context size of the --models files, in tokens (default: up to 65536, as fits this machine)')
-    .option('--sequences <n>', 'concurrent generations per model (default: 4, or fewer if they do not fit)')
+    .option('--sequences <n>', 'concurrent generations per model (default: 4, or fewer if they do not fit; an upstream decides itself)')
     .option(
       '--threads <n>',
       'CPU threads per model (default: all cores but one, at most 8); reduced while other work runs or the machine is in use',

@@ -9,6 +9,7 @@ import { CommandObstacle } from '../command-obstacle.ts';
 import { Installation } from '../agent-update.ts';
 import { ShownCapabilities } from '../shown-facts.ts';
 import { StageInventory } from '../stage-link.ts';
+import { MAX_OFFERED_MODELS } from '../upstream-report.ts';
 import { UNKNOWN_VITALS, Vitals } from '../vitals.ts';
 import { DataScope, MAX_HELD_SCOPES } from '../erasure-link.ts';
 
@@ -84,7 +85,7 @@ export const Capabilities = ShownCapabilities.extend({
         keepsSpaces: z.boolean().optional(),
       }),
     )
-    .max(256),
+    .max(MAX_OFFERED_MODELS),
   /** The number of concurrent completions for each model from the grid's store. */
   sequences: z.number().int().min(1).max(4096).optional(),
   /** The features that the agent supports beyond the first version of this contract, such as `generation-2` (all of generation.ts). */

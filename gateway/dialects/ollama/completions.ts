@@ -93,7 +93,7 @@ export async function loadWhole(context: InferenceContext, endpoint: Endpoint, c
     task: { kind: 'tokenize', text: '', controlTokens: false, addSpecial: false },
     values() {},
     render,
-    // The replica of an upstream has no tokenizer, and needs no load.
+    // The replica of an upstream may have no tokenizer.
     formatError: (error) => (error instanceof ModelRefused ? render() : ollamaError(error, requestId)),
   });
 }

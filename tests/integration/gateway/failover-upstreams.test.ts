@@ -70,7 +70,8 @@ describe('FailoverBench, with an upstream that', () => {
     const { ask, calls } = await withUpstream([() => {}], 'one beside it');
     const { ms, ...got } = await ask();
     expect(got).toMatchObject(RESCUED);
-    expect(ms).toBeLessThan(70_000);
+    // The server still lists its models, so it gets five more minutes to read the prompt.
+    expect(ms).toBeLessThan(370_000);
     expect(calls()).toBe(1);
   });
 

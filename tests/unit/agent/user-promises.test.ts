@@ -18,7 +18,7 @@ it('the vitals have no other facts about the user than the manual names', () => 
   const named =
     'power metered owner celsius measuredCelsius diskFreeBytes diskRoomBytes cannotWrite gpuUsedBytes gpuCelsius gpuWatts paused limits wake';
   const ofTheGrid =
-    'worksOnBattery outsideHours closes suspended displaced lending environments updateWaits endsAt isDone gpuUnused savedStates';
+    'worksOnBattery outsideHours closes suspended displaced upstreams lending environments updateWaits endsAt isDone gpuUnused savedStates';
   expect(new Set(Object.keys(Vitals.shape))).toEqual(new Set(`${named} ${ofTheGrid}`.split(' ')));
 });
 

@@ -1,0 +1,81 @@
+import { createHttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
+import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
+import { rootOf } from '#agent/inference/upstream/upstream-traits.ts';
+import { upstream } from '#agent/inference/upstream/upstream.ts';
+import type { OfferedUpstream } from '#agent/models/offered-model.ts';
+import { termsOf, type UpstreamOffers } from '#agent/models/upstream-offers.ts';
+import { Label } from '#contract/primitives.ts';
+import type { Cancellable, Host } from '#runtime/actor/host.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+
+import type { AgentOptions } from './agent-options.ts';
+
+const POLL_MS = 5_000;
+
+/**
+ * Offers the models of one `--upstream`, and follows its list until it is cancelled. A server that does not answer keeps its last list.
+ *
+ * @throws GridError BAD_CONFIGURATION if the server refuses the first request
+ */
+export async function followUpstream(
+  url: string,
+  { upstreamKey: key, contextSize, sequences, log }: Pick<AgentOptions, 'upstreamKey' | 'contextSize' | 'sequences' | 'log'>,
+  host: Host,
+  offers: UpstreamOffers,
+): Promise<Cancellable> {
+  /** By the JSON of the listed model. An unchanged model keeps its offer, and so its running requests. */
+  let known = new Map<string, OfferedUpstream>();
+  /** The JSON of the last list; null while the server does not answer. */
+  let listed: string | null = '';
+  let timer: Cancellable | undefined;
+  let isCancelled = false;
+
+  function offerOf({ id, ...traits }: ListedModel): OfferedUpstream {
+    log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'offering a model of an upstream server');
+    const used = { ...traits, contextSize: traits.contextSize ?? contextSize, sequences: sequences ?? traits.sequences };
+    return {
+      // Drop the publisher's prefix before a slash.
+      name: (id.split('/').findLast(Boolean) ?? id).slice(0, 120),
+      ...termsOf(sha256Hex(Buffer.from(`upstream:${id}`)), used),
+      engine: upstream({ host, url, key, model: id, traits }),
+    };
+  }
+
+  async function read(): Promise<void> {
+    const cards = await modelCards(createHttpClient(url, key));
+    if (JSON.stringify(cards) === listed) return;
+    const models = await describeCards(createHttpClient(rootOf(url), key), cards);
+    listed = JSON.stringify(cards);
+    known = new Map(models.map((model) => [JSON.stringify(model), known.get(JSON.stringify(model)) ?? offerOf(model)]));
+    const named = [...known.values()].filter(({ name }) => Label.safeParse(name).success);
+    offers.set(url, named);
+    const omitted = known.size - offers.all.filter((offer) => named.includes(offer)).length;
+    if (omitted > 0) log.warn({ url, omitted }, 'some models of the upstream are not offered: they are too many, or have invalid names');
+  }
+
+  function failed(error: unknown): void {
+    if (listed !== null) log.warn({ url, reason: messageOf(error) }, 'the upstream does not list its models; the agent waits for it');
+    listed = null;
+  }
+
+  function readLater(): void {
+    if (!isCancelled) timer = host.scheduler.after(POLL_MS, () => void read().catch(failed).then(readLater));
+  }
+
+  await read().catch((cause: unknown) => {
+    if (!(cause instanceof ServedError) || ![401, 403, 404].includes(cause.status ?? 0)) return failed(cause);
+    throw new GridError('BAD_CONFIGURATION', `the upstream ${url} does not list its models: ${cause.message}`, {
+      path: '--upstream',
+      fix: 'give the base URL (ending in /v1) of the server, and its API key in CORPGRID_UPSTREAM_KEY',
+      cause,
+    });
+  });
+  readLater();
+  return {
+    cancel() {
+      isCancelled = true;
+      timer?.cancel();
+    },
+  };
+}

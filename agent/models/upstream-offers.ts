@@ -1,0 +1,42 @@
+import type { UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
+import type { Capabilities } from '#contract/agent/agent-link.ts';
+import { MAX_OFFERED_MODELS, type UpstreamReport } from '#contract/agent/upstream-report.ts';
+import { UPSTREAM_CONTEXT, UPSTREAM_SEQUENCES, UPSTREAM_SIZE } from '#contract/inference/models.ts';
+
+import type { OfferedUpstream } from './offered-model.ts';
+
+/** What an offer says about the model, with defaults for what its server does not report. */
+export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUpstream, 'name' | 'engine'> {
+  const { contextSize = UPSTREAM_CONTEXT, sequences = UPSTREAM_SEQUENCES, takesImages } = traits;
+  return { file: { sha256, size: UPSTREAM_SIZE }, contextSize, sequences, takesImages };
+}
+
+/** The models that this machine reaches over HTTP now. */
+export class UpstreamOffers {
+  /** Undefined until a server has been asked. */
+  reports: UpstreamReport[] | undefined;
+  onChange = (): void => {};
+  readonly #byServer = new Map<string, readonly OfferedUpstream[]>();
+
+  get all(): OfferedUpstream[] {
+    return [...this.#byServer.values()].flat().slice(0, MAX_OFFERED_MODELS);
+  }
+
+  /** Replaces the models of one server. */
+  set(server: string, offers: readonly OfferedUpstream[]): void {
+    if (offers.length === 0) this.#byServer.delete(server);
+    else this.#byServer.set(server, offers);
+    this.reports = this.all.map(({ file, takesImages, engine: _engine, ...offer }) => ({
+      ...offer,
+      sha256: file.sha256,
+      images: takesImages,
+    }));
+    this.onChange();
+  }
+
+  /** The capabilities for a new session. A coordinator up to version 0.3.0 learns of the models only from these. */
+  addTo(capabilities: Capabilities): Capabilities {
+    const models = (this.reports ?? []).map((report) => ({ ...report, size: UPSTREAM_SIZE }));
+    return { ...capabilities, models: [...capabilities.models, ...models].slice(0, MAX_OFFERED_MODELS) };
+  }
+}
